@@ -26,6 +26,7 @@ pub use diagnostics::Diagnostics;
 pub use json::PolicyError;
 pub use names::SESSION_CLAIMS;
 pub use network::Network;
+pub use pattern::matches_wildcards;
 pub use policy::{Effect, Grant, Mismatch, Policy, Request, Statement, Verdict};
 pub use principal::{Caller, Who, account_id};
 pub use read::POLICY_BYTES_MAX;

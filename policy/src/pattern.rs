@@ -169,6 +169,12 @@ pub(crate) fn lowercase(pattern: &[Part]) -> Vec<Part> {
     pattern.iter().map(lower).collect()
 }
 
+/// Whether the whole text matches a pattern with the wildcards `*` and `?`.
+#[must_use]
+pub fn matches_wildcards(pattern: &str, text: &str) -> bool {
+    Template::parse(pattern, false, true).is_ok_and(|pattern| matches(pattern.parts(), text))
+}
+
 /// Whether the whole text matches. Variables must already be resolved.
 pub(crate) fn matches(pattern: &[Part], text: &str) -> bool {
     let text: Vec<char> = text.chars().collect();

@@ -5,6 +5,7 @@ use super::access_keys::{NewKey, ROOT_ACCOUNT};
 use super::error::CatalogError;
 use super::identities::KeyTerms;
 use super::record::KeyRecord;
+use ringfort_ring::level::Level;
 use ringfort_s3::names::BucketName;
 
 /// The maximum length of a name or an account.
@@ -14,6 +15,10 @@ const SHOWN_BYTES_MAX: usize = 256;
 const ID_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
 /// 64 characters: six bits each. None needs escaping in a shell, a URL or a file.
 const SECRET_ALPHABET: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789-_";
+
+/// Characters of e-mail addresses. Below [`ADDRESS_IDS`], some gateway may not find a key whose id has one.
+const ADDRESS_CHARS: [char; 2] = ['@', '+'];
+const ADDRESS_IDS: Level = Level(3);
 
 impl Catalog {
     pub(super) fn new_key(
@@ -31,6 +36,12 @@ impl Catalog {
             .secret
             .unwrap_or_else(|| draw(&random[18..58], SECRET_ALPHABET));
         check_id(&id)?;
+        let layout = self.coordinator.layout();
+        if id.contains(ADDRESS_CHARS) && layout.is_some_and(|layout| layout.level < ADDRESS_IDS) {
+            return Err(CatalogError::Invalid(format!(
+                "an access key id with @ or + needs feature level {ADDRESS_IDS}: ringfort layout apply --level {ADDRESS_IDS}"
+            )));
+        }
         check_secret(&secret)?;
         check_buckets(spec.buckets.as_deref())?;
         check_shown("a name", &spec.name)?;
@@ -63,26 +74,27 @@ fn draw(random: &[u8], alphabet: &[u8]) -> String {
         .collect()
 }
 
-pub(super) fn check_id(id: &str) -> Result<(), CatalogError> {
+/// Checks the form of an access key id.
+pub fn check_id(id: &str) -> Result<(), CatalogError> {
     let is_good = (3..=128).contains(&id.len())
         && id
-            .bytes()
-            .all(|b| b.is_ascii_alphanumeric() || b"-_.".contains(&b));
+            .chars()
+            .all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c) || ADDRESS_CHARS.contains(&c));
     if is_good {
         return Ok(());
     }
     Err(CatalogError::Invalid(
-        "an access key id must have 3 to 128 letters, digits, dashes, dots or underscores"
-            .to_owned(),
+        "an access key id must have 3 to 128 letters, digits or characters of -_.@+".to_owned(),
     ))
 }
 
-fn check_secret(secret: &str) -> Result<(), CatalogError> {
-    if (8..=128).contains(&secret.len()) && secret.bytes().all(|b| b.is_ascii_graphic()) {
+/// Checks the form of a secret key.
+pub fn check_secret(secret: &str) -> Result<(), CatalogError> {
+    if (8..=128).contains(&secret.len()) && !secret.contains(char::is_control) {
         return Ok(());
     }
     Err(CatalogError::Invalid(
-        "a secret key must have 8 to 128 printable ASCII characters without spaces".to_owned(),
+        "a secret key must have 8 to 128 bytes and no control characters".to_owned(),
     ))
 }
 

@@ -53,8 +53,12 @@ pub use identities::{
     Identity, IdentityError, IdentityKind, IdentityRef, KeyTerms, KnownIds, ManagedPolicy,
     NamedPolicy, NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
 };
+pub use identities::{
+    IdentityRights, LINKS_MAX, POLICIES_MAX, count_max, is_name_char, name_bytes_max,
+};
 pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
 pub use job_claim::JobClaim;
+pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use lifecycle_jobs::{LifecycleJob, Removed};
 pub use quota::Quota;
 pub use rate_limit::RateLimit;

@@ -125,6 +125,18 @@ impl Catalog {
         .await
     }
 
+    /// Replaces a bucket's ownership and access control list at once.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_setting`].
+    pub async fn set_sharing(
+        &self,
+        bucket: &Bucket,
+        sharing: &Sharing,
+    ) -> Result<(), CatalogError> {
+        self.change_sharing(bucket, |_| Ok(sharing.clone())).await
+    }
+
     async fn change_sharing(
         &self,
         bucket: &Bucket,

@@ -1,1 +1,18 @@
-//! Reads MinIO's exports and translates its policies and settings.
+//! Carries identities and bucket settings over from another store: reads MinIO's exports, and translates its policies.
+//!
+//! Where a rule has no exact translation, the result allows less and deletes less, and an [`Omission`] names it.
+//!
+//! Left out: fetching the documents, and objects.
+
+mod bucket;
+mod export;
+mod identities;
+mod omission;
+mod policy;
+
+pub use bucket::{BucketDocuments, BucketPlan, Dialect, SUBRESOURCES};
+pub use export::{
+    BUCKET_EXPORT_PATH, BucketExport, EXPORT_BYTES_MAX, ExportError, IAM_EXPORT_PATH, IamExport,
+};
+pub use identities::{IamReport, IamTarget, apply_identities, plan_identities};
+pub use omission::Omission;

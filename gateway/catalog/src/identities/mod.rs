@@ -13,6 +13,7 @@ mod change;
 mod delete;
 mod error;
 mod homonyms;
+mod imported;
 mod level;
 mod managed;
 mod policies;
@@ -29,6 +30,7 @@ mod tests;
 mod user_keys;
 
 pub use error::IdentityError;
+pub use imported::IdentityRights;
 pub use managed::aws_policies;
 pub use principal::{NamedPolicy, Principal};
 pub use record::iam_arn;
@@ -37,6 +39,8 @@ pub use restore::KnownIds;
 pub use role::RoleTerms;
 pub use role::{SessionSeed, read_role_arn};
 pub use rules::NewIdentity;
-pub use rules::{KEYS_MAX, QUOTAS};
+pub use rules::{
+    KEYS_MAX, LINKS_MAX, POLICIES_MAX, QUOTAS, count_max, is_name_char, name_bytes_max,
+};
 
 pub(super) use store::Entity;

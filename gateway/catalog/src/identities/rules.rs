@@ -18,11 +18,11 @@ pub struct NewIdentity {
 /// Access keys per user.
 pub const KEYS_MAX: usize = 100;
 /// Groups per user, and managed policies per user or group.
-pub(super) const LINKS_MAX: usize = 100;
+pub const LINKS_MAX: usize = 100;
 /// Versions per managed policy.
 pub(super) const VERSIONS_MAX: usize = 5;
 /// Managed policies per account.
-pub(super) const POLICIES_MAX: usize = 1_500;
+pub const POLICIES_MAX: usize = 1_500;
 const TAGS_MAX: usize = 50;
 const PATH_BYTES_MAX: usize = 512;
 
@@ -47,8 +47,7 @@ pub const QUOTAS: &[(&str, usize)] = &[
 
 /// Checks the name of a user, a group or a policy.
 pub(super) fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), IdentityError> {
-    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_+=,.@-".contains(&byte);
-    if (1..=bytes_max).contains(&name.len()) && name.bytes().all(is_allowed) {
+    if (1..=bytes_max).contains(&name.len()) && name.chars().all(is_name_char) {
         return Ok(());
     }
     Err(IdentityError::Invalid(format!(
@@ -56,7 +55,13 @@ pub(super) fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(),
     )))
 }
 
-pub(super) const fn name_bytes_max(kind: IdentityKind) -> usize {
+/// Whether the name of a user, a group or a policy can contain this character.
+pub fn is_name_char(c: char) -> bool {
+    c.is_ascii_alphanumeric() || "_+=,.@-".contains(c)
+}
+
+/// The longest name of an identity of this kind.
+pub const fn name_bytes_max(kind: IdentityKind) -> usize {
     match kind {
         IdentityKind::User | IdentityKind::Role => 64,
         IdentityKind::Group => 128,
@@ -64,7 +69,7 @@ pub(super) const fn name_bytes_max(kind: IdentityKind) -> usize {
 }
 
 /// How many identities of this kind an account can have.
-pub(super) const fn count_max(kind: IdentityKind) -> usize {
+pub const fn count_max(kind: IdentityKind) -> usize {
     match kind {
         IdentityKind::User => 5_000,
         IdentityKind::Group => 300,

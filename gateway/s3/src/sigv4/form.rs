@@ -129,7 +129,7 @@ impl Verifier {
     pub fn verify_form(&self, auth: &FormAuth, secret: &str) -> Result<VerifiedRequest, S3Error> {
         match &auth.scope {
             Some(scope) => {
-                if scope.region != self.region() {
+                if !self.accepts_region(&scope.region) {
                     let why = format!(
                         "The region '{}' is wrong; expecting '{}'",
                         scope.region,

@@ -136,6 +136,7 @@ impl VerifiedRequest {
 /// Verifies signatures for one region. Caches recent signing keys, which are valid for a day.
 pub struct Verifier {
     region: String,
+    allows_any_region: bool,
     signing_keys: SigningKeys,
     /// The base domains for virtual-hosted buckets; `None` if Signature Version 2 is refused.
     version_2: Option<Vec<String>>,
@@ -147,6 +148,7 @@ impl Verifier {
     pub fn new(region: impl Into<String>) -> Self {
         Self {
             region: region.into(),
+            allows_any_region: false,
             signing_keys: SigningKeys::new(),
             version_2: None,
         }
@@ -159,6 +161,19 @@ impl Verifier {
             version_2: Some(base_domains),
             ..self
         }
+    }
+
+    /// Also accepts signatures that name another region.
+    #[must_use]
+    pub fn allowing_any_region(self) -> Self {
+        Self {
+            allows_any_region: true,
+            ..self
+        }
+    }
+
+    pub(super) fn accepts_region(&self, region: &str) -> bool {
+        self.allows_any_region || region == self.region
     }
 
     /// Refuses a disallowed signature version before the access key is looked up.
@@ -264,7 +279,7 @@ impl Verifier {
     ) -> Result<(), S3Error> {
         let region = &claim.credential.region;
         // The other services have no regions: clients send the region of AWS's endpoint.
-        if *region == self.region || claim.credential.service != Service::S3 {
+        if self.accepts_region(region) || claim.credential.service != Service::S3 {
             return Ok(());
         }
         let why = format!(

@@ -14,7 +14,7 @@ const NAME_BYTES_MAX: usize = 128;
 
 /// One end of an element, as the walk meets it. Paths leave out the root.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum ElementEvent<'a> {
+pub enum ElementEvent<'a> {
     /// The element begins.
     Open(&'a [&'a str]),
     /// The element ends; `text` is its content. Blank text around child elements is dropped.
@@ -27,7 +27,7 @@ pub(super) fn malformed() -> S3Error {
 }
 
 /// Walks the document, handing every element below the root to `visit`, whose refusal ends the walk.
-pub(super) fn walk(
+pub fn walk(
     body: &[u8],
     bytes_max: usize,
     root: &str,

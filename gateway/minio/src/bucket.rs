@@ -1,0 +1,399 @@
+//! Translates and applies a bucket's settings, from the documents that any S3 store returns.
+
+mod access;
+mod element;
+mod lifecycle;
+
+use crate::Omission;
+use element::Element;
+use ringfort_catalog::{Bucket, BucketPolicy, Catalog, CatalogError, Quota, Sharing};
+use ringfort_kms::{KeyName, KmsError};
+use ringfort_s3::encryption::BucketEncryption;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::lifecycle::Lifecycle;
+use ringfort_s3::names::BucketName;
+use ringfort_s3::ownership::ObjectOwnership;
+use ringfort_s3::settings::Setting;
+use ringfort_s3::tags::TagTarget;
+use ringfort_s3::versioning::Versioning;
+use ringfort_s3::xml;
+use ringfort_types::access_list::AccessList;
+use ringfort_types::extensions::encode;
+use ringfort_types::labels::Tags;
+use ringfort_types::locks::BucketLock;
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+/// The settings to ask the source for.
+#[rustfmt::skip]
+pub const SUBRESOURCES: &[&str] = &[
+    "accelerate", "acl", "analytics", "cors", "encryption", "intelligent-tiering", "inventory", "lifecycle", "logging", "metrics",
+    "notification", "object-lock", "ownershipControls", "policy", "publicAccessBlock", "replication", "requestPayment", "tagging",
+    "versioning", "website",
+];
+/// The name of MinIO's `quota.json` among the documents.
+pub(crate) const QUOTA: &str = "quota";
+
+/// Settings that Ringfort lacks, and what their documents contain if they are in use.
+const UNSUPPORTED: [(&str, &[&str]); 8] = [
+    ("accelerate", &[">Enabled<"]),
+    ("analytics", &["<Id>"]),
+    ("intelligent-tiering", &["<Id>"]),
+    ("inventory", &["<Id>"]),
+    ("metrics", &["<Id>"]),
+    ("notification", &["<Event>", "<EventBridgeConfiguration"]),
+    ("replication", &["<Rule>"]),
+    ("requestPayment", &[">Requester<"]),
+];
+
+/// The source's answers by subresource, without those that are not set.
+pub type BucketDocuments = BTreeMap<String, Vec<u8>>;
+
+/// How the source evaluates policies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// As MinIO does.
+    Minio,
+    /// As AWS does.
+    S3,
+}
+
+/// The settings that a bucket gets here.
+#[derive(Clone, Debug)]
+pub struct BucketPlan {
+    /// Its versioning state.
+    pub versioning: Versioning,
+    /// Whether it has object lock.
+    pub has_lock: bool,
+    /// What is missing or different.
+    pub omissions: Vec<Omission>,
+    lock: BucketLock,
+    tags: Tags,
+    /// The stored form of the settings of S3's table.
+    settings: Vec<(Setting, Option<Vec<u8>>)>,
+    sharing: Sharing,
+    policy: Option<BucketPolicy>,
+    lifecycle: Option<Lifecycle>,
+    /// `None`: the source has not told.
+    quota: Option<Quota>,
+}
+
+impl BucketPlan {
+    /// Translates the documents. Changes nothing.
+    ///
+    /// # Errors
+    /// If the catalog cannot be read.
+    pub async fn new(
+        catalog: &Catalog,
+        bucket: &BucketName,
+        account: &str,
+        dialect: Dialect,
+        documents: &BucketDocuments,
+    ) -> Result<Self, CatalogError> {
+        let mut source = Source {
+            bucket: bucket.as_str(),
+            documents,
+            omissions: Vec::new(),
+        };
+        source.report_unsupported();
+        let mut encryption = source.read("encryption", xml::encryption::read_encryption);
+        if let Some(encryption) = &mut encryption {
+            Box::pin(source.check_key(catalog, encryption)).await?;
+        }
+        let mut policy = match source.document("policy") {
+            Some(document) => {
+                Box::pin(access::policy(
+                    catalog,
+                    bucket.as_str(),
+                    dialect,
+                    document,
+                    &mut source.omissions,
+                ))
+                .await?
+            }
+            None => None,
+        };
+        let mut sharing = source.sharing(account);
+        let mut settings = vec![(Setting::BucketEncryption, encryption.as_ref().map(encode))];
+        for &setting in Setting::ALL
+            .iter()
+            .filter(|it| **it != Setting::BucketEncryption)
+        {
+            let name = setting.spec().sub_resource;
+            let parsed = source.read(name, |document| setting.parse(document));
+            if setting == Setting::PublicAccessBlock
+                && parsed.is_none()
+                && source.document(name).is_some()
+            {
+                policy = policy.filter(|policy| !policy.rules.is_public());
+                sharing.list = sharing.list.without_public();
+                source.skip(
+                    name,
+                    "without it, a public policy or ACL is not imported either",
+                );
+            }
+            settings.push((setting, parsed.map(|parsed| parsed.encoded)));
+        }
+        let lock = source.translate("object-lock", object_lock).flatten();
+        let versioning = source
+            .translate("versioning", versioning)
+            .unwrap_or_default();
+        Ok(Self {
+            versioning: if lock.is_some() {
+                Versioning::Enabled
+            } else {
+                versioning
+            },
+            has_lock: lock.is_some(),
+            lock: lock.unwrap_or_default(),
+            tags: source
+                .read("tagging", |document| {
+                    xml::tagging::read_tagging(document, TagTarget::Bucket)
+                })
+                .unwrap_or_default(),
+            settings,
+            sharing,
+            policy,
+            lifecycle: source
+                .translate("lifecycle", lifecycle::translate)
+                .flatten(),
+            quota: source.translate(QUOTA, quota),
+            omissions: source.omissions,
+        })
+    }
+
+    /// Applies what the copying of objects depends on. Nothing here grants access, or deletes, encrypts, locks or refuses an object.
+    ///
+    /// # Errors
+    /// If the bucket cannot be changed. The call can be repeated.
+    pub async fn prepare(&self, catalog: &Catalog, bucket: &Bucket) -> Result<(), CatalogError> {
+        self.set_versioning_and_tags(catalog, bucket).await?;
+        // After an earlier `finish`, copied versions would get the bucket's defaults.
+        if bucket.lock.is_some() {
+            Box::pin(catalog.set_object_lock(bucket, &BucketLock::default())).await?;
+        }
+        Box::pin(catalog.set_setting(bucket, Setting::BucketEncryption.spec().tag, None)).await
+    }
+
+    /// Applies all settings, once the objects are complete.
+    ///
+    /// # Errors
+    /// As [`BucketPlan::prepare`].
+    pub async fn finish(&self, catalog: &Catalog, bucket: &Bucket) -> Result<(), CatalogError> {
+        self.set_versioning_and_tags(catalog, bucket).await?;
+        // The access block limits the policy, and the policy the ACL.
+        for (setting, encoded) in &self.settings {
+            Box::pin(catalog.set_setting(bucket, setting.spec().tag, encoded.clone())).await?;
+        }
+        Box::pin(catalog.set_policy(bucket, self.policy.as_ref())).await?;
+        Box::pin(catalog.set_sharing(bucket, &self.sharing)).await?;
+        Box::pin(catalog.set_lifecycle(bucket, self.lifecycle.as_ref())).await?;
+        if let Some(quota) = self.quota {
+            Box::pin(catalog.set_bucket_quota(bucket, quota)).await?;
+        }
+        if self.has_lock {
+            Box::pin(catalog.set_object_lock(bucket, &self.lock)).await?;
+        }
+        Ok(())
+    }
+
+    async fn set_versioning_and_tags(
+        &self,
+        catalog: &Catalog,
+        bucket: &Bucket,
+    ) -> Result<(), CatalogError> {
+        // Neither versions nor object lock can be undone, even if the source's bucket was replaced.
+        if self.versioning != Versioning::Unversioned && bucket.lock.is_none() {
+            Box::pin(catalog.set_versioning(bucket, self.versioning)).await?;
+        }
+        Box::pin(catalog.set_bucket_tags(bucket, &self.tags)).await
+    }
+}
+
+/// Reads documents, and reports those that it cannot.
+struct Source<'a> {
+    bucket: &'a str,
+    documents: &'a BucketDocuments,
+    omissions: Vec<Omission>,
+}
+
+impl<'a> Source<'a> {
+    /// Some stores answer an unknown subresource with a listing, or with nothing.
+    fn document(&self, name: &str) -> Option<&'a [u8]> {
+        let document = self.documents.get(name)?;
+        let is_unset = document.trim_ascii().is_empty()
+            || name != "policy" && contains(document, "<ListBucketResult");
+        (!is_unset).then_some(document)
+    }
+
+    fn read<T>(&mut self, name: &str, read: impl FnOnce(&[u8]) -> Result<T, S3Error>) -> Option<T> {
+        self.translate(name, |document, _, _| read(document))
+    }
+
+    fn translate<T>(
+        &mut self,
+        name: &str,
+        translate: impl FnOnce(&[u8], &str, &mut Vec<Omission>) -> Result<T, S3Error>,
+    ) -> Option<T> {
+        let translated = translate(self.document(name)?, &self.item(name), &mut self.omissions);
+        translated
+            .map_err(|error| self.skip(name, &format!("not imported: {}", error.message)))
+            .ok()
+    }
+
+    fn report_unsupported(&mut self) {
+        const REASON: &str = "not imported: Ringfort does not have this feature";
+        for (name, marks) in UNSUPPORTED {
+            if self
+                .document(name)
+                .is_some_and(|document| marks.iter().any(|mark| contains(document, mark)))
+            {
+                self.skip(name, REASON);
+            }
+        }
+        // MinIO's answer has an example in a comment.
+        if self
+            .read("logging", |document| {
+                Element::parse(document, "BucketLoggingStatus")
+            })
+            .is_some_and(|it| it.is_set())
+        {
+            self.skip("logging", REASON);
+        }
+    }
+
+    /// With a default key that does not exist, every upload would fail.
+    async fn check_key(
+        &mut self,
+        catalog: &Catalog,
+        encryption: &mut BucketEncryption,
+    ) -> Result<(), CatalogError> {
+        let Some(default) = &mut encryption.default else {
+            return Ok(());
+        };
+        let Some(id) = &default.key_id else {
+            return Ok(());
+        };
+        let found = match KeyName::from_key_id(id) {
+            Ok(name) => catalog.kms().current(&name).await.map(drop),
+            Err(error) => Err(error),
+        };
+        match found {
+            Err(why @ (KmsError::NoSuchKey(_) | KmsError::Invalid(_))) => {
+                self.skip(
+                    "encryption",
+                    &format!("new objects use the master key, because {why}"),
+                );
+                default.key_id = None;
+                Ok(())
+            }
+            found => Ok(found?),
+        }
+    }
+
+    /// ACLs stay off, unless the source has turned them on or the bucket needs its own.
+    fn sharing(&mut self, account: &str) -> Sharing {
+        let list = self.translate("acl", |document, item, omissions| {
+            access::access_list(document, account, item, omissions)
+        });
+        let ownership = self.read("ownershipControls", xml::ownership::read_ownership);
+        match list.filter(AccessList::is_public) {
+            Some(list) if ownership != Some(ObjectOwnership::BucketOwnerEnforced) => {
+                Sharing { ownership, list }
+            }
+            _ => Sharing::new(ownership.unwrap_or_default(), account),
+        }
+    }
+
+    fn item(&self, name: &str) -> String {
+        format!("bucket {}: {name}", self.bucket)
+    }
+
+    fn skip(&mut self, name: &str, reason: &str) {
+        self.omissions
+            .push(Omission::skipped(&self.item(name), reason));
+    }
+}
+
+fn contains(document: &[u8], mark: &str) -> bool {
+    String::from_utf8_lossy(document).contains(mark)
+}
+
+fn versioning(
+    document: &[u8],
+    item: &str,
+    omissions: &mut Vec<Omission>,
+) -> Result<Versioning, S3Error> {
+    let root = Element::parse(document, "VersioningConfiguration")?;
+    for extra in root
+        .children
+        .iter()
+        .filter(|it| it.name != "Status" && it.is_set())
+    {
+        let what = format!("{} {}", extra.name, extra.text_at(&["Prefix"]));
+        omissions.push(Omission::skipped(
+            item,
+            format!("left out {}, which Ringfort does not have", what.trim_end()),
+        ));
+    }
+    Ok(match root.text_at(&["Status"]) {
+        "Enabled" => Versioning::Enabled,
+        "Suspended" => Versioning::Suspended,
+        _ => Versioning::Unversioned,
+    })
+}
+
+/// The objects keep their locks even if the default cannot be read.
+fn object_lock(
+    document: &[u8],
+    item: &str,
+    omissions: &mut Vec<Omission>,
+) -> Result<Option<BucketLock>, S3Error> {
+    let mut root = Element::parse(document, "ObjectLockConfiguration")?;
+    root.children.retain(Element::is_set);
+    if root.children.is_empty() {
+        return Ok(None);
+    }
+    Ok(Some(
+        xml::object_lock::read_configuration(root.to_xml().as_bytes()).unwrap_or_else(|error| {
+            omissions.push(Omission::skipped(
+                item,
+                format!("left out the default retention: {}", error.message),
+            ));
+            BucketLock::default()
+        }),
+    ))
+}
+
+fn quota(document: &[u8], item: &str, omissions: &mut Vec<Omission>) -> Result<Quota, S3Error> {
+    #[derive(Default, Deserialize)]
+    #[serde(default)]
+    struct Written {
+        quota: u64,
+        size: u64,
+        rate: u64,
+        requests: u64,
+        quotatype: String,
+    }
+    let invalid = |why: String| S3Error::with_message(ErrorCode::InvalidArgument, why);
+    let written: Written =
+        serde_json::from_slice(document).map_err(|error| invalid(error.to_string()))?;
+    if !["", "hard"].contains(&written.quotatype.as_str()) {
+        return Err(invalid(format!(
+            "Ringfort has no {} quotas",
+            written.quotatype
+        )));
+    }
+    if written.rate > 0 || written.requests > 0 {
+        omissions.push(Omission::skipped(
+            item,
+            "left out its rate limits: set them with `ringfort bucket`",
+        ));
+    }
+    Ok(Quota {
+        objects: None,
+        bytes: [written.size, written.quota]
+            .into_iter()
+            .find(|bytes| *bytes > 0),
+    })
+}

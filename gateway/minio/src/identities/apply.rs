@@ -1,0 +1,227 @@
+//! Writes a plan to the catalog. A key is created only after all that restricts it, and removed before.
+
+use super::IamTarget;
+use super::existing::Existing;
+use super::keys::PlannedKey;
+use super::plan::{Plan, PlannedIdentity};
+use crate::policy::document;
+use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::{
+    Catalog, CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights,
+    NewIdentity, NewKey, Role,
+};
+use std::collections::BTreeMap;
+
+const INLINE_POLICY: &str = "minio";
+
+pub(super) async fn apply(
+    catalog: &Catalog,
+    target: &IamTarget<'_>,
+    plan: &Plan,
+    existing: &Existing,
+) -> Result<(), CatalogError> {
+    let mut writer = Writer {
+        catalog,
+        account: target.account,
+        path: target.path(),
+        policies: BTreeMap::new(),
+        groups: BTreeMap::new(),
+    };
+    match writer.write(plan, existing).await {
+        Ok(()) => catalog.settle_keys().await,
+        Err(IdentityError::Catalog(error)) => Err(error),
+        // Somebody changed the account meanwhile. The next plan allows for that.
+        Err(error) => Err(CatalogError::Invalid(error.to_string())),
+    }
+}
+
+struct Writer<'a> {
+    catalog: &'a Catalog,
+    account: &'a str,
+    path: String,
+    /// What has been written, by name.
+    policies: BTreeMap<String, IdentityRef>,
+    groups: BTreeMap<String, IdentityRef>,
+}
+
+impl Writer<'_> {
+    async fn write(&mut self, plan: &Plan, existing: &Existing) -> Result<(), IdentityError> {
+        let (catalog, account) = (self.catalog, self.account);
+        Box::pin(self.remove_stale(plan, existing)).await?;
+        for (name, text) in &plan.policies {
+            let policy = match existing.own_policies.get(name) {
+                Some(policy) if policy.document() == text => policy.clone(),
+                Some(_) => {
+                    catalog
+                        .add_policy_version(account, name, text, true, true)
+                        .await?
+                }
+                None => {
+                    catalog
+                        .create_policy(account, self.named(name), "Imported from MinIO", text)
+                        .await?
+                }
+            };
+            self.audit("ImportPolicy", name);
+            self.policies.insert(
+                name.clone(),
+                IdentityRef {
+                    name: policy.name,
+                    id: policy.id,
+                },
+            );
+        }
+        for (name, planned) in &plan.groups {
+            let group = catalog
+                .put_identity(
+                    account,
+                    IdentityKind::Group,
+                    self.named(name),
+                    self.rights(planned),
+                )
+                .await?;
+            self.audit("ImportGroup", name);
+            self.groups.insert(
+                name.clone(),
+                IdentityRef {
+                    name: group.name,
+                    id: group.id,
+                },
+            );
+        }
+        for (name, planned) in &plan.users {
+            let user = catalog
+                .put_identity(
+                    account,
+                    IdentityKind::User,
+                    self.named(name),
+                    self.rights(planned),
+                )
+                .await?;
+            self.audit("ImportUser", name);
+            for (id, key) in &planned.keys {
+                Box::pin(self.put_key(&user, id, key)).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes what the source has lost since an earlier attempt. Whoever links to it goes first, and is created again.
+    async fn remove_stale(&self, plan: &Plan, existing: &Existing) -> Result<(), IdentityError> {
+        let (catalog, account) = (self.catalog, self.account);
+        let is_current = |identity: &Identity, planned: &BTreeMap<String, PlannedIdentity>| {
+            planned.get(&identity.name).is_some_and(|planned| {
+                identity.keys.iter().all(|id| planned.keys.contains_key(id))
+                    && identity
+                        .attached
+                        .iter()
+                        .all(|link| plan.policies.contains_key(&link.name))
+            })
+        };
+        let mut stale_groups = Vec::from_iter(&existing.own_groups);
+        stale_groups.retain(|group| !is_current(group, &plan.groups));
+        for user in &existing.own_users {
+            let has_stale_group = user
+                .groups
+                .iter()
+                .any(|link| stale_groups.iter().any(|group| group.id == link.id));
+            if has_stale_group || !is_current(user, &plan.users) {
+                // One by one: a key that outlived its user would count as somebody else's.
+                for id in &user.keys {
+                    catalog.delete_user_key(user, id).await?;
+                }
+                catalog
+                    .purge_identity(account, IdentityKind::User, &user.name)
+                    .await?;
+                self.audit("DeleteUser", &user.name);
+            }
+        }
+        for group in stale_groups {
+            catalog
+                .purge_identity(account, IdentityKind::Group, &group.name)
+                .await?;
+            self.audit("DeleteGroup", &group.name);
+        }
+        for name in existing.own_policies.keys() {
+            if plan.policies.contains_key(name) {
+                continue;
+            }
+            match catalog.delete_policy(account, name).await {
+                Ok(()) => self.audit("DeletePolicy", name),
+                // An administrator has given it to somebody else.
+                Err(IdentityError::DeleteConflict(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+
+    async fn put_key(
+        &self,
+        user: &Identity,
+        id: &str,
+        key: &PlannedKey,
+    ) -> Result<(), IdentityError> {
+        let create = || {
+            let new = NewKey {
+                id: Some(id.to_owned()),
+                secret: Some(key.secret.clone()),
+                ..NewKey::drawn(Role::ByPolicy)
+            };
+            self.catalog
+                .create_user_key(self.account, &user.name, new, key.terms.clone())
+        };
+        let stored = match create().await {
+            Err(IdentityError::Catalog(CatalogError::KeyExists)) => {
+                // This deletes the key only if it is this user's.
+                self.catalog.delete_user_key(user, id).await?;
+                create().await?
+            }
+            created => created?,
+        };
+        if stored.terms.is_inactive != key.terms.is_inactive {
+            self.catalog
+                .set_key_active(id, !key.terms.is_inactive)
+                .await?;
+        }
+        self.audit("ImportAccessKey", id);
+        Ok(())
+    }
+
+    fn named(&self, name: &str) -> NewIdentity {
+        NewIdentity {
+            name: name.to_owned(),
+            path: Some(self.path.clone()),
+            tags: Vec::new(),
+        }
+    }
+
+    fn rights(&self, planned: &PlannedIdentity) -> IdentityRights {
+        let inline = (!planned.inline.is_empty())
+            .then(|| (INLINE_POLICY.to_owned(), document::write(&planned.inline)));
+        IdentityRights {
+            inline: inline.into_iter().collect(),
+            attached: planned
+                .policies
+                .iter()
+                .map(|name| self.policies[name].clone())
+                .collect(),
+            groups: planned
+                .groups
+                .iter()
+                .map(|name| self.groups[name].clone())
+                .collect(),
+        }
+    }
+
+    fn audit(&self, action: &str, what: &str) {
+        AuditEvent {
+            by: "import",
+            account: self.account,
+            action,
+            what,
+            ..AuditEvent::default()
+        }
+        .write();
+    }
+}

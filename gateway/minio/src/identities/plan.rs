@@ -1,0 +1,432 @@
+//! Decides what to create. Pure.
+//!
+//! A user comes with all of its policies and groups, or not at all: any of them may hold a denial.
+
+use super::existing::Existing;
+use super::keys::{Parent, PlannedKey, service_terms, uses_user_name};
+use super::names::Names;
+use super::{IamReport, IamTarget};
+use crate::export::{Mapping, ServiceAccount};
+use crate::policy::{ARN, Holder, Listings, Translation, document, initiator_denials};
+use crate::{IamExport, Omission};
+use ringfort_catalog::{KEYS_MAX, KeyTerms, LINKS_MAX};
+use ringfort_policy::POLICY_BYTES_MAX;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Every MinIO has these. They are carried over only if somebody uses them.
+const BUILT_IN: [&str; 6] = [
+    "consoleAdmin",
+    "diagnostics",
+    "readonly",
+    "readwrite",
+    "tablesAdmin",
+    "writeonly",
+];
+const EXISTS: &str = "the name already exists here, and stays as it is";
+const EXTERNAL: &str =
+    "it belongs to LDAP or OpenID Connect: give these people a role with `ringfort role`";
+
+/// Everything to create, by its name here.
+#[derive(Default)]
+pub(super) struct Plan {
+    pub(super) policies: BTreeMap<String, String>,
+    pub(super) groups: BTreeMap<String, PlannedIdentity>,
+    pub(super) users: BTreeMap<String, PlannedIdentity>,
+    pub(super) report: IamReport,
+}
+
+#[derive(Default)]
+pub(super) struct PlannedIdentity {
+    /// The statements for what MinIO did without a policy.
+    pub(super) inline: Vec<Value>,
+    pub(super) policies: BTreeSet<String>,
+    pub(super) groups: BTreeSet<String>,
+    pub(super) keys: BTreeMap<String, PlannedKey>,
+}
+
+impl Plan {
+    pub(super) fn new(export: &IamExport, target: &IamTarget<'_>, existing: &Existing) -> Self {
+        let mut memberships = BTreeMap::<_, Vec<_>>::new();
+        for (name, group) in &export.groups {
+            for member in group.members.iter().flatten() {
+                memberships
+                    .entry(member.as_str())
+                    .or_default()
+                    .push(name.as_str());
+            }
+        }
+        let mut planner = Planner {
+            export,
+            target,
+            existing,
+            memberships,
+            user_names: existing.user_names.clone(),
+            group_names: existing.group_names.clone(),
+            policy_names: existing.policy_names.clone(),
+            policies: BTreeMap::new(),
+            groups: BTreeMap::new(),
+            parents: BTreeMap::new(),
+            boundary: None,
+            plan: Self::default(),
+        };
+        planner.add_users();
+        planner.add_unused();
+        planner.report_external();
+        planner.plan
+    }
+}
+
+struct Planner<'a> {
+    export: &'a IamExport,
+    target: &'a IamTarget<'a>,
+    existing: &'a Existing,
+    memberships: BTreeMap<&'a str, Vec<&'a str>>,
+    user_names: Names,
+    group_names: Names,
+    policy_names: Names,
+    /// What has been planned, by its name in MinIO, with its name here.
+    policies: BTreeMap<&'a str, (String, Translation)>,
+    groups: BTreeMap<&'a str, String>,
+    parents: BTreeMap<&'a str, (String, Parent<'a>)>,
+    /// The name of the policy that denies the account's other buckets.
+    boundary: Option<String>,
+    plan: Plan,
+}
+
+impl<'a> Planner<'a> {
+    fn add_users(&mut self) {
+        let export = self.export;
+        for name in export.users.keys() {
+            let added = if self.existing.user_names.is_taken(name) {
+                Err(EXISTS.to_owned())
+            } else {
+                self.add_user(name)
+            };
+            self.report("user", name, added);
+        }
+        if let Some(root) = self.root_user()
+            && export
+                .service_accounts
+                .values()
+                .any(|account| account.parent == root)
+        {
+            let added = self.add_root(root);
+            self.report("user", root, added);
+        }
+        for (id, account) in &export.service_accounts {
+            let added = self.add_service_account(id, account);
+            self.report("service account", id, added);
+        }
+    }
+
+    /// Those whose name is taken are not worth another one.
+    fn add_unused(&mut self) {
+        let export = self.export;
+        for name in export.groups.keys() {
+            let exists = self.existing.group_names.is_taken(name)
+                && !self.groups.contains_key(name.as_str());
+            let added = if exists {
+                Err(EXISTS.to_owned())
+            } else {
+                self.add_group(name).map(drop)
+            };
+            self.report("group", name, added);
+        }
+        for name in export
+            .policies
+            .keys()
+            .filter(|name| !BUILT_IN.contains(&name.as_str()))
+        {
+            let exists = self.existing.policy_names.is_taken(name)
+                && !self.policies.contains_key(name.as_str());
+            let added = if exists {
+                Err(EXISTS.to_owned())
+            } else {
+                self.add_policy(name).map(drop)
+            };
+            self.report("policy", name, added);
+        }
+    }
+
+    fn report_external(&mut self) {
+        let export = self.export;
+        let users: BTreeSet<_> = export
+            .user_policies
+            .keys()
+            .chain(export.external_policies.keys())
+            .collect();
+        for name in users
+            .into_iter()
+            .filter(|name| !export.users.contains_key(*name))
+        {
+            self.report("user", name, Err(EXTERNAL.to_owned()));
+        }
+        for name in export
+            .group_policies
+            .keys()
+            .filter(|name| !export.groups.contains_key(*name))
+        {
+            self.report("group", name, Err(EXTERNAL.to_owned()));
+        }
+        if let Some(root) = self
+            .root_user()
+            .filter(|root| !self.existing.key_ids.contains(*root))
+        {
+            let reason = "MinIO does not export its root user. If applications use that key, create it with `ringfort key create`";
+            self.note("user", root, reason);
+        }
+    }
+
+    /// The source's key works. So if it belongs to no exported user, it belongs to root. Other unknown parents may be former roots.
+    fn root_user(&self) -> Option<&'a str> {
+        let owner = match self.export.service_accounts.get(self.target.source_key) {
+            Some(account) if account.is_external() => return None,
+            Some(account) => &account.parent,
+            None => self.target.source_key,
+        };
+        (!self.export.users.contains_key(owner)).then_some(owner)
+    }
+
+    fn add_user(&mut self, source: &'a str) -> Result<(), String> {
+        let export = self.export;
+        let user = &export.users[source];
+        let groups = self.memberships.get(source).cloned().unwrap_or_default();
+        let mut planned = self.with_policies(export.user_policies.get(source))?;
+        planned.policies.extend(self.boundary()?);
+        for group in &groups {
+            planned.groups.insert(
+                self.add_group(group)
+                    .map_err(|why| format!("its group {group}: {why}"))?,
+            );
+        }
+        if planned.groups.len() > LINKS_MAX {
+            return Err(format!("a user can be in at most {LINKS_MAX} groups"));
+        }
+        let mappings = groups
+            .iter()
+            .filter_map(|group| export.group_policies.get(*group))
+            .chain(export.user_policies.get(source));
+        let (names, policies): (Vec<_>, Vec<_>) = mappings
+            .flat_map(Mapping::names)
+            .filter_map(|name| self.policies.get(name))
+            .map(|(name, policy)| (name, policy))
+            .unzip();
+        planned.inline = initiator_denials(&policies);
+        if document::write(&planned.inline).len() > POLICY_BYTES_MAX {
+            return Err("its policies name too many resources for multipart uploads".to_owned());
+        }
+        let name = self.user_names.claim(source)?;
+        let is_renamed = name != source;
+        if is_renamed
+            && names
+                .iter()
+                .any(|name| uses_user_name(&self.plan.policies[*name]))
+        {
+            return Err("its policies depend on its name, which is invalid here or differs from another only in case".to_owned());
+        }
+        let mut parent = Parent {
+            is_enabled: user.status.is_enabled(),
+            is_renamed,
+            groups,
+            listings: Listings::default(),
+        };
+        for policy in policies {
+            parent.listings.add(policy.listings);
+        }
+        let terms = KeyTerms {
+            is_inactive: !parent.is_enabled,
+            ..KeyTerms::default()
+        };
+        let key = PlannedKey::new(source, &user.secret_key, terms, self.existing);
+        self.report(
+            "the key of user",
+            source,
+            key.map(|key| drop(planned.keys.insert(source.to_owned(), key))),
+        );
+        self.plan.report.users += 1;
+        self.insert_user(source, name, planned, parent);
+        Ok(())
+    }
+
+    /// A user without a key of its own, to hold root's service accounts.
+    fn add_root(&mut self, source: &'a str) -> Result<(), String> {
+        let planned = PlannedIdentity {
+            inline: vec![json!({"Effect": "Allow", "Action": "s3:*", "Resource": "*"})],
+            policies: self.boundary()?.into_iter().collect(),
+            ..PlannedIdentity::default()
+        };
+        let name = self.user_names.claim(source)?;
+        let parent = Parent {
+            is_enabled: true,
+            is_renamed: name != source,
+            groups: Vec::new(),
+            listings: Listings::default(),
+        };
+        self.insert_user(source, name, planned, parent);
+        Ok(())
+    }
+
+    fn insert_user(
+        &mut self,
+        source: &'a str,
+        name: String,
+        planned: PlannedIdentity,
+        parent: Parent<'a>,
+    ) {
+        self.note_name("user", source, &name);
+        self.plan.users.insert(name.clone(), planned);
+        self.parents.insert(source, (name, parent));
+    }
+
+    fn add_service_account(&mut self, id: &str, account: &ServiceAccount) -> Result<(), String> {
+        if account.is_external() {
+            return Err(EXTERNAL.to_owned());
+        }
+        if self.export.users.contains_key(id) {
+            return Err("a user has the same key id".to_owned());
+        }
+        let Some((user, parent)) = self.parents.get(account.parent.as_str()) else {
+            let is_exported = self.export.users.contains_key(&account.parent);
+            let advice = if is_exported {
+                ""
+            } else {
+                ". If that is MinIO's root user, import with its key"
+            };
+            return Err(format!(
+                "its user {} is not imported{advice}",
+                account.parent
+            ));
+        };
+        let terms = service_terms(
+            account,
+            parent,
+            &format!("service account {id}"),
+            &mut self.plan.report.omissions,
+        )?;
+        let keys = &mut self.plan.users.entry(user.clone()).or_default().keys;
+        if keys.len() >= KEYS_MAX {
+            return Err(format!("a user can have at most {KEYS_MAX} access keys"));
+        }
+        keys.insert(
+            id.to_owned(),
+            PlannedKey::new(id, &account.secret_key, terms, self.existing)?,
+        );
+        self.plan.report.service_accounts += 1;
+        Ok(())
+    }
+
+    fn add_group(&mut self, source: &'a str) -> Result<String, String> {
+        if let Some(name) = self.groups.get(source) {
+            return Ok(name.clone());
+        }
+        let mut planned = self.with_policies(self.export.group_policies.get(source))?;
+        let name = self.group_names.claim(source)?;
+        if !self.export.groups[source].status.is_enabled() {
+            planned.inline.push(document::deny_all("DisabledGroup"));
+            self.note(
+                "group",
+                source,
+                "it is disabled, so its members are denied everything, as in MinIO",
+            );
+        }
+        self.note_name("group", source, &name);
+        self.plan.report.groups += 1;
+        self.plan.groups.insert(name.clone(), planned);
+        self.groups.insert(source, name.clone());
+        Ok(name)
+    }
+
+    /// Like MinIO, this ignores the names of deleted policies.
+    fn with_policies(&mut self, mapping: Option<&'a Mapping>) -> Result<PlannedIdentity, String> {
+        let (export, mut planned) = (self.export, PlannedIdentity::default());
+        for name in mapping
+            .into_iter()
+            .flat_map(Mapping::names)
+            .filter(|name| export.policies.contains_key(*name))
+        {
+            planned.policies.insert(
+                self.add_policy(name)
+                    .map_err(|why| format!("its policy {name}: {why}"))?,
+            );
+        }
+        // One place is kept for the boundary.
+        if planned.policies.len() >= LINKS_MAX {
+            return Err(format!("it has {LINKS_MAX} or more policies"));
+        }
+        Ok(planned)
+    }
+
+    fn add_policy(&mut self, source: &'a str) -> Result<String, String> {
+        if let Some((name, _)) = self.policies.get(source) {
+            return Ok(name.clone());
+        }
+        let name = self.policy_names.claim(source)?;
+        self.note_name("policy", source, &name);
+        let omissions = &mut self.plan.report.omissions;
+        let translation = Translation::new(
+            &self.export.policies[source],
+            Holder::Identity,
+            &format!("policy {source}"),
+            omissions,
+        );
+        self.plan.report.policies += 1;
+        self.plan
+            .policies
+            .insert(name.clone(), translation.document());
+        self.policies.insert(source, (name.clone(), translation));
+        Ok(name)
+    }
+
+    /// A policy for "all buckets" meant MinIO's, not those that the account already has.
+    fn boundary(&mut self) -> Result<Option<String>, String> {
+        if self.boundary.is_some() || self.existing.other_buckets.is_empty() {
+            return Ok(self.boundary.clone());
+        }
+        let deny = |element: &str, buckets: &[String]| {
+            let arns: Vec<_> = buckets
+                .iter()
+                .flat_map(|name| [format!("{ARN}{name}"), format!("{ARN}{name}/*")])
+                .collect();
+            let text =
+                document::write(&[json!({"Effect": "Deny", "Action": "s3:*", element: arns})]);
+            (!arns.is_empty() && text.len() <= POLICY_BYTES_MAX).then_some(text)
+        };
+        let text = deny("Resource", &self.existing.other_buckets)
+            .or_else(|| deny("NotResource", self.target.buckets))
+            .ok_or(
+                "the account has too many other buckets to deny them: import into a new account",
+            )?;
+        let name = self.policy_names.claim("minio-other-buckets")?;
+        self.note("policy", &name, "added to every imported user: it denies the account's buckets that are not part of this import");
+        self.plan.policies.insert(name.clone(), text);
+        self.boundary = Some(name);
+        Ok(self.boundary.clone())
+    }
+
+    fn report(&mut self, kind: &str, name: &str, added: Result<(), String>) {
+        if let Err(why) = added {
+            self.plan.report.omissions.push(Omission::skipped(
+                &format!("{kind} {name}"),
+                format!("not imported: {why}"),
+            ));
+        }
+    }
+
+    fn note_name(&mut self, kind: &str, source: &str, name: &str) {
+        if source != name {
+            self.note(
+                kind,
+                source,
+                &format!("named {name} here, because its own name is taken or invalid"),
+            );
+        }
+    }
+
+    fn note(&mut self, kind: &str, name: &str, reason: &str) {
+        self.plan
+            .report
+            .omissions
+            .push(Omission::note(&format!("{kind} {name}"), reason));
+    }
+}

@@ -1,0 +1,340 @@
+//! Translates MinIO's policies, so that they allow no request that MinIO denied. Pure.
+//!
+//! For each of Ringfort's permissions, it works out whether MinIO applied a statement to the same requests, on which resources
+//! and under which conditions. Permissions with the same answer form a new statement. In doubt, an `Allow` covers less, and a
+//! `Deny` more.
+
+mod actions;
+mod conditions;
+pub(crate) mod document;
+mod resources;
+
+use crate::Omission;
+pub(crate) use actions::Listings;
+use actions::{Permission, Scope, permissions};
+use document::{Conditions, Effect, Statement};
+pub(crate) use resources::ARN;
+use resources::{Resources, is_literal};
+use ringfort_policy::{POLICY_BYTES_MAX, Policy};
+use serde::Deserialize as _;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// Ringfort allows these to whoever started an upload. MinIO does not.
+const INITIATOR_ACTIONS: [&str; 2] = ["AbortMultipartUpload", "ListMultipartUploadParts"];
+
+/// Whose policy it is.
+#[derive(Clone, Copy)]
+pub(crate) enum Holder {
+    Identity,
+    /// With what its user's policies say about listings.
+    ServiceAccount(Listings),
+    /// MinIO applies a bucket's policy to anonymous requests only.
+    Bucket,
+}
+
+/// A translated policy.
+#[derive(Default)]
+pub(crate) struct Translation {
+    pub(crate) statements: Vec<Value>,
+    pub(crate) listings: Listings,
+    allows_uploads: bool,
+    /// Those of [`INITIATOR_ACTIONS`] that some statement does not allow along with uploads.
+    withheld: BTreeSet<&'static str>,
+    /// The resources on which each of them is allowed unconditionally.
+    granted: BTreeMap<&'static str, BTreeSet<String>>,
+}
+
+impl Translation {
+    /// Translates a policy. `item` names it in omissions.
+    pub(crate) fn new(
+        policy: &Value,
+        holder: Holder,
+        item: &str,
+        omissions: &mut Vec<Omission>,
+    ) -> Self {
+        Self::try_new(policy, holder, item, omissions).unwrap_or_else(|why| {
+            let denies = document::items(&policy["Statement"])
+                .iter()
+                .any(|it| it["Effect"] != "Allow");
+            let denies = denies && !matches!(holder, Holder::Bucket);
+            let result = if denies {
+                "denies everything"
+            } else {
+                "allows nothing"
+            };
+            omissions.push(Omission::skipped(
+                item,
+                format!("it cannot be translated ({why}), so it {result}"),
+            ));
+            Self {
+                statements: Vec::from_iter(denies.then(|| document::deny_all("NotTranslated"))),
+                ..Self::default()
+            }
+        })
+    }
+
+    fn try_new(
+        policy: &Value,
+        holder: Holder,
+        item: &str,
+        omissions: &mut Vec<Omission>,
+    ) -> Result<Self, String> {
+        if policy.to_string().len() > 2 * POLICY_BYTES_MAX {
+            return Err(format!(
+                "a policy can have at most {POLICY_BYTES_MAX} bytes"
+            ));
+        }
+        let mut translation = Self::default();
+        for (index, written) in document::items(&policy["Statement"]).iter().enumerate() {
+            let statement = Statement::deserialize(written).map_err(|error| error.to_string())?;
+            translation.add(
+                &statement,
+                holder,
+                &format!("{item}, statement {}", index + 1),
+                omissions,
+            );
+        }
+        if matches!(holder, Holder::Bucket) {
+            for statement in &mut translation.statements {
+                statement["Principal"] = json!("*");
+                statement["Condition"]["StringEquals"]["aws:PrincipalType"] = json!("Anonymous");
+            }
+        } else {
+            if translation.allows_uploads {
+                translation.statements.extend(upload_headers());
+            }
+            Policy::parse_of_identity(&translation.document())
+                .map_err(|error| error.to_string())?;
+        }
+        Ok(translation)
+    }
+
+    /// The policy of an identity or a key.
+    pub(crate) fn document(&self) -> String {
+        if self.statements.is_empty() {
+            // A policy needs a statement.
+            return document::write(&[
+                json!({"Sid": "Nothing", "Effect": "Allow", "NotAction": "*", "Resource": "*"}),
+            ]);
+        }
+        document::write(&self.statements)
+    }
+
+    fn add(
+        &mut self,
+        statement: &Statement,
+        holder: Holder,
+        item: &str,
+        omissions: &mut Vec<Omission>,
+    ) {
+        let (is_allow, is_of_bucket) = (
+            statement.effect == Effect::Allow,
+            matches!(holder, Holder::Bucket),
+        );
+        if is_of_bucket && !document::is_everyone(&statement.principal) {
+            omissions.push(Omission::note(
+                item,
+                "left out, because MinIO ignores statements for named principals",
+            ));
+            return;
+        }
+        let parent = match holder {
+            Holder::ServiceAccount(parent) => parent,
+            Holder::Identity | Holder::Bucket => Listings::default(),
+        };
+        let mut inexact = BTreeSet::new();
+        let resources = resources_of(statement, is_of_bucket, &mut inexact);
+        let mut groups = BTreeMap::<Conditions, Vec<Permission>>::new();
+        for permission in permissions().filter(|it| statement.covers(*it, parent)) {
+            // MinIO lets no anonymous request change a retention.
+            if is_allow && is_of_bucket && permission.name == "PutObjectRetention" {
+                continue;
+            }
+            if let Some(conditions) =
+                conditions::translate(statement, permission.name, &mut inexact)
+            {
+                groups.entry(conditions).or_default().push(permission);
+            }
+        }
+        for (conditions, group) in &groups {
+            self.write(statement, group, &resources, conditions);
+        }
+        if is_allow {
+            self.record_grants(statement, &resources);
+            let foreign = statement.foreign_actions();
+            if !foreign.is_empty() {
+                omissions.push(Omission::skipped(
+                    item,
+                    format!("left out {}, which only MinIO has", foreign.join(", ")),
+                ));
+            }
+        }
+        let result = if is_allow {
+            "allows less"
+        } else {
+            "denies more"
+        };
+        let reasons = inexact
+            .iter()
+            .map(|what| format!("{what} means something else here, so the statement {result}"));
+        omissions.extend(reasons.map(|reason| Omission::skipped(item, reason)));
+    }
+
+    /// Writes the statements for permissions that have the same conditions.
+    fn write(
+        &mut self,
+        source: &Statement,
+        group: &[Permission],
+        resources: &Resources,
+        conditions: &Conditions,
+    ) {
+        let mut push = |scope: Option<Scope>, patterns: BTreeSet<String>| {
+            let is_in_scope = |it: &Permission| scope.is_none_or(|scope| scope == it.scope);
+            let mut actions: BTreeSet<_> = group
+                .iter()
+                .copied()
+                .filter(is_in_scope)
+                .map(|it| format!("s3:{}", it.name))
+                .collect();
+            if actions.is_empty() || patterns.is_empty() && !resources.is_negated {
+                return;
+            }
+            let has_only_buckets = scope == Some(Scope::Bucket)
+                && !resources.is_negated
+                && patterns.iter().all(|it| is_literal(it));
+            if (scope.is_none() || has_only_buckets)
+                && actions.len() == permissions().filter(is_in_scope).count()
+            {
+                actions = BTreeSet::from(["s3:*".to_owned()]);
+            }
+            let mut statement = json!({"Effect": source.effect, "Action": actions});
+            if patterns.is_empty() {
+                statement["Resource"] = json!("*");
+            } else {
+                statement[if resources.is_negated {
+                    "NotResource"
+                } else {
+                    "Resource"
+                }] = arns(&patterns);
+            }
+            if !conditions.is_empty() {
+                statement["Condition"] = json!(conditions);
+            }
+            if !source.sid.is_empty() {
+                statement["Sid"] = json!(source.sid);
+            }
+            self.statements.push(statement);
+        };
+        if let Some(patterns) = resources.whole_buckets() {
+            return push(None, patterns);
+        }
+        for scope in [Scope::Bucket, Scope::Object, Scope::ObjectByBucket] {
+            push(Some(scope), resources.translate(scope));
+        }
+    }
+
+    fn record_grants(&mut self, statement: &Statement, resources: &Resources) {
+        self.listings.add(statement.listings());
+        let allows_uploads = statement.names("PutObject");
+        self.allows_uploads |= allows_uploads;
+        let is_plain =
+            !resources.is_negated && statement.condition.as_ref().is_none_or(BTreeMap::is_empty);
+        for action in INITIATOR_ACTIONS {
+            if !statement.names(action) {
+                self.withheld.extend(allows_uploads.then_some(action));
+            } else if is_plain {
+                self.granted
+                    .entry(action)
+                    .or_default()
+                    .extend(resources.translate(Scope::Object));
+            }
+        }
+    }
+}
+
+/// Denials that keep a user with these policies from gaining [`INITIATOR_ACTIONS`].
+pub(crate) fn initiator_denials(policies: &[&Translation]) -> Vec<Value> {
+    let is_withheld = |action: &&str| policies.iter().any(|it| it.withheld.contains(*action));
+    let deny = |action: &str| {
+        let granted: BTreeSet<String> = policies
+            .iter()
+            .filter_map(|it| it.granted.get(action))
+            .flatten()
+            .cloned()
+            .collect();
+        let (element, resources) = if granted.is_empty() {
+            ("Resource", json!("*"))
+        } else {
+            ("NotResource", arns(&granted))
+        };
+        json!({"Sid": "NotImpliedByPutObject", "Effect": "Deny", "Action": format!("s3:{action}"), element: resources})
+    };
+    INITIATOR_ACTIONS
+        .into_iter()
+        .filter(is_withheld)
+        .map(deny)
+        .collect()
+}
+
+/// In MinIO, an upload with tags or a private ACL needs only `s3:PutObject`. These statements allow nothing without that.
+fn upload_headers() -> [Value; 2] {
+    let is_upload = json!({"s3:ObjectCreationOperation": "true"});
+    let is_private = json!({"s3:x-amz-acl": ["private", "bucket-owner-full-control"]});
+    let allow = |action: &str, condition: Value| json!({"Effect": "Allow", "Action": action, "Resource": "*", "Condition": condition});
+    [
+        allow("s3:PutObjectTagging", json!({"Bool": is_upload})),
+        allow(
+            "s3:PutObjectAcl",
+            json!({"Bool": is_upload, "StringEquals": is_private}),
+        ),
+    ]
+}
+
+fn resources_of(
+    statement: &Statement,
+    is_of_bucket_policy: bool,
+    inexact: &mut BTreeSet<String>,
+) -> Resources {
+    let is_deny = statement.effect == Effect::Deny;
+    let is_negated = !statement.not_resource.is_empty();
+    // Exactly one of the two lists is valid.
+    let is_unclear = is_negated != statement.resource.is_empty();
+    if is_unclear || is_deny && statement.may_be_administrative() && !is_of_bucket_policy {
+        let patterns = Vec::from_iter(is_deny.then(|| "*".to_owned()));
+        return Resources {
+            patterns,
+            is_negated: false,
+            restricts: is_deny,
+            is_of_bucket_policy,
+        };
+    }
+    let restricts = is_deny != is_negated;
+    let written = statement.resource.iter().chain(&statement.not_resource);
+    let patterns = written
+        .filter_map(|arn| {
+            arn.strip_prefix(ARN)
+                .or(arn.starts_with('*').then_some(arn.as_str()))
+        })
+        .filter_map(|pattern| {
+            conditions::variables(pattern).or_else(|| {
+                inexact.insert(format!("the variable in {pattern}"));
+                let (fixed, _) = pattern.split_once("${")?;
+                restricts.then(|| format!("{fixed}*"))
+            })
+        })
+        .collect();
+    Resources {
+        patterns,
+        is_negated,
+        restricts,
+        is_of_bucket_policy,
+    }
+}
+
+fn arns(patterns: &BTreeSet<String>) -> Value {
+    patterns
+        .iter()
+        .map(|pattern| format!("{ARN}{pattern}"))
+        .collect()
+}

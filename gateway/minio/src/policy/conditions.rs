@@ -1,0 +1,157 @@
+//! Translates conditions and variables.
+//!
+//! The operators compare alike. The stores differ in which requests have a key, and in the result for those that do not.
+
+use super::document::{Conditions, Effect, Statement, strings};
+use ringfort_policy::matches_wildcards;
+use std::collections::BTreeSet;
+
+/// When MinIO gives a condition key a value.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Presence {
+    /// For the same requests as Ringfort.
+    Same,
+    /// Always: it is empty where Ringfort has none.
+    Always,
+    /// For only some of the requests for which Ringfort does.
+    Rarer,
+}
+
+/// `None`: the key has other values here.
+#[rustfmt::skip]
+fn presence(key: &str, permission: &str) -> Option<Presence> {
+    Some(match key.split('/').next()? {
+        "aws:Referer" | "aws:UserAgent" | "aws:username" | "s3:versionid" | "s3:authType" | "s3:signatureversion" => Presence::Always,
+        "s3:signatureAge" | "s3:x-amz-content-sha256" | "s3:LocationConstraint" | "s3:object-lock-remaining-retention-days" =>
+            Presence::Rarer,
+        "s3:object-lock-legal-hold" if permission == "PutObjectLegalHold" => Presence::Rarer,
+        // For other requests, MinIO takes these from the request instead of the object.
+        "s3:ExistingObjectTag" if matches!(permission, "GetObject" | "GetObjectVersion" | "GetObjectTagging" | "GetObjectVersionTagging") =>
+            Presence::Same,
+        // For reads, MinIO takes these from the object instead of the request.
+        "s3:RequestObjectTag" | "s3:RequestObjectTagKeys" if permission.starts_with("Put") => Presence::Same,
+        "aws:CurrentTime" | "aws:EpochTime" | "aws:SecureTransport" | "aws:SourceIp" | "s3:prefix" | "s3:delimiter" | "s3:max-keys"
+        | "s3:object-lock-legal-hold" | "s3:object-lock-mode" | "s3:object-lock-retain-until-date" | "s3:x-amz-copy-source"
+        | "s3:x-amz-metadata-directive" | "s3:x-amz-server-side-encryption" | "s3:x-amz-server-side-encryption-aws-kms-key-id"
+        | "s3:x-amz-server-side-encryption-customer-algorithm" | "s3:x-amz-storage-class" => Presence::Same,
+        _ => return None,
+    })
+}
+
+/// The translation of one condition.
+enum Translated {
+    /// Operators with their values, all of which must hold for the key.
+    Tests(Vec<(String, Vec<String>)>),
+    Never,
+}
+
+/// The statement's conditions for one permission; `None`: the statement does not apply.
+///
+/// A condition without a translation fails in an `Allow`, and holds in a `Deny`. Its key is added to `inexact`.
+pub(super) fn translate(
+    statement: &Statement,
+    permission: &str,
+    inexact: &mut BTreeSet<String>,
+) -> Option<Conditions> {
+    let mut conditions = Conditions::new();
+    for (operator, keys) in statement.condition.iter().flatten() {
+        for (written, values) in keys {
+            let key = if written == "aws:userid" {
+                "aws:username"
+            } else {
+                written
+            };
+            let is_free = |(name, _): &(String, _)| {
+                conditions
+                    .get(name)
+                    .is_none_or(|keys| !keys.contains_key(key))
+            };
+            let translated = presence(key, permission).and_then(|presence| {
+                one(operator, key, &strings(values), presence, statement.effect)
+            });
+            match translated {
+                Some(Translated::Never) => return None,
+                Some(Translated::Tests(tests)) if tests.iter().all(is_free) => {
+                    for (name, values) in tests {
+                        conditions
+                            .entry(name)
+                            .or_default()
+                            .insert(key.to_owned(), values);
+                    }
+                }
+                Some(Translated::Tests(_)) | None => {
+                    inexact.insert(format!("the condition on {written}"));
+                    if statement.effect == Effect::Allow {
+                        return None;
+                    }
+                }
+            }
+        }
+    }
+    Some(conditions)
+}
+
+fn one(
+    operator: &str,
+    key: &str,
+    values: &[String],
+    presence: Presence,
+    effect: Effect,
+) -> Option<Translated> {
+    let values: Vec<_> = values
+        .iter()
+        .map(|value| variables(value))
+        .collect::<Option<_>>()?;
+    let (qualifier, name) = operator.split_once(':').unwrap_or(("", operator));
+    let (is_for_all, is_negated) = (qualifier == "ForAllValues", name.contains("Not"));
+    let asks_for_absence = name.ends_with("IfExists")
+        || name == "Null" && values.iter().any(|it| it.eq_ignore_ascii_case("true"));
+    if name == "Null" && presence == Presence::Always {
+        return Some(if asks_for_absence {
+            Translated::Never
+        } else {
+            Translated::Tests(Vec::new())
+        });
+    }
+    let is_text = name.starts_with("String") || name == "BinaryEquals";
+    let matches_empty =
+        |value: &String| value.is_empty() || name.contains("Like") && matches_wildcards(value, "");
+    // MinIO negates the whole test, with its qualifier.
+    let holds_if_absent = match presence {
+        Presence::Always if is_text => values.iter().any(matches_empty) != is_negated,
+        _ if is_text || name == "NotIpAddress" => is_for_all != is_negated,
+        _ => asks_for_absence,
+    };
+    // A value that MinIO did not see may only take rights away.
+    if presence == Presence::Rarer && holds_if_absent == (effect == Effect::Deny) {
+        return None;
+    }
+    let tests = if is_text && key == "s3:RequestObjectTagKeys" {
+        let qualifier = if holds_if_absent {
+            "ForAllValues"
+        } else {
+            "ForAnyValue"
+        };
+        vec![(format!("{qualifier}:{name}"), values)]
+    } else if holds_if_absent == (is_negated || asks_for_absence) {
+        vec![(name.to_owned(), values)]
+    } else if holds_if_absent {
+        vec![(format!("{name}IfExists"), values)]
+    } else {
+        vec![
+            (name.to_owned(), values),
+            ("Null".to_owned(), vec!["false".to_owned()]),
+        ]
+    };
+    Some(Translated::Tests(tests))
+}
+
+/// The text with its variables translated; `None`: one has another value here. In MinIO, a user's id is its name.
+pub(super) fn variables(text: &str) -> Option<String> {
+    let text = text.replace("${aws:userid}", "${aws:username}");
+    let is_exact = text
+        .split("${")
+        .skip(1)
+        .all(|rest| rest.starts_with("aws:username}"));
+    is_exact.then_some(text)
+}

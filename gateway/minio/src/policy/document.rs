@@ -1,0 +1,74 @@
+//! The JSON of policies: read as MinIO writes it, written as Ringfort reads it.
+
+use serde::{Deserialize, Deserializer};
+use serde_json::{Value, json};
+use std::collections::BTreeMap;
+
+/// Values by operator and key.
+pub(super) type Conditions = BTreeMap<String, BTreeMap<String, Vec<String>>>;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize, serde::Serialize)]
+pub(super) enum Effect {
+    Allow,
+    Deny,
+}
+
+/// An unknown element may be a restriction, so it makes the statement unreadable.
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase", deny_unknown_fields)]
+pub(super) struct Statement {
+    #[serde(default)]
+    pub(super) sid: String,
+    pub(super) effect: Effect,
+    #[serde(default)]
+    pub(super) principal: Value,
+    #[serde(default, deserialize_with = "read_strings")]
+    pub(super) action: Vec<String>,
+    #[serde(default, deserialize_with = "read_strings")]
+    pub(super) not_action: Vec<String>,
+    #[serde(default, deserialize_with = "read_strings")]
+    pub(super) resource: Vec<String>,
+    #[serde(default, deserialize_with = "read_strings")]
+    pub(super) not_resource: Vec<String>,
+    pub(super) condition: Option<BTreeMap<String, BTreeMap<String, Value>>>,
+}
+
+fn read_strings<'de, D: Deserializer<'de>>(deserializer: D) -> Result<Vec<String>, D::Error> {
+    Value::deserialize(deserializer).map(|value| strings(&value))
+}
+
+/// The items of a list, which may be written as its only item.
+pub(crate) fn items(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(items) => items,
+        one => std::slice::from_ref(one),
+    }
+}
+
+/// Sorted, because MinIO writes its sets in another order each time.
+pub(super) fn strings(value: &Value) -> Vec<String> {
+    let text = |item: &Value| {
+        item.as_str()
+            .map_or_else(|| item.to_string(), str::to_owned)
+    };
+    let mut texts: Vec<_> = items(value).iter().map(text).collect();
+    texts.sort();
+    texts
+}
+
+/// Whether a `Principal` includes anonymous requests.
+pub(crate) fn is_everyone(principal: &Value) -> bool {
+    let names = strings(principal.get("AWS").unwrap_or(principal));
+    names.iter().any(|name| name.trim_matches('*').is_empty())
+}
+
+/// A policy with these statements.
+pub(crate) fn write(statements: &[Value]) -> String {
+    json!({"Version": "2012-10-17", "Statement": statements}).to_string()
+}
+
+/// A statement that denies all of S3. Its `Sid` tells why.
+pub(crate) fn deny_all(sid: &str) -> Value {
+    json!({"Sid": sid, "Effect": "Deny", "Action": "s3:*", "Resource": "*"})
+}
