@@ -4,7 +4,8 @@
 //! shows them).
 
 use ringfort_ring::change::{Change, Drained, LayoutChange};
-use ringfort_ring::class::{ClassName, ClassRule};
+use ringfort_ring::class::{ClassName, ClassRule, STANDARD};
+use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeStanding};
 use ringfort_ring::level::Level;
@@ -95,13 +96,16 @@ pub enum WantedChange {
         /// To this one.
         to: u8,
     },
-    /// A storage class gets a meaning. Without replicas and zones, it means the same as `STANDARD`.
+    /// A storage class gets a meaning. Without replicas, code and zones, it means the same as `STANDARD`.
     Class {
         /// S3's name of the class.
         name: String,
         /// 1, 3 or 5; `None`: as many as the cluster has.
         #[serde(default)]
         replicas: Option<u8>,
+        /// The erasure code for new objects, such as `4+2`, or `none`. `STANDARD` can have one too.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        code: Option<String>,
         /// The zones that may hold its data; empty: all.
         #[serde(default)]
         zones: Vec<String>,
@@ -131,14 +135,14 @@ impl ChangeRequest {
             changes.extend(wanted.resolve(layout)?);
         }
         let mut classes = Vec::new();
-        for change in &changes {
-            if let Change::SetClass { name, .. } = change {
-                if classes.contains(name) {
+        for change in &self.changes {
+            if let WantedChange::Class { name, .. } = change {
+                if classes.contains(&name) {
                     return Err(format!(
                         "the class {name} is given twice: give its whole rule at once"
                     ));
                 }
-                classes.push(*name);
+                classes.push(name);
             }
         }
         match changes.len() {
@@ -195,20 +199,52 @@ impl WantedChange {
             Self::Class {
                 name,
                 replicas,
+                code,
                 zones,
-            } => Change::SetClass {
-                name: class_named(name)?,
-                rule: ClassRule {
-                    replicas: *replicas,
-                    zones: zones.clone(),
-                },
-            },
+            } => set_class(layout, name, *replicas, code.as_deref(), zones.clone())?,
             Self::Pause => Change::Pause,
             Self::Resume => Change::Resume,
             Self::Abort => Change::Abort,
         };
         Ok(vec![one])
     }
+}
+
+fn set_class(
+    layout: &Layout,
+    name: &str,
+    replicas: Option<u8>,
+    code: Option<&str>,
+    zones: Vec<String>,
+) -> Result<One, String> {
+    let code = code
+        .filter(|code| *code != "none")
+        .map(str::parse::<Code>)
+        .transpose()
+        .map_err(|why| why.to_string())?;
+    if code.is_some() && replicas.is_some() {
+        return Err(format!("give {name:.64} replicas or a code, not both"));
+    }
+    let is_plain = zones.is_empty() && replicas.is_none_or(|count| count == layout.replicas);
+    if name == STANDARD && (code.is_some() || is_plain) {
+        return Ok(Change::SetCode {
+            class: None,
+            code,
+            zones,
+        });
+    }
+    let name = class_named(name)?;
+    Ok(match code {
+        Some(_) => Change::SetCode {
+            class: Some(name),
+            code,
+            zones,
+        },
+        None => Change::SetClass {
+            name,
+            rule: ClassRule { replicas, zones },
+        },
+    })
 }
 
 /// The cluster itself gives up a failed disk with such data, so that the rest is rebuilt. An operator may have the wrong disk.
@@ -235,7 +271,8 @@ fn class_named(name: &str) -> Result<ClassName, String> {
     ClassName::parse(name).ok_or_else(|| {
         let names: Vec<_> = ClassName::all().map(ClassName::as_str).collect();
         format!(
-            "\"{name:.64}\" is not a storage class that can be defined. Choose one of {}. STANDARD follows --replicas",
+            "\"{name:.64}\" is not a storage class that can be defined. Choose one of {}. STANDARD follows --replicas, \
+             and takes only a code: STANDARD:code=4+2",
             names.join(", ")
         )
     })
@@ -369,6 +406,48 @@ mod tests {
 
     fn request(json: &str) -> ChangeRequest {
         serde_json::from_str(json).unwrap()
+    }
+
+    #[test]
+    fn a_plan_for_a_code_shows_capacity_and_how_to_convert() {
+        let before = layout();
+        let resolve = |rule: &str| {
+            let json = format!(r#"{{"changes": [{{"class": {{"name": "STANDARD", {rule}}}}}]}}"#);
+            request(&json).resolve(&before)
+        };
+        let after = apply(&before, &resolve(r#""code": "2+1""#).unwrap()).unwrap();
+        let plan = LayoutPlan::new(&before, &preview(&before, &after, |_| 10), 10, 1);
+        assert!(
+            matches!(&plan.warnings[..], [only] if only.contains("ringfort rewrite")),
+            "{:?}",
+            plan.warnings
+        );
+        let [storage] = &plan.capacity.bodies[..] else {
+            panic!("{:?}", plan.capacity)
+        };
+        assert_eq!(
+            (storage.scheme().as_str(), storage.usable_bytes),
+            ("code 2+1", 2_000)
+        );
+        assert_eq!(
+            storage.can_fail.to_string(),
+            "1 disk, 1 node or 1 zone can fail"
+        );
+        for back in [r#""code": "none""#, r#""replicas": 3"#] {
+            assert_eq!(
+                apply(&after, &resolve(back).unwrap())
+                    .unwrap()
+                    .standard_code(),
+                None
+            );
+        }
+        for bad in [
+            r#""code": "2""#,
+            r#""code": "2+1", "replicas": 3"#,
+            r#""zones": ["z1"]"#,
+        ] {
+            assert!(resolve(bad).is_err(), "{bad}");
+        }
     }
 
     #[test]

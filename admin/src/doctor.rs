@@ -4,6 +4,7 @@
 //! operator; *notes* resolve on their own. Left out: whatever no process can know, such as what a node's log says.
 
 mod cluster;
+mod codes;
 mod disks;
 mod foreign;
 mod kms;
@@ -21,6 +22,7 @@ pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
     foreign::look(status, &mut findings);
     cluster::look(status, &mut findings);
+    codes::look(status, &mut findings);
     nodes::look(status, &mut findings);
     disks::look(status, &mut findings);
     findings.sort_by_key(|finding| (!finding.is_problem, rank(&finding.code)));

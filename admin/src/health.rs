@@ -60,6 +60,9 @@ pub struct ReplicationState {
     /// Whether a storage class has a number of replicas of its own.
     #[serde(default)]
     pub has_classes: bool,
+    /// Whether objects may be erasure-coded.
+    #[serde(default)]
+    pub has_codes: bool,
 }
 
 /// The feature level: which stored forms may be written, because every process can read them.
@@ -283,9 +286,11 @@ impl ReplicationState {
     /// that is missed waits for, if one is.
     pub fn judge(&mut self, replicas: u8, partitions: u64, lacking: u64, reason: Option<&str>) {
         self.is_whole = false;
-        let or_class = match self.has_classes {
-            true => ", or as many as its storage class asks for",
-            false => "",
+        let or_class = match (self.has_classes, self.has_codes) {
+            (true, true) => ", or the replicas or fragments that its storage class asks for",
+            (true, false) => ", or as many as its storage class asks for",
+            (false, true) => ", or has all fragments of its erasure code",
+            (false, false) => "",
         };
         self.sentence = if self.seen_by.is_none() {
             format!(
@@ -353,8 +358,9 @@ impl ReplicationState {
             (None, Some(reason)) => reason.to_owned(),
             (None, None) => "Nothing is being copied yet.".to_owned(),
         };
+        let or_fragment = if self.has_codes { " or a fragment" } else { "" };
         format!(
-            "{} of {partitions} partitions lack a replica (about {}{since}).{quorum} {mending}",
+            "{} of {partitions} partitions lack a replica{or_fragment} (about {}{since}).{quorum} {mending}",
             self.partitions_short,
             bytes(self.bytes_short)
         )

@@ -1,5 +1,6 @@
 //! The layout, and the effects of changing it, as the admin API shows them. Fields are only ever added.
 
+use crate::capacity::{CapacityState, code_warnings};
 use ringfort_ring::assign::shares;
 use ringfort_ring::id::DiskId;
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding, Row};
@@ -44,6 +45,9 @@ pub struct LayoutState {
     /// The storage classes that have been defined.
     #[serde(default)]
     pub classes: Vec<LayoutClass>,
+    /// How much fits, and what can fail.
+    #[serde(default)]
+    pub capacity: CapacityState,
 }
 
 /// A storage class of the layout.
@@ -143,6 +147,9 @@ pub struct LayoutPlan {
     pub disks: Vec<PlannedDisk>,
     /// What to think about first.
     pub warnings: Vec<String>,
+    /// How much will fit, and what can fail then.
+    #[serde(default)]
+    pub capacity: CapacityState,
 }
 
 /// What it means for one disk.
@@ -228,6 +235,7 @@ impl LayoutState {
             evenness: standing(layout).into(),
             nodes: nodes.collect(),
             classes: classes.collect(),
+            capacity: CapacityState::new(layout, |_| true),
         }
     }
 }
@@ -321,11 +329,14 @@ impl LayoutPlan {
                     bytes_out: disk.bytes_out,
                 })
                 .collect(),
+            capacity: CapacityState::new(outcome, |_| true),
             warnings: level_warning(before, outcome)
                 .into_iter()
                 .chain(replicas_warning(before, outcome))
                 .chain(class_warnings(before, outcome))
-                .chain(warnings(preview, replica_bytes))
+                .chain(code_warnings(before, outcome))
+                .chain(warnings(preview))
+                .chain(full_disk_warnings(before, outcome, replica_bytes))
                 .collect(),
         }
     }
@@ -385,7 +396,7 @@ fn class_warnings(before: &Layout, outcome: &Layout) -> Vec<String> {
 }
 
 /// What an operator ought to think about before.
-fn warnings(preview: &Preview, replica_bytes: u64) -> Vec<String> {
+fn warnings(preview: &Preview) -> Vec<String> {
     let (outcome, before, after) = (&preview.outcome, &preview.before, &preview.after);
     let mut warnings = Vec::new();
     if outcome.is_balancing_paused {
@@ -411,14 +422,29 @@ fn warnings(preview: &Preview, replica_bytes: u64) -> Vec<String> {
             after.incomplete
         ));
     }
-    for (disk, entry) in preview.disks.iter().zip(&outcome.disks) {
-        let held = disk.partitions_after.saturating_mul(replica_bytes);
+    warnings
+}
+
+fn full_disk_warnings(before: &Layout, outcome: &Layout, replica_bytes: u64) -> Vec<String> {
+    let mut partitions = vec![0_u64; outcome.disks.len()];
+    // New partitions begin empty.
+    for member in outcome
+        .rows
+        .iter()
+        .take(before.rows.len())
+        .flat_map(Row::wanted)
+    {
+        partitions[usize::from(member.disk)] += 1;
+    }
+    let mut warnings = Vec::new();
+    for (partitions, entry) in partitions.into_iter().zip(&outcome.disks) {
+        let held = partitions.saturating_mul(replica_bytes);
         // A tenth is kept free: compaction needs room, and partitions differ.
         if entry.size_bytes > 0 && held > entry.size_bytes / 10 * 9 {
-            let name = outcome.node_of(disk.disk).map(|node| node.name.as_str());
+            let name = outcome.node_of(entry.id).map(|node| node.name.as_str());
             warnings.push(format!(
                 "disk {} of {} would be full: about {held} of {} bytes",
-                disk.disk,
+                entry.id,
                 name.unwrap_or("?"),
                 entry.size_bytes
             ));

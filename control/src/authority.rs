@@ -12,7 +12,7 @@ mod checks;
 mod state;
 
 pub(crate) use checks::check_joiner;
-pub use checks::check_sizes;
+pub use checks::{check_code, check_sizes};
 
 use crate::admission::{NOBODY, OVER, USED};
 use crate::entries::NewNode;
@@ -23,7 +23,9 @@ use crate::token::JoinToken;
 use checks::check_plan;
 use parking_lot::Mutex;
 use ringfort_ring::assign::first_layout;
+use ringfort_ring::code::Code;
 use ringfort_ring::id::{ClusterId, DiskId, NodeId};
+use ringfort_ring::layout::Layout;
 use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 use ringfort_wire::authority::{Authority as CertificateAuthority, request_key_digest};
 use ringfort_wire::environment::Environment;
@@ -49,6 +51,8 @@ pub struct ClusterPlan {
     pub replicas: u8,
     /// P.
     pub partitions: u32,
+    /// The erasure code of `STANDARD`.
+    pub code: Option<Code>,
     /// The bootstrap node's id, name, internode address and zone.
     pub bootstrap: Member,
     /// SHA-256 of the admin token.
@@ -163,6 +167,7 @@ impl Authority {
             nodes: plan.nodes,
             replicas: plan.replicas,
             partitions: plan.partitions,
+            code: plan.code,
             bootstrap: plan.bootstrap.id,
             admin_token_hash: plan.admin_token_hash,
             authority_sha256: certificates.fingerprint(),
@@ -347,6 +352,10 @@ impl Authority {
             .issue(&request.csr, request.id, request.role)
             .map_err(no)?;
         if next != *state {
+            // A node with which the code would not fit is not recorded, so that it can come back with more disks.
+            if next.code.is_some() {
+                self.due_layout(&next)?;
+            }
             next.write(&self.path)?;
             *state = next;
             tracing::info!(name = %request.name, id = %request.id, role = ?request.role, "a member has joined");
@@ -362,12 +371,21 @@ impl Authority {
     }
 
     fn form_layout(&self, state: &State) -> Result<(), AuthorityError> {
-        let Some(members) = state.layout_members() else {
-            return Ok(());
-        };
-        if self.layouts.current().is_some() {
-            return Ok(());
+        if let Some(layout) = self.due_layout(state)? {
+            self.layouts.adopt(layout)?;
+            tracing::info!(
+                nodes = state.nodes,
+                "all nodes have joined: the first layout is formed"
+            );
         }
+        Ok(())
+    }
+
+    /// The first layout, if all nodes have joined and there is none yet.
+    fn due_layout(&self, state: &State) -> Result<Option<Layout>, AuthorityError> {
+        let (Some(members), None) = (state.layout_members(), self.layouts.current()) else {
+            return Ok(None);
+        };
         let nodes: Vec<NodeSpec> = members.into_iter().map(node_spec).collect();
         let topology = Topology {
             cluster: state.cluster,
@@ -377,12 +395,12 @@ impl Authority {
         };
         let layout = first_layout(&topology, state.partitions)
             .map_err(|why| AuthorityError::Refused(format!("cannot form a layout: {why}")))?;
-        self.layouts.adopt(layout)?;
-        tracing::info!(
-            nodes = state.nodes,
-            "all nodes have joined: the first layout is formed"
-        );
-        Ok(())
+        let Some(code) = state.code else {
+            return Ok(Some(layout));
+        };
+        layout.with_first_code(code).map(Some).or_else(|why| {
+refused(format!("{why}. Give this node more disks, or empty the folders of all nodes and repeat `ringfort cluster init`"))
+})
     }
 }
 

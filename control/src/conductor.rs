@@ -5,6 +5,7 @@
 //! it follows. A conductor knows only what nodes report about themselves and each other, which it asks for on each tick; it
 //! keeps nothing that another conductor would need.
 
+mod pools;
 mod reports;
 mod step;
 #[cfg(test)]
@@ -17,6 +18,7 @@ pub use view::ConductorView;
 use crate::horizons::Horizons;
 use crate::layout_store::LayoutStore;
 use crate::plane::{ControlError, ControlPlane};
+use pools::RetiredPools;
 use reports::Reports;
 use ringfort_jobs::report;
 use ringfort_ring::id::{DiskId, NodeId};
@@ -76,6 +78,7 @@ struct Watching {
     /// Since when, and for which layout version, a step has been waiting for the conductors ahead of this one.
     owed_since: Option<(u64, Instant)>,
     truth: Truth,
+    retired: RetiredPools,
     /// What nodes measured when they were last asked, and when to ask again.
     measured: BTreeMap<NodeId, NodeHealthReply>,
     measure_at: Option<Instant>,
@@ -92,6 +95,7 @@ impl Watching {
             at_rest: None,
             owed_since: None,
             truth: Truth::default(),
+            retired: RetiredPools::default(),
             measured: BTreeMap::new(),
             measure_at: None,
             absent: Vec::new(),
@@ -254,7 +258,11 @@ impl Conductor {
                 .look(now_ms, &layout, &reports, measured, liveness);
             self.view.show(Some(seen));
             let joint_max = self.settings.joint_max;
-            let facts = reports.facts(&layout, &watching.liveness, verdicts, joint_max);
+            let mut facts = reports.facts(&layout, &watching.liveness, verdicts, joint_max);
+            facts.emptiness = watching
+                .retired
+                .survey(&layout, self.transport.as_ref())
+                .await;
             if !watching.owes_step(&layout, &facts) {
                 return;
             }

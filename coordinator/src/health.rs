@@ -10,6 +10,7 @@ use parking_lot::{Mutex, RwLock};
 use ringfort_jobs::report;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
 use ringfort_ring::layout::{DiskStanding, Layout};
+use ringfort_ring::pool::ChunkHome;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
@@ -284,9 +285,14 @@ impl Coordinator {
         let serves_others = |replica| {
             serves(replica) || cut_off.iter().any(|it| Some(it.node) == view.node(replica))
         };
-        let mut rules = (0..view.layout.standard_partitions())
-            .filter_map(|number| view.layout.rule(PartitionId(number)));
-        if !cut_off.is_empty() && rules.any(|rule| !rule.holds(serves) && rule.holds(serves_others))
+        let layout = &view.layout;
+        let mut standard = (0..layout.partition_count())
+            .map(PartitionId)
+            .filter(|it| is_standard(layout, *it));
+        if !cut_off.is_empty()
+            && standard.any(|it| {
+                !layout.is_available(it, serves) && layout.is_available(it, serves_others)
+            })
         {
             Outage::Local
         } else {
@@ -367,11 +373,19 @@ impl Coordinator {
             takes_traffic: takes_traffic(outage),
             reason: format!(
                 "{lacking} of {} partitions lack a quorum{detail}; nodes that do not answer: [{}]; longest wait after a restart: {wait_ms} ms",
-                view.layout.partition_count(),
+                counts.whole + counts.degraded + lacking,
                 silent.join(", "),
             ),
         }
     }
+}
+
+/// Whether a partition holds rows, or takes new `STANDARD` chunks.
+fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
+    let pool = layout
+        .pool_of(partition)
+        .map(|pool| ChunkHome::Pool(pool.id));
+    partition.0 < layout.standard_partitions() || pool == Some(layout.home_for(None))
 }
 
 /// Counts partitions by how many of their members are on serving disks.
@@ -383,13 +397,14 @@ fn count_partitions(layout: &Layout, serving: &HashSet<DiskId>) -> PartitionCoun
         };
         let serves = |replica: Replica| serving.contains(&replica.disk);
         counts.moving += u32::from(rule.is_joint());
-        if !rule.holds(serves) {
-            counts.without_quorum += 1;
-            counts.of_classes_without_quorum += u32::from(number >= layout.standard_partitions());
-        } else if rule.members().into_iter().all(serves) {
+        if rule.members().into_iter().all(serves) {
             counts.whole += 1;
-        } else {
+        } else if layout.is_available(PartitionId(number), serves) {
             counts.degraded += 1;
+        } else {
+            counts.without_quorum += 1;
+            counts.of_classes_without_quorum +=
+                u32::from(!is_standard(layout, PartitionId(number)));
         }
     }
     counts

@@ -200,3 +200,6 @@ impl Layout {
             })
     }
 }
+
+#[cfg(test)]
+mod tests;

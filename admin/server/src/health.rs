@@ -175,6 +175,7 @@ impl Gathered {
         let reason = self.waits_for(layout);
         let (replicas, total) = (status.replicas, status.partitions.total);
         replication.has_classes = layout.classes.iter().any(|it| it.rule.replicas.is_some());
+        replication.has_codes = layout.live_pools().next().is_some();
         replication.judge(replicas, total, lacking, reason.as_deref());
     }
 
@@ -246,7 +247,8 @@ impl Gathered {
     fn waits_for(&self, layout: &Layout) -> Option<String> {
         let (_, seen) = self.seen.as_ref()?;
         let is_mending = seen.replication.left_s.is_some();
-        let is_room = layout.weighted_disks() >= usize::from(layout.replicas);
+        let is_room = layout.weighted_disks() >= usize::from(layout.replicas)
+            && layout.live_pools().all(|pool| layout.has_room_for(pool));
         let holders = layout.nodes.iter().filter(|node| layout.is_holder(node.id));
         let waits = holders.filter_map(|node| {
             let name = &node.name;

@@ -3,12 +3,14 @@
 use crate::{AdminState, health, scrub};
 use axum::Json;
 use axum::extract::State;
+use ringfort_admin::capacity::CapacityState;
 use ringfort_admin::message::{
     ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
 use ringfort_coordinator::Coordinator;
-use ringfort_ring::id::{DiskId, NodeId};
+use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members};
+use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
@@ -142,6 +144,7 @@ fn of_layout(layout: &Layout, replies: Replies) -> ClusterStatus {
         layout_version: layout.version,
         replicas: layout.replicas,
         partitions: judge_partitions(layout, &serving),
+        capacity: CapacityState::new(layout, |disk| serving.contains(&disk.id)),
         nodes,
         ..empty()
     }
@@ -233,28 +236,28 @@ fn partitions_by_disk(layout: &Layout) -> BTreeMap<DiskId, u64> {
 /// A disk that is not in the layout, or takes no writes, does not count: its partitions are one replica short.
 fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> PartitionsStatus {
     let mut status = PartitionsStatus::default();
-    for row in &layout.rows {
-        let serves = |member: &&Member| {
-            layout
-                .disks
-                .get(usize::from(member.disk))
-                .is_some_and(|disk| serving.contains(&disk.id) && member.joined > disk.given_up)
+    let disks = layout
+        .disks
+        .iter()
+        .filter(|disk| serving.contains(&disk.id));
+    let given_up: BTreeMap<_, _> = disks.map(|disk| (disk.id, disk.given_up)).collect();
+    let serves = |replica: Replica| {
+        given_up
+            .get(&replica.disk)
+            .is_some_and(|epoch| replica.joined > *epoch)
+    };
+    for partition in (0..layout.partition_count()).map(PartitionId) {
+        let Some(rule) = layout.rule(partition) else {
+            continue;
         };
-        let sets = sets(&row.members);
-        let counts = sets
-            .iter()
-            .map(|set| (set.iter().filter(serves).count(), set.len()));
-        let (mut is_whole, mut has_quorum) = (true, true);
-        for (there, all) in counts {
-            is_whole &= there == all;
-            has_quorum &= there > all / 2;
-        }
         status.total += 1;
-        status.moving += u64::from(sets.len() > 1);
-        match (is_whole, has_quorum) {
-            (true, _) => status.whole += 1,
-            (false, true) => status.degraded += 1,
-            (false, false) => status.without_quorum += 1,
+        status.moving += u64::from(rule.is_joint());
+        if rule.members().into_iter().all(serves) {
+            status.whole += 1;
+        } else if layout.is_available(partition, serves) {
+            status.degraded += 1;
+        } else {
+            status.without_quorum += 1;
         }
     }
     status

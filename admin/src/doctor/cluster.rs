@@ -36,6 +36,11 @@ fn replicas(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let (replication, partitions) = (&status.replication, &status.partitions);
     let without_quorum = replication.without_quorum.max(partitions.without_quorum);
     if without_quorum > 0 {
+        let or_fragments = if replication.has_codes {
+            ", or enough fragments"
+        } else {
+            ""
+        };
         let silent = names(status.nodes.iter().filter(|node| !node.is_reachable));
         let remedy = match silent.as_str() {
             "" => "Bring back the disks named below. If a majority of a partition's replicas is lost for good, `ringfort \
@@ -50,7 +55,7 @@ fn replicas(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "partitions-without-quorum",
                 "",
                 format!(
-                    "{without_quorum} of {} partitions lack a majority of their replicas: requests for their keys get 503.",
+                    "{without_quorum} of {} partitions lack a majority of their replicas{or_fragments}: requests for their keys get 503.",
                     partitions.total
                 ),
                 remedy,

@@ -663,3 +663,27 @@ fn the_feature_level_is_told_with_the_command_or_with_who_is_in_the_way() {
         "1, the highest of this release"
     );
 }
+
+#[test]
+fn a_code_that_lacks_disks_is_retired_or_is_outgrown_is_reported() {
+    for ([is_current, lacks_disks, is_outgrown], wanted) in [
+        ([true, false, false], &[][..]),
+        ([true, true, false], &["code-does-not-fit STANDARD"]),
+        ([false, false, false], &["*code-retired STANDARD"]),
+        ([true, false, true], &["*code-outgrown STANDARD"]),
+    ] {
+        let storage = crate::capacity::BodyStorage {
+            class: "STANDARD".to_owned(),
+            code: Some("4+2".to_owned()),
+            is_current,
+            lacks_disks,
+            is_outgrown,
+            ..Default::default()
+        };
+        check(
+            |status| status.capacity.bodies.push(storage),
+            wanted,
+            &["4+2", "ringfort rewrite"],
+        );
+    }
+}

@@ -1,6 +1,7 @@
 //! What the admin API says about the state of the cluster, its nodes and their disks.
 
 use super::DiskScrubState;
+use crate::capacity::CapacityState;
 use crate::health::{
     BadDisk, ControlState, DiskHealthState, FeatureState, NodeWatchState, ReplicationState,
 };
@@ -52,6 +53,9 @@ pub struct ClusterStatus {
     /// The ids of the processes whose certificates are revoked.
     #[serde(default)]
     pub revoked: Vec<String>,
+    /// How much fits, and what else can fail now.
+    #[serde(default)]
+    pub capacity: CapacityState,
 }
 
 /// A gateway that runs as a separate process.

@@ -15,8 +15,9 @@ use ringfort_admin::change::{ChangeRequest, WantedChange};
 use ringfort_admin::layout::Changed;
 use ringfort_admin::message::{CreateToken, TokenRole};
 use ringfort_admin_server::hash_token;
-use ringfort_control::authority::{Authority, ClusterPlan, Member, check_sizes};
+use ringfort_control::authority::{Authority, ClusterPlan, Member, check_code, check_sizes};
 use ringfort_control::token::JoinToken;
+use ringfort_ring::code::Code;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::message::Role;
 use serde::Serialize;
@@ -79,6 +80,9 @@ pub(crate) struct InitArgs {
     /// Number of replicas: 1, 3 or 5
     #[arg(long, env = "RINGFORT_REPLICAS", default_value_t = 3)]
     replicas: u8,
+    /// Store objects with this erasure code instead of replicas, such as 2+1 or 4+2; it needs K+M disks
+    #[arg(long, env = "RINGFORT_CODE", value_name = "K+M")]
+    code: Option<Code>,
     /// Number of partitions; cannot be changed later
     #[arg(long, env = "RINGFORT_PARTITIONS", default_value_t = 4096)]
     partitions: u32,
@@ -156,6 +160,14 @@ pub(crate) async fn run(command: ClusterCommand) -> Result<ExitCode, Failure> {
 /// and afterwards it is refused.
 fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
     check_sizes(args.nodes, args.replicas, args.partitions).map_err(Failure::usage)?;
+    if let Some(code) = args.code {
+        // The other nodes' disks are not known until they join.
+        let own = args.disk.len().max(1);
+        let disks = std::iter::once(own).chain(std::iter::repeat(code.width()));
+        check_code(code, args.replicas, disks.take(args.nodes.into())).map_err(|why| {
+Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, given enough disks on the others", args.nodes))
+})?;
+    }
     let data = &args.data;
     let environment = Environment::os();
     let _lock = folder::open(data)?;
@@ -191,6 +203,7 @@ fn init(args: &InitArgs) -> Result<ExitCode, Failure> {
         nodes: args.nodes,
         replicas: args.replicas,
         partitions: args.partitions,
+        code: args.code,
         bootstrap: Member {
             id,
             role: Role::Node,

@@ -4,7 +4,7 @@
 
 mod control;
 mod paper;
-mod table;
+pub(super) mod table;
 mod values;
 pub(super) mod wait;
 
@@ -78,8 +78,8 @@ struct ChangeArgs {
     /// Raise the feature level: allow stored formats that older releases cannot read. This cannot be undone
     #[arg(long, value_name = "N")]
     level: Option<u8>,
-    /// Define a storage class: REDUCED_REDUNDANCY:replicas=1, ONEZONE_IA:zone=a,zone=b, or GLACIER:standard to undo it
-    /// (repeatable)
+    /// Define a storage class: STANDARD:code=4+2, REDUCED_REDUNDANCY:replicas=1 or ONEZONE_IA:zone=a,zone=b. Undo it with
+    /// STANDARD:code=none or GLACIER:standard (repeatable)
     #[arg(long, value_name = "CLASS:RULE")]
     class: Vec<Class>,
     /// Remove an empty node or disk from the layout; a node's certificate stops working (repeatable)

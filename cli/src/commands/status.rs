@@ -77,6 +77,7 @@ fn print_status(status: &ClusterStatus) {
         partitions.without_quorum,
         partitions.moving
     );
+    super::layout::table::print_capacity(&status.capacity);
     if replication.is_balancing_paused {
         let waiting = replication.paused_moves.unwrap_or(0);
         anstream::println!(
@@ -338,6 +339,7 @@ mod tests {
             incomplete: 0,
         };
         let left = |partitions, replicas| LayoutPlan {
+            capacity: Default::default(),
             version: 1,
             partitions,
             replicas,

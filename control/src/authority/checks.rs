@@ -1,8 +1,11 @@
 //! Checks the sizes of a new cluster, and a node's name, address, zone and disks.
 
 use super::{AuthorityError, ClusterPlan, refused};
-use ringfort_ring::id::DiskId;
+use ringfort_ring::assign::first_layout;
+use ringfort_ring::code::Code;
+use ringfort_ring::id::{ClusterId, DiskId, NodeId};
 use ringfort_ring::layout::Layout;
+use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 
 /// Checks that a cluster can have these numbers of nodes, replicas and partitions.
 ///
@@ -24,6 +27,40 @@ pub fn check_sizes(nodes: u16, replicas: u8, partitions: u32) -> Result<(), Stri
         ));
     }
     Ok(())
+}
+
+/// Checks that a new cluster can have a code if its nodes have these numbers of disks.
+///
+/// # Errors
+/// Why the code does not fit, and which ones do.
+pub fn check_code(
+    code: Code,
+    replicas: u8,
+    disks: impl Iterator<Item = usize>,
+) -> Result<(), String> {
+    let node = |(number, disks): (u128, usize)| NodeSpec {
+        id: NodeId::from_u128(number),
+        name: String::new(),
+        address: String::new(),
+        zone: String::new(),
+        disks: (number << 64..)
+            .take(disks)
+            .map(|id| DiskSpec {
+                id: DiskId::from_u128(id),
+                capacity_bytes: 1,
+            })
+            .collect(),
+    };
+    // Every code fits on this many nodes, if on any.
+    let nodes = (0..Code::WIDTH_MAX.into()).zip(disks).map(node).collect();
+    let topology = Topology {
+        cluster: ClusterId::default(),
+        replicas,
+        nodes,
+        control: vec![NodeId::from_u128(0)],
+    };
+    let layout = first_layout(&topology, 1).and_then(|layout| layout.with_first_code(code));
+    layout.map(drop).map_err(|why| why.to_string())
 }
 
 pub(super) fn check_plan(plan: &ClusterPlan) -> Result<(), AuthorityError> {

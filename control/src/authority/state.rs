@@ -7,6 +7,7 @@ use crate::entries;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::sealed;
 use crate::token::JoinToken;
+use ringfort_ring::code::Code;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_wire::authority::{Authority as CertificateAuthority, TOKEN_HALF};
@@ -18,6 +19,8 @@ use std::path::Path;
 use std::time::Duration;
 
 const FORMAT_VERSION: u8 = 1;
+/// The same, followed by a code.
+const FORMAT_VERSION_CODED: u8 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Token {
@@ -37,6 +40,8 @@ pub(super) struct State {
     pub(super) authority_sha256: [u8; 32],
     pub(super) tokens: Vec<Token>,
     pub(super) members: Vec<Member>,
+    #[serde(skip)]
+    pub(super) code: Option<Code>,
 }
 
 impl State {
@@ -188,18 +193,32 @@ impl State {
     }
 
     pub(super) fn write(&self, path: &Path) -> Result<(), FileError> {
-        let body = postcard::to_allocvec(self).expect("the state is plain data");
-        let sealed = file::seal(Kind::Authority, FORMAT_VERSION, &body);
+        let (version, body) = match self.code {
+            None => (FORMAT_VERSION, postcard::to_allocvec(self)),
+            Some(code) => (FORMAT_VERSION_CODED, postcard::to_allocvec(&(self, code))),
+        };
+        let sealed = file::seal(
+            Kind::Authority,
+            version,
+            &body.expect("the state is plain data"),
+        );
         sealed::write(path, &sealed, Secrecy::Secret)
     }
 
     pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, FileError> {
         let (version, body) =
             file::unseal(Kind::Authority, bytes).map_err(|why| file::damaged(path, why))?;
-        if version != FORMAT_VERSION {
-            let why = format!("this release does not support its format version {version}");
-            return Err(file::damaged(path, why));
-        }
-        postcard::from_bytes(body).map_err(|error| file::damaged(path, error.to_string()))
+        let state = match version {
+            FORMAT_VERSION => postcard::from_bytes(body),
+            FORMAT_VERSION_CODED => postcard::from_bytes(body).map(|(state, code)| Self {
+                code: Some(code),
+                ..state
+            }),
+            _ => {
+                let why = format!("this release does not support its format version {version}");
+                return Err(file::damaged(path, why));
+            }
+        };
+        state.map_err(|error| file::damaged(path, error.to_string()))
     }
 }

@@ -36,6 +36,7 @@ fn member(id: u128, role: Role) -> Member {
 
 fn plan(nodes: u16, replicas: u8) -> ClusterPlan {
     ClusterPlan {
+        code: None,
         nodes,
         replicas,
         partitions: 8,
@@ -349,4 +350,26 @@ fn secrets_are_not_in_the_file() {
         assert!(!bytes.windows(32).any(|window| window == token.secret));
     }
     assert!(!file::is_readable_by_others(&case.folder.path().join("authority.state")).unwrap());
+}
+
+#[test]
+fn a_last_node_with_too_few_disks_for_the_code_can_come_back_with_more() {
+    let (folder, code) = (tempfile::tempdir().unwrap(), "2+2".parse().ok());
+    let plan = ClusterPlan { code, ..plan(3, 3) };
+    let NewCluster { cluster, tokens } =
+        Authority::create(folder.path(), &plan, 0, &Environment::os()).unwrap();
+    let case = Case {
+        folder,
+        cluster,
+        tokens,
+    };
+    case.open()
+        .admit_self(&member(1, Role::Node).disks)
+        .unwrap();
+    certificate(case.open().join(&request(&case.tokens[0], 2)).unwrap());
+    let mut last = request(&case.tokens[1], 3);
+    assert!(why(case.open().join(&last).unwrap()).contains("Codes that fit: 2+1."));
+    last.disks.push((DiskId::from_u128(4), 1 << 30));
+    certificate(case.open().join(&last).unwrap());
+    assert_eq!(case.open().layouts.current().unwrap().standard_code(), code);
 }

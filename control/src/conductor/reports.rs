@@ -113,6 +113,7 @@ impl Reports {
             lost: lost.collect(),
             silent,
             joint_max,
+            ..Facts::default()
         }
     }
 }

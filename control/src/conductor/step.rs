@@ -1,14 +1,16 @@
 //! The next version of the layout, if there is one to make. Pure.
 //!
 //! In order: mark nodes and disks out or back in; finish a change of the control set; finish moves whose new members have
-//! copied everything; replace a control member that is out; start more moves. One step per version: each is judged on the
-//! result of the one before.
+//! copied everything; replace a control member that is out; remove an empty pool; start more moves. One step per version: each is
+//! judged on the result of the one before.
 
+use super::pools::Emptiness;
 use ringfort_ring::assign::{Limits, advance, settle};
 use ringfort_ring::change::{Change, LayoutChange, apply};
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Members, NodeStanding};
 use ringfort_ring::liveness::Verdict;
+use ringfort_ring::pool::remove_empty;
 use ringfort_ring::quorum::{Replica, majority};
 use std::collections::BTreeSet;
 
@@ -24,6 +26,8 @@ pub(super) struct Facts {
     pub(super) lost: Vec<(PartitionId, Replica)>,
     /// Nodes that do not answer.
     pub(super) silent: Vec<NodeId>,
+    /// Which members of retired pools hold nothing.
+    pub(super) emptiness: Emptiness,
     pub(super) joint_max: usize,
 }
 
@@ -60,6 +64,16 @@ pub(super) fn next_step(layout: &Layout, facts: &Facts) -> Option<Step> {
     }
     if let Some(next) = crate::replacement::remove_replaced(layout) {
         return Some(some(next, "removing a node that was replaced"));
+    }
+    let is_empty = |partition, replica| {
+        let epoch = layout.row(partition)?.epoch;
+        facts.emptiness.get(&(replica, partition, epoch)).copied()
+    };
+    if let Some(next) = remove_empty(layout, is_empty) {
+        return Some(some(
+            next,
+            "removing an erasure code that no object has any more",
+        ));
     }
     let limits = Limits {
         joint_max: facts.joint_max,

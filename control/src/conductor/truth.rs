@@ -414,18 +414,16 @@ fn count_short(layout: &Layout, reports: &Reports, there: &There) -> Shortage {
         }
         copying += under_way;
         let short = usize::from(layout.replicas_wanted(partition)).saturating_sub(copies.len());
-        if short == 0 {
+        // The rows of a dropped pool have no members.
+        if short == 0 || settled.is_empty() {
             continue;
         }
         found.partitions_short += 1;
         found.replicas_short += u64::try_from(short).unwrap_or(u64::MAX);
-        let rule = layout.rule(partition);
-        let has_quorum = rule.is_some_and(|rule| {
-            let at = |disk: DiskId| layout.disk(disk).and_then(|(at, _)| u16::try_from(at).ok());
-            rule.holds(|replica| {
-                let holds = |disk| serves(disk) && is_still(disk, partition, replica.joined);
-                at(replica.disk).is_some_and(holds)
-            })
+        let at = |disk: DiskId| layout.disk(disk).and_then(|(at, _)| u16::try_from(at).ok());
+        let has_quorum = layout.is_available(partition, |replica| {
+            let holds = |disk| serves(disk) && is_still(disk, partition, replica.joined);
+            at(replica.disk).is_some_and(holds)
         });
         found.without_quorum += u32::from(!has_quorum);
         // Take the size from the disks that hold it; if none does, from those that should.

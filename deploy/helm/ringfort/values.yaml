@@ -33,6 +33,8 @@ gateways:
 # Fixed at the installation: 1, 3 or 5 copies of each object.
 replicas: 3
 partitions: 4096
+# The erasure code at the installation, such as 2+1 or 4+2. It needs a node for each fragment. Empty: only replicas.
+code: ""
 # Fixed at the installation. Empty: the default of the cluster.
 storageClass: ""
 region: us-east-1

@@ -220,6 +220,17 @@ mod tests {
     }
 
     #[test]
+    fn an_absent_disk_is_out_only_if_its_fragments_have_a_place() {
+        let coded = |disks| {
+            layout(3, disks, 3)
+                .with_first_code("4+2".parse().unwrap())
+                .unwrap()
+        };
+        assert_eq!(out_at(&coded(3), &[11], 100), Some(701));
+        assert_eq!(out_at(&coded(2), &[11], 100), None);
+    }
+
+    #[test]
     fn an_absent_disk_is_out_only_if_others_can_take_its_place() {
         for (nodes, disks) in [(3, 2), (1, 4), (4, 1)] {
             assert_eq!(out_at(&layout(nodes, disks, 3), &[11], 100), Some(701));

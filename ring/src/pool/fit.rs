@@ -61,7 +61,7 @@ pub(super) fn no_room(layout: &Layout, pool: &Pool) -> LayoutError {
     let reason = reason(&tables, pool.code, required);
     if pool.state != PoolState::Current {
         return format!(
-            "objects may still have {pool}, which {reason}. Convert them first with `ringfort rewrite start --relocate`, and \
+            "objects may still have {pool}, which {reason}. Convert them first with `ringfort rewrite relocate`, and \
              wait until `ringfort layout show` no longer lists the code"
         )
         .into();

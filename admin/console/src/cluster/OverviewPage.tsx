@@ -1,9 +1,10 @@
 import { ShieldAlert, ShieldCheck, ShieldEllipsis } from "lucide-react";
 import { admin, unwrap } from "../api/admin";
 import { bytes, capitalize, dateTime, number, sum, withLocalTimes } from "../lib/format";
-import { Page } from "../ui/layout";
+import { Card, Page } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Notice, Prose } from "../ui/status";
+import { CapacityTable } from "./Capacity";
 import { Findings } from "./Findings";
 import { clusterVerdict, type Finding, type Status } from "./health";
 import { Moves } from "./Moves";
@@ -30,6 +31,7 @@ export function OverviewPage() {
               <Findings findings={findings} />
               <Moves status={status} />
               <Topology status={status} />
+{status.capacity.bodies.length > 0 && <Card title="Capacity" summary="An object needs both its metadata and its body."><CapacityTable capacity={status.capacity} /></Card>}
               <Traffic />
             </>
           )
@@ -44,9 +46,11 @@ function Verdict({ status, findings }: { status: Status; findings: Finding[] }) 
   const [tone, headline] = clusterVerdict(status, findings);
   const calmIcon = tone === "good" ? <ShieldCheck /> : <ShieldEllipsis />;
   const hosts = new Set(nodes.map(({ address }) => address.replace(/:\d+$/, "")));
+const code = status.capacity.bodies[0]?.code;
   const figures = {
     "Nodes up": `${nodes.filter((node) => node.is_reachable).length} of ${nodes.length}`,
     Replicas: number(status.replicas),
+...(code && { "Erasure code": code }),
     "On disks": bytes(sum(nodes.flatMap((node) => node.disks).map((disk) => disk.live_bytes))),
   };
   return (

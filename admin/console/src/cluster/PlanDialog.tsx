@@ -7,6 +7,7 @@ import { Facts } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Notice, Prose } from "../ui/status";
 import { Table } from "../ui/Table";
+import { CapacityTable } from "./Capacity";
 
 export type Change = Schemas["WantedChange"];
 
@@ -61,6 +62,7 @@ function details(plan: Received<"LayoutPlan">) {
           Afterwards: `Each partition is on at least ${count(plan.after.nodes, "node")} in ${count(plan.after.zones, "zone")}`,
         }}
       />
+      <CapacityTable capacity={plan.capacity} />
       {plan.disks.length > 0 && (
         <Table
           label="Plan"

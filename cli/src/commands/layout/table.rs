@@ -1,6 +1,7 @@
 //! How the layout and a plan look on a terminal.
 
 use crate::commands::output::{bytes, print_table, span};
+use ringfort_admin::capacity::CapacityState;
 use ringfort_admin::layout::{
     Evenness, LayoutClass, LayoutDisk, LayoutNode, LayoutPlan, LayoutState,
 };
@@ -30,6 +31,7 @@ pub(crate) fn print_layout(layout: &LayoutState) {
     for class in &layout.classes {
         anstream::println!("class       {}", class_line(class));
     }
+    print_capacity(&layout.capacity);
     let before = match layout.control_before.is_empty() {
         true => String::new(),
         false => format!(", replacing {}", layout.control_before.join(", ")),
@@ -53,6 +55,32 @@ pub(crate) fn print_layout(layout: &LayoutState) {
         disks.map(move |disk| disk_row(node, disk))
     });
     print_table(&header, rows.collect());
+}
+
+/// Shows how much fits and what can fail. Earlier releases do not report that.
+pub(crate) fn print_capacity(capacity: &CapacityState) {
+    for storage in &capacity.bodies {
+        let mut scheme = storage.scheme();
+        if !storage.zones.is_empty() {
+            scheme += &format!(" in {}", storage.zones.join(", "));
+        }
+        let usable = if storage.is_current {
+            format!("{} usable", bytes(storage.usable_bytes))
+        } else {
+            "earlier objects only".to_owned()
+        };
+        anstream::println!(
+            "bodies      {}, {scheme}: {usable}; {}",
+            storage.class,
+            storage.can_fail
+        );
+    }
+    if !capacity.bodies.is_empty() {
+        anstream::println!(
+            "rows        names, metadata and small objects: {}",
+            capacity.rows
+        );
+    }
 }
 
 fn class_line(class: &LayoutClass) -> String {
@@ -148,6 +176,7 @@ pub(crate) fn print_plan(plan: &LayoutPlan) {
     anstream::println!("now         {}", balance(&plan.before));
     anstream::println!("afterwards  {}", balance(&plan.after));
     anstream::println!("copies      {}", apart(&plan.after));
+    print_capacity(&plan.capacity);
     for warning in &plan.warnings {
         anstream::println!("WARNING     {warning}");
     }

@@ -70,7 +70,7 @@ impl FromStr for Zone {
     }
 }
 
-/// `CLASS:replicas=N,zone=ZONE,…` or `CLASS:standard`.
+/// `CLASS:replicas=N,zone=ZONE,…`, `CLASS:code=K+M,zone=ZONE,…` or `CLASS:standard`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Class(pub(crate) WantedChange);
 
@@ -78,16 +78,17 @@ impl FromStr for Class {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
-        const USAGE: &str = "give a class, `:` and its rule: REDUCED_REDUNDANCY:replicas=1, \
+        const USAGE: &str = "give a class, `:` and its rule: STANDARD:code=4+2, REDUCED_REDUNDANCY:replicas=1, \
                              ONEZONE_IA:replicas=3,zone=a,zone=b or GLACIER:standard";
         let (name, rule) = text.split_once(':').ok_or(USAGE)?;
-        let (mut replicas, mut zones) = (None, Vec::new());
+        let (mut replicas, mut code, mut zones) = (None, None, Vec::new());
         for part in rule.split(',').filter(|_| rule != "standard") {
             match part.split_once('=') {
                 Some(("replicas", count)) if replicas.is_none() => {
                     let count = count.parse();
                     replicas = Some(count.map_err(|_| "the number of replicas must be 1, 3 or 5")?);
                 }
+                Some(("code", text)) if code.is_none() => code = Some(text.to_owned()),
                 Some(("zone", zone)) => zones.push(zone.to_owned()),
                 _ => return Err(USAGE),
             }
@@ -95,6 +96,7 @@ impl FromStr for Class {
         Ok(Self(WantedChange::Class {
             name: name.to_owned(),
             replicas,
+            code,
             zones,
         }))
     }

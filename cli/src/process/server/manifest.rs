@@ -4,9 +4,10 @@ use super::folders::check_new;
 use super::settings::ServerArgs;
 use crate::failure::Failure;
 use crate::folder::{self, remembered_path};
-use ringfort_control::authority::{Authority, check_sizes};
+use ringfort_control::authority::{Authority, check_code, check_sizes};
 use ringfort_control::file::Secrecy;
 use ringfort_control::layout_store::look_at_layout;
+use ringfort_ring::code::Code;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_wire::environment::Environment;
 use serde::{Deserialize, Serialize};
@@ -24,6 +25,9 @@ pub(super) struct ServerManifest {
     pub(super) nodes: Vec<String>,
     /// At the first start. The layout has the number that counts.
     pub(super) replicas: u8,
+    /// The erasure code at the first start.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(super) code: Option<Code>,
     pub(super) partitions: u32,
     /// Whether it is a store: one node, which can have disks in other folders, and which others can join. Otherwise, the folder
     /// contains one for each node of a cluster for trying out.
@@ -72,6 +76,7 @@ pub(super) fn load_or_create(
         cluster,
         nodes,
         replicas: shape.replicas,
+        code: wanted_code(args)?,
         partitions: shape.partitions,
         is_store: shape.is_store,
     };
@@ -123,6 +128,7 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<FolderState, Failure> 
         }
         unchanged(data, "--nodes", args.nodes, nodes)?;
         unchanged(data, "--partitions", args.partitions, made.partitions)?;
+        same_code(data, wanted_code(args)?, made.code)?;
         return Ok(FolderState::Whole(made));
     }
     if Authority::exists(data).map_err(Failure::start)? || data.join("membership.json").exists() {
@@ -170,6 +176,34 @@ fn same_replicas(data: &Path, wanted: Option<u8>, first: u8, now: u8) -> Result<
     Ok(())
 }
 
+fn wanted_code(args: &ServerArgs) -> Result<Option<Code>, Failure> {
+    let code = args.code.as_deref().map(str::parse::<Code>);
+    code.transpose()
+        .map_err(|why| Failure::usage(format!("--code: {why}")))
+}
+
+/// Like [`same_replicas`], for the code of `STANDARD`.
+fn same_code(data: &Path, wanted: Option<Code>, first: Option<Code>) -> Result<(), Failure> {
+    let Some(code) = wanted else {
+        return Ok(());
+    };
+    let layout = look_at_layout(data).map_err(Failure::start)?;
+    if wanted == layout.map_or(first, |layout| layout.standard_code()) {
+        return Ok(());
+    }
+    if wanted == first {
+        tracing::warn!(
+            "ignoring --code {code}, because the code has been changed since the first start: leave out the flag"
+        );
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "--code applies only to the first start, and {} already contains a store: leave out the flag, and run `ringfort layout \
+         apply --class STANDARD:code={code}`",
+        data.display()
+    )))
+}
+
 /// What a first start makes of what it is given.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct ClusterShape {
@@ -180,8 +214,19 @@ struct ClusterShape {
 }
 
 impl ClusterShape {
-    /// A store of one node. With `--nodes`, or with more replicas than one folder can keep apart: a cluster for trying out.
+    /// Refuses a shape that `--code` does not fit.
     fn of(folders: &[PathBuf], args: &ServerArgs) -> Result<Self, Failure> {
+        let shape = Self::without_code(folders, args)?;
+        if let Some(code) = wanted_code(args)? {
+            let disks = std::iter::repeat_n(folders.len(), shape.nodes.into());
+            check_code(code, shape.replicas, disks)
+                .map_err(|why| Failure::usage(format!("{why}. Each --data folder is one disk")))?;
+        }
+        Ok(shape)
+    }
+
+    /// A store of one node. With `--nodes`, or with more replicas than one folder can keep apart: a cluster for trying out.
+    fn without_code(folders: &[PathBuf], args: &ServerArgs) -> Result<Self, Failure> {
         let disks = folders.len();
         // Several paths can lead to one folder.
         let real = |folder: &PathBuf| {

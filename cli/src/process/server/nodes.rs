@@ -104,7 +104,10 @@ pub(super) fn form_layout(
         control: Topology::suggest_control(&nodes, usize::from(made.replicas)),
         nodes,
     };
-    let layout = first_layout(&topology, made.partitions).map_err(Failure::failed)?;
+    let mut layout = first_layout(&topology, made.partitions).map_err(Failure::failed)?;
+    if let Some(code) = made.code {
+        layout = layout.with_first_code(code).map_err(Failure::usage)?;
+    }
     layouts.adopt(layout).map_err(Failure::failed)?;
     Ok(())
 }

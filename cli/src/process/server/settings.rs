@@ -47,6 +47,9 @@ with_gateway_settings! { with_storage_settings! {
         /// Number of replicas at the first start: 1, 3 or 5 [default: 3 with --nodes or three --data folders, otherwise 1]
         #[arg(long, env = "RINGFORT_REPLICAS")]
         pub(super) replicas: Option<u8>,
+        /// The erasure code at the first start, such as 2+1 or 4+2; it needs K+M --data folders [default: none, only replicas]
+        #[arg(long, env = "RINGFORT_CODE", value_name = "K+M")]
+        pub(super) code: Option<String>,
         /// Number of partitions; fixed at the first start [default: 256]
         #[arg(long, env = "RINGFORT_PARTITIONS")]
         pub(super) partitions: Option<u32>,

@@ -84,6 +84,12 @@ pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
         ),
         _ => format!("{replicas} of each object, on different disks"),
     };
+    let said = match layout.standard_code() {
+        Some(code) => {
+            format!("{said}\n  erasure code  {code} instead of replicas, for all but small objects")
+        }
+        None => said,
+    };
     match store.map_or(0, |store| store.unused(layout)) {
         0 => said,
         unused => format!(

@@ -228,3 +228,31 @@ fn a_control_member_that_is_out_is_replaced_in_two_versions() {
     assert!(!control.contains(&node_id(1)));
     assert!(after.control_epoch > before.control_epoch);
 }
+
+#[test]
+fn a_pool_is_dropped_only_on_answers_from_after_it_was_closed() {
+    let coded = layout().with_first_code("3+2".parse().unwrap()).unwrap();
+    let retired = apply(
+        &coded,
+        &Change::SetCode {
+            class: None,
+            code: None,
+            zones: Vec::new(),
+        },
+    )
+    .unwrap();
+    let all_empty = |layout: &Layout| {
+        let mut facts = facts(layout, Vec::new());
+        for partition in layout.pools[0].partition_ids() {
+            let epoch = layout.row(partition).unwrap().epoch;
+            for replica in layout.rule(partition).unwrap().members() {
+                facts.emptiness.insert((replica, partition, epoch), true);
+            }
+        }
+        facts
+    };
+    let closed = next_step(&retired, &all_empty(&retired)).unwrap().layout;
+    assert!(next_step(&closed, &all_empty(&retired)).is_none());
+    let dropped = next_step(&closed, &all_empty(&closed)).unwrap().layout;
+    assert_eq!(dropped.live_pools().count(), 0);
+}

@@ -77,6 +77,9 @@ spec:
               valueFrom: {configMapKeyRef: {name: {{ .Release.Name }}-script, key: nodes}}
             - {name: RINGFORT_REPLICAS, value: "{{ .Values.replicas }}"}
             - {name: RINGFORT_PARTITIONS, value: "{{ .Values.partitions }}"}
+            {{- if .Values.code }}
+            - {name: RINGFORT_CODE, value: "{{ .Values.code }}"}
+            {{- end }}
             {{- if .Values.zoneFrom }}
             - name: ZONE
               valueFrom: {fieldRef: {fieldPath: {{ toJson .Values.zoneFrom }}}}

@@ -1,0 +1,33 @@
+import type { Received } from "../api/admin";
+import { bytes, count } from "../lib/format";
+import { Table } from "../ui/Table";
+
+function canFail({ disks, nodes, zones, partitions_unavailable }: Received<"FaultTolerance">) {
+  if (partitions_unavailable > 0) return `Nothing: ${count(partitions_unavailable, "partition")} unavailable`;
+  if (disks === 0) return "Nothing";
+  const domains = [count(disks, "disk"), nodes > 0 && count(nodes, "node"), zones > 0 && count(zones, "zone")];
+  return domains.filter(Boolean).join(" or ");
+}
+
+export function CapacityTable({ capacity }: { capacity: Received<"CapacityState"> }) {
+  const bodies = capacity.bodies.map((storage) => ({
+    name: `${storage.class} bodies`,
+    scheme: storage.code ? `Code ${storage.code}` : count(storage.members, "replica"),
+    usable: storage.is_current ? bytes(storage.usable_bytes) : "Earlier objects only",
+    tolerance: storage.can_fail,
+  }));
+  const rows = [...bodies, { name: "Metadata and small objects", scheme: "Replicas", usable: "", tolerance: capacity.rows }];
+  return (
+    <Table
+      label="Capacity"
+      rows={rows}
+      rowKey={(row) => String(rows.indexOf(row))}
+      columns={[
+        { title: "Data", cell: (row) => row.name },
+        { title: "Stored as", cell: (row) => row.scheme },
+        { title: "Can fail", cell: (row) => canFail(row.tolerance) },
+        { title: "Usable", kind: "number", cell: (row) => row.usable },
+      ]}
+    />
+  );
+}

@@ -1,0 +1,184 @@
+//! Usable capacity and fault tolerance, as the admin API shows them. Fields are only ever added.
+
+use ringfort_ring::capacity::{self, Capacity};
+use ringfort_ring::class::{ClassName, STANDARD};
+use ringfort_ring::layout::{DiskEntry, Layout};
+use ringfort_ring::pool::{ChunkHome, PoolState};
+use serde::{Deserialize, Serialize};
+use std::fmt;
+use utoipa::ToSchema;
+
+/// The command that moves existing objects to their class's present code.
+pub(crate) const CONVERT_COMMAND: &str = "ringfort rewrite relocate";
+
+/// How much fits, and what can fail.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct CapacityState {
+    /// What rows survive. They hold names, metadata and small bodies, and every request needs them.
+    pub rows: FaultTolerance,
+    /// Each way in which bodies are stored, beginning with that of new `STANDARD` objects.
+    pub bodies: Vec<BodyStorage>,
+}
+
+/// How many more failures of one kind the weakest partition survives.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FaultTolerance {
+    /// Any so many disks.
+    pub disks: u64,
+    /// Any so many nodes.
+    pub nodes: u64,
+    /// Any so many zones.
+    pub zones: u64,
+    /// Partitions that have too few members already.
+    pub partitions_unavailable: u64,
+}
+
+/// One way in which bodies are stored.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BodyStorage {
+    /// S3's name of the storage class.
+    pub class: String,
+    /// The erasure code, such as `4+2`; `None` for replicas.
+    pub code: Option<String>,
+    /// The replicas or fragments of each chunk.
+    pub members: u8,
+    /// The zones that may hold them; empty: all.
+    pub zones: Vec<String>,
+    /// Whether the class's new objects are stored this way.
+    pub is_current: bool,
+    /// The bytes of objects that fit if all are stored this way, by the disks' weights.
+    pub usable_bytes: u64,
+    /// What a complete chunk survives.
+    pub can_fail: FaultTolerance,
+    /// Whether the code no longer fits the disks, so that lost fragments may have nowhere to go.
+    pub lacks_disks: bool,
+    /// Whether the code's pool has too few partitions to fill the disks evenly.
+    pub is_outgrown: bool,
+}
+
+impl CapacityState {
+    /// Of a layout. Disks that are not up count as failed.
+    #[must_use]
+    pub fn new(layout: &Layout, is_up: impl Fn(&DiskEntry) -> bool) -> Self {
+        let sections = capacity::with_disks_up(layout, is_up);
+        let mut bodies: Vec<_> = sections
+            .iter()
+            .filter_map(|it| BodyStorage::new(layout, it))
+            .collect();
+        bodies.sort_by_key(|it| (it.class != STANDARD, it.class.clone(), !it.is_current));
+        Self {
+            rows: sections
+                .first()
+                .map(FaultTolerance::from)
+                .unwrap_or_default(),
+            bodies,
+        }
+    }
+}
+
+impl BodyStorage {
+    /// `None` for replicas that get no new bodies and are placed like rows.
+    fn new(layout: &Layout, section: &Capacity) -> Option<Self> {
+        let of_class = |class: Option<ClassName>| Self {
+            class: class.map_or(STANDARD, ClassName::as_str).to_owned(),
+            members: layout.replicas,
+            is_current: layout.home_for(class) == section.home,
+            usable_bytes: section.usable_bytes,
+            can_fail: section.into(),
+            ..Self::default()
+        };
+        match section.home {
+            ChunkHome::Standard => Some(of_class(None)).filter(|it| it.is_current),
+            ChunkHome::Class(name) => {
+                let rule = &layout.class(name)?.rule;
+                (!rule.is_standard()).then(|| Self {
+                    members: rule.replicas.unwrap_or(layout.replicas),
+                    zones: rule.zones.clone(),
+                    ..of_class(Some(name))
+                })
+            }
+            ChunkHome::Pool(id) => layout.pool(id).map(|pool| Self {
+                code: Some(pool.code.to_string()),
+                members: pool.code.indexes().end,
+                zones: pool.zones.clone(),
+                lacks_disks: !layout.has_room_for(pool),
+                is_outgrown: layout.has_outgrown(pool),
+                ..of_class(pool.class)
+            }),
+        }
+    }
+
+    /// `code 4+2` or `3 replicas`.
+    #[must_use]
+    pub fn scheme(&self) -> String {
+        let replicas = || counted(self.members.into(), "replica");
+        self.code
+            .as_ref()
+            .map_or_else(replicas, |code| format!("code {code}"))
+    }
+}
+
+impl From<&Capacity> for FaultTolerance {
+    fn from(section: &Capacity) -> Self {
+        Self {
+            disks: section.tolerance.disks as u64,
+            nodes: section.tolerance.nodes as u64,
+            zones: section.tolerance.zones as u64,
+            partitions_unavailable: section.unavailable,
+        }
+    }
+}
+
+impl fmt::Display for FaultTolerance {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.partitions_unavailable > 0 {
+            return write!(
+                f,
+                "{} UNAVAILABLE",
+                counted(self.partitions_unavailable, "partition")
+            );
+        }
+        write!(
+            f,
+            "{}, {} or {} can fail",
+            counted(self.disks, "disk"),
+            counted(self.nodes, "node"),
+            counted(self.zones, "zone")
+        )
+    }
+}
+
+fn counted(count: u64, noun: &str) -> String {
+    format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
+}
+
+/// Says how to convert existing objects after a change of code, and where a code would survive less than it does.
+pub(crate) fn code_warnings(before: &Layout, outcome: &Layout) -> Vec<String> {
+    let current = |layout: &Layout| {
+        let pools = layout
+            .pools
+            .iter()
+            .filter(|pool| pool.state == PoolState::Current);
+        pools.map(|pool| pool.id).collect::<Vec<_>>()
+    };
+    let mut warnings = Vec::new();
+    if current(before) != current(outcome) {
+        warnings.push(format!(
+            "existing objects stay as they are stored: convert them with `{CONVERT_COMMAND}`"
+        ));
+    }
+    let present = capacity::of(before);
+    for section in capacity::of(outcome) {
+        if let ChunkHome::Pool(id) = section.home
+            && let Some(pool) = outcome.pool(id)
+            && let Some(was) = present.iter().find(|was| was.home == section.home)
+            && !section.tolerance.covers(was.tolerance)
+        {
+            let [now, then] = [was, &section].map(FaultTolerance::from);
+            warnings.push(format!(
+                "{pool} will survive less. Now: {now}. Afterwards: {then}"
+            ));
+        }
+    }
+    warnings
+}

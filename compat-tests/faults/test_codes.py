@@ -1,0 +1,166 @@
+"""Erasure codes as an operator meets them: at the first start, and when a cluster grows, converts and shrinks."""
+
+import itertools
+import os
+import random
+import threading
+from concurrent.futures import ThreadPoolExecutor
+
+import pytest
+from harness.clients import s3_client
+from harness.cluster import Cluster
+from harness.made import made_bytes
+from harness.process import wait_until
+from harness.release import binary_of
+from harness.store import Store
+
+pytestmark = [
+    pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own"),
+    pytest.mark.timeout(1200),
+]
+BUCKET = "coded"
+SETTINGS = {
+    "RINGFORT_PARTITIONS": "32",
+    "RINGFORT_SWEEP_INTERVAL": "3s",
+    "RINGFORT_GC_INTERVAL": "3s",
+    "RINGFORT_TOMBSTONE_AGE": "5s",
+    "RINGFORT_ORPHAN_AGE": "20s",
+    "RINGFORT_BACK_AFTER": "2s",
+}
+ONCE = {"total_max_attempts": 1}
+
+
+class Objects:
+    """A bucket, and what must be in it."""
+
+    def __init__(self, s3):
+        self.s3, self.sizes = s3, {}
+        s3.create_bucket(Bucket=BUCKET)
+
+    def put(self, key, size):
+        self.s3.put_object(Bucket=BUCKET, Key=key, Body=made_bytes(key, size))
+        self.sizes[key] = size
+
+    def check(self, *keys):
+        for key in keys or self.sizes:
+            assert self.s3.get_object(Bucket=BUCKET, Key=key)["Body"].read() == made_bytes(key, self.sizes[key]), key
+
+    def work_until(self, stopped):
+        """Writes and reads, and returns the number of requests."""
+        for number in itertools.count():
+            if stopped.wait(0.1):
+                return 2 * number
+            self.put(f"new/{number}", (300, 300_000)[number % 2])
+            self.check(random.choice(list(self.sizes)))
+
+    def overhead(self, status):
+        """Live bytes on the disks per byte of the objects."""
+        return sum(disk["live_bytes"] for node in status["nodes"] for disk in node["disks"]) / sum(self.sizes.values())
+
+
+def codes(state):
+    return [storage["code"] for storage in state["capacity"]["bodies"]]
+
+
+def apply(cluster, *flags):
+    cluster.admin("layout", "apply", "--yes", "--wait", *flags, timeout_seconds=300)
+
+
+def test_a_server_starts_with_a_code_that_fits_its_folders(tmp_path):
+    code, log = Store(tmp_path, "abc", ("--code", "4+2")).refuses_to_start()
+    assert code == 2 and "Codes that fit: 2+1" in log, log
+    store = Store(tmp_path, "abc", ("--code", "2+1")).start()
+    try:
+        objects = Objects(store.s3())
+        objects.put("large", 6_000_000)
+        store.stop()
+        store.start()
+        objects.check()
+        wait_until(store.is_whole, "every disk", 60)
+        status = store.ringfort("status")
+        assert codes(status) == ["2+1"]
+        assert status["capacity"]["bodies"][0]["can_fail"]["disks"] == 1
+        wait_until(lambda: 1.5 <= objects.overhead(store.ringfort("status")) < 1.55, "nothing but fragments", 120)
+    finally:
+        store.process.terminate()
+    code, log = Store(tmp_path, "abc", ("--code", "2+2")).refuses_to_start()
+    assert code == 2 and "--class STANDARD:code=2+2" in log, log
+
+
+@pytest.fixture
+def cluster(request):
+    """Not started yet."""
+    nodes, settings = request.param
+    made = Cluster(nodes=nodes, gateways=1, settings={**SETTINGS, **settings})
+    yield made
+    print(made.log_tails())
+    panics = made.panics()
+    made.stop()
+    assert not panics, panics
+
+
+@pytest.mark.parametrize("cluster", [(4, {"RINGFORT_CODE": "3+1"})], indirect=True)
+def test_a_cluster_shrinks_once_its_earlier_code_is_empty(cluster):
+    cluster.start()
+    objects = Objects(s3_client(cluster.endpoints[0], cluster.keys))
+    for number in range(20):
+        objects.put(str(number), 400_000)
+    apply(cluster, "--class", "STANDARD:code=2+1", "--control", "n1,n2,n3")
+    assert codes(cluster.status()) == ["2+1", "3+1"]
+    with pytest.raises(AssertionError, match="Convert them first"):
+        apply(cluster, "--drain", "n4")
+    cluster.admin("rewrite", "relocate", "--wait", timeout_seconds=300)
+    wait_until(lambda: codes(cluster.status()) == ["2+1"], "the end of the earlier code", 300, 1)
+    apply(cluster, "--drain", "n4")
+    apply(cluster, "--remove", "n4")
+    wait_until(lambda: cluster.status()["replication"]["is_whole"], "a whole cluster", 120, 1)
+    cluster.nodes[2].kill()
+    objects.check()
+    assert cluster.status()["capacity"]["bodies"][0]["can_fail"]["nodes"] == 0
+
+
+@pytest.mark.parametrize("cluster", [(3, {})], indirect=True)
+def test_a_cluster_of_an_earlier_release_grows_and_converts_under_load(cluster):
+    current, cluster.binary = cluster.binary, binary_of("e07a261")
+    cluster.start()
+    objects = Objects(s3_client(cluster.endpoints[0], cluster.keys, retries=ONCE))
+    for number in range(300):
+        objects.put(f"old/{number}", 9_000_000 if number % 100 == 0 else (500, 200_000, 500_000)[number % 3])
+    cluster.binary = current
+    for process in cluster.processes:
+        assert process.terminate() == 0
+        process.restart_argv[0] = current
+        cluster.restart(process)
+        wait_until(cluster.is_whole, f"the upgrade of {process.name}", 60)
+    wait_until(lambda: not cluster.status()["features"]["obstacles"], "every process on this release", 60)
+    before, stopped = objects.overhead(cluster.status()), threading.Event()
+    with ThreadPoolExecutor() as pool:
+        requests = pool.submit(objects.work_until, stopped)
+        try:
+            grow_and_convert(cluster)
+        finally:
+            stopped.set()
+    print(f"{requests.result()} requests, none failed")
+    wait_until(lambda: objects.overhead(cluster.status()) < 1.545, "the replicas' space", 300, 1)
+    wait_until(lambda: cluster.status()["replication"]["is_whole"], "every fragment", 120, 1)
+    print(f"bytes on disk per byte: {before:.3f} before, {objects.overhead(cluster.status()):.3f} afterwards")
+    cluster.nodes[1].kill()
+    objects.check()
+
+
+def grow_and_convert(cluster):
+    names = ["n4", "n5", "n6", "n7"]
+    for name in names:
+        cluster.join_node(name)
+    cluster.wait_all_ready()
+    apply(cluster, "--level", "3", "--class", "STANDARD:code=4+2", *(f"--use={name}" for name in names))
+
+    def rewritten():
+        return sum(job["rewritten"] for job in cluster.admin("rewrite", "status")["rewrites"])
+
+    cluster.admin("rewrite", "relocate")
+    wait_until(rewritten, "the first converted objects", 300)
+    cluster.nodes[4].kill()
+    print(f"killed a node after {rewritten()} objects")
+    cluster.admin("rewrite", "status", "--wait", timeout_seconds=600)
+    cluster.restart(cluster.nodes[4])

@@ -1,0 +1,120 @@
+//! Asks the members of retired pools whether they still hold chunks.
+
+use super::ASK_WITHIN;
+use ringfort_ring::id::{DiskId, Epoch, PartitionId};
+use ringfort_ring::layout::Layout;
+use ringfort_ring::pool::{Pool, PoolId, PoolState};
+use ringfort_ring::quorum::Replica;
+use ringfort_types::id::Payload;
+use ringfort_wire::message::DigestsRequest;
+use ringfort_wire::transport::{Lane, Transport, call};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How long a pool is left alone after it is retired, so that writes in progress need not start over. Safety does not depend on it.
+const GRACE: Duration = Duration::from_secs(30);
+const ASK_EVERY: Duration = Duration::from_secs(5);
+
+/// Whether a member holds nothing of a partition, in an epoch of its row. Members that did not answer are left out.
+pub(super) type Emptiness = BTreeMap<(Replica, PartitionId, Epoch), bool>;
+
+/// What a conductor knows of the retired pools.
+#[derive(Default)]
+pub(super) struct RetiredPools(BTreeMap<PoolId, Survey>);
+
+struct Survey {
+    due: Instant,
+    /// The partition that last held chunks. While it does, no other needs to be asked.
+    occupied: PartitionId,
+    found: Emptiness,
+}
+
+impl RetiredPools {
+    /// Asks about the pools that are due, and returns the latest answers.
+    pub(super) async fn survey(&mut self, layout: &Layout, transport: &dyn Transport) -> Emptiness {
+        let retired = || {
+            layout
+                .live_pools()
+                .filter(|pool| pool.state != PoolState::Current)
+        };
+        self.0.retain(|id, _| retired().any(|pool| pool.id == *id));
+        let mut found = Emptiness::new();
+        for pool in retired().collect::<Vec<_>>() {
+            let survey = self.0.entry(pool.id).or_insert_with(|| Survey {
+                due: Instant::now() + GRACE,
+                occupied: PartitionId(pool.first),
+                found: Emptiness::new(),
+            });
+            if survey.due <= Instant::now() {
+                survey.repeat(layout, pool, transport).await;
+                survey.due = Instant::now() + ASK_EVERY;
+            }
+            found.extend(&survey.found);
+        }
+        found
+    }
+}
+
+impl Survey {
+    async fn repeat(&mut self, layout: &Layout, pool: &Pool, transport: &dyn Transport) {
+        let all: Vec<_> = pool.partition_ids().collect();
+        // All are asked twice: repair may move a chunk from a member that has yet to answer to one that already has.
+        for partitions in [vec![self.occupied], all.clone(), all] {
+            self.found = ask(layout, &partitions, transport).await;
+            if let Some(((_, partition, _), _)) =
+                self.found.iter().find(|(_, is_empty)| !**is_empty)
+            {
+                self.occupied = *partition;
+                return;
+            }
+        }
+    }
+}
+
+async fn ask(layout: &Layout, partitions: &[PartitionId], transport: &dyn Transport) -> Emptiness {
+    let mut by_disk: BTreeMap<DiskId, Vec<_>> = BTreeMap::new();
+    for partition in partitions {
+        let Some((row, rule)) = layout.row(*partition).zip(layout.rule(*partition)) else {
+            continue;
+        };
+        for replica in rule.members() {
+            by_disk
+                .entry(replica.disk)
+                .or_default()
+                .push((replica, *partition, row.epoch));
+        }
+    }
+    let mut calls = Vec::new();
+    for (disk, replicas) in &by_disk {
+        for batch in replicas.chunks(DigestsRequest::MAX) {
+            calls.push(async move {
+                let (node, request) = (
+                    layout.node_of(*disk)?.id,
+                    DigestsRequest {
+                        replicas: batch.to_vec(),
+                    },
+                );
+                let reply = call(
+                    transport,
+                    node,
+                    Lane::Metadata,
+                    request,
+                    Payload::new(),
+                    ASK_WITHIN,
+                )
+                .await;
+                let answers = batch.iter().zip(reply.ok()?.0.digests);
+                let answers =
+                    answers.filter_map(|(asked, digest)| Some((*asked, digest?.chunks.is_empty())));
+                Some(answers.collect::<Vec<_>>())
+            });
+        }
+    }
+    futures_util::future::join_all(calls)
+        .await
+        .into_iter()
+        .flatten()
+        .flatten()
+        .collect()
+}
