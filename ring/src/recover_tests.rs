@@ -298,6 +298,7 @@ fn whatever_is_lost_each_row_can_decide_or_is_untouched() {
                 Fate::Survivors(_) => "survivors",
                 Fate::Newcomers(_) => "newcomers",
                 Fate::Empty => "empty",
+                Fate::Fragments(_) => unreachable!("these layouts have no pool"),
             })
             .or_default() += 1;
         }
