@@ -7,6 +7,8 @@ mod append;
 mod foreign;
 mod handle;
 mod list;
+#[cfg(test)]
+mod tests;
 mod transfer;
 
 pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion};
