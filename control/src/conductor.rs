@@ -261,7 +261,7 @@ impl Conductor {
             let mut facts = reports.facts(&layout, &watching.liveness, verdicts, joint_max);
             facts.emptiness = watching
                 .retired
-                .survey(&layout, self.transport.as_ref())
+                .survey(&layout, &reports, self.transport.as_ref())
                 .await;
             if !watching.owes_step(&layout, &facts) {
                 return;

@@ -1,6 +1,7 @@
 //! Asks the members of retired pools whether they still hold chunks.
 
 use super::ASK_WITHIN;
+use super::reports::Reports;
 use ringfort_ring::id::{DiskId, Epoch, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::pool::{Pool, PoolId, PoolState};
@@ -32,7 +33,12 @@ struct Survey {
 
 impl RetiredPools {
     /// Asks about the pools that are due, and returns the latest answers.
-    pub(super) async fn survey(&mut self, layout: &Layout, transport: &dyn Transport) -> Emptiness {
+    pub(super) async fn survey(
+        &mut self,
+        layout: &Layout,
+        reports: &Reports,
+        transport: &dyn Transport,
+    ) -> Emptiness {
         let retired = || {
             layout
                 .live_pools()
@@ -47,7 +53,7 @@ impl RetiredPools {
                 found: Emptiness::new(),
             });
             if survey.due <= Instant::now() {
-                survey.repeat(layout, pool, transport).await;
+                survey.repeat(layout, pool, reports, transport).await;
                 survey.due = Instant::now() + ASK_EVERY;
             }
             found.extend(&survey.found);
@@ -57,11 +63,17 @@ impl RetiredPools {
 }
 
 impl Survey {
-    async fn repeat(&mut self, layout: &Layout, pool: &Pool, transport: &dyn Transport) {
+    async fn repeat(
+        &mut self,
+        layout: &Layout,
+        pool: &Pool,
+        reports: &Reports,
+        transport: &dyn Transport,
+    ) {
         let all: Vec<_> = pool.partition_ids().collect();
         // All are asked twice: repair may move a chunk from a member that has yet to answer to one that already has.
         for partitions in [vec![self.occupied], all.clone(), all] {
-            self.found = ask(layout, &partitions, transport).await;
+            self.found = ask(layout, &partitions, reports, transport).await;
             if let Some(((_, partition, _), _)) =
                 self.found.iter().find(|(_, is_empty)| !**is_empty)
             {
@@ -72,7 +84,12 @@ impl Survey {
     }
 }
 
-async fn ask(layout: &Layout, partitions: &[PartitionId], transport: &dyn Transport) -> Emptiness {
+async fn ask(
+    layout: &Layout,
+    partitions: &[PartitionId],
+    reports: &Reports,
+    transport: &dyn Transport,
+) -> Emptiness {
     let mut by_disk: BTreeMap<DiskId, Vec<_>> = BTreeMap::new();
     for partition in partitions {
         let Some((row, rule)) = layout.row(*partition).zip(layout.rule(*partition)) else {
@@ -87,14 +104,19 @@ async fn ask(layout: &Layout, partitions: &[PartitionId], transport: &dyn Transp
     }
     let mut calls = Vec::new();
     for (disk, replicas) in &by_disk {
+        // Waiting for a silent node would delay failure detection.
+        let Some(node) = layout
+            .node_of(*disk)
+            .map(|node| node.id)
+            .filter(|node| reports.has(*node))
+        else {
+            continue;
+        };
         for batch in replicas.chunks(DigestsRequest::MAX) {
             calls.push(async move {
-                let (node, request) = (
-                    layout.node_of(*disk)?.id,
-                    DigestsRequest {
-                        replicas: batch.to_vec(),
-                    },
-                );
+                let request = DigestsRequest {
+                    replicas: batch.to_vec(),
+                };
                 let reply = call(
                     transport,
                     node,

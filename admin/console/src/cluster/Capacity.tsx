@@ -16,7 +16,10 @@ export function CapacityTable({ capacity }: { capacity: Received<"CapacityState"
     usable: storage.is_current ? bytes(storage.usable_bytes) : "Earlier objects only",
     tolerance: storage.can_fail,
   }));
-  const rows = [...bodies, { name: "Metadata and small objects", scheme: "Replicas", usable: "", tolerance: capacity.rows }];
+  const rows = [
+    ...bodies,
+    { name: "Metadata and small objects", scheme: "Replicas", usable: "", tolerance: capacity.rows },
+  ];
   return (
     <Table
       label="Capacity"

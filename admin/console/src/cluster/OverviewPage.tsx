@@ -31,7 +31,11 @@ export function OverviewPage() {
               <Findings findings={findings} />
               <Moves status={status} />
               <Topology status={status} />
-{status.capacity.bodies.length > 0 && <Card title="Capacity" summary="An object needs both its metadata and its body."><CapacityTable capacity={status.capacity} /></Card>}
+              {status.capacity.bodies.length > 0 && (
+                <Card title="Capacity" summary="An object needs both its metadata and its body.">
+                  <CapacityTable capacity={status.capacity} />
+                </Card>
+              )}
               <Traffic />
             </>
           )
@@ -46,11 +50,11 @@ function Verdict({ status, findings }: { status: Status; findings: Finding[] }) 
   const [tone, headline] = clusterVerdict(status, findings);
   const calmIcon = tone === "good" ? <ShieldCheck /> : <ShieldEllipsis />;
   const hosts = new Set(nodes.map(({ address }) => address.replace(/:\d+$/, "")));
-const code = status.capacity.bodies[0]?.code;
+  const code = status.capacity.bodies[0]?.code;
   const figures = {
     "Nodes up": `${nodes.filter((node) => node.is_reachable).length} of ${nodes.length}`,
     Replicas: number(status.replicas),
-...(code && { "Erasure code": code }),
+    ...(code && { "Erasure code": code }),
     "On disks": bytes(sum(nodes.flatMap((node) => node.disks).map((disk) => disk.live_bytes))),
   };
   return (
