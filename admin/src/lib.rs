@@ -11,6 +11,7 @@ pub mod doctor;
 pub mod figures;
 pub mod health;
 pub mod identity;
+pub mod import;
 pub mod jobs;
 pub mod key_usage;
 pub mod kms;

@@ -53,6 +53,8 @@ rights! {
     Backup,
     /// Import metadata.
     Restore,
+    /// Copy buckets from another store into any account but the operators'.
+    Import,
     /// Give up lost data.
     Recover,
 }

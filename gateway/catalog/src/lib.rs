@@ -19,6 +19,7 @@ mod emptiness;
 mod error;
 pub mod failure;
 mod identities;
+mod import_jobs;
 mod job_claim;
 mod join_tokens;
 mod key_cache;
@@ -57,6 +58,7 @@ pub use identities::{
     IdentityRights, LINKS_MAX, POLICIES_MAX, count_max, is_name_char, name_bytes_max,
 };
 pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
+pub use import_jobs::{ImportPages, ImportRecord, StoredImport};
 pub use job_claim::JobClaim;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use lifecycle_jobs::{LifecycleJob, Removed};
@@ -111,6 +113,7 @@ pub struct Catalog {
     accounts: Arc<Cache<String, ()>>,
     documents: Arc<Cache<String, Arc<Policy>>>,
     strangers: Arc<UnknownKeyLimiter>,
+    import_updates: tokio::sync::watch::Sender<()>,
     region: Arc<str>,
     token_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
     session_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
@@ -140,6 +143,7 @@ impl Catalog {
             accounts: Arc::new(Cache::new(ACCOUNTS_CACHED)),
             documents: Arc::new(Cache::new(DOCUMENTS_CACHED)),
             strangers: Arc::default(),
+            import_updates: Default::default(),
             region: Arc::from(region),
             token_key: Arc::default(),
             session_key: Arc::default(),

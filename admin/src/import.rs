@@ -1,0 +1,245 @@
+//! Imports, which copy buckets with their history from another S3 store.
+
+use crate::client::{AdminClient, AdminError, segment};
+use http::Method;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+const IMPORTS_PATH: &str = "/admin/v1/imports";
+
+/// The largest export of MinIO that a request may carry.
+pub const EXPORT_BYTES_MAX: usize = 8 << 20;
+
+/// Starts an import, or gives an unfinished one new settings and another pass. It holds secrets, so it has no `Debug`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct StartImport {
+    /// The URL of the source's S3 endpoint.
+    pub source: String,
+    /// The source's region, if it does not tell.
+    pub region: Option<String>,
+    /// The id of a key that may read everything there.
+    pub access_key: String,
+    /// Its secret.
+    pub secret_key: String,
+    /// Its session token, if it is temporary.
+    pub session_token: Option<String>,
+    /// Further certificate authorities to trust, in PEM.
+    pub ca_pem: Option<String>,
+    /// Empty: all.
+    pub buckets: Vec<String>,
+    /// The account that gets the buckets and identities; `root` by default.
+    pub account: Option<String>,
+    /// MinIO's IAM export, in hexadecimal. Without it, MinIO is asked for one.
+    pub iam_export: Option<String>,
+    /// MinIO's bucket export, likewise.
+    pub bucket_export: Option<String>,
+    /// Leaves out users, groups, service accounts and their policies.
+    pub no_identities: bool,
+    /// The source's ETags are not MD5 digests, so bodies are not checked against them.
+    pub opaque_etags: bool,
+    /// How many keys are copied at once: 1 to 256, and 32 by default.
+    pub parallel: Option<u16>,
+    /// Limits the reading of bodies.
+    pub bytes_per_s: Option<u64>,
+    /// Only counts and reports.
+    pub dry_run: bool,
+    /// Makes this pass the last one.
+    pub finish: bool,
+}
+
+/// What to do with an import.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(tag = "action", rename_all = "snake_case", deny_unknown_fields)]
+pub enum ImportAction {
+    /// Makes another pass.
+    Sync,
+    /// Makes the last pass, compares both stores and opens the buckets.
+    Finish {
+        /// Opens them despite failed items and differences.
+        #[serde(default)]
+        force: bool,
+    },
+    /// Ends the import.
+    Cancel {
+        /// Whether its buckets are deleted, or opened as they are. Required if it has created any.
+        delete_buckets: Option<bool>,
+    },
+}
+
+/// What an import is doing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ImportState {
+    /// It counts what the source has.
+    Scanning,
+    /// It makes a pass.
+    Copying,
+    /// It compares both stores after the last pass.
+    Comparing,
+    /// It applies locks, settings and identities, and opens the buckets.
+    Opening,
+    /// It deletes or opens its buckets.
+    Cancelling,
+    /// It waits for the operator. Its buckets are closed.
+    Ready,
+    /// Its buckets are open, or it was a dry run.
+    Done,
+    /// It was cancelled.
+    Cancelled,
+}
+
+impl ImportState {
+    /// Whether the import moves on by itself.
+    #[must_use]
+    pub const fn is_busy(self) -> bool {
+        !matches!(self, Self::Ready | Self::Done | Self::Cancelled)
+    }
+}
+
+/// An amount of data. Its layout is on disk.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportAmount {
+    /// Versions, delete markers included.
+    pub versions: u64,
+    /// Their bytes.
+    pub bytes: u64,
+}
+
+impl std::ops::AddAssign for ImportAmount {
+    fn add_assign(&mut self, more: Self) {
+        self.versions = self.versions.saturating_add(more.versions);
+        self.bytes = self.bytes.saturating_add(more.bytes);
+    }
+}
+
+/// An import and its current or last pass.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportInfo {
+    /// Its name.
+    pub name: String,
+    /// The source's URL.
+    pub source: String,
+    /// The account that gets the buckets.
+    pub account: String,
+    /// Whether it only counts and reports.
+    pub is_dry_run: bool,
+    /// What it is doing.
+    pub state: ImportState,
+    /// When it was started, in milliseconds since 1970.
+    pub started_ms: u64,
+    /// The number of the pass, from 1.
+    pub pass: u64,
+    /// How long the pass has taken. The last one ends when the buckets are open.
+    pub pass_ms: u64,
+    /// How many buckets it covers.
+    pub buckets: u64,
+    /// The one that it works on.
+    pub bucket: Option<String>,
+    /// What the source had at the last count.
+    pub total: ImportAmount,
+    /// How much of that is behind it.
+    pub checked: ImportAmount,
+    /// What the pass has copied.
+    pub copied: ImportAmount,
+    /// Versions that it has deleted, because the source no longer has them.
+    pub deleted: u64,
+    /// Versions whose tags it has changed.
+    pub relabelled: u64,
+    /// An estimate of the seconds until the state changes.
+    pub eta_s: Option<u64>,
+    /// The room for objects when it was started.
+    pub free_bytes: Option<u64>,
+    /// Whether the total fits into that.
+    pub fits: Option<bool>,
+    /// The report's notes.
+    pub notes: u64,
+    /// Its skipped items.
+    pub skipped: u64,
+    /// Its failed items.
+    pub failed: u64,
+    /// Why it is paused, or why the buckets were not opened.
+    pub error: Option<String>,
+}
+
+/// All imports.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ImportList {
+    /// By name.
+    pub imports: Vec<ImportInfo>,
+}
+
+/// What an item of a report means. The order of the variants is on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum ImportSeverity {
+    /// Something differs, but no data is lost.
+    Note,
+    /// It cannot be carried over.
+    Skipped,
+    /// It may succeed once the cause is removed. The buckets stay closed until then.
+    Failed,
+}
+
+/// Something that was not carried over as it is. Its layout is on disk.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct ImportItem {
+    /// What it means.
+    pub severity: ImportSeverity,
+    /// Its bucket.
+    pub bucket: Option<String>,
+    /// Its key.
+    pub key: Option<String>,
+    /// Its version.
+    pub version_id: Option<String>,
+    /// What happened.
+    pub message: String,
+}
+
+/// A page of the report on the current or last pass.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct ImportReport {
+    /// Its items.
+    pub items: Vec<ImportItem>,
+    /// Where to continue.
+    pub next_page: Option<u64>,
+}
+
+impl AdminClient {
+    /// An import.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn import(&self, name: &str) -> Result<ImportInfo, AdminError> {
+        self.call(Method::GET, &path(name), None::<&()>).await
+    }
+
+    /// Starts an import.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn start_import(&self, name: &str, request: &StartImport) -> Result<ImportInfo, AdminError> {
+        self.call(Method::PUT, &path(name), Some(request)).await
+    }
+
+    /// Continues, finishes or cancels an import.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn change_import(&self, name: &str, action: ImportAction) -> Result<ImportInfo, AdminError> {
+        self.call(Method::POST, &path(name), Some(&action)).await
+    }
+
+    /// A page of an import's report, from 0.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn import_report(&self, name: &str, page: u64) -> Result<ImportReport, AdminError> {
+        let path = format!("{}/report?page={page}", path(name));
+        self.call(Method::GET, &path, None::<&()>).await
+    }
+}
+
+fn path(name: &str) -> String {
+    format!("{IMPORTS_PATH}/{}", segment(name))
+}
