@@ -8,6 +8,7 @@ mod cluster;
 mod config;
 mod doctor;
 mod identity;
+mod import;
 mod jobs;
 mod key;
 mod key_usage;
@@ -83,6 +84,9 @@ pub(crate) enum Command {
     /// Back up the metadata (not the objects' data), verify a backup, restore buckets and access keys
     #[command(subcommand)]
     Backup(backup::BackupCommand),
+    /// Move in from MinIO or another S3 store, with versions, locks and users
+    #[command(subcommand)]
+    Import(import::ImportCommand),
     /// Encrypt existing objects, or rewrap their keys after a rotation
     #[command(subcommand)]
     Rewrite(rewrite::RewriteCommand),
@@ -143,6 +147,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Layout(command) => layout::run(command).await,
         Command::UnsafeRecover(args) => recover::run(args).await,
         Command::Backup(command) => backup::run(command).await,
+        Command::Import(command) => import::run(command).await,
         Command::Rewrite(command) => rewrite::run(command).await,
         Command::Key(command) => key::run(command).await,
         Command::Kms(command) => kms::run(command).await,

@@ -9,6 +9,8 @@ pub(crate) const FAILED: u8 = 1;
 pub(crate) const USAGE: u8 = 2;
 /// A second signal ended the process before it had finished draining.
 pub(crate) const CUT_SHORT: u8 = 3;
+/// An import has left something out, and its report says what.
+pub(crate) const INCOMPLETE: u8 = 4;
 
 /// A command's bad end.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -2,6 +2,7 @@
 
 use ringfort_access::oidc::Issuer;
 
+use ringfort_import::SourceClient;
 use ringfort_kms::KmsConfig;
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::origin::Network;
@@ -33,6 +34,8 @@ pub struct GatewayConfig {
     pub oidc_audiences: Vec<String>,
     /// Where encryption keys come from.
     pub kms: KmsConfig,
+    /// How imports reach their sources.
+    pub source_client: SourceClient,
     /// Connections served at once. One more evicts an unauthenticated or idle one.
     pub connections_max: usize,
     /// Requests handled at once; further ones get 503 SlowDown.
@@ -75,6 +78,7 @@ impl Default for GatewayConfig {
             oidc_issuers: Vec::new(),
             oidc_audiences: Vec::new(),
             kms: KmsConfig::default(),
+            source_client: SourceClient::default(),
             connections_max: 4096,
             requests_max: 1024,
             head_timeout: Duration::from_secs(10),

@@ -13,6 +13,7 @@ mod console;
 mod error;
 mod health;
 mod identities;
+mod import;
 mod jobs;
 mod keys;
 mod kms;

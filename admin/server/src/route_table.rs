@@ -31,7 +31,7 @@ impl Limits {
         body_bytes: 256 << 10,
         timeout: Duration::from_mins(5),
     };
-    /// A restore sends many buckets and keys at once.
+    /// A restore or an import sends many buckets and keys at once.
     pub(crate) const RESTORE: Self = Self {
         body_bytes: 64 << 20,
         timeout: Duration::from_hours(1),

@@ -7,7 +7,7 @@ use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
-    backup, buckets, health, identities, jobs, keys, kms, layout, lifecycle, openapi, policy,
+    backup, buckets, health, identities, import, jobs, keys, kms, layout, lifecycle, openapi, policy,
     policy_validation,
 };
 use crate::{
@@ -77,6 +77,12 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ManageKms), routes!(rewrite::start))
         .add(Operator(Right::ManageKms), routes!(rewrite::cancel))
         .add(Operator(Right::ManageKms), routes!(rewrite::key_usage))
+
+        .add(Operator(Right::ReadCluster), routes!(import::list))
+        .add(Operator(Right::ReadCluster), routes!(import::show))
+        .add(Operator(Right::InspectObjects), routes!(import::report))
+        .add_with(Limits::RESTORE, Operator(Right::Import), routes!(import::start))
+        .add(Operator(Right::Import), routes!(import::change))
 
         .add(Operator(Right::SetLimits), routes!(quotas::set_of_account))
         .add(Operator(Right::SetLimits), routes!(quotas::set_of_bucket))

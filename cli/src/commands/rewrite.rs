@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep};
 
 const POLL_EVERY: Duration = Duration::from_secs(1);
 /// For how long a command that has begun outlasts an outage of the admin API.
-const OUTAGE_MAX: Duration = Duration::from_secs(60);
+pub(super) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// What to do.
 #[derive(Subcommand)]

@@ -126,7 +126,7 @@ impl NewKey {
 }
 
 /// The account of the first key, and of every key that names no other.
-pub(crate) const ROOT_ACCOUNT: &str = "root";
+pub const ROOT_ACCOUNT: &str = "root";
 
 impl Catalog {
     /// Creates an access key. Repeating the call with the same id and secret returns the same key, so a retry is safe.

@@ -46,7 +46,7 @@ mod token_key;
 mod versioning;
 
 pub use access::BucketPolicy;
-pub use access_keys::{AccessKey, NewKey};
+pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
 pub use buckets::{Bucket, BucketNames, CreateOutcome};
 pub use closed_buckets::BucketImport;
 pub use error::CatalogError;

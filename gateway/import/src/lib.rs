@@ -1,1 +1,28 @@
 //! Copies buckets, with their history, from another S3 store.
+//!
+//! [`Imports`] takes an operator's requests, and [`run_imports`] carries them out. A job goes through phases (`job`). Each phase
+//! visits the buckets (`pass`), walks both stores' listings (`walk`), and handles one key at a time (`key`), as [`diff`] says.
+//!
+//! The source is only read. Only buckets that the import has created are written to. A version is deleted here only if the source,
+//! asked for it by name, says that it is gone.
+
+mod attributes;
+mod buckets;
+mod control;
+mod copy;
+pub mod diff;
+mod error;
+mod exports;
+mod job;
+mod key;
+pub mod metrics;
+mod pass;
+mod progress;
+mod source;
+mod walk;
+mod worker;
+
+pub use control::Imports;
+pub use error::ImportError;
+pub use source::SourceClient;
+pub use worker::run_imports;

@@ -20,6 +20,7 @@ mod tls_handshake;
 mod website;
 
 use crate::state::Gateway;
+use ringfort_import::run_imports;
 use ringfort_objects::lifecycle::apply_rules;
 use ringfort_objects::rewrite::run_rewrites;
 use ringfort_tls::Acceptor;
@@ -64,6 +65,11 @@ impl Gateway {
         let objects = self.objects().clone();
         jobs.spawn("rewrite", shutdown, move || {
             run_rewrites(objects.clone(), id)
+        });
+        let (catalog, objects) = (self.catalog().clone(), self.objects().clone());
+        let client = self.config().source_client.clone();
+        jobs.spawn("import", shutdown, move || {
+            run_imports(catalog.clone(), objects.clone(), client.clone(), id)
         });
     }
 

@@ -2,6 +2,7 @@
 
 mod buckets;
 mod histories;
+mod imports;
 mod keyring;
 mod lifecycle;
 mod lost_answers;

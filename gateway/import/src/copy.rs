@@ -1,0 +1,218 @@
+//! Reads one version at the source, and appends it here. An object in one piece costs one GET, and its tags at most one more.
+
+use crate::attributes::{self, NULL_ID};
+use crate::error::{WorkError, has_code};
+use crate::job::Goal;
+use crate::key::KeyTask;
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use http::HeaderMap;
+use metrics::counter;
+use ringfort_catalog::failure::OperationError;
+use ringfort_kms::{KeyName, KmsError};
+use ringfort_objects::history::{ForeignObject, ForeignPart, ForeignVersion, HistoryHandle};
+use ringfort_remote::{ListedVersion, ObjectBody, ObjectHead, ObjectRef, RemoteError};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::encryption::SseAlgorithm;
+use ringfort_s3::headers::ObjectHeaders;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::storage_class;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::labels::{self, Tags};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+
+const LARGE_BODY_BYTES: u64 = 8 << 20;
+/// How many unused part numbers in a row are tried.
+const PART_GAP_MAX: u32 = 100;
+
+impl KeyTask {
+    /// Returns the new version's position.
+    pub(crate) async fn copy(&self, history: HistoryHandle<'_>, listed: &ListedVersion, after: Option<Ballot>) -> Result<Ballot, WorkError> {
+        let id = VersionId::parse(attributes::version_id(listed)).map_err(OperationError::from)?;
+        let version = ForeignVersion { id, modified_ms: listed.modified_ms, after };
+        if listed.is_delete_marker {
+            return Ok(history.append_marker::<WorkError>(&version).boxed().await?);
+        }
+        if let Some(details) = &listed.details {
+            attributes::encryption(&attributes::listed_headers(details))?;
+        }
+        let _permit = if listed.size > LARGE_BODY_BYTES { self.walk.pass.large_bodies.acquire().await.ok() } else { None };
+        if attributes::part_count(&listed.etag) > 0 {
+            let has_gaps = AtomicBool::new(false);
+            match self.copy_parts(history, listed, &version, &has_gaps).boxed().await {
+                // Where part numbers have gaps, MinIO may serve other parts than were asked for.
+                Err(WorkError::Inconsistent(_)) if has_gaps.load(Ordering::Relaxed) => {}
+                Err(WorkError::Source(RemoteError::Refused { status: 400 | 416 | 501, .. })) | Ok(None) => {}
+                Ok(Some(position)) => return Ok(position),
+                Err(error) => return Err(error),
+            }
+        }
+        let (head, body) = self.get(listed, None).await?;
+        let object = self.describe(listed, &head, 0).await?;
+        let parts = stream::iter([Ok(self.meter(&head, body))]).boxed();
+        let position = history.append_object(&version, object, parts).boxed().await?;
+        self.note_lost_parts(listed, 0);
+        Ok(position)
+    }
+
+    /// `None`: the source does not serve the parts.
+    async fn copy_parts(&self, history: HistoryHandle<'_>, listed: &ListedVersion, version: &ForeignVersion, has_gaps: &AtomicBool) -> Result<Option<Ballot>, WorkError> {
+        let count = attributes::part_count(&listed.etag);
+        // Only the whole object's headers have its checksum.
+        let object = self.describe(listed, &self.head(listed).await?, count).await?;
+        let (number, head, body) = self.part_after(listed, 0, has_gaps).await?;
+        if head.parts_count != Some(count.into()) {
+            return Ok(None);
+        }
+        let rest = stream::try_unfold(number, move |number| async move {
+            let (number, head, body) = self.part_after(listed, number, has_gaps).await?;
+            Ok(Some((self.meter(&head, body), number)))
+        });
+        let parts = stream::iter([Ok(self.meter(&head, body))]).chain(rest).take(count.into()).boxed();
+        Ok(Some(history.append_object(version, object, parts).boxed().await?))
+    }
+
+    /// AWS numbers an object's parts without gaps; MinIO keeps the numbers of the upload.
+    async fn part_after(&self, listed: &ListedVersion, last: u32, has_gaps: &AtomicBool) -> Result<(u32, ObjectHead, ObjectBody), WorkError> {
+        let mut number = last;
+        loop {
+            number += 1;
+            match self.get(listed, Some(number)).await {
+                Err(WorkError::Source(error)) if number - last < PART_GAP_MAX && has_code(&error, &["InvalidPartNumber", "InvalidPart"]) => {
+                    has_gaps.store(true, Ordering::Relaxed);
+                }
+                answer => return answer.map(|(head, body)| (number, head, body)),
+            }
+        }
+    }
+
+    async fn describe(&self, listed: &ListedVersion, head: &ObjectHead, part_count: u16) -> Result<ForeignObject, WorkError> {
+        let pass = &self.walk.pass;
+        let mut object = self.accept(&head.headers).await?;
+        (object.size, object.etag, object.part_count) = (listed.size, head.etag.clone(), part_count);
+        // Only MinIO is known to give SSE-S3 objects the MD5 of their contents.
+        let is_sealed = object.encryption.as_ref().is_some_and(|it| it.algorithm == SseAlgorithm::Kms || !pass.is_minio());
+        object.is_etag_opaque = is_sealed || pass.request.opaque_etags || listed.size == 0;
+        let checksum = attributes::checksum(&head.headers, attributes::part_count(&head.etag) > 0 && !pass.is_minio());
+        object.checksum = checksum.filter(|it| !it.is_composite || part_count > 0);
+        if let Some(Ok(Some(class))) = listed.storage_class.as_deref().map(storage_class::parse) {
+            labels::set_storage_class(&mut object.labels, class);
+        }
+        // Not every store counts tags in a header. The next pass makes up for that, if there is one.
+        if listed.details.is_some() || head.headers.contains_key("x-amz-tagging-count") || pass.job.goal != Goal::Sync {
+            labels::set_tags(&mut object.labels, &self.tags(listed).await?);
+        }
+        Ok(object)
+    }
+
+    /// Finds what would keep a version from being copied, without reading its body.
+    pub(crate) async fn inspect(&self, listed: &ListedVersion) -> Result<(), WorkError> {
+        if !listed.is_delete_marker {
+            self.accept(&self.headers(listed).await?).await?;
+        }
+        Ok(())
+    }
+
+    /// An object's metadata and encryption, if this cluster can store them.
+    async fn accept(&self, headers: &HeaderMap) -> Result<ForeignObject, WorkError> {
+        let encryption = attributes::encryption(headers)?;
+        if let Some(id) = encryption.as_ref().and_then(|it| it.key_id.as_deref()) {
+            let key = async { self.walk.pass.worker.catalog.kms().current(&KeyName::from_key_id(id)?).await };
+            key.boxed().await.map_err(|error| match error {
+                KmsError::NoSuchKey(_) | KmsError::Invalid(_) => WorkError::Rejected(error.to_string()),
+                error => WorkError::Cluster(error.to_string()),
+            })?;
+        }
+        let headers = ObjectHeaders::from_request(headers).map_err(OperationError::from)?;
+        Ok(ForeignObject { headers, encryption, ..ForeignObject::default() })
+    }
+
+    pub(crate) async fn headers(&self, listed: &ListedVersion) -> Result<HeaderMap, WorkError> {
+        match &listed.details {
+            Some(details) => Ok(attributes::listed_headers(details)),
+            None => Ok(self.head(listed).await?.headers),
+        }
+    }
+
+    pub(crate) async fn tags(&self, listed: &ListedVersion) -> Result<Tags, WorkError> {
+        let mut tags = match &listed.details {
+            Some(details) => details.tags.clone(),
+            None => self.walk.pass.remote.object_tags(self.object(listed.version_id.as_deref())).boxed().await?,
+        };
+        tags.sort();
+        tags.dedup_by(|one, other| one.0 == other.0);
+        Ok(tags)
+    }
+
+    /// A store leaves tags and locks out of listings and headers if the key may not read them. Asking for them shows that.
+    pub(crate) async fn check_labels_are_readable(&self, listed: &ListedVersion) -> Result<(), WorkError> {
+        let labels: &[&str] = if self.walk.has_lock { &["tagging", "retention", "legal-hold"] } else { &["tagging"] };
+        for label in labels {
+            match self.walk.pass.remote.object_setting(self.object(listed.version_id.as_deref()), label).boxed().await {
+                Err(error @ RemoteError::Refused { status: 403, .. }) => {
+                    return Err(WorkError::Rejected(format!("cannot read `{label}` of its objects: {error}")));
+                }
+                // The work on the version meets any other trouble, too.
+                Ok(_) | Err(_) => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// A listing may leave something out. Only a GET has the error code that tells a missing version from a missing bucket.
+    pub(crate) async fn confirm_deleted(&self, id: &str) -> Result<(), WorkError> {
+        match self.walk.pass.remote.get_object(self.object(Some(id)), None).boxed().await {
+            Err(error) if has_code(&error, &["NoSuchKey", "NoSuchVersion"]) => Ok(()),
+            Ok(_) | Err(RemoteError::Refused { status: 405, .. }) => {
+                Err(WorkError::Inconsistent("the source has this version, but does not list it: the key is left as it is".to_owned()))
+            }
+            Err(error) => Err(error.into()),
+        }
+    }
+
+    async fn head(&self, listed: &ListedVersion) -> Result<ObjectHead, WorkError> {
+        match self.walk.pass.remote.head_object(self.object(listed.version_id.as_deref()), None).boxed().await {
+            // Only a GET says why.
+            Err(RemoteError::Refused { status: 400, .. }) => Ok(self.get(listed, None).await?.0),
+            head => as_listed(head?, listed),
+        }
+    }
+
+    async fn get(&self, listed: &ListedVersion, part: Option<u32>) -> Result<(ObjectHead, ObjectBody), WorkError> {
+        let answer = self.walk.pass.remote.get_object(self.object(listed.version_id.as_deref()), part).boxed().await;
+        let (head, body) = answer.map_err(attributes::read_error)?;
+        Ok((as_listed(head, listed)?, body))
+    }
+
+    /// A store without versions may not know `versionId=null`.
+    fn object<'a>(&'a self, id: Option<&'a str>) -> ObjectRef<'a> {
+        let is_versioned = self.walk.target.as_ref().map_or(self.source.len() > 1, |it| it.versioning != Versioning::Unversioned);
+        ObjectRef { bucket: self.walk.name.as_str(), key: &self.key, version_id: id.filter(|id| is_versioned || *id != NULL_ID) }
+    }
+
+    /// Limits the rate of a body, and counts it as progress.
+    fn meter(&self, head: &ObjectHead, body: ObjectBody) -> ForeignPart<WorkError> {
+        let (pass, outcome) = (Arc::clone(&self.walk.pass), Arc::clone(&self.outcome));
+        let read_bytes = counter!(crate::metrics::READ_BYTES);
+        let bytes = body.err_into().and_then(move |bytes| {
+            let (pass, length) = (Arc::clone(&pass), bytes.len() as u64);
+            read_bytes.increment(length);
+            outcome.lock().bytes_read += length;
+            pass.progress.lock().read_ahead(length);
+            async move {
+                if let Some(rate) = &pass.rate {
+                    rate.take(bytes.len()).await;
+                }
+                Ok(bytes)
+            }
+        });
+        ForeignPart { size: head.length, bytes: bytes.boxed() }
+    }
+}
+
+fn as_listed(head: ObjectHead, listed: &ListedVersion) -> Result<ObjectHead, WorkError> {
+    if head.etag != listed.etag && listed.size > 0 {
+        return Err(WorkError::Inconsistent(format!("the source lists the ETag {}, but serves {}", listed.etag, head.etag)));
+    }
+    Ok(head)
+}

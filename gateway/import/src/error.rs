@@ -1,0 +1,96 @@
+//! Why a request is refused, and why a piece of work failed.
+
+use ringfort_catalog::CatalogError;
+use ringfort_catalog::failure::{OperationError, refusal};
+use ringfort_jobs::Interrupted;
+use ringfort_objects::history::AppendError;
+use ringfort_remote::RemoteError;
+
+/// Why an operator's request is refused.
+#[derive(Debug, thiserror::Error)]
+pub enum ImportError {
+    /// No import has this name.
+    #[error("there is no import named {0}: check --name, or begin with `ringfort import start`")]
+    NotFound(String),
+    /// The request is wrong.
+    #[error("{0}")]
+    Invalid(String),
+    /// The import's state does not allow it.
+    #[error("{0}")]
+    Conflict(&'static str),
+    /// The source cannot be reached, or refuses the key.
+    #[error("cannot read the source; check its URL and the key: {0}")]
+    Source(String),
+    /// The catalog failed.
+    #[error(transparent)]
+    Catalog(#[from] CatalogError),
+}
+
+/// Why work on a version, a key or a bucket failed.
+#[derive(Debug, thiserror::Error)]
+pub(crate) enum WorkError {
+    /// It can never be carried over.
+    #[error("{0}")]
+    Unsupported(&'static str),
+    #[error("the source has no such bucket. What was copied of it is kept, without locks or settings")]
+    BucketGone,
+    /// The operator has to act.
+    #[error("{0}")]
+    Rejected(String),
+    /// The listings, headers and bodies disagree. Reading them again may help.
+    #[error("{0}")]
+    Inconsistent(String),
+    #[error(transparent)]
+    Source(#[from] RemoteError),
+    /// This cluster cannot take it now.
+    #[error("{0}")]
+    Cluster(String),
+    #[error("another process has taken over")]
+    Superseded,
+}
+
+impl From<OperationError> for WorkError {
+    fn from(error: OperationError) -> Self {
+        match error {
+            OperationError::BucketChanged => Self::Superseded,
+            OperationError::Catalog(error) => error.into(),
+            OperationError::Refused(error) if error.code.status() < 500 => Self::Rejected(error.message.into_owned()),
+            error => Self::Cluster(error.to_log().unwrap_or_else(|| refusal(&error).message.into_owned())),
+        }
+    }
+}
+
+impl From<CatalogError> for WorkError {
+    fn from(error: CatalogError) -> Self {
+        match error {
+            CatalogError::Invalid(_) | CatalogError::InvalidState(_) => Self::Rejected(error.to_string()),
+            error => Self::Cluster(error.to_string()),
+        }
+    }
+}
+
+impl From<AppendError<Self>> for WorkError {
+    fn from(error: AppendError<Self>) -> Self {
+        match error {
+            AppendError::Source(error) => error,
+            AppendError::Mismatch(why) => Self::Inconsistent(why),
+            AppendError::Invalid(why) => Self::Rejected(why),
+            AppendError::Outdated => Self::Inconsistent("its history has changed here".to_owned()),
+            AppendError::Store(error) => error.into(),
+        }
+    }
+}
+
+impl From<WorkError> for Interrupted {
+    fn from(error: WorkError) -> Self {
+        match error {
+            WorkError::Superseded => Self::Superseded,
+            error => Self::Failed(error.to_string()),
+        }
+    }
+}
+
+/// Whether the source has answered with one of these codes.
+pub(crate) fn has_code(error: &RemoteError, codes: &[&str]) -> bool {
+    matches!(error, RemoteError::Refused { code, .. } if codes.contains(&code.as_str()))
+}

@@ -1,0 +1,110 @@
+//! MinIO's exports, which hold what S3 cannot tell: identities and quotas. The operator gives them, or MinIO is asked.
+
+use crate::error::WorkError;
+use crate::job::Phase;
+use crate::pass::Pass;
+use crate::progress::{item, item_of_omission};
+use futures_util::FutureExt as _;
+use ringfort_admin::import::{EXPORT_BYTES_MAX, ImportItem, ImportSeverity};
+use ringfort_minio::{BUCKET_EXPORT_PATH, BucketExport, ExportError, IAM_EXPORT_PATH, IamExport, IamTarget, apply_identities, plan_identities};
+use ringfort_remote::RemoteError;
+use ringfort_s3::names::BucketName;
+use std::collections::BTreeSet;
+
+type Reader<T> = fn(&[u8]) -> Result<T, ExportError>;
+
+/// Reads an export as a request carries it.
+pub(crate) fn decode<T>(text: &str, read: Reader<T>) -> Result<T, String> {
+    if text.len() > 2 * EXPORT_BYTES_MAX {
+        return Err(format!("it is larger than {} MiB", EXPORT_BYTES_MAX >> 20));
+    }
+    read(&hex::decode(text).map_err(|_| "it is not hexadecimal")?).map_err(|why| why.to_string())
+}
+
+impl Pass {
+    pub(crate) fn is_minio(&self) -> bool {
+        self.remote.is_minio() || self.request.iam_export.is_some() || self.request.bucket_export.is_some()
+    }
+
+    pub(crate) async fn bucket_export(&self, items: &mut Vec<ImportItem>) -> Result<Option<BucketExport>, WorkError> {
+        if matches!(self.job.phase, Phase::Counting | Phase::Comparing) {
+            return Ok(None);
+        }
+        match self.export(self.request.bucket_export.as_deref(), BUCKET_EXPORT_PATH, BucketExport::read).await {
+            Err(WorkError::Rejected(why)) => {
+                let message = format!("quotas are not copied; use an administrator's key or --bucket-export: {why}");
+                items.push(item(ImportSeverity::Skipped, message));
+                Ok(None)
+            }
+            export => export,
+        }
+    }
+
+    /// Creates the identities just before the buckets open. Earlier passes only report on them.
+    pub(crate) async fn identities(&self, names: &BTreeSet<String>, items: &mut Vec<ImportItem>) -> Result<(), WorkError> {
+        let is_opening = self.job.phase == Phase::Configuring && self.progress.lock().job.obstacle().is_none();
+        if self.request.no_identities {
+            return Ok(());
+        }
+        let export = match self.export(self.request.iam_export.as_deref(), IAM_EXPORT_PATH, IamExport::read).await {
+            Ok(Some(export)) => export,
+            Err(WorkError::Rejected(why)) => {
+                let message = format!("identities are not copied; use an administrator's key, --iam-export or --no-identities: {why}");
+                items.push(item(ImportSeverity::Skipped, message));
+                return Ok(());
+            }
+            other => return other.map(drop),
+        };
+        let target = IamTarget {
+            account: &self.job.account,
+            // Unique, so that a later import never resets identities that are in use.
+            origin: &format!("{} {}", self.job.source, self.job.started_ms),
+            source_key: &self.request.access_key,
+            buckets: &self.own_names(names).await?,
+        };
+        let report = if is_opening {
+            self.worker.confirm(&self.job).await?;
+            apply_identities(&self.worker.catalog, &export, &target).boxed().await?
+        } else {
+            plan_identities(&self.worker.catalog, &export, &target).boxed().await?
+        };
+        items.extend(report.omissions.iter().map(item_of_omission));
+        if report.users + report.groups + report.service_accounts > 0 {
+            let when = if is_opening { "imported" } else { "to be imported when the buckets open" };
+            let message = format!(
+                "identities {when}: {} users, {} groups, {} service accounts, {} policies",
+                report.users, report.groups, report.service_accounts, report.policies
+            );
+            items.push(item(ImportSeverity::Note, message));
+        }
+        Ok(())
+    }
+
+    /// Leaves out the buckets that existed here: imported identities get no rights to those.
+    async fn own_names(&self, names: &BTreeSet<String>) -> Result<Vec<String>, WorkError> {
+        let mut own = Vec::new();
+        for text in names {
+            let Ok(name) = BucketName::parse(text) else { continue };
+            match self.own_bucket(&name).await {
+                Ok(_) => own.push(text.clone()),
+                Err(WorkError::Unsupported(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(own)
+    }
+
+    async fn export<T>(&self, given: Option<&str>, path: &str, read: Reader<T>) -> Result<Option<T>, WorkError> {
+        let export = match given {
+            Some(text) => decode(text, read),
+            // In another store the path names an object, in a bucket that anybody may own.
+            None if !self.is_minio() => return Ok(None),
+            None => match self.remote.get_document(path, &[]).boxed().await {
+                Ok(zip) => read(&zip).map_err(|why| why.to_string()),
+                Err(error @ RemoteError::Unavailable(_)) => return Err(error.into()),
+                Err(error) => Err(error.to_string()),
+            },
+        };
+        export.map(Some).map_err(WorkError::Rejected)
+    }
+}

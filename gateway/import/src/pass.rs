@@ -1,0 +1,177 @@
+//! One phase of a pass: the buckets in order, from the cursor on, and then the identities.
+//!
+//! An outage of either store interrupts it. Any other error ends the work on its bucket, and becomes an item of the report.
+
+use crate::error::{WorkError, has_code};
+use crate::job::{Goal, Job, Phase};
+use crate::progress::{Progress, item, item_of_error, item_of_omission};
+use crate::walk::BucketWalk;
+use crate::worker::Worker;
+use crate::{ImportError, buckets, source};
+use futures_util::FutureExt as _;
+use parking_lot::Mutex;
+use ringfort_admin::import::{ImportItem, ImportSeverity, StartImport};
+use ringfort_jobs::RateLimiter;
+use ringfort_minio::BucketExport;
+use ringfort_remote::{RemoteError, RemoteStore};
+use ringfort_s3::names::BucketName;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use tokio::sync::Semaphore;
+
+const PARALLEL_DEFAULT: u16 = 32;
+
+pub(crate) struct Pass {
+    pub(crate) worker: Worker,
+    /// As it was when this process took the phase on.
+    pub(crate) job: Job,
+    pub(crate) progress: Arc<Mutex<Progress>>,
+    pub(crate) request: StartImport,
+    pub(crate) remote: RemoteStore,
+    pub(crate) parallel: usize,
+    pub(crate) rate: Option<RateLimiter>,
+    /// Fewer large bodies are copied at once: each holds several chunks in memory.
+    pub(crate) large_bodies: Semaphore,
+}
+
+impl Pass {
+    pub(crate) async fn new(worker: Worker, job: Job, progress: Arc<Mutex<Progress>>) -> Result<Self, ImportError> {
+        let request = source::load_request(&worker.catalog.import_secrets(&worker.name), job.secrets).await?;
+        let parallel = usize::from(request.parallel.unwrap_or(PARALLEL_DEFAULT));
+        Ok(Self {
+            remote: worker.client.connect(&worker.catalog, &request)?,
+            rate: request.bytes_per_s.map(RateLimiter::new),
+            large_bodies: Semaphore::new(parallel.div_ceil(8)),
+            parallel,
+            request,
+            worker,
+            job,
+            progress,
+        })
+    }
+
+    pub(crate) async fn run(self: Arc<Self>) -> Result<(), WorkError> {
+        let names = self.bucket_names().boxed().await?;
+        self.progress.lock().job.pass.buckets = names.len() as u64;
+        let mut last_items = Vec::new();
+        let export = self.bucket_export(&mut last_items).boxed().await?;
+        let cursor = &self.job.cursor;
+        let resumed = cursor.bucket.as_ref().map(|it| &it.0);
+        for name in &names {
+            if Some(name) <= cursor.after_bucket.as_ref() || Some(name) < resumed {
+                continue;
+            }
+            self.progress.lock().job.cursor.bucket.get_or_insert((name.clone(), None));
+            let mut items = Vec::new();
+            let outcome = self.visit(name, export.as_ref(), &mut items).boxed().await;
+            items.retain(|it| self.is_reported(it));
+            if let Err(error) = outcome {
+                items.extend(self.item_of_bucket_error(error)?);
+            }
+            let mut progress = self.progress.lock();
+            progress.report(items);
+            progress.job.cursor.after_bucket = progress.job.cursor.bucket.take().map(|it| it.0);
+        }
+        if self.is_last_to_read() {
+            self.identities(&names, &mut last_items).boxed().await?;
+            self.progress.lock().report(last_items);
+        }
+        Ok(())
+    }
+
+    /// Whether no later phase of this pass reads the source.
+    fn is_last_to_read(&self) -> bool {
+        matches!((self.job.phase, self.job.goal), (Phase::Inspecting | Phase::Configuring, _) | (Phase::Copying, Goal::Sync))
+    }
+
+    /// Fails if the error is not about this bucket alone.
+    fn item_of_bucket_error(&self, error: WorkError) -> Result<Option<ImportItem>, WorkError> {
+        match error {
+            WorkError::Cluster(_) | WorkError::Superseded | WorkError::Source(RemoteError::Unavailable(_)) => Err(error),
+            WorkError::BucketGone => Ok(self.is_last_to_read().then(|| item(ImportSeverity::Skipped, error.to_string()))),
+            error => Ok(Some(item_of_error(&error)).filter(|it| self.is_reported(it))),
+        }
+    }
+
+    /// The phases after the copy add only what is new.
+    pub(crate) fn is_reported(&self, item: &ImportItem) -> bool {
+        match self.job.phase {
+            Phase::Inspecting | Phase::Copying => true,
+            Phase::Counting => false,
+            _ => item.severity == ImportSeverity::Failed,
+        }
+    }
+
+    /// A bucket that the import has created stays part of it, whatever the source lists.
+    async fn bucket_names(&self) -> Result<BTreeSet<String>, WorkError> {
+        let mut names: BTreeSet<_> = self.request.buckets.iter().cloned().collect();
+        // Any answer tells whether the source is MinIO.
+        match self.remote.list_buckets().await {
+            listed if names.is_empty() => names.extend(listed?.into_iter().map(|it| it.name)),
+            Ok(_) | Err(RemoteError::Refused { .. }) => {}
+            Err(error) => return Err(error.into()),
+        }
+        let created = buckets::closed_by(&self.worker.catalog, &self.worker.name).await?;
+        names.extend(created.iter().map(|it| it.name.as_str().to_owned()));
+        names.extend(self.job.cursor.bucket.iter().map(|it| it.0.clone()));
+        Ok(names)
+    }
+
+    async fn visit(self: &Arc<Self>, name: &str, export: Option<&BucketExport>, items: &mut Vec<ImportItem>) -> Result<(), WorkError> {
+        let name = BucketName::parse(name).map_err(|_| WorkError::Unsupported("its name is not a valid bucket name here"))?;
+        let existing = self.own_bucket(&name).await?;
+        // Only this request tells that a bucket is gone. Later on, the same answer is a failure.
+        match self.remote.bucket_setting(name.as_str(), "versioning").await {
+            Err(error) if has_code(&error, &["NoSuchBucket"]) => return Err(WorkError::BucketGone),
+            answer => answer?,
+        };
+        let walk = |target, has_lock| BucketWalk::new(self, &name, target, has_lock).run().boxed();
+        match (self.job.phase, existing) {
+            (Phase::Counting, _) => walk(None, false).await,
+            (Phase::Inspecting | Phase::Copying, existing) => {
+                let plan = self.plan_bucket(&name, export, items).boxed().await?;
+                items.extend(plan.omissions.iter().map(item_of_omission));
+                let mut target = None;
+                if self.job.phase == Phase::Copying {
+                    target = Some(self.prepare_bucket(&name, existing, &plan).boxed().await?);
+                }
+                walk(target, plan.has_lock).await?;
+                self.report_uploads(&name, items).boxed().await
+            }
+            (_, None) => {
+                Err(WorkError::Inconsistent("the last pass has not copied it".to_owned()))
+            }
+            (Phase::Comparing, target) => walk(target, false).await,
+            (_, Some(bucket)) => {
+                self.worker.confirm(&self.job).await?;
+                let plan = self.plan_bucket(&name, export, items).boxed().await?;
+                let bucket = self.worker.catalog.fence_import(&bucket).boxed().await?;
+                plan.finish(&self.worker.catalog, &bucket).boxed().await?;
+                if plan.has_lock {
+                    walk(Some(self.reload(&name).await?), true).await?;
+                }
+                Ok(())
+            }
+        }
+    }
+
+    async fn report_uploads(&self, bucket: &BucketName, items: &mut Vec<ImportItem>) -> Result<(), WorkError> {
+        // Until the last pass, an upload may still be completed and copied.
+        let severity = if self.job.goal == Goal::Sync { ImportSeverity::Note } else { ImportSeverity::Skipped };
+        let mut uploads = self.remote.list_uploads(bucket.as_str());
+        loop {
+            match uploads.next_page().await {
+                Ok(Some(page)) => items.extend(page.into_iter().map(|upload| ImportItem {
+                    key: Some(upload.key),
+                    ..item(severity, format!("the open multipart upload {} is not copied", upload.upload_id))
+                })),
+                Ok(None) => return Ok(()),
+                Err(error @ RemoteError::Unavailable(_)) => return Err(error.into()),
+                Err(error) => {
+                    items.push(item(ImportSeverity::Note, format!("cannot list open uploads, which are never copied: {error}")));
+                    return Ok(());
+                }
+            }
+        }
+    }
+}

@@ -1,0 +1,74 @@
+//! The operator's request, which is kept sealed, and the client that it describes.
+
+use crate::ImportError;
+use ringfort_admin::import::StartImport;
+use ringfort_catalog::{Catalog, ImportPages};
+use ringfort_http_client::{HttpClient, PooledClient, Proxies};
+use ringfort_remote::{Credentials, RemoteConfig, RemoteStore};
+use ringfort_tls::Trust;
+use std::fmt;
+use std::sync::Arc;
+
+/// The HTTP client for sources. By default each import gets its own, with its certificate authorities.
+#[derive(Clone, Default)]
+pub struct SourceClient(pub Option<Arc<dyn HttpClient>>);
+
+impl fmt::Debug for SourceClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("SourceClient").finish_non_exhaustive()
+    }
+}
+
+impl SourceClient {
+    pub(crate) fn connect(&self, catalog: &Catalog, request: &StartImport) -> Result<RemoteStore, ImportError> {
+        let trust = request.ca_pem.as_ref().map(|pem| Trust::system_and(Some(pem.as_bytes())));
+        let trust = trust.transpose().map_err(|why| ImportError::Invalid(format!("--source-ca-file {why}")))?;
+        let http = self.0.clone().unwrap_or_else(|| Arc::new(PooledClient::new(trust, Proxies::FromEnvironment)));
+        let config = RemoteConfig {
+            endpoint: request.source.clone(),
+            region: request.region.clone(),
+            credentials: Credentials {
+                access_key: request.access_key.clone(),
+                secret_key: request.secret_key.clone(),
+                session_token: request.session_token.clone(),
+            },
+        };
+        let environment = catalog.coordinator().environment().clone();
+        RemoteStore::new(config, http, Arc::new(move || environment.now_ms())).map_err(|why| ImportError::Invalid(why.to_string()))
+    }
+}
+
+/// A revision is the time in milliseconds, followed by so many random bits.
+const RANDOM_BITS: u32 = 16;
+
+/// When a revision was written.
+pub(crate) const fn revision_ms(revision: u64) -> u64 {
+    revision >> RANDOM_BITS
+}
+
+/// A revision above `last`.
+pub(crate) fn next_revision(catalog: &Catalog, last: u64) -> u64 {
+    let environment = catalog.coordinator().environment();
+    let [high, low, ..] = environment.random_id();
+    (environment.now_ms().max(revision_ms(last) + 1) << RANDOM_BITS) | u64::from(u16::from_be_bytes([high, low]))
+}
+
+/// Seals and stores a request, and returns the number of its pages.
+pub(crate) async fn store_request(secrets: &ImportPages<'_>, revision: u64, request: &StartImport) -> Result<u64, ImportError> {
+    let json = serde_json::to_vec(request).expect("serialising plain data does not fail");
+    let mut pages = 0;
+    for bytes in json.chunks(ImportPages::PAGE_BYTES_MAX) {
+        Box::pin(secrets.write(revision, pages, bytes.to_vec())).await?;
+        pages += 1;
+    }
+    Ok(pages)
+}
+
+pub(crate) async fn load_request(secrets: &ImportPages<'_>, (revision, pages): (u64, u64)) -> Result<StartImport, ImportError> {
+    let lost = || ImportError::Conflict("the source's credentials are lost: repeat `ringfort import start`");
+    let mut json = Vec::new();
+    for page in 0..pages {
+        json.extend(Box::pin(secrets.read(revision, page)).await?.ok_or_else(lost)?);
+    }
+    serde_json::from_slice(&json).map_err(|_| lost())
+}

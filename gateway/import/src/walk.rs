@@ -1,0 +1,154 @@
+//! Walks a bucket in both stores at once, in bounded memory. Keys are handled in parallel, and the cursor passes them in order.
+
+use crate::error::WorkError;
+use crate::key::KeyTask;
+use crate::pass::Pass;
+use crate::progress::KeyOutcome;
+use crate::worker::SAVE_EVERY;
+use futures_util::FutureExt as _;
+use ringfort_catalog::Bucket;
+use ringfort_objects::history;
+use ringfort_remote::{KeyHistory, RemoteError};
+use ringfort_s3::names::BucketName;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use tokio::sync::OnceCell;
+use tokio::sync::mpsc::{Receiver, Sender, channel};
+use tokio::task::JoinSet;
+
+/// How many keys each listing reads ahead.
+const LISTED_AHEAD: usize = 1000;
+/// How many keys may overtake a slow one.
+const FINISHED_AHEAD: usize = 10_000;
+/// With more unsaved items, the walk waits for a checkpoint.
+const ITEMS_UNSAVED_MAX: usize = 5000;
+
+pub(crate) struct BucketWalk {
+    pub(crate) pass: Arc<Pass>,
+    pub(crate) name: BucketName,
+    /// `None` in the phases that read only the source.
+    pub(crate) target: Option<Arc<Bucket>>,
+    /// Whether the source's locks matter.
+    pub(crate) has_lock: bool,
+    /// Set once the source has shown that it does not hide tags or locks.
+    pub(crate) labels_are_readable: OnceCell<()>,
+}
+
+/// A listing's keys. It ends early only after an error.
+type Listed<T> = Result<T, WorkError>;
+
+impl BucketWalk {
+    pub(crate) fn new(pass: &Arc<Pass>, name: &BucketName, target: Option<Arc<Bucket>>, has_lock: bool) -> Arc<Self> {
+        Arc::new(Self { pass: Arc::clone(pass), name: name.clone(), target, has_lock, labels_are_readable: OnceCell::new() })
+    }
+
+    pub(crate) async fn run(self: Arc<Self>) -> Result<(), WorkError> {
+        let after = self.pass.progress.lock().job.cursor.bucket.clone().and_then(|it| it.1);
+        let ((to_source, source), (to_target, target)) = (channel(LISTED_AHEAD), channel(LISTED_AHEAD));
+        let listings = async {
+            tokio::join!(self.list_source(after.clone(), to_source).boxed(), self.list_target(after.clone(), to_target).boxed());
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            outcome = self.merge(source, target) => outcome,
+            never = listings => never,
+        }
+    }
+
+    /// The result only serves to stop.
+    async fn list_source(&self, after: Option<String>, keys: Sender<Listed<KeyHistory>>) -> Option<()> {
+        let mut listing = self.pass.remote.list_histories(self.name.as_str(), "", after.as_deref());
+        loop {
+            let page = match listing.next_page().await {
+                Ok(page) => page?,
+                Err(error) => return keys.send(Err(error.into())).await.ok(),
+            };
+            for key in page {
+                keys.send(Ok(key)).await.ok()?;
+            }
+        }
+    }
+
+    async fn list_target(&self, mut after: Option<String>, keys: Sender<Listed<history::KeyHistory>>) -> Option<()> {
+        loop {
+            let page = match self.pass.worker.objects.histories(self.target.as_ref()?, "", after.as_deref()).await {
+                Ok(page) => page,
+                Err(error) => return keys.send(Err(error.into())).await.ok(),
+            };
+            after = Some(page.keys.last()?.key.as_str().to_owned());
+            for key in page.keys {
+                keys.send(Ok(key)).await.ok()?;
+            }
+            if !page.is_truncated {
+                return None;
+            }
+        }
+    }
+
+    async fn merge(self: &Arc<Self>, mut source: Receiver<Listed<KeyHistory>>, mut target: Receiver<Listed<history::KeyHistory>>) -> Result<(), WorkError> {
+        let mut tasks = KeyTasks { pass: &self.pass, running: JoinSet::new(), finished: BTreeMap::new(), started: 0, retired: 0 };
+        let mut next_here = target.recv().await.transpose()?;
+        let mut last_key = None;
+        loop {
+            let there = source.recv().await.transpose()?;
+            let key = there.as_ref().map(|it| it.key.as_str());
+            if key.is_some() && key <= last_key.as_deref() {
+                return Err(RemoteError::Protocol("its listing is not in order".to_owned()).into());
+            }
+            let mut versions_here = Vec::new();
+            while let Some(here) = next_here.take_if(|it| key.is_none_or(|key| it.key.as_str() <= key)) {
+                if Some(here.key.as_str()) == key {
+                    versions_here = here.versions;
+                } else {
+                    tasks.start(KeyTask::new(self, here.key.as_str().to_owned(), Vec::new(), here.versions)).await?;
+                }
+                next_here = target.recv().await.transpose()?;
+            }
+            let Some(there) = there else { break };
+            last_key = Some(there.key.clone());
+            tasks.start(KeyTask::new(self, there.key, there.versions, versions_here)).await?;
+        }
+        while !tasks.running.is_empty() {
+            tasks.finish_one().await?;
+        }
+        Ok(())
+    }
+}
+
+/// Dropping it aborts the tasks. A write that is cut off is applied whole or not at all, and the next walk fences it out.
+struct KeyTasks<'a> {
+    pass: &'a Pass,
+    running: JoinSet<Result<(u64, KeyOutcome), WorkError>>,
+    /// Keys that wait for an earlier one, by their number.
+    finished: BTreeMap<u64, KeyOutcome>,
+    started: u64,
+    retired: u64,
+}
+
+impl KeyTasks<'_> {
+    async fn start(&mut self, task: KeyTask) -> Result<(), WorkError> {
+        while self.running.len() >= self.pass.parallel || self.finished.len() >= FINISHED_AHEAD {
+            self.finish_one().await?;
+        }
+        while self.pass.progress.lock().items.len() > ITEMS_UNSAVED_MAX {
+            tokio::time::sleep(SAVE_EVERY / 10).await;
+        }
+        let number = self.started;
+        self.started += 1;
+        self.running.spawn(task.run().map(move |outcome| Ok((number, outcome?))));
+        Ok(())
+    }
+
+    async fn finish_one(&mut self) -> Result<(), WorkError> {
+        if let Some(joined) = self.running.join_next().await {
+            let (number, outcome) = joined.map_err(|error| WorkError::Cluster(error.to_string()))??;
+            self.finished.insert(number, outcome);
+        }
+        while let Some(outcome) = self.finished.remove(&self.retired) {
+            self.retired += 1;
+            self.pass.progress.lock().finish_key(outcome);
+        }
+        Ok(())
+    }
+}

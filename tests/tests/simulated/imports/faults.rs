@@ -1,0 +1,147 @@
+//! Sources that fail or lie, and gateways that die.
+
+use super::source::{error, omit};
+use super::*;
+
+fn is_listing(target: &str) -> bool {
+    target.contains("versions")
+}
+
+fn needs_customer_key() -> http::Response<Bytes> {
+    error(400, "InvalidRequest", "The object was stored using a form of Server Side Encryption.")
+}
+
+#[test]
+fn a_listing_that_fails_or_leaves_something_out_deletes_nothing() {
+    on_stores(true, async |stores| {
+        let older = stores.send("PUT /source/a", "1").await;
+        stores.send("PUT /source/a", "2").await;
+        stores.send("PUT /source/b", "3").await;
+        stores.start().await;
+        stores.source.misbehave(move |target, response| {
+            if is_listing(target) {
+                omit(response, &older);
+                omit(response, "<Key>b<");
+            }
+        });
+        assert_eq!(stores.run(FINISH).await.state, ImportState::Ready);
+        assert_eq!(stores.reported(ImportSeverity::Failed).await, ["a", "b"]);
+        for (status, code) in [(403, "AccessDenied"), (404, "NoSuchBucket")] {
+            stores.source.misbehave(move |target, response| {
+                if is_listing(target) {
+                    *response = error(status, code, "");
+                }
+            });
+            assert_eq!(stores.run(SYNC).await.failed, 1);
+        }
+        stores.source.misbehave(|target, response| {
+            if target != "/" {
+                *response = error(404, "NoSuchBucket", "");
+            }
+        });
+        assert_eq!(stores.run(FINISH).await.skipped, 1);
+        stores.check_equal().await;
+    });
+}
+
+#[test]
+fn a_corrupt_version_keeps_the_buckets_closed_and_is_later_put_in_its_place() {
+    on_stores(true, async |stores| {
+        stores.send("PUT /source/a", "first").await;
+        stores.send("PUT /source/a", "right").await;
+        stores.send("PUT /source/a", "third").await;
+        stores.source.misbehave(|_, response| {
+            response.headers_mut().remove("x-amz-checksum-crc64nvme");
+            if *response.body() == "right" {
+                *response.body_mut() = "wrong".into();
+            }
+        });
+        assert_eq!(stores.start().await.failed, 1);
+        assert_eq!(stores.run(FINISH).await.state, ImportState::Ready);
+        assert_eq!(stores.contents("bucket").await.len(), 2);
+        assert!(!stores.is_open().await);
+        stores.source.recover();
+        assert_eq!(stores.run(FINISH).await.state, ImportState::Done);
+        stores.check_equal().await;
+    });
+}
+
+#[test]
+fn a_skipped_version_is_reported_by_each_pass_and_displaces_nothing() {
+    on_stores(true, async |stores| {
+        let sealed = stores.send("PUT /source/a", "1").await;
+        stores.send("PUT /source/a", "2").await;
+        stores.source.misbehave(move |target, response| {
+            if target.contains(&sealed) {
+                *response = needs_customer_key();
+            }
+        });
+        assert_eq!(stores.start().await.copied.versions, 1);
+        let info = stores.run(FINISH).await;
+        assert_eq!((info.state, info.copied.versions), (ImportState::Done, 0));
+        assert_eq!(stores.reported(ImportSeverity::Skipped).await, ["a"]);
+    });
+}
+
+#[test]
+fn a_write_after_the_last_pass_keeps_the_buckets_closed() {
+    on_stores(false, async |stores| {
+        stores.start().await;
+        stores.send("PUT /source/late", "1").await;
+        for (force, state) in [(false, ImportState::Ready), (true, ImportState::Done)] {
+            let mut is_first = true;
+            stores.source.misbehave(move |target, response| {
+                if is_listing(target) && std::mem::take(&mut is_first) {
+                    omit(response, "late");
+                }
+            });
+            let info = stores.run(ImportAction::Finish { force }).await;
+            assert_eq!((info.state, stores.is_open().await), (state, force));
+            assert_eq!(info.error.is_some_and(|it| it.contains("still changing")), !force);
+            assert_eq!(stores.reported(ImportSeverity::Failed).await, ["late"]);
+        }
+    });
+}
+
+#[test]
+fn locks_that_the_key_may_not_read_are_not_dropped_in_silence() {
+    on_stores(true, async |stores| {
+        stores.send("PUT /source/a", "1").await;
+        stores.source.misbehave(|target, response| {
+            if target.contains("retention") {
+                *response = error(403, "AccessDenied", "");
+            }
+        });
+        assert_eq!(stores.start().await.failed, 1);
+    });
+}
+
+#[test]
+fn a_pass_outlasts_crashes_and_outages_and_reports_each_item_once() {
+    on_stores(true, async |stores| {
+        for number in 0..40 {
+            stores.send(&format!("PUT /source/{:02}", number / 2), &"x".repeat(3000 + number)).await;
+        }
+        let sealed = stores.send("PUT /source/0", "").await;
+        stores.source.misbehave(|target, response| {
+            if target.starts_with("/bucket/0?") {
+                *response = needs_customer_key();
+            }
+        });
+        stores.begin(StartImport { bytes_per_s: Some(3000), parallel: Some(2), ..request() }).await;
+        for versions in [8, 16] {
+            let info = stores.until(|it| it.state == ImportState::Copying && it.checked.versions >= versions).await;
+            assert!(info.eta_s.is_some());
+            stores.restart_gateways().await;
+        }
+        stores.until(|it| it.checked.versions >= 24).await;
+        stores.source.misbehave(|_, response| *response = error(502, "BadGateway", ""));
+        assert_eq!(stores.until(|it| it.error.is_some()).await.state, ImportState::Copying);
+        stores.source.recover();
+        let info = stores.settled().await;
+        assert_eq!((info.total.versions, info.failed, info.error), (41, 0, None));
+        assert_eq!(stores.reported(ImportSeverity::Skipped).await, ["0"]);
+        stores.send(&format!("DELETE /source/0?versionId={sealed}"), "").await;
+        stores.check_equal().await;
+    });
+}
