@@ -18,6 +18,8 @@ use ringfort_s3::names::BucketName;
 use std::sync::Arc;
 
 const RELEASES_AT_ONCE: usize = 16;
+/// A bucket must not open without these settings.
+const PROTECTIONS: [&str; 4] = ["encryption", "object-lock", "policy", "publicAccessBlock"];
 
 /// The buckets that an import has created, and not released.
 pub(crate) async fn closed_by(catalog: &Catalog, import: &str) -> Result<Vec<Arc<Bucket>>, CatalogError> {
@@ -58,7 +60,8 @@ impl Pass {
                 Ok(document) => documents.extend(document.map(|it| ((*setting).to_owned(), it.to_vec()))),
                 // Without its versioning, a bucket's history would be misread.
                 Err(error @ RemoteError::Refused { .. }) if !error.is_not_found() && *setting != "versioning" => {
-                    items.push(item(ImportSeverity::Failed, format!("cannot read its setting `{setting}`: {error}")));
+                    let severity = if PROTECTIONS.contains(setting) { ImportSeverity::Failed } else { ImportSeverity::Skipped };
+                    items.push(item(severity, format!("cannot read its setting `{setting}`: {error}")));
                 }
                 Err(error) => return Err(error.into()),
             }

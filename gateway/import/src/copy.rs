@@ -6,6 +6,7 @@ use crate::job::Goal;
 use crate::key::KeyTask;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
+use http::header::CONTENT_TYPE;
 use metrics::counter;
 use ringfort_catalog::failure::OperationError;
 use ringfort_kms::{KeyName, KmsError};
@@ -90,9 +91,8 @@ impl KeyTask {
         let pass = &self.walk.pass;
         let mut object = self.accept(&head.headers).await?;
         (object.size, object.etag, object.part_count) = (listed.size, head.etag.clone(), part_count);
-        // Only MinIO is known to give SSE-S3 objects the MD5 of their contents.
-        let is_sealed = object.encryption.as_ref().is_some_and(|it| it.algorithm == SseAlgorithm::Kms || !pass.is_minio());
-        object.is_etag_opaque = is_sealed || pass.request.opaque_etags || listed.size == 0;
+        let is_kms = object.encryption.as_ref().is_some_and(|it| it.algorithm == SseAlgorithm::Kms);
+        object.is_etag_opaque = is_kms || pass.request.opaque_etags || listed.size == 0;
         let checksum = attributes::checksum(&head.headers, attributes::part_count(&head.etag) > 0 && !pass.is_minio());
         object.checksum = checksum.filter(|it| !it.is_composite || part_count > 0);
         if let Some(Ok(Some(class))) = listed.storage_class.as_deref().map(storage_class::parse) {
@@ -163,6 +163,8 @@ impl KeyTask {
     pub(crate) async fn confirm_deleted(&self, id: &str) -> Result<(), WorkError> {
         match self.walk.pass.remote.get_object(self.object(Some(id)), None).boxed().await {
             Err(error) if has_code(&error, &["NoSuchKey", "NoSuchVersion"]) => Ok(()),
+            // SeaweedFS answers for a folder that has taken the name.
+            Ok((head, _)) if head.etag.is_empty() && head.headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().ends_with(b"directory")) => Ok(()),
             Ok(_) | Err(RemoteError::Refused { status: 405, .. }) => {
                 Err(WorkError::Inconsistent("the source has this version, but does not list it: the key is left as it is".to_owned()))
             }

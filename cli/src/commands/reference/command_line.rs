@@ -21,6 +21,7 @@ const COMMANDS: &str = "# Commands
 | 1 | failed, or found a problem |
 | 2 | the command line, a setting or a folder is invalid; nothing was started |
 | 3 | stopped without waiting for every request |
+| 4 | an [import](import.md#the-report) has left something out |
 ";
 
 /// The settings, grouped by the processes that have them.
