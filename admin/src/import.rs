@@ -218,7 +218,11 @@ impl AdminClient {
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn start_import(&self, name: &str, request: &StartImport) -> Result<ImportInfo, AdminError> {
+    pub async fn start_import(
+        &self,
+        name: &str,
+        request: &StartImport,
+    ) -> Result<ImportInfo, AdminError> {
         self.call(Method::PUT, &path(name), Some(request)).await
     }
 
@@ -226,7 +230,11 @@ impl AdminClient {
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn change_import(&self, name: &str, action: ImportAction) -> Result<ImportInfo, AdminError> {
+    pub async fn change_import(
+        &self,
+        name: &str,
+        action: ImportAction,
+    ) -> Result<ImportInfo, AdminError> {
         self.call(Method::POST, &path(name), Some(&action)).await
     }
 

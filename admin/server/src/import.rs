@@ -19,12 +19,17 @@ use utoipa::IntoParams;
 /// Lists imports.
 #[utoipa::path(get, path = "/admin/v1/imports", responses((status = 200, body = ImportList)))]
 pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<ImportList>, ApiError> {
-    Ok(Json(ImportList { imports: Imports(&state.catalog).list().await? }))
+    Ok(Json(ImportList {
+        imports: Imports(&state.catalog).list().await?,
+    }))
 }
 
 /// Shows an import.
 #[utoipa::path(get, path = "/admin/v1/imports/{name}", responses((status = 200, body = ImportInfo)))]
-pub(crate) async fn show(State(state): State<AdminState>, Path(name): Path<String>) -> Result<Json<ImportInfo>, ApiError> {
+pub(crate) async fn show(
+    State(state): State<AdminState>,
+    Path(name): Path<String>,
+) -> Result<Json<ImportInfo>, ApiError> {
     Ok(Json(Imports(&state.catalog).info(&name).await?))
 }
 
@@ -40,7 +45,9 @@ pub(crate) async fn start(
         caller.require(Right::ManageAccounts)?;
     }
     let free_bytes = free_bytes(&state).boxed().await;
-    let info = Imports(&state.catalog).start(&name, &request, &SourceClient::default(), free_bytes).await?;
+    let info = Imports(&state.catalog)
+        .start(&name, &request, &SourceClient::default(), free_bytes)
+        .await?;
     caller.changed(&info.account, "StartImport", &name, &info.source);
     Ok(Json(info))
 }
@@ -73,17 +80,32 @@ pub(crate) async fn report(
     query: Result<Query<ReportQuery>, QueryRejection>,
 ) -> Result<Json<ImportReport>, ApiError> {
     let query = query.map_err(|why| ApiError::invalid(why.body_text()))?;
-    Ok(Json(Imports(&state.catalog).report(&name, query.page.unwrap_or(0)).await?))
+    Ok(Json(
+        Imports(&state.catalog)
+            .report(&name, query.page.unwrap_or(0))
+            .await?,
+    ))
 }
 
 /// The room for STANDARD objects if the disks fill evenly; `None` unless every node answers.
 async fn free_bytes(state: &AdminState) -> Option<u64> {
     let (layout, status) = (state.coordinator.layout()?, status::gather(state).await);
-    let disks = status.nodes.iter().flat_map(|node| &node.disks).filter(|disk| disk.weight_bytes > 0);
-    let room = |disk: &DiskState| Some(disk.free_bytes.saturating_sub(disk.health.as_ref()?.reserve_bytes));
+    let disks = status
+        .nodes
+        .iter()
+        .flat_map(|node| &node.disks)
+        .filter(|disk| disk.weight_bytes > 0);
+    let room = |disk: &DiskState| {
+        Some(
+            disk.free_bytes
+                .saturating_sub(disk.health.as_ref()?.reserve_bytes),
+        )
+    };
     let raw_bytes: u64 = disks.map(room).sum::<Option<_>>()?;
     let (useful, stored) = match layout.home_for(None) {
-        ChunkHome::Pool(id) => layout.pool(id).map(|pool| (pool.code.k(), pool.code.width()))?,
+        ChunkHome::Pool(id) => layout
+            .pool(id)
+            .map(|pool| (pool.code.k(), pool.code.width()))?,
         ChunkHome::Standard | ChunkHome::Class(_) => (1, status.replicas.into()),
     };
     Some(raw_bytes.checked_div(stored as u64)? * useful as u64)

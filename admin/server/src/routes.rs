@@ -7,8 +7,8 @@ use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
-    backup, buckets, health, identities, import, jobs, keys, kms, layout, lifecycle, openapi, policy,
-    policy_validation,
+    backup, buckets, health, identities, import, jobs, keys, kms, layout, lifecycle, openapi,
+    policy, policy_validation,
 };
 use crate::{
     quotas, rate_limits, recovery, repair, rewrite, roles, scrub, status, tokens, traffic, verify,

@@ -95,15 +95,28 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
     let info = match command {
         Start { ref source, .. } => client.start_import(name, &source.request()?).await,
         Sync(_) => client.change_import(name, ImportAction::Sync).await,
-        Finish { force, .. } => client.change_import(name, ImportAction::Finish { force }).await,
+        Finish { force, .. } => {
+            client
+                .change_import(name, ImportAction::Finish { force })
+                .await
+        }
         Status { .. } | Report(_) => client.import(name).await,
-        Cancel { keep_buckets, delete_buckets, .. } => {
+        Cancel {
+            keep_buckets,
+            delete_buckets,
+            ..
+        } => {
             let delete_buckets = (keep_buckets || delete_buckets).then_some(delete_buckets);
-            client.change_import(name, ImportAction::Cancel { delete_buckets }).await
+            client
+                .change_import(name, ImportAction::Cancel { delete_buckets })
+                .await
         }
     };
     let mut info = info.map_err(|error| match error {
-        AdminError::Refused { status: 400, problem } => Failure::usage(problem.message),
+        AdminError::Refused {
+            status: 400,
+            problem,
+        } => Failure::usage(problem.message),
         error => needs_upgrade(error),
     })?;
     if waits {
@@ -134,7 +147,9 @@ async fn wait(client: &AdminClient, mut info: ImportInfo) -> Result<ImportInfo, 
         sleep(POLL_EVERY).await;
         let next = retry_outages(|| client.import(&info.name)).await?;
         if (next.started_ms, next.pass) != (info.started_ms, info.pass) {
-            return Err(Failure::failed("somebody has begun another pass: see `ringfort import status`"));
+            return Err(Failure::failed(
+                "somebody has begun another pass: see `ringfort import status`",
+            ));
         }
         match &next.error {
             Some(error) if next.state.is_busy() && next.error != info.error => {
@@ -151,7 +166,11 @@ async fn wait(client: &AdminClient, mut info: ImportInfo) -> Result<ImportInfo, 
 fn exit_code(info: &ImportInfo) -> u8 {
     let is_too_large = info.is_dry_run && info.fits == Some(false);
     let is_open = info.state == ImportState::Done && !info.is_dry_run;
-    if info.error.is_some() || is_too_large || info.state == ImportState::Cancelled || (info.failed > 0 && !is_open) {
+    if info.error.is_some()
+        || is_too_large
+        || info.state == ImportState::Cancelled
+        || (info.failed > 0 && !is_open)
+    {
         FAILED
     } else if info.skipped > 0 || info.failed > 0 {
         INCOMPLETE

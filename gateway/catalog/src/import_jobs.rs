@@ -67,14 +67,20 @@ impl Catalog {
         if !self.supports(ExtensionTag::SEALED_SECRET) {
             return Ok(Vec::new());
         }
-        Ok(names_below(SECRETS, &self.registers.folders(SECRETS).await?))
+        Ok(names_below(
+            SECRETS,
+            &self.registers.folders(SECRETS).await?,
+        ))
     }
 
     /// An import's record.
     ///
     /// # Errors
     /// If it could not be read.
-    pub async fn import<T: StoredImport>(&self, name: &str) -> Result<Option<ImportRecord<T>>, CatalogError> {
+    pub async fn import<T: StoredImport>(
+        &self,
+        name: &str,
+    ) -> Result<Option<ImportRecord<T>>, CatalogError> {
         Ok(self.registers.read(&format!("{JOBS}{name}")).await?.record)
     }
 
@@ -90,10 +96,23 @@ impl Catalog {
         let register = format!("{JOBS}{name}");
         for _ in 0..ATTEMPTS_MAX {
             let found = self.registers.read::<ImportRecord<T>>(&register).await?;
-            let (job, rest) = found.record.clone().map(|it| (it.job, (it.lease, it.extensions))).unzip();
+            let (job, rest) = found
+                .record
+                .clone()
+                .map(|it| (it.job, (it.lease, it.extensions)))
+                .unzip();
             let (lease, extensions) = rest.unwrap_or_default();
-            let record = ImportRecord { lease, job: change(job)?, extensions };
-            if self.registers.swap(&register, &found, Some(&record)).await? == CasOutcome::Done {
+            let record = ImportRecord {
+                lease,
+                job: change(job)?,
+                extensions,
+            };
+            if self
+                .registers
+                .swap(&register, &found, Some(&record))
+                .await?
+                == CasOutcome::Done
+            {
                 self.import_updates.send_replace(());
                 return Ok(record.job);
             }
@@ -111,10 +130,17 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be read or changed.
-    pub async fn take_import<T: StoredImport>(&self, name: &str, by: Claimant) -> Result<Option<JobClaim<ImportRecord<T>>>, CatalogError> {
+    pub async fn take_import<T: StoredImport>(
+        &self,
+        name: &str,
+        by: Claimant,
+    ) -> Result<Option<JobClaim<ImportRecord<T>>>, CatalogError> {
         let claim = |known: Option<&ImportRecord<T>>| {
             let free = known.filter(|it| it.job.has_work() && !by.is_blocked_by(it.lease))?;
-            Some(ImportRecord { lease: by.lease(), ..free.clone() })
+            Some(ImportRecord {
+                lease: by.lease(),
+                ..free.clone()
+            })
         };
         self.claim_job(format!("{JOBS}{name}"), claim).await
     }
@@ -123,9 +149,18 @@ impl Catalog {
     ///
     /// # Errors
     /// If the register could not be changed, or somebody else has changed it.
-    pub async fn save_import<T: StoredImport>(&self, claim: &mut JobClaim<ImportRecord<T>>, job: T, by: Claimant) -> Result<(), Interrupted> {
+    pub async fn save_import<T: StoredImport>(
+        &self,
+        claim: &mut JobClaim<ImportRecord<T>>,
+        job: T,
+        by: Claimant,
+    ) -> Result<(), Interrupted> {
         let record = ImportRecord {
-            lease: if job.has_work() { by.lease() } else { Lease::default() },
+            lease: if job.has_work() {
+                by.lease()
+            } else {
+                Lease::default()
+            },
             job,
             extensions: claim.record().extensions.clone(),
         };
@@ -135,13 +170,19 @@ impl Catalog {
     /// An import's credentials and exports, which are sealed under the master key.
     #[must_use]
     pub fn import_secrets(&self, name: &str) -> ImportPages<'_> {
-        ImportPages { catalog: self, prefix: format!("{SECRETS}{name}/") }
+        ImportPages {
+            catalog: self,
+            prefix: format!("{SECRETS}{name}/"),
+        }
     }
 
     /// An import's report.
     #[must_use]
     pub fn import_report(&self, name: &str) -> ImportPages<'_> {
-        ImportPages { catalog: self, prefix: format!("{REPORTS}{name}/") }
+        ImportPages {
+            catalog: self,
+            prefix: format!("{REPORTS}{name}/"),
+        }
     }
 }
 
@@ -153,7 +194,12 @@ impl ImportPages<'_> {
     ///
     /// # Errors
     /// `Invalid` below the feature level; or if the register or the master key could not be reached.
-    pub async fn write(&self, revision: u64, page: u64, bytes: Vec<u8>) -> Result<(), CatalogError> {
+    pub async fn write(
+        &self,
+        revision: u64,
+        page: u64,
+        bytes: Vec<u8>,
+    ) -> Result<(), CatalogError> {
         if !self.catalog.supports(ExtensionTag::SEALED_SECRET) {
             let level = ExtensionTag::SEALED_SECRET.level();
             return Err(CatalogError::Invalid(format!(
@@ -161,7 +207,10 @@ impl ImportPages<'_> {
             )));
         }
         let register = self.register(revision, page);
-        let mut record = SecretRecord { secret: bytes, extensions: Extensions::new() };
+        let mut record = SecretRecord {
+            secret: bytes,
+            extensions: Extensions::new(),
+        };
         if register.starts_with(SECRETS) {
             record = self.catalog.seal(&register, record).await?;
         }
@@ -174,8 +223,16 @@ impl ImportPages<'_> {
     /// If the register or the master key could not be reached.
     pub async fn read(&self, revision: u64, page: u64) -> Result<Option<Vec<u8>>, CatalogError> {
         let register = self.register(revision, page);
-        match self.catalog.registers.read::<SecretRecord>(&register).await?.record {
-            Some(record) if register.starts_with(SECRETS) => Ok(Some(self.catalog.unseal(&register, record).await?.secret)),
+        match self
+            .catalog
+            .registers
+            .read::<SecretRecord>(&register)
+            .await?
+            .record
+        {
+            Some(record) if register.starts_with(SECRETS) => {
+                Ok(Some(self.catalog.unseal(&register, record).await?.secret))
+            }
             record => Ok(record.map(|it| it.secret)),
         }
     }
@@ -188,7 +245,10 @@ impl ImportPages<'_> {
         let registers = &self.catalog.registers;
         for revision in names_below(&self.prefix, &registers.folders(&self.prefix).await?) {
             if revision.parse().is_ok_and(&is_obsolete) {
-                for register in registers.all_names(&format!("{}{revision}/", self.prefix)).await? {
+                for register in registers
+                    .all_names(&format!("{}{revision}/", self.prefix))
+                    .await?
+                {
                     self.replace(&register, None).await?;
                 }
             }
@@ -200,7 +260,11 @@ impl ImportPages<'_> {
         format!("{}{revision}/{page}", self.prefix)
     }
 
-    async fn replace(&self, register: &str, record: Option<&SecretRecord>) -> Result<(), CatalogError> {
+    async fn replace(
+        &self,
+        register: &str,
+        record: Option<&SecretRecord>,
+    ) -> Result<(), CatalogError> {
         let registers = &self.catalog.registers;
         for _ in 0..ATTEMPTS_MAX {
             let found = registers.read(register).await?;
@@ -214,5 +278,7 @@ impl ImportPages<'_> {
 
 fn names_below(prefix: &str, registers: &[String]) -> Vec<String> {
     let names = registers.iter().filter_map(|it| it.strip_prefix(prefix));
-    names.map(|it| it.trim_end_matches('/').to_owned()).collect()
+    names
+        .map(|it| it.trim_end_matches('/').to_owned())
+        .collect()
 }

@@ -11,7 +11,9 @@ use ringfort_s3::{object_lock, stored_checksums};
 use ringfort_types::manifest::StoredChecksum;
 
 pub(crate) const NULL_ID: &str = "null";
-const SSE_C: WorkError = WorkError::Unsupported("it is encrypted with a customer's key (SSE-C): copy it with a client that has the key");
+const SSE_C: WorkError = WorkError::Unsupported(
+    "it is encrypted with a customer's key (SSE-C): copy it with a client that has the key",
+);
 
 pub(crate) fn version_id(version: &ListedVersion) -> &str {
     version.version_id.as_deref().unwrap_or(NULL_ID)
@@ -26,7 +28,15 @@ pub(crate) fn summary(version: &ListedVersion) -> VersionSummary<'_> {
 pub(crate) fn fingerprint(key: &str, versions: &[ListedVersion]) -> u64 {
     versions.iter().fold(0, |hash, it| {
         let details = it.details.as_ref().map(|it| (&it.tags, &it.metadata));
-        let fields = (hash, key, version_id(it), it.modified_ms, it.size, &it.etag, details);
+        let fields = (
+            hash,
+            key,
+            version_id(it),
+            it.modified_ms,
+            it.size,
+            &it.etag,
+            details,
+        );
         let bytes = postcard::to_allocvec(&fields).expect("serialising plain data does not fail");
         twox_hash::XxHash64::oneshot(0, &bytes)
     })
@@ -34,7 +44,9 @@ pub(crate) fn fingerprint(key: &str, versions: &[ListedVersion]) -> u64 {
 
 pub(crate) fn listed_headers(details: &ListedDetails) -> HeaderMap {
     let headers = details.metadata.iter();
-    headers.filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?))).collect()
+    headers
+        .filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)))
+        .collect()
 }
 
 /// How many parts an ETag speaks of; 0 if it is not that of a multipart upload.
@@ -46,7 +58,11 @@ pub(crate) fn part_count(etag: &str) -> u16 {
 /// Stores have no common code for a read that lacks the customer's key.
 pub(crate) fn read_error(error: RemoteError) -> WorkError {
     match &error {
-        RemoteError::Refused { status: 400, code, message } if code.starts_with("Invalid") && message.to_lowercase().contains("encrypt") => SSE_C,
+        RemoteError::Refused {
+            status: 400,
+            code,
+            message,
+        } if code.starts_with("Invalid") && message.to_lowercase().contains("encrypt") => SSE_C,
         _ => error.into(),
     }
 }
@@ -60,7 +76,9 @@ pub(crate) fn encryption(headers: &HeaderMap) -> Result<Option<ManagedEncryption
         if name.starts_with(SseAlgorithm::Kms.name()) {
             encryption.algorithm = SseAlgorithm::Kms;
             encryption.key_id = text(headers, KMS_KEY_ID).map(str::to_owned);
-            encryption.bucket_key = text(headers, "x-amz-server-side-encryption-bucket-key-enabled").map(|it| it == "true");
+            encryption.bucket_key =
+                text(headers, "x-amz-server-side-encryption-bucket-key-enabled")
+                    .map(|it| it == "true");
         }
         encryption
     }))
@@ -73,22 +91,33 @@ pub(crate) fn checksum(headers: &HeaderMap, is_composite_unmarked: bool) -> Opti
         let value = ChecksumValue::parse(algorithm, pieces.next()?)?;
         let is_composite = match text(headers, "x-amz-checksum-type") {
             Some(kind) => kind == "COMPOSITE",
-            None => pieces.next().is_some() || (is_composite_unmarked && algorithm != ChecksumAlgorithm::Crc64Nvme),
+            None => {
+                pieces.next().is_some()
+                    || (is_composite_unmarked && algorithm != ChecksumAlgorithm::Crc64Nvme)
+            }
         };
-        Some(StoredChecksum { is_composite, ..stored_checksums::to_stored(&value) })
+        Some(StoredChecksum {
+            is_composite,
+            ..stored_checksums::to_stored(&value)
+        })
     })
 }
 
 /// A retention that has ended is left out.
 pub(crate) fn lock(mut headers: HeaderMap, now_ms: u64) -> Result<Lock, WorkError> {
     // MinIO keeps empty values where a retention was lifted.
-    for name in [object_lock::MODE, object_lock::UNTIL, object_lock::LEGAL_HOLD] {
+    for name in [
+        object_lock::MODE,
+        object_lock::UNTIL,
+        object_lock::LEGAL_HOLD,
+    ] {
         if headers.get(&name).is_some_and(|it| it.is_empty()) {
             headers.remove(name);
         }
     }
     let lock = object_lock::from_headers(&headers, 0);
-    let mut lock = lock.map_err(|error| WorkError::Rejected(format!("cannot read its lock: {}", error.message)))?;
+    let mut lock = lock
+        .map_err(|error| WorkError::Rejected(format!("cannot read its lock: {}", error.message)))?;
     lock.retention.take_if(|it| it.until_ms <= now_ms);
     Ok(lock)
 }
@@ -102,27 +131,51 @@ mod tests {
     use super::*;
 
     fn headers(pairs: &[(&str, &str)]) -> HeaderMap {
-        let metadata = pairs.iter().map(|(name, value)| (format!("x-amz-{name}"), (*value).to_owned())).collect();
-        listed_headers(&ListedDetails { tags: Vec::new(), metadata })
+        let metadata = pairs
+            .iter()
+            .map(|(name, value)| (format!("x-amz-{name}"), (*value).to_owned()))
+            .collect();
+        listed_headers(&ListedDetails {
+            tags: Vec::new(),
+            metadata,
+        })
     }
 
     #[test]
     fn each_store_marks_composite_checksums_in_its_own_way() {
-        let is_composite = |pairs, is_unmarked| checksum(&headers(pairs), is_unmarked).unwrap().is_composite;
+        let is_composite =
+            |pairs, is_unmarked| checksum(&headers(pairs), is_unmarked).unwrap().is_composite;
         assert!(is_composite(&[("checksum-crc32", "0n1OSA==-2")][..], false));
         assert!(is_composite(&[("checksum-crc32", "0n1OSA==")], true));
         assert!(!is_composite(&[("checksum-crc32", "0n1OSA==")], false));
-        assert!(!is_composite(&[("checksum-crc32", "0n1OSA=="), ("checksum-type", "FULL_OBJECT")], true));
+        assert!(!is_composite(
+            &[
+                ("checksum-crc32", "0n1OSA=="),
+                ("checksum-type", "FULL_OBJECT")
+            ],
+            true
+        ));
     }
 
     #[test]
     fn a_retention_is_kept_unless_it_has_ended_or_was_lifted() {
         let until_ms = |mode, date, now_ms| {
-            let headers = headers(&[("object-lock-mode", mode), ("object-lock-retain-until-date", date)]);
-            lock(headers, now_ms).ok().map(|lock| lock.retention.map(|it| it.until_ms))
+            let headers = headers(&[
+                ("object-lock-mode", mode),
+                ("object-lock-retain-until-date", date),
+            ]);
+            lock(headers, now_ms)
+                .ok()
+                .map(|lock| lock.retention.map(|it| it.until_ms))
         };
-        assert_eq!(until_ms("COMPLIANCE", "1970-01-01T00:00:02.000Z", 1999), Some(Some(2000)));
-        assert_eq!(until_ms("COMPLIANCE", "1970-01-01T00:00:02.000Z", 2000), Some(None));
+        assert_eq!(
+            until_ms("COMPLIANCE", "1970-01-01T00:00:02.000Z", 1999),
+            Some(Some(2000))
+        );
+        assert_eq!(
+            until_ms("COMPLIANCE", "1970-01-01T00:00:02.000Z", 2000),
+            Some(None)
+        );
         assert_eq!(until_ms("", "", 0), Some(None));
         assert_eq!(until_ms("COMPLIANCE", "soon", 0), None);
     }

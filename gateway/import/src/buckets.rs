@@ -8,8 +8,8 @@ use crate::job::Job;
 use crate::pass::Pass;
 use crate::progress::item;
 use crate::worker::Worker;
-use futures_util::future::{join_all, try_join_all};
 use futures_util::FutureExt as _;
+use futures_util::future::{join_all, try_join_all};
 use ringfort_admin::import::{ImportItem, ImportSeverity};
 use ringfort_catalog::{Bucket, Catalog, CatalogError, Sharing};
 use ringfort_minio::{BucketDocuments, BucketExport, BucketPlan, Dialect, SUBRESOURCES};
@@ -22,7 +22,10 @@ const RELEASES_AT_ONCE: usize = 16;
 const PROTECTIONS: [&str; 4] = ["encryption", "object-lock", "policy", "publicAccessBlock"];
 
 /// The buckets that an import has created, and not released.
-pub(crate) async fn closed_by(catalog: &Catalog, import: &str) -> Result<Vec<Arc<Bucket>>, CatalogError> {
+pub(crate) async fn closed_by(
+    catalog: &Catalog,
+    import: &str,
+) -> Result<Vec<Arc<Bucket>>, CatalogError> {
     let mut buckets = catalog.list_buckets().boxed().await?;
     buckets.retain(|it| it.closed_by() == Some(import));
     Ok(buckets)
@@ -34,7 +37,13 @@ pub(crate) async fn release(worker: &Worker, job: &Job, delete: bool) -> Result<
     let buckets = closed_by(catalog, &worker.name).await?;
     worker.confirm(job).await?;
     for batch in buckets.chunks(RELEASES_AT_ONCE) {
-        let releases = batch.iter().map(|bucket| if delete && bucket.lock.is_none() { catalog.abandon_bucket(bucket).boxed() } else { catalog.open_bucket(bucket).boxed() });
+        let releases = batch.iter().map(|bucket| {
+            if delete && bucket.lock.is_none() {
+                catalog.abandon_bucket(bucket).boxed()
+            } else {
+                catalog.open_bucket(bucket).boxed()
+            }
+        });
         try_join_all(releases).await?;
     }
     Ok(())
@@ -42,26 +51,50 @@ pub(crate) async fn release(worker: &Worker, job: &Job, delete: bool) -> Result<
 
 impl Pass {
     /// The bucket of this name, if there is one. Fails if this import has not created it.
-    pub(crate) async fn own_bucket(&self, name: &BucketName) -> Result<Option<Arc<Bucket>>, WorkError> {
+    pub(crate) async fn own_bucket(
+        &self,
+        name: &BucketName,
+    ) -> Result<Option<Arc<Bucket>>, WorkError> {
         match self.worker.catalog.bucket_fresh(name).boxed().await? {
-            Some(bucket) if bucket.closed_by() != Some(self.worker.name.as_str()) => Err(WorkError::Unsupported(
-                "a bucket of this name exists here, and is left as it is: to import it, delete that one first",
-            )),
+            Some(bucket) if bucket.closed_by() != Some(self.worker.name.as_str()) => {
+                Err(WorkError::Unsupported(
+                    "a bucket of this name exists here, and is left as it is: to import it, delete that one first",
+                ))
+            }
             bucket => Ok(bucket),
         }
     }
 
     /// Reads and translates the source bucket's settings.
-    pub(crate) async fn plan_bucket(&self, name: &BucketName, export: Option<&BucketExport>, items: &mut Vec<ImportItem>) -> Result<BucketPlan, WorkError> {
-        let reads: Vec<_> = SUBRESOURCES.iter().map(|it| self.remote.bucket_setting(name.as_str(), it).boxed()).collect();
+    pub(crate) async fn plan_bucket(
+        &self,
+        name: &BucketName,
+        export: Option<&BucketExport>,
+        items: &mut Vec<ImportItem>,
+    ) -> Result<BucketPlan, WorkError> {
+        let reads: Vec<_> = SUBRESOURCES
+            .iter()
+            .map(|it| self.remote.bucket_setting(name.as_str(), it).boxed())
+            .collect();
         let mut documents = BucketDocuments::new();
         for (answer, setting) in join_all(reads).await.into_iter().zip(SUBRESOURCES) {
             match answer {
-                Ok(document) => documents.extend(document.map(|it| ((*setting).to_owned(), it.to_vec()))),
+                Ok(document) => {
+                    documents.extend(document.map(|it| ((*setting).to_owned(), it.to_vec())))
+                }
                 // Without its versioning, a bucket's history would be misread.
-                Err(error @ RemoteError::Refused { .. }) if !error.is_not_found() && *setting != "versioning" => {
-                    let severity = if PROTECTIONS.contains(setting) { ImportSeverity::Failed } else { ImportSeverity::Skipped };
-                    items.push(item(severity, format!("cannot read its setting `{setting}`: {error}")));
+                Err(error @ RemoteError::Refused { .. })
+                    if !error.is_not_found() && *setting != "versioning" =>
+                {
+                    let severity = if PROTECTIONS.contains(setting) {
+                        ImportSeverity::Failed
+                    } else {
+                        ImportSeverity::Skipped
+                    };
+                    items.push(item(
+                        severity,
+                        format!("cannot read its setting `{setting}`: {error}"),
+                    ));
                 }
                 Err(error) => return Err(error.into()),
             }
@@ -69,22 +102,45 @@ impl Pass {
         if let Some(export) = export {
             export.add_to(name.as_str(), &mut documents);
         }
-        let dialect = if self.is_minio() { Dialect::Minio } else { Dialect::S3 };
+        let dialect = if self.is_minio() {
+            Dialect::Minio
+        } else {
+            Dialect::S3
+        };
         if !self.is_minio() && has_object_acls(&documents) {
-            items.push(item(ImportSeverity::Note, "the ACLs of its objects are not copied: each becomes private"));
+            items.push(item(
+                ImportSeverity::Note,
+                "the ACLs of its objects are not copied: each becomes private",
+            ));
         }
-        Ok(BucketPlan::new(&self.worker.catalog, name, &self.job.account, dialect, &documents).boxed().await?)
+        Ok(BucketPlan::new(
+            &self.worker.catalog,
+            name,
+            &self.job.account,
+            dialect,
+            &documents,
+        )
+        .boxed()
+        .await?)
     }
 
     /// Returns the closed bucket, in a generation that only this worker writes to.
-    pub(crate) async fn prepare_bucket(&self, name: &BucketName, existing: Option<Arc<Bucket>>, plan: &BucketPlan) -> Result<Arc<Bucket>, WorkError> {
+    pub(crate) async fn prepare_bucket(
+        &self,
+        name: &BucketName,
+        existing: Option<Arc<Bucket>>,
+        plan: &BucketPlan,
+    ) -> Result<Arc<Bucket>, WorkError> {
         let (catalog, account) = (&self.worker.catalog, &self.job.account);
         self.worker.confirm(&self.job).await?;
         if let Some(bucket) = existing {
             catalog.fence_import(&bucket).boxed().await?;
         } else {
             let sharing = Sharing::new(Default::default(), account);
-            catalog.create_closed_bucket(name, account, &self.worker.name, plan.versioning, &sharing).boxed().await?;
+            catalog
+                .create_closed_bucket(name, account, &self.worker.name, plan.versioning, &sharing)
+                .boxed()
+                .await?;
         }
         let bucket = self.reload(name).await?;
         plan.prepare(catalog, &bucket).boxed().await?;
@@ -99,6 +155,8 @@ impl Pass {
 }
 
 fn has_object_acls(documents: &BucketDocuments) -> bool {
-    let ownership = documents.get("ownershipControls").map(|it| String::from_utf8_lossy(it));
+    let ownership = documents
+        .get("ownershipControls")
+        .map(|it| String::from_utf8_lossy(it));
     documents.contains_key("acl") && !ownership.is_some_and(|it| it.contains("BucketOwnerEnforced"))
 }

@@ -23,12 +23,22 @@ pub struct Imports<'a>(pub &'a Catalog);
 
 impl Imports<'_> {
     /// Checks the request and the source, and begins a pass. `free_bytes` is the cluster's room for objects.
-    pub async fn start(self, name: &str, request: &StartImport, client: &SourceClient, free_bytes: Option<u64>) -> Result<ImportInfo, ImportError> {
+    pub async fn start(
+        self,
+        name: &str,
+        request: &StartImport,
+        client: &SourceClient,
+        free_bytes: Option<u64>,
+    ) -> Result<ImportInfo, ImportError> {
         validate(request)?;
         let known = self.find(name).await?;
         let account = request.account.as_deref().unwrap_or(ROOT_ACCOUNT);
-        if account == OPERATORS_ACCOUNT || (account != ROOT_ACCOUNT && !self.0.has_account(account).boxed().await?) {
-            return Err(invalid("--account must name an existing account other than the operators': see `ringfort account list`"));
+        if account == OPERATORS_ACCOUNT
+            || (account != ROOT_ACCOUNT && !self.0.has_account(account).boxed().await?)
+        {
+            return Err(invalid(
+                "--account must name an existing account other than the operators': see `ringfort account list`",
+            ));
         }
         let remote = client.connect(self.0, request)?;
         let revision = source::next_revision(self.0, known.as_ref().map_or(0, |it| it.secrets.0));
@@ -51,8 +61,13 @@ impl Imports<'_> {
             .await
             .map_err(|_| ImportError::Source("it does not answer".to_owned()))?
             .map_err(|error| ImportError::Source(error.to_string()))?;
-        new.secrets.1 = source::store_request(&self.0.import_secrets(name), revision, request).await?;
-        let job = self.0.update_import(name, |known| new.clone().start(known)).boxed().await?;
+        new.secrets.1 =
+            source::store_request(&self.0.import_secrets(name), revision, request).await?;
+        let job = self
+            .0
+            .update_import(name, |known| new.clone().start(known))
+            .boxed()
+            .await?;
         Ok(job.info(name, self.now_ms()))
     }
 
@@ -66,14 +81,27 @@ impl Imports<'_> {
         if let ImportAction::Cancel { delete_buckets } = action {
             let created = buckets::closed_by(self.0, name).await?;
             if delete_buckets.is_none() && !created.is_empty() {
-                return Err(invalid("the import has created buckets: add --delete-buckets, or --keep-buckets to open them as they are"));
+                return Err(invalid(
+                    "the import has created buckets: add --delete-buckets, or --keep-buckets to open them as they are",
+                ));
             }
             if delete_buckets == Some(true) && created.iter().any(|it| it.lock.is_some()) {
-                return Err(ImportError::Conflict("some of its buckets have object lock by now: finish the import, or use --keep-buckets"));
+                return Err(ImportError::Conflict(
+                    "some of its buckets have object lock by now: finish the import, or use --keep-buckets",
+                ));
             }
         }
-        let change = |known: Option<Job>| known.ok_or_else(|| ImportError::NotFound(name.to_owned()))?.apply(action, self.now_ms());
-        Ok(self.0.update_import(name, change).boxed().await?.info(name, self.now_ms()))
+        let change = |known: Option<Job>| {
+            known
+                .ok_or_else(|| ImportError::NotFound(name.to_owned()))?
+                .apply(action, self.now_ms())
+        };
+        Ok(self
+            .0
+            .update_import(name, change)
+            .boxed()
+            .await?
+            .info(name, self.now_ms()))
     }
 
     /// An import.
@@ -95,21 +123,36 @@ impl Imports<'_> {
         let pass = self.get(name).await?.pass;
         let mut items = Vec::new();
         if page < pass.report_pages {
-            let bytes = self.0.import_report(name).read(pass.report, page).boxed().await?;
-            items = bytes.as_deref().and_then(progress::decode_page).ok_or(ImportError::Conflict("another pass has replaced the report: ask again"))?;
+            let bytes = self
+                .0
+                .import_report(name)
+                .read(pass.report, page)
+                .boxed()
+                .await?;
+            items =
+                bytes
+                    .as_deref()
+                    .and_then(progress::decode_page)
+                    .ok_or(ImportError::Conflict(
+                        "another pass has replaced the report: ask again",
+                    ))?;
         }
         let next_page = page.checked_add(1).filter(|next| *next < pass.report_pages);
         Ok(ImportReport { items, next_page })
     }
 
     async fn get(self, name: &str) -> Result<Job, ImportError> {
-        self.find(name).await?.ok_or_else(|| ImportError::NotFound(name.to_owned()))
+        self.find(name)
+            .await?
+            .ok_or_else(|| ImportError::NotFound(name.to_owned()))
     }
 
     async fn find(self, name: &str) -> Result<Option<Job>, ImportError> {
         let is_allowed = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
         if !(1..=NAME_CHARS_MAX).contains(&name.len()) || !name.chars().all(is_allowed) {
-            return Err(invalid(format!("an import's name has 1 to {NAME_CHARS_MAX} letters, digits, hyphens and underscores")));
+            return Err(invalid(format!(
+                "an import's name has 1 to {NAME_CHARS_MAX} letters, digits, hyphens and underscores"
+            )));
         }
         Ok(self.0.import(name).boxed().await?.map(|it| it.job))
     }
@@ -121,26 +164,51 @@ impl Imports<'_> {
 
 fn validate(request: &StartImport) -> Result<(), ImportError> {
     let mistakes = [
-        (request.source.len() > URL_BYTES_MAX, "the source's URL is too long"),
-        (request.access_key.is_empty() || request.secret_key.is_empty(), "give the source's access key and its secret"),
+        (
+            request.source.len() > URL_BYTES_MAX,
+            "the source's URL is too long",
+        ),
+        (
+            request.access_key.is_empty() || request.secret_key.is_empty(),
+            "give the source's access key and its secret",
+        ),
         (request.bytes_per_s == Some(0), "--rate must be more than 0"),
-        (request.dry_run && request.finish, "give either --dry-run or --finish"),
-        (request.no_identities && request.iam_export.is_some(), "give either --iam-export or --no-identities"),
+        (
+            request.dry_run && request.finish,
+            "give either --dry-run or --finish",
+        ),
+        (
+            request.no_identities && request.iam_export.is_some(),
+            "give either --iam-export or --no-identities",
+        ),
     ];
     if let Some((_, mistake)) = mistakes.iter().find(|it| it.0) {
         return Err(invalid(*mistake));
     }
-    if request.parallel.is_some_and(|it| !(1..=PARALLEL_MAX).contains(&it)) {
-        return Err(invalid(format!("--parallel must be between 1 and {PARALLEL_MAX}")));
+    if request
+        .parallel
+        .is_some_and(|it| !(1..=PARALLEL_MAX).contains(&it))
+    {
+        return Err(invalid(format!(
+            "--parallel must be between 1 and {PARALLEL_MAX}"
+        )));
     }
-    if let Some(name) = request.buckets.iter().find(|it| BucketName::parse(it).is_err()) {
-        return Err(invalid(format!("{name:?} is not a bucket name: give the name alone, without s3:// or a path")));
+    if let Some(name) = request
+        .buckets
+        .iter()
+        .find(|it| BucketName::parse(it).is_err())
+    {
+        return Err(invalid(format!(
+            "{name:?} is not a bucket name: give the name alone, without s3:// or a path"
+        )));
     }
     if let Some(export) = &request.iam_export {
-        exports::decode(export, IamExport::read).map_err(|why| invalid(format!("--iam-export: {why}")))?;
+        exports::decode(export, IamExport::read)
+            .map_err(|why| invalid(format!("--iam-export: {why}")))?;
     }
     if let Some(export) = &request.bucket_export {
-        exports::decode(export, BucketExport::read).map_err(|why| invalid(format!("--bucket-export: {why}")))?;
+        exports::decode(export, BucketExport::read)
+            .map_err(|why| invalid(format!("--bucket-export: {why}")))?;
     }
     Ok(())
 }
@@ -148,7 +216,11 @@ fn validate(request: &StartImport) -> Result<(), ImportError> {
 /// Finds a wrong URL or key at once. The report names what is wrong with further buckets.
 async fn probe(remote: &RemoteStore, buckets: &[String]) -> Result<(), RemoteError> {
     match buckets.first() {
-        Some(bucket) => remote.list_histories(bucket, "", None).next_page().await.map(drop),
+        Some(bucket) => remote
+            .list_histories(bucket, "", None)
+            .next_page()
+            .await
+            .map(drop),
         None => remote.list_buckets().await.map(drop),
     }
 }

@@ -28,22 +28,43 @@ const PART_GAP_MAX: u32 = 100;
 
 impl KeyTask {
     /// Returns the new version's position.
-    pub(crate) async fn copy(&self, history: HistoryHandle<'_>, listed: &ListedVersion, after: Option<Ballot>) -> Result<Ballot, WorkError> {
+    pub(crate) async fn copy(
+        &self,
+        history: HistoryHandle<'_>,
+        listed: &ListedVersion,
+        after: Option<Ballot>,
+    ) -> Result<Ballot, WorkError> {
         let id = VersionId::parse(attributes::version_id(listed)).map_err(OperationError::from)?;
-        let version = ForeignVersion { id, modified_ms: listed.modified_ms, after };
+        let version = ForeignVersion {
+            id,
+            modified_ms: listed.modified_ms,
+            after,
+        };
         if listed.is_delete_marker {
             return Ok(history.append_marker::<WorkError>(&version).boxed().await?);
         }
         if let Some(details) = &listed.details {
             attributes::encryption(&attributes::listed_headers(details))?;
         }
-        let _permit = if listed.size > LARGE_BODY_BYTES { self.walk.pass.large_bodies.acquire().await.ok() } else { None };
+        let _permit = if listed.size > LARGE_BODY_BYTES {
+            self.walk.pass.large_bodies.acquire().await.ok()
+        } else {
+            None
+        };
         if attributes::part_count(&listed.etag) > 0 {
             let has_gaps = AtomicBool::new(false);
-            match self.copy_parts(history, listed, &version, &has_gaps).boxed().await {
+            match self
+                .copy_parts(history, listed, &version, &has_gaps)
+                .boxed()
+                .await
+            {
                 // Where part numbers have gaps, MinIO may serve other parts than were asked for.
                 Err(WorkError::Inconsistent(_)) if has_gaps.load(Ordering::Relaxed) => {}
-                Err(WorkError::Source(RemoteError::Refused { status: 400 | 416 | 501, .. })) | Ok(None) => {}
+                Err(WorkError::Source(RemoteError::Refused {
+                    status: 400 | 416 | 501,
+                    ..
+                }))
+                | Ok(None) => {}
                 Ok(Some(position)) => return Ok(position),
                 Err(error) => return Err(error),
             }
@@ -51,16 +72,27 @@ impl KeyTask {
         let (head, body) = self.get(listed, None).await?;
         let object = self.describe(listed, &head, 0).await?;
         let parts = stream::iter([Ok(self.meter(&head, body))]).boxed();
-        let position = history.append_object(&version, object, parts).boxed().await?;
+        let position = history
+            .append_object(&version, object, parts)
+            .boxed()
+            .await?;
         self.note_lost_parts(listed, 0);
         Ok(position)
     }
 
     /// `None`: the source does not serve the parts.
-    async fn copy_parts(&self, history: HistoryHandle<'_>, listed: &ListedVersion, version: &ForeignVersion, has_gaps: &AtomicBool) -> Result<Option<Ballot>, WorkError> {
+    async fn copy_parts(
+        &self,
+        history: HistoryHandle<'_>,
+        listed: &ListedVersion,
+        version: &ForeignVersion,
+        has_gaps: &AtomicBool,
+    ) -> Result<Option<Ballot>, WorkError> {
         let count = attributes::part_count(&listed.etag);
         // Only the whole object's headers have its checksum.
-        let object = self.describe(listed, &self.head(listed).await?, count).await?;
+        let object = self
+            .describe(listed, &self.head(listed).await?, count)
+            .await?;
         let (number, head, body) = self.part_after(listed, 0, has_gaps).await?;
         if head.parts_count != Some(count.into()) {
             return Ok(None);
@@ -69,17 +101,33 @@ impl KeyTask {
             let (number, head, body) = self.part_after(listed, number, has_gaps).await?;
             Ok(Some((self.meter(&head, body), number)))
         });
-        let parts = stream::iter([Ok(self.meter(&head, body))]).chain(rest).take(count.into()).boxed();
-        Ok(Some(history.append_object(version, object, parts).boxed().await?))
+        let parts = stream::iter([Ok(self.meter(&head, body))])
+            .chain(rest)
+            .take(count.into())
+            .boxed();
+        Ok(Some(
+            history
+                .append_object(version, object, parts)
+                .boxed()
+                .await?,
+        ))
     }
 
     /// AWS numbers an object's parts without gaps; MinIO keeps the numbers of the upload.
-    async fn part_after(&self, listed: &ListedVersion, last: u32, has_gaps: &AtomicBool) -> Result<(u32, ObjectHead, ObjectBody), WorkError> {
+    async fn part_after(
+        &self,
+        listed: &ListedVersion,
+        last: u32,
+        has_gaps: &AtomicBool,
+    ) -> Result<(u32, ObjectHead, ObjectBody), WorkError> {
         let mut number = last;
         loop {
             number += 1;
             match self.get(listed, Some(number)).await {
-                Err(WorkError::Source(error)) if number - last < PART_GAP_MAX && has_code(&error, &["InvalidPartNumber", "InvalidPart"]) => {
+                Err(WorkError::Source(error))
+                    if number - last < PART_GAP_MAX
+                        && has_code(&error, &["InvalidPartNumber", "InvalidPart"]) =>
+                {
                     has_gaps.store(true, Ordering::Relaxed);
                 }
                 answer => return answer.map(|(head, body)| (number, head, body)),
@@ -87,19 +135,34 @@ impl KeyTask {
         }
     }
 
-    async fn describe(&self, listed: &ListedVersion, head: &ObjectHead, part_count: u16) -> Result<ForeignObject, WorkError> {
+    async fn describe(
+        &self,
+        listed: &ListedVersion,
+        head: &ObjectHead,
+        part_count: u16,
+    ) -> Result<ForeignObject, WorkError> {
         let pass = &self.walk.pass;
         let mut object = self.accept(&head.headers).await?;
-        (object.size, object.etag, object.part_count) = (listed.size, head.etag.clone(), part_count);
-        let is_kms = object.encryption.as_ref().is_some_and(|it| it.algorithm == SseAlgorithm::Kms);
+        (object.size, object.etag, object.part_count) =
+            (listed.size, head.etag.clone(), part_count);
+        let is_kms = object
+            .encryption
+            .as_ref()
+            .is_some_and(|it| it.algorithm == SseAlgorithm::Kms);
         object.is_etag_opaque = is_kms || pass.request.opaque_etags || listed.size == 0;
-        let checksum = attributes::checksum(&head.headers, attributes::part_count(&head.etag) > 0 && !pass.is_minio());
+        let checksum = attributes::checksum(
+            &head.headers,
+            attributes::part_count(&head.etag) > 0 && !pass.is_minio(),
+        );
         object.checksum = checksum.filter(|it| !it.is_composite || part_count > 0);
         if let Some(Ok(Some(class))) = listed.storage_class.as_deref().map(storage_class::parse) {
             labels::set_storage_class(&mut object.labels, class);
         }
         // Not every store counts tags in a header. The next pass makes up for that, if there is one.
-        if listed.details.is_some() || head.headers.contains_key("x-amz-tagging-count") || pass.job.goal != Goal::Sync {
+        if listed.details.is_some()
+            || head.headers.contains_key("x-amz-tagging-count")
+            || pass.job.goal != Goal::Sync
+        {
             labels::set_tags(&mut object.labels, &self.tags(listed).await?);
         }
         Ok(object)
@@ -117,14 +180,28 @@ impl KeyTask {
     async fn accept(&self, headers: &HeaderMap) -> Result<ForeignObject, WorkError> {
         let encryption = attributes::encryption(headers)?;
         if let Some(id) = encryption.as_ref().and_then(|it| it.key_id.as_deref()) {
-            let key = async { self.walk.pass.worker.catalog.kms().current(&KeyName::from_key_id(id)?).await };
+            let key = async {
+                self.walk
+                    .pass
+                    .worker
+                    .catalog
+                    .kms()
+                    .current(&KeyName::from_key_id(id)?)
+                    .await
+            };
             key.boxed().await.map_err(|error| match error {
-                KmsError::NoSuchKey(_) | KmsError::Invalid(_) => WorkError::Rejected(error.to_string()),
+                KmsError::NoSuchKey(_) | KmsError::Invalid(_) => {
+                    WorkError::Rejected(error.to_string())
+                }
                 error => WorkError::Cluster(error.to_string()),
             })?;
         }
         let headers = ObjectHeaders::from_request(headers).map_err(OperationError::from)?;
-        Ok(ForeignObject { headers, encryption, ..ForeignObject::default() })
+        Ok(ForeignObject {
+            headers,
+            encryption,
+            ..ForeignObject::default()
+        })
     }
 
     pub(crate) async fn headers(&self, listed: &ListedVersion) -> Result<HeaderMap, WorkError> {
@@ -137,7 +214,14 @@ impl KeyTask {
     pub(crate) async fn tags(&self, listed: &ListedVersion) -> Result<Tags, WorkError> {
         let mut tags = match &listed.details {
             Some(details) => details.tags.clone(),
-            None => self.walk.pass.remote.object_tags(self.object(listed.version_id.as_deref())).boxed().await?,
+            None => {
+                self.walk
+                    .pass
+                    .remote
+                    .object_tags(self.object(listed.version_id.as_deref()))
+                    .boxed()
+                    .await?
+            }
         };
         tags.sort();
         tags.dedup_by(|one, other| one.0 == other.0);
@@ -145,12 +229,28 @@ impl KeyTask {
     }
 
     /// A store leaves tags and locks out of listings and headers if the key may not read them. Asking for them shows that.
-    pub(crate) async fn check_labels_are_readable(&self, listed: &ListedVersion) -> Result<(), WorkError> {
-        let labels: &[&str] = if self.walk.has_lock { &["tagging", "retention", "legal-hold"] } else { &["tagging"] };
+    pub(crate) async fn check_labels_are_readable(
+        &self,
+        listed: &ListedVersion,
+    ) -> Result<(), WorkError> {
+        let labels: &[&str] = if self.walk.has_lock {
+            &["tagging", "retention", "legal-hold"]
+        } else {
+            &["tagging"]
+        };
         for label in labels {
-            match self.walk.pass.remote.object_setting(self.object(listed.version_id.as_deref()), label).boxed().await {
+            match self
+                .walk
+                .pass
+                .remote
+                .object_setting(self.object(listed.version_id.as_deref()), label)
+                .boxed()
+                .await
+            {
                 Err(error @ RemoteError::Refused { status: 403, .. }) => {
-                    return Err(WorkError::Rejected(format!("cannot read `{label}` of its objects: {error}")));
+                    return Err(WorkError::Rejected(format!(
+                        "cannot read `{label}` of its objects: {error}"
+                    )));
                 }
                 // The work on the version meets any other trouble, too.
                 Ok(_) | Err(_) => {}
@@ -161,35 +261,78 @@ impl KeyTask {
 
     /// A listing may leave something out. Only a GET has the error code that tells a missing version from a missing bucket.
     pub(crate) async fn confirm_deleted(&self, id: &str) -> Result<(), WorkError> {
-        match self.walk.pass.remote.get_object(self.object(Some(id)), None).boxed().await {
+        match self
+            .walk
+            .pass
+            .remote
+            .get_object(self.object(Some(id)), None)
+            .boxed()
+            .await
+        {
             Err(error) if has_code(&error, &["NoSuchKey", "NoSuchVersion"]) => Ok(()),
             // SeaweedFS answers for a folder that has taken the name.
-            Ok((head, _)) if head.etag.is_empty() && head.headers.get(CONTENT_TYPE).is_some_and(|it| it.as_bytes().ends_with(b"directory")) => Ok(()),
-            Ok(_) | Err(RemoteError::Refused { status: 405, .. }) => {
-                Err(WorkError::Inconsistent("the source has this version, but does not list it: the key is left as it is".to_owned()))
+            Ok((head, _))
+                if head.etag.is_empty()
+                    && head
+                        .headers
+                        .get(CONTENT_TYPE)
+                        .is_some_and(|it| it.as_bytes().ends_with(b"directory")) =>
+            {
+                Ok(())
             }
+            Ok(_) | Err(RemoteError::Refused { status: 405, .. }) => Err(WorkError::Inconsistent(
+                "the source has this version, but does not list it: the key is left as it is"
+                    .to_owned(),
+            )),
             Err(error) => Err(error.into()),
         }
     }
 
     async fn head(&self, listed: &ListedVersion) -> Result<ObjectHead, WorkError> {
-        match self.walk.pass.remote.head_object(self.object(listed.version_id.as_deref()), None).boxed().await {
+        match self
+            .walk
+            .pass
+            .remote
+            .head_object(self.object(listed.version_id.as_deref()), None)
+            .boxed()
+            .await
+        {
             // Only a GET says why.
             Err(RemoteError::Refused { status: 400, .. }) => Ok(self.get(listed, None).await?.0),
             head => as_listed(head?, listed),
         }
     }
 
-    async fn get(&self, listed: &ListedVersion, part: Option<u32>) -> Result<(ObjectHead, ObjectBody), WorkError> {
-        let answer = self.walk.pass.remote.get_object(self.object(listed.version_id.as_deref()), part).boxed().await;
+    async fn get(
+        &self,
+        listed: &ListedVersion,
+        part: Option<u32>,
+    ) -> Result<(ObjectHead, ObjectBody), WorkError> {
+        let answer = self
+            .walk
+            .pass
+            .remote
+            .get_object(self.object(listed.version_id.as_deref()), part)
+            .boxed()
+            .await;
         let (head, body) = answer.map_err(attributes::read_error)?;
         Ok((as_listed(head, listed)?, body))
     }
 
     /// A store without versions may not know `versionId=null`.
     fn object<'a>(&'a self, id: Option<&'a str>) -> ObjectRef<'a> {
-        let is_versioned = self.walk.target.as_ref().map_or(self.source.len() > 1, |it| it.versioning != Versioning::Unversioned);
-        ObjectRef { bucket: self.walk.name.as_str(), key: &self.key, version_id: id.filter(|id| is_versioned || *id != NULL_ID) }
+        let is_versioned = self
+            .walk
+            .target
+            .as_ref()
+            .map_or(self.source.len() > 1, |it| {
+                it.versioning != Versioning::Unversioned
+            });
+        ObjectRef {
+            bucket: self.walk.name.as_str(),
+            key: &self.key,
+            version_id: id.filter(|id| is_versioned || *id != NULL_ID),
+        }
     }
 
     /// Limits the rate of a body, and counts it as progress.
@@ -208,13 +351,19 @@ impl KeyTask {
                 Ok(bytes)
             }
         });
-        ForeignPart { size: head.length, bytes: bytes.boxed() }
+        ForeignPart {
+            size: head.length,
+            bytes: bytes.boxed(),
+        }
     }
 }
 
 fn as_listed(head: ObjectHead, listed: &ListedVersion) -> Result<ObjectHead, WorkError> {
     if head.etag != listed.etag && listed.size > 0 {
-        return Err(WorkError::Inconsistent(format!("the source lists the ETag {}, but serves {}", listed.etag, head.etag)));
+        return Err(WorkError::Inconsistent(format!(
+            "the source lists the ETag {}, but serves {}",
+            listed.etag, head.etag
+        )));
     }
     Ok(head)
 }

@@ -18,7 +18,11 @@ impl<'a> VersionSummary<'a> {
     pub fn new(id: &'a str, modified_ms: u64, object: Option<(u64, &'a str)>) -> Self {
         // SeaweedFS lists no ETag for an empty object.
         let object = object.map(|(size, etag)| (size, if size == 0 { "" } else { etag }));
-        Self { id, modified_ms, object }
+        Self {
+            id,
+            modified_ms,
+            object,
+        }
     }
 }
 
@@ -61,7 +65,9 @@ mod tests {
     /// Each word is an id of one letter, followed by the ETag. Without one it is a delete marker.
     fn history(words: &str) -> Vec<VersionSummary<'_>> {
         let versions = words.split_whitespace().map(|word| word.split_at(1));
-        versions.map(|(id, etag)| VersionSummary::new(id, 0, (!etag.is_empty()).then_some((1, etag)))).collect()
+        versions
+            .map(|(id, etag)| VersionSummary::new(id, 0, (!etag.is_empty()).then_some((1, etag))))
+            .collect()
     }
 
     #[track_caller]

@@ -32,7 +32,9 @@ pub(crate) enum WorkError {
     /// It can never be carried over.
     #[error("{0}")]
     Unsupported(&'static str),
-    #[error("the source has no such bucket. What was copied of it is kept, without locks or settings")]
+    #[error(
+        "the source has no such bucket. What was copied of it is kept, without locks or settings"
+    )]
     BucketGone,
     /// The operator has to act.
     #[error("{0}")]
@@ -54,8 +56,14 @@ impl From<OperationError> for WorkError {
         match error {
             OperationError::BucketChanged => Self::Superseded,
             OperationError::Catalog(error) => error.into(),
-            OperationError::Refused(error) if error.code.status() < 500 => Self::Rejected(error.message.into_owned()),
-            error => Self::Cluster(error.to_log().unwrap_or_else(|| refusal(&error).message.into_owned())),
+            OperationError::Refused(error) if error.code.status() < 500 => {
+                Self::Rejected(error.message.into_owned())
+            }
+            error => Self::Cluster(
+                error
+                    .to_log()
+                    .unwrap_or_else(|| refusal(&error).message.into_owned()),
+            ),
         }
     }
 }
@@ -63,7 +71,9 @@ impl From<OperationError> for WorkError {
 impl From<CatalogError> for WorkError {
     fn from(error: CatalogError) -> Self {
         match error {
-            CatalogError::Invalid(_) | CatalogError::InvalidState(_) => Self::Rejected(error.to_string()),
+            CatalogError::Invalid(_) | CatalogError::InvalidState(_) => {
+                Self::Rejected(error.to_string())
+            }
             error => Self::Cluster(error.to_string()),
         }
     }

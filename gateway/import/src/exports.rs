@@ -6,7 +6,10 @@ use crate::pass::Pass;
 use crate::progress::{item, item_of_omission};
 use futures_util::FutureExt as _;
 use ringfort_admin::import::{EXPORT_BYTES_MAX, ImportItem, ImportSeverity};
-use ringfort_minio::{BUCKET_EXPORT_PATH, BucketExport, ExportError, IAM_EXPORT_PATH, IamExport, IamTarget, apply_identities, plan_identities};
+use ringfort_minio::{
+    BUCKET_EXPORT_PATH, BucketExport, ExportError, IAM_EXPORT_PATH, IamExport, IamTarget,
+    apply_identities, plan_identities,
+};
 use ringfort_remote::RemoteError;
 use ringfort_s3::names::BucketName;
 use std::collections::BTreeSet;
@@ -23,37 +26,41 @@ pub(crate) fn decode<T>(text: &str, read: Reader<T>) -> Result<T, String> {
 
 impl Pass {
     pub(crate) fn is_minio(&self) -> bool {
-        self.remote.is_minio() || self.request.iam_export.is_some() || self.request.bucket_export.is_some()
+        self.remote.is_minio()
+            || self.request.iam_export.is_some()
+            || self.request.bucket_export.is_some()
     }
 
-    pub(crate) async fn bucket_export(&self, items: &mut Vec<ImportItem>) -> Result<Option<BucketExport>, WorkError> {
-        if matches!(self.job.phase, Phase::Counting | Phase::Comparing) {
-            return Ok(None);
-        }
-        match self.export(self.request.bucket_export.as_deref(), BUCKET_EXPORT_PATH, BucketExport::read).await {
-            Err(WorkError::Rejected(why)) => {
-                let message = format!("quotas are not copied; use an administrator's key or --bucket-export: {why}");
-                items.push(item(ImportSeverity::Skipped, message));
-                Ok(None)
-            }
-            export => export,
-        }
+    pub(crate) async fn bucket_export(&self, items: &mut Vec<ImportItem>) -> Option<BucketExport> {
+        let (given, advice) = (
+            self.request.bucket_export.as_deref(),
+            "quotas need an administrator's key or --bucket-export",
+        );
+        self.export(given, BUCKET_EXPORT_PATH, BucketExport::read, advice, items)
+            .await
     }
 
     /// Creates the identities just before the buckets open. Earlier passes only report on them.
-    pub(crate) async fn identities(&self, names: &BTreeSet<String>, items: &mut Vec<ImportItem>) -> Result<(), WorkError> {
-        let is_opening = self.job.phase == Phase::Configuring && self.progress.lock().job.obstacle().is_none();
+    pub(crate) async fn identities(
+        &self,
+        names: &BTreeSet<String>,
+        items: &mut Vec<ImportItem>,
+    ) -> Result<(), WorkError> {
+        let mut job = self.progress.lock().job.clone();
+        job.pass.failed += u64::from(items.iter().any(|it| it.severity == ImportSeverity::Failed));
+        let is_opening = job.phase == Phase::Configuring && job.obstacle().is_none();
         if self.request.no_identities {
             return Ok(());
         }
-        let export = match self.export(self.request.iam_export.as_deref(), IAM_EXPORT_PATH, IamExport::read).await {
-            Ok(Some(export)) => export,
-            Err(WorkError::Rejected(why)) => {
-                let message = format!("identities are not copied; use an administrator's key, --iam-export or --no-identities: {why}");
-                items.push(item(ImportSeverity::Skipped, message));
-                return Ok(());
-            }
-            other => return other.map(drop),
+        let (given, advice) = (
+            self.request.iam_export.as_deref(),
+            "identities need an administrator's key, --iam-export or --no-identities",
+        );
+        let Some(export) = self
+            .export(given, IAM_EXPORT_PATH, IamExport::read, advice, items)
+            .await
+        else {
+            return Ok(());
         };
         let target = IamTarget {
             account: &self.job.account,
@@ -64,13 +71,21 @@ impl Pass {
         };
         let report = if is_opening {
             self.worker.confirm(&self.job).await?;
-            apply_identities(&self.worker.catalog, &export, &target).boxed().await?
+            apply_identities(&self.worker.catalog, &export, &target)
+                .boxed()
+                .await?
         } else {
-            plan_identities(&self.worker.catalog, &export, &target).boxed().await?
+            plan_identities(&self.worker.catalog, &export, &target)
+                .boxed()
+                .await?
         };
         items.extend(report.omissions.iter().map(item_of_omission));
         if report.users + report.groups + report.service_accounts > 0 {
-            let when = if is_opening { "imported" } else { "to be imported when the buckets open" };
+            let when = if is_opening {
+                "imported"
+            } else {
+                "to be imported when the buckets open"
+            };
             let message = format!(
                 "identities {when}: {} users, {} groups, {} service accounts, {} policies",
                 report.users, report.groups, report.service_accounts, report.policies
@@ -84,7 +99,9 @@ impl Pass {
     async fn own_names(&self, names: &BTreeSet<String>) -> Result<Vec<String>, WorkError> {
         let mut own = Vec::new();
         for text in names {
-            let Ok(name) = BucketName::parse(text) else { continue };
+            let Ok(name) = BucketName::parse(text) else {
+                continue;
+            };
             match self.own_bucket(&name).await {
                 Ok(_) => own.push(text.clone()),
                 Err(WorkError::Unsupported(_)) => {}
@@ -94,17 +111,31 @@ impl Pass {
         Ok(own)
     }
 
-    async fn export<T>(&self, given: Option<&str>, path: &str, read: Reader<T>) -> Result<Option<T>, WorkError> {
+    /// Reports an export that cannot be had. That is never taken for an outage: some policies make MinIO fail it every time.
+    async fn export<T>(
+        &self,
+        given: Option<&str>,
+        path: &str,
+        read: Reader<T>,
+        advice: &str,
+        items: &mut Vec<ImportItem>,
+    ) -> Option<T> {
+        let mut severity = ImportSeverity::Failed;
         let export = match given {
             Some(text) => decode(text, read),
             // In another store the path names an object, in a bucket that anybody may own.
-            None if !self.is_minio() => return Ok(None),
-            None => match self.remote.get_document(path, &[]).boxed().await {
-                Ok(zip) => read(&zip).map_err(|why| why.to_string()),
-                Err(error @ RemoteError::Unavailable(_)) => return Err(error.into()),
-                Err(error) => Err(error.to_string()),
-            },
+            None if !self.is_minio() => return None,
+            None => {
+                let zip = self.remote.get_document(path, &[]).boxed().await;
+                if matches!(zip, Err(RemoteError::Refused { .. })) {
+                    severity = ImportSeverity::Skipped;
+                }
+                zip.map_err(|why| why.to_string())
+                    .and_then(|zip| read(&zip).map_err(|why| why.to_string()))
+            }
         };
-        export.map(Some).map_err(WorkError::Rejected)
+        export
+            .map_err(|why| items.push(item(severity, format!("{advice}: {why}"))))
+            .ok()
     }
 }

@@ -28,7 +28,9 @@ pub(crate) enum Goal {
     #[default]
     Sync,
     DryRun,
-    Finish { force: bool },
+    Finish {
+        force: bool,
+    },
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -46,7 +48,9 @@ pub(crate) enum Phase {
     /// Needs no source, and cannot be stopped: clients may already use some buckets.
     Opening,
     Done,
-    Cancelling { delete_buckets: bool },
+    Cancelling {
+        delete_buckets: bool,
+    },
     Cancelled,
 }
 
@@ -99,16 +103,24 @@ impl Job {
         if let Some(known) = known {
             // Older revisions may have been deleted already.
             if known.secrets.0 >= self.secrets.0 {
-                return Err(ImportError::Conflict("the import was started twice at once: try again"));
+                return Err(ImportError::Conflict(
+                    "the import was started twice at once: try again",
+                ));
             }
             if known.is_over() || known.goal == Goal::DryRun {
                 self.pass.report = known.pass.report;
-            } else if goal == Goal::DryRun || known.source != self.source || known.account != self.account {
+            } else if goal == Goal::DryRun
+                || known.source != self.source
+                || known.account != self.account
+            {
                 return Err(ImportError::Conflict(
                     "another import of this name is unfinished: finish or cancel it, or choose another --name",
                 ));
             } else {
-                self = Self { secrets: self.secrets, ..known };
+                self = Self {
+                    secrets: self.secrets,
+                    ..known
+                };
             }
         }
         self.begin_pass(goal, now_ms)
@@ -119,10 +131,17 @@ impl Job {
             (ImportAction::Cancel { .. }, Phase::Cancelling { .. } | Phase::Cancelled) => Ok(self),
             (ImportAction::Cancel { delete_buckets }, _) => {
                 self.check_can_change()?;
-                self.enter(Phase::Cancelling { delete_buckets: delete_buckets.unwrap_or(true) }, now_ms);
+                self.enter(
+                    Phase::Cancelling {
+                        delete_buckets: delete_buckets.unwrap_or(true),
+                    },
+                    now_ms,
+                );
                 Ok(self)
             }
-            _ if self.goal == Goal::DryRun => Err(ImportError::Conflict("this is a dry run: start the import without --dry-run")),
+            _ if self.goal == Goal::DryRun => Err(ImportError::Conflict(
+                "this is a dry run: start the import without --dry-run",
+            )),
             (ImportAction::Finish { .. }, Phase::Opening | Phase::Done) => Ok(self),
             (ImportAction::Finish { force }, _) => self.begin_pass(Goal::Finish { force }, now_ms),
             (ImportAction::Sync, _) => self.begin_pass(Goal::Sync, now_ms),
@@ -131,7 +150,10 @@ impl Job {
 
     /// Ends the phase.
     pub(crate) fn advance(&mut self, now_ms: u64) {
-        if matches!(self.phase, Phase::Counting | Phase::Inspecting | Phase::Copying) {
+        if matches!(
+            self.phase,
+            Phase::Counting | Phase::Inspecting | Phase::Copying
+        ) {
             self.total = Some(self.cursor.checked);
             self.pass.fingerprint = self.cursor.fingerprint;
         }
@@ -154,23 +176,26 @@ impl Job {
     /// Why the next phase must not begin.
     pub(crate) fn obstacle(&self) -> Option<&'static str> {
         match self.phase {
-            Phase::Counting if self.fits() == Some(false) => {
-                Some("the source does not fit: add disks or choose buckets. `ringfort import sync` copies it without this check")
-            }
+            Phase::Counting if self.fits() == Some(false) => Some(
+                "the source does not fit: add disks or choose buckets. `ringfort import sync` copies it without this check",
+            ),
             _ if self.goal != (Goal::Finish { force: false }) => None,
-            Phase::Comparing if self.cursor.fingerprint != self.pass.fingerprint => {
-                Some("the source is still changing, so the buckets stay closed: stop its writers, and run `ringfort import finish` again")
-            }
-            Phase::Copying | Phase::Comparing | Phase::Configuring if self.pass.failed > 0 => {
-                Some("some items failed, so the buckets stay closed: remove the causes and run `ringfort import finish` again, or add --force")
-            }
+            Phase::Comparing if self.cursor.fingerprint != self.pass.fingerprint => Some(
+                "the source is still changing, so the buckets stay closed: stop its writers, and run `ringfort import finish` again",
+            ),
+            Phase::Copying | Phase::Comparing | Phase::Configuring if self.pass.failed > 0 => Some(
+                "some items failed, so the buckets stay closed: remove the causes and run `ringfort import finish` again, or add --force",
+            ),
             _ => None,
         }
     }
 
     pub(crate) fn info(&self, name: &str, now_ms: u64) -> ImportInfo {
         let (pass, cursor) = (&self.pass, &self.cursor);
-        let ahead = ImportAmount { versions: 0, bytes: cursor.bytes_ahead };
+        let ahead = ImportAmount {
+            versions: 0,
+            bytes: cursor.bytes_ahead,
+        };
         let (mut checked, mut copied) = (cursor.checked, pass.copied);
         checked += ahead;
         copied += ahead;
@@ -179,8 +204,13 @@ impl Job {
             versions: counted.versions.max(checked.versions),
             bytes: counted.bytes.max(checked.bytes),
         };
-        let ended_ms = if self.has_work() { now_ms } else { cursor.started_ms };
-        let is_moving = matches!(self.phase, Phase::Copying | Phase::Comparing) && self.error.is_none();
+        let ended_ms = if self.has_work() {
+            now_ms
+        } else {
+            cursor.started_ms
+        };
+        let is_moving =
+            matches!(self.phase, Phase::Copying | Phase::Comparing) && self.error.is_none();
         ImportInfo {
             name: name.to_owned(),
             source: self.source.clone(),
@@ -193,11 +223,16 @@ impl Job {
             buckets: pass.buckets,
             bucket: cursor.bucket.as_ref().map(|it| it.0.clone()),
             total,
-            checked: if matches!(self.phase, Phase::Ready | Phase::Done) { total } else { checked },
+            checked: if matches!(self.phase, Phase::Ready | Phase::Done) {
+                total
+            } else {
+                checked
+            },
             copied,
             deleted: pass.deleted,
             relabelled: pass.relabelled,
-            eta_s: estimate_s(checked, total, now_ms.saturating_sub(cursor.started_ms)).filter(|_| is_moving),
+            eta_s: estimate_s(checked, total, now_ms.saturating_sub(cursor.started_ms))
+                .filter(|_| is_moving),
             free_bytes: self.free_bytes,
             fits: self.fits(),
             notes: pass.notes,
@@ -229,14 +264,19 @@ impl Job {
 
     fn check_can_change(&self) -> Result<(), ImportError> {
         if self.is_over() || matches!(self.phase, Phase::Opening | Phase::Cancelling { .. }) {
-            return Err(ImportError::Conflict("the import has ended, or is about to: see `ringfort import status`"));
+            return Err(ImportError::Conflict(
+                "the import has ended, or is about to: see `ringfort import status`",
+            ));
         }
         Ok(())
     }
 
     fn enter(&mut self, phase: Phase, now_ms: u64) {
         self.phase = phase;
-        self.cursor = Cursor { started_ms: now_ms, ..Cursor::default() };
+        self.cursor = Cursor {
+            started_ms: now_ms,
+            ..Cursor::default()
+        };
         self.error = None;
     }
 
@@ -261,8 +301,11 @@ impl Job {
 fn estimate_s(done: ImportAmount, total: ImportAmount, elapsed_ms: u64) -> Option<u64> {
     /// A version's requests take about as long as so many bytes of a body.
     const VERSION_COST_BYTES: u128 = 128 << 10;
-    let cost = |it: ImportAmount| u128::from(it.versions) * VERSION_COST_BYTES + u128::from(it.bytes);
-    let left_ms = (cost(total) - cost(done)).checked_mul(elapsed_ms.into())?.checked_div(cost(done))?;
+    let cost =
+        |it: ImportAmount| u128::from(it.versions) * VERSION_COST_BYTES + u128::from(it.bytes);
+    let left_ms = (cost(total) - cost(done))
+        .checked_mul(elapsed_ms.into())?
+        .checked_div(cost(done))?;
     u64::try_from(left_ms.div_ceil(1000)).ok()
 }
 
@@ -273,11 +316,20 @@ mod tests {
     const FINISH: ImportAction = ImportAction::Finish { force: false };
 
     fn request(source: &str, goal: Goal, revision: u64) -> Job {
-        Job { source: source.to_owned(), goal, secrets: (revision, 1), free_bytes: Some(100), ..Job::default() }
+        Job {
+            source: source.to_owned(),
+            goal,
+            secrets: (revision, 1),
+            free_bytes: Some(100),
+            ..Job::default()
+        }
     }
 
     fn job_in(phase: Phase) -> Job {
-        Job { phase, ..request("a", Goal::Sync, 1).start(None).unwrap() }
+        Job {
+            phase,
+            ..request("a", Goal::Sync, 1).start(None).unwrap()
+        }
     }
 
     #[test]
@@ -285,15 +337,31 @@ mod tests {
         let mut job = job_in(Phase::Counting);
         job.cursor.checked.bytes = 101;
         job.advance(0);
-        assert_eq!((job.phase, job.fits(), job.error.is_some()), (Phase::Ready, Some(false), true));
-        assert_eq!(job.apply(ImportAction::Sync, 0).unwrap().phase, Phase::Copying);
+        assert_eq!(
+            (job.phase, job.fits(), job.error.is_some()),
+            (Phase::Ready, Some(false), true)
+        );
+        assert_eq!(
+            job.apply(ImportAction::Sync, 0).unwrap().phase,
+            Phase::Copying
+        );
     }
 
     #[test]
     fn only_the_same_source_continues_an_unfinished_import() {
-        let start = |new: Job, phase| new.start(Some(job_in(phase))).ok().map(|it| (it.pass.number, it.pass.report, it.secrets.0));
-        assert_eq!(start(request("a", Goal::Sync, 2), Phase::Ready), Some((2, 2, 2)));
-        assert_eq!(start(request("b", Goal::Sync, 2), Phase::Done), Some((1, 2, 2)));
+        let start = |new: Job, phase| {
+            new.start(Some(job_in(phase)))
+                .ok()
+                .map(|it| (it.pass.number, it.pass.report, it.secrets.0))
+        };
+        assert_eq!(
+            start(request("a", Goal::Sync, 2), Phase::Ready),
+            Some((2, 2, 2))
+        );
+        assert_eq!(
+            start(request("b", Goal::Sync, 2), Phase::Done),
+            Some((1, 2, 2))
+        );
         assert_eq!(start(request("b", Goal::Sync, 2), Phase::Ready), None);
         assert_eq!(start(request("a", Goal::DryRun, 2), Phase::Ready), None);
         assert_eq!(start(request("a", Goal::Sync, 0), Phase::Ready), None);
@@ -303,16 +371,34 @@ mod tests {
     fn nothing_restarts_an_import_once_buckets_open() {
         for job in [Phase::Opening, Phase::Done].map(job_in) {
             assert!(job.clone().apply(ImportAction::Sync, 0).is_err());
-            assert!(job.clone().apply(ImportAction::Cancel { delete_buckets: Some(true) }, 0).is_err());
+            assert!(
+                job.clone()
+                    .apply(
+                        ImportAction::Cancel {
+                            delete_buckets: Some(true)
+                        },
+                        0
+                    )
+                    .is_err()
+            );
             assert_eq!(job.clone().apply(FINISH, 0).unwrap(), job);
         }
-        assert!(request("a", Goal::DryRun, 1).start(None).unwrap().apply(FINISH, 0).is_err());
+        assert!(
+            request("a", Goal::DryRun, 1)
+                .start(None)
+                .unwrap()
+                .apply(FINISH, 0)
+                .is_err()
+        );
     }
 
     #[test]
     fn the_estimate_counts_bodies_that_are_under_way() {
         let mut job = job_in(Phase::Copying);
-        job.total = Some(ImportAmount { versions: 1, bytes: 4 << 40 });
+        job.total = Some(ImportAmount {
+            versions: 1,
+            bytes: 4 << 40,
+        });
         assert_eq!(job.info("", 10_000).eta_s, None);
         job.cursor.bytes_ahead = 1 << 40;
         assert_eq!(job.info("", 10_000).eta_s, Some(30));

@@ -9,9 +9,18 @@ pub(crate) const FAILED: &str = "ringfort_import_failed_total";
 /// Describes them, and starts them at zero.
 pub fn describe() {
     for (name, text) in [
-        (COPIED, "Versions and delete markers that imports have copied."),
-        (READ_BYTES, "Bytes of bodies that imports have read from their sources."),
-        (FAILED, "Failed items of imports, and interruptions; `ringfort import status` has the reason."),
+        (
+            COPIED,
+            "Versions and delete markers that imports have copied.",
+        ),
+        (
+            READ_BYTES,
+            "Bytes of bodies that imports have read from their sources.",
+        ),
+        (
+            FAILED,
+            "Failed items of imports, and interruptions; `ringfort import status` has the reason.",
+        ),
     ] {
         describe_counter!(name, text);
         counter!(name).increment(0);

@@ -35,8 +35,13 @@ pub(crate) struct Pass {
 }
 
 impl Pass {
-    pub(crate) async fn new(worker: Worker, job: Job, progress: Arc<Mutex<Progress>>) -> Result<Self, ImportError> {
-        let request = source::load_request(&worker.catalog.import_secrets(&worker.name), job.secrets).await?;
+    pub(crate) async fn new(
+        worker: Worker,
+        job: Job,
+        progress: Arc<Mutex<Progress>>,
+    ) -> Result<Self, ImportError> {
+        let request =
+            source::load_request(&worker.catalog.import_secrets(&worker.name), job.secrets).await?;
         let parallel = usize::from(request.parallel.unwrap_or(PARALLEL_DEFAULT));
         Ok(Self {
             remote: worker.client.connect(&worker.catalog, &request)?,
@@ -54,14 +59,23 @@ impl Pass {
         let names = self.bucket_names().boxed().await?;
         self.progress.lock().job.pass.buckets = names.len() as u64;
         let mut last_items = Vec::new();
-        let export = self.bucket_export(&mut last_items).boxed().await?;
+        let export = if matches!(self.job.phase, Phase::Counting | Phase::Comparing) {
+            None
+        } else {
+            self.bucket_export(&mut last_items).boxed().await
+        };
         let cursor = &self.job.cursor;
         let resumed = cursor.bucket.as_ref().map(|it| &it.0);
         for name in &names {
             if Some(name) <= cursor.after_bucket.as_ref() || Some(name) < resumed {
                 continue;
             }
-            self.progress.lock().job.cursor.bucket.get_or_insert((name.clone(), None));
+            self.progress
+                .lock()
+                .job
+                .cursor
+                .bucket
+                .get_or_insert((name.clone(), None));
             let mut items = Vec::new();
             let outcome = self.visit(name, export.as_ref(), &mut items).boxed().await;
             items.retain(|it| self.is_reported(it));
@@ -81,14 +95,21 @@ impl Pass {
 
     /// Whether no later phase of this pass reads the source.
     fn is_last_to_read(&self) -> bool {
-        matches!((self.job.phase, self.job.goal), (Phase::Inspecting | Phase::Configuring, _) | (Phase::Copying, Goal::Sync))
+        matches!(
+            (self.job.phase, self.job.goal),
+            (Phase::Inspecting | Phase::Configuring, _) | (Phase::Copying, Goal::Sync)
+        )
     }
 
     /// Fails if the error is not about this bucket alone.
     fn item_of_bucket_error(&self, error: WorkError) -> Result<Option<ImportItem>, WorkError> {
         match error {
-            WorkError::Cluster(_) | WorkError::Superseded | WorkError::Source(RemoteError::Unavailable(_)) => Err(error),
-            WorkError::BucketGone => Ok(self.is_last_to_read().then(|| item(ImportSeverity::Skipped, error.to_string()))),
+            WorkError::Cluster(_)
+            | WorkError::Superseded
+            | WorkError::Source(RemoteError::Unavailable(_)) => Err(error),
+            WorkError::BucketGone => Ok(self
+                .is_last_to_read()
+                .then(|| item(ImportSeverity::Skipped, error.to_string()))),
             error => Ok(Some(item_of_error(&error)).filter(|it| self.is_reported(it))),
         }
     }
@@ -117,11 +138,21 @@ impl Pass {
         Ok(names)
     }
 
-    async fn visit(self: &Arc<Self>, name: &str, export: Option<&BucketExport>, items: &mut Vec<ImportItem>) -> Result<(), WorkError> {
-        let name = BucketName::parse(name).map_err(|_| WorkError::Unsupported("its name is not a valid bucket name here"))?;
+    async fn visit(
+        self: &Arc<Self>,
+        name: &str,
+        export: Option<&BucketExport>,
+        items: &mut Vec<ImportItem>,
+    ) -> Result<(), WorkError> {
+        let name = BucketName::parse(name)
+            .map_err(|_| WorkError::Unsupported("its name is not a valid bucket name here"))?;
         let existing = self.own_bucket(&name).await?;
         // Only this request tells that a bucket is gone. Later on, the same answer is a failure.
-        match self.remote.bucket_setting(name.as_str(), "versioning").await {
+        match self
+            .remote
+            .bucket_setting(name.as_str(), "versioning")
+            .await
+        {
             Err(error) if has_code(&error, &["NoSuchBucket"]) => return Err(WorkError::BucketGone),
             answer => answer?,
         };
@@ -138,9 +169,9 @@ impl Pass {
                 walk(target, plan.has_lock).await?;
                 self.report_uploads(&name, items).boxed().await
             }
-            (_, None) => {
-                Err(WorkError::Inconsistent("the last pass has not copied it".to_owned()))
-            }
+            (_, None) => Err(WorkError::Inconsistent(
+                "the last pass has not copied it".to_owned(),
+            )),
             (Phase::Comparing, target) => walk(target, false).await,
             (_, Some(bucket)) => {
                 self.worker.confirm(&self.job).await?;
@@ -155,20 +186,37 @@ impl Pass {
         }
     }
 
-    async fn report_uploads(&self, bucket: &BucketName, items: &mut Vec<ImportItem>) -> Result<(), WorkError> {
+    async fn report_uploads(
+        &self,
+        bucket: &BucketName,
+        items: &mut Vec<ImportItem>,
+    ) -> Result<(), WorkError> {
         // Until the last pass, an upload may still be completed and copied.
-        let severity = if self.job.goal == Goal::Sync { ImportSeverity::Note } else { ImportSeverity::Skipped };
+        let severity = if self.job.goal == Goal::Sync {
+            ImportSeverity::Note
+        } else {
+            ImportSeverity::Skipped
+        };
         let mut uploads = self.remote.list_uploads(bucket.as_str());
         loop {
             match uploads.next_page().await {
                 Ok(Some(page)) => items.extend(page.into_iter().map(|upload| ImportItem {
                     key: Some(upload.key),
-                    ..item(severity, format!("the open multipart upload {} is not copied", upload.upload_id))
+                    ..item(
+                        severity,
+                        format!(
+                            "the open multipart upload {} is not copied",
+                            upload.upload_id
+                        ),
+                    )
                 })),
                 Ok(None) => return Ok(()),
                 Err(error @ RemoteError::Unavailable(_)) => return Err(error.into()),
                 Err(error) => {
-                    items.push(item(ImportSeverity::Note, format!("cannot list open uploads, which are never copied: {error}")));
+                    items.push(item(
+                        ImportSeverity::Note,
+                        format!("cannot list open uploads, which are never copied: {error}"),
+                    ));
                     return Ok(());
                 }
             }

@@ -36,19 +36,30 @@ impl Progress {
     pub(crate) fn read_ahead(&mut self, bytes: u64) {
         self.job.cursor.bytes_ahead += bytes;
         // Bytes that flow end an outage of the source, but say nothing about full disks here.
-        self.job.error.take_if(|_| self.job.cursor.bytes_ahead > BUFFERED_BYTES_MAX);
+        if self.job.cursor.bytes_ahead > BUFFERED_BYTES_MAX {
+            self.job.error = None;
+        }
     }
 
     /// Moves the cursor past a key.
     pub(crate) fn finish_key(&mut self, outcome: KeyOutcome) {
-        let Job { pass, cursor, error, .. } = &mut self.job;
+        let Job {
+            pass,
+            cursor,
+            error,
+            ..
+        } = &mut self.job;
         pass.copied += outcome.copied;
         pass.deleted += outcome.deleted;
         pass.relabelled += outcome.relabelled;
         cursor.checked += outcome.checked;
         cursor.bytes_ahead = cursor.bytes_ahead.saturating_sub(outcome.bytes_read);
         cursor.fingerprint = cursor.fingerprint.wrapping_add(outcome.fingerprint);
-        if let Some((_, after)) = cursor.bucket.as_mut().filter(|_| outcome.key.len() <= TEXT_BYTES_MAX) {
+        if let Some((_, after)) = cursor
+            .bucket
+            .as_mut()
+            .filter(|_| outcome.key.len() <= TEXT_BYTES_MAX)
+        {
             *after = Some(outcome.key);
         }
         *error = None;
@@ -79,7 +90,13 @@ impl Progress {
 }
 
 pub(crate) fn item(severity: ImportSeverity, message: impl Into<String>) -> ImportItem {
-    ImportItem { severity, bucket: None, key: None, version_id: None, message: message.into() }
+    ImportItem {
+        severity,
+        bucket: None,
+        key: None,
+        version_id: None,
+        message: message.into(),
+    }
 }
 
 pub(crate) fn item_of_error(error: &WorkError) -> ImportItem {
@@ -90,7 +107,11 @@ pub(crate) fn item_of_error(error: &WorkError) -> ImportItem {
 }
 
 pub(crate) fn item_of_omission(omission: &Omission) -> ImportItem {
-    let severity = if omission.is_note { ImportSeverity::Note } else { ImportSeverity::Skipped };
+    let severity = if omission.is_note {
+        ImportSeverity::Note
+    } else {
+        ImportSeverity::Skipped
+    };
     item(severity, omission.to_string())
 }
 
@@ -105,7 +126,9 @@ pub(crate) fn encode_pages(items: &[ImportItem]) -> Vec<Vec<u8>> {
     for item in items {
         let bytes = postcard::to_allocvec(item).expect("serialising plain data does not fail");
         match pages.last_mut() {
-            Some(page) if page.len() + bytes.len() <= ImportPages::PAGE_BYTES_MAX => page.extend(bytes),
+            Some(page) if page.len() + bytes.len() <= ImportPages::PAGE_BYTES_MAX => {
+                page.extend(bytes)
+            }
             _ => pages.push(bytes),
         }
     }
@@ -128,11 +151,22 @@ mod tests {
 
     #[test]
     fn items_of_any_length_fit_into_pages() {
-        let mut progress = Progress { job: Job::default(), items: Vec::new() };
-        progress.report((0..100).map(|count| item(ImportSeverity::Skipped, "€".repeat(count * 100))));
+        let mut progress = Progress {
+            job: Job::default(),
+            items: Vec::new(),
+        };
+        progress
+            .report((0..100).map(|count| item(ImportSeverity::Skipped, "€".repeat(count * 100))));
         let pages = encode_pages(&progress.items);
-        assert!(pages.iter().all(|page| page.len() <= ImportPages::PAGE_BYTES_MAX));
-        let read: Vec<_> = pages.iter().flat_map(|page| decode_page(page).unwrap()).collect();
+        assert!(
+            pages
+                .iter()
+                .all(|page| page.len() <= ImportPages::PAGE_BYTES_MAX)
+        );
+        let read: Vec<_> = pages
+            .iter()
+            .flat_map(|page| decode_page(page).unwrap())
+            .collect();
         assert_eq!((read, progress.job.pass.skipped), (progress.items, 100));
     }
 }

@@ -20,10 +20,22 @@ impl fmt::Debug for SourceClient {
 }
 
 impl SourceClient {
-    pub(crate) fn connect(&self, catalog: &Catalog, request: &StartImport) -> Result<RemoteStore, ImportError> {
-        let trust = request.ca_pem.as_ref().map(|pem| Trust::system_and(Some(pem.as_bytes())));
-        let trust = trust.transpose().map_err(|why| ImportError::Invalid(format!("--source-ca-file {why}")))?;
-        let http = self.0.clone().unwrap_or_else(|| Arc::new(PooledClient::new(trust, Proxies::FromEnvironment)));
+    pub(crate) fn connect(
+        &self,
+        catalog: &Catalog,
+        request: &StartImport,
+    ) -> Result<RemoteStore, ImportError> {
+        let trust = request
+            .ca_pem
+            .as_ref()
+            .map(|pem| Trust::system_and(Some(pem.as_bytes())));
+        let trust = trust
+            .transpose()
+            .map_err(|why| ImportError::Invalid(format!("--source-ca-file {why}")))?;
+        let http = self
+            .0
+            .clone()
+            .unwrap_or_else(|| Arc::new(PooledClient::new(trust, Proxies::FromEnvironment)));
         let config = RemoteConfig {
             endpoint: request.source.clone(),
             region: request.region.clone(),
@@ -34,7 +46,8 @@ impl SourceClient {
             },
         };
         let environment = catalog.coordinator().environment().clone();
-        RemoteStore::new(config, http, Arc::new(move || environment.now_ms())).map_err(|why| ImportError::Invalid(why.to_string()))
+        RemoteStore::new(config, http, Arc::new(move || environment.now_ms()))
+            .map_err(|why| ImportError::Invalid(why.to_string()))
     }
 }
 
@@ -50,11 +63,16 @@ pub(crate) const fn revision_ms(revision: u64) -> u64 {
 pub(crate) fn next_revision(catalog: &Catalog, last: u64) -> u64 {
     let environment = catalog.coordinator().environment();
     let [high, low, ..] = environment.random_id();
-    (environment.now_ms().max(revision_ms(last) + 1) << RANDOM_BITS) | u64::from(u16::from_be_bytes([high, low]))
+    (environment.now_ms().max(revision_ms(last) + 1) << RANDOM_BITS)
+        | u64::from(u16::from_be_bytes([high, low]))
 }
 
 /// Seals and stores a request, and returns the number of its pages.
-pub(crate) async fn store_request(secrets: &ImportPages<'_>, revision: u64, request: &StartImport) -> Result<u64, ImportError> {
+pub(crate) async fn store_request(
+    secrets: &ImportPages<'_>,
+    revision: u64,
+    request: &StartImport,
+) -> Result<u64, ImportError> {
     let json = serde_json::to_vec(request).expect("serialising plain data does not fail");
     let mut pages = 0;
     for bytes in json.chunks(ImportPages::PAGE_BYTES_MAX) {
@@ -64,11 +82,20 @@ pub(crate) async fn store_request(secrets: &ImportPages<'_>, revision: u64, requ
     Ok(pages)
 }
 
-pub(crate) async fn load_request(secrets: &ImportPages<'_>, (revision, pages): (u64, u64)) -> Result<StartImport, ImportError> {
-    let lost = || ImportError::Conflict("the source's credentials are lost: repeat `ringfort import start`");
+pub(crate) async fn load_request(
+    secrets: &ImportPages<'_>,
+    (revision, pages): (u64, u64),
+) -> Result<StartImport, ImportError> {
+    let lost = || {
+        ImportError::Conflict("the source's credentials are lost: repeat `ringfort import start`")
+    };
     let mut json = Vec::new();
     for page in 0..pages {
-        json.extend(Box::pin(secrets.read(revision, page)).await?.ok_or_else(lost)?);
+        json.extend(
+            Box::pin(secrets.read(revision, page))
+                .await?
+                .ok_or_else(lost)?,
+        );
     }
     serde_json::from_slice(&json).map_err(|_| lost())
 }

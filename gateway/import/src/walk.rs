@@ -38,15 +38,38 @@ pub(crate) struct BucketWalk {
 type Listed<T> = Result<T, WorkError>;
 
 impl BucketWalk {
-    pub(crate) fn new(pass: &Arc<Pass>, name: &BucketName, target: Option<Arc<Bucket>>, has_lock: bool) -> Arc<Self> {
-        Arc::new(Self { pass: Arc::clone(pass), name: name.clone(), target, has_lock, labels_are_readable: OnceCell::new() })
+    pub(crate) fn new(
+        pass: &Arc<Pass>,
+        name: &BucketName,
+        target: Option<Arc<Bucket>>,
+        has_lock: bool,
+    ) -> Arc<Self> {
+        Arc::new(Self {
+            pass: Arc::clone(pass),
+            name: name.clone(),
+            target,
+            has_lock,
+            labels_are_readable: OnceCell::new(),
+        })
     }
 
     pub(crate) async fn run(self: Arc<Self>) -> Result<(), WorkError> {
-        let after = self.pass.progress.lock().job.cursor.bucket.clone().and_then(|it| it.1);
-        let ((to_source, source), (to_target, target)) = (channel(LISTED_AHEAD), channel(LISTED_AHEAD));
+        let after = self
+            .pass
+            .progress
+            .lock()
+            .job
+            .cursor
+            .bucket
+            .clone()
+            .and_then(|it| it.1);
+        let ((to_source, source), (to_target, target)) =
+            (channel(LISTED_AHEAD), channel(LISTED_AHEAD));
         let listings = async {
-            tokio::join!(self.list_source(after.clone(), to_source).boxed(), self.list_target(after.clone(), to_target).boxed());
+            tokio::join!(
+                self.list_source(after.clone(), to_source).boxed(),
+                self.list_target(after.clone(), to_target).boxed()
+            );
             std::future::pending().await
         };
         tokio::select! {
@@ -57,8 +80,15 @@ impl BucketWalk {
     }
 
     /// The result only serves to stop.
-    async fn list_source(&self, after: Option<String>, keys: Sender<Listed<KeyHistory>>) -> Option<()> {
-        let mut listing = self.pass.remote.list_histories(self.name.as_str(), "", after.as_deref());
+    async fn list_source(
+        &self,
+        after: Option<String>,
+        keys: Sender<Listed<KeyHistory>>,
+    ) -> Option<()> {
+        let mut listing = self
+            .pass
+            .remote
+            .list_histories(self.name.as_str(), "", after.as_deref());
         loop {
             let page = match listing.next_page().await {
                 Ok(page) => page?,
@@ -70,9 +100,19 @@ impl BucketWalk {
         }
     }
 
-    async fn list_target(&self, mut after: Option<String>, keys: Sender<Listed<history::KeyHistory>>) -> Option<()> {
+    async fn list_target(
+        &self,
+        mut after: Option<String>,
+        keys: Sender<Listed<history::KeyHistory>>,
+    ) -> Option<()> {
         loop {
-            let page = match self.pass.worker.objects.histories(self.target.as_ref()?, "", after.as_deref()).await {
+            let page = match self
+                .pass
+                .worker
+                .objects
+                .histories(self.target.as_ref()?, "", after.as_deref())
+                .await
+            {
                 Ok(page) => page,
                 Err(error) => return keys.send(Err(error.into())).await.ok(),
             };
@@ -86,8 +126,18 @@ impl BucketWalk {
         }
     }
 
-    async fn merge(self: &Arc<Self>, mut source: Receiver<Listed<KeyHistory>>, mut target: Receiver<Listed<history::KeyHistory>>) -> Result<(), WorkError> {
-        let mut tasks = KeyTasks { pass: &self.pass, running: JoinSet::new(), finished: BTreeMap::new(), started: 0, retired: 0 };
+    async fn merge(
+        self: &Arc<Self>,
+        mut source: Receiver<Listed<KeyHistory>>,
+        mut target: Receiver<Listed<history::KeyHistory>>,
+    ) -> Result<(), WorkError> {
+        let mut tasks = KeyTasks {
+            pass: &self.pass,
+            running: JoinSet::new(),
+            finished: BTreeMap::new(),
+            started: 0,
+            retired: 0,
+        };
         let mut next_here = target.recv().await.transpose()?;
         let mut last_key = None;
         loop {
@@ -97,17 +147,28 @@ impl BucketWalk {
                 return Err(RemoteError::Protocol("its listing is not in order".to_owned()).into());
             }
             let mut versions_here = Vec::new();
-            while let Some(here) = next_here.take_if(|it| key.is_none_or(|key| it.key.as_str() <= key)) {
+            while let Some(here) =
+                next_here.take_if(|it| key.is_none_or(|key| it.key.as_str() <= key))
+            {
                 if Some(here.key.as_str()) == key {
                     versions_here = here.versions;
                 } else {
-                    tasks.start(KeyTask::new(self, here.key.as_str().to_owned(), Vec::new(), here.versions)).await?;
+                    tasks
+                        .start(KeyTask::new(
+                            self,
+                            here.key.as_str().to_owned(),
+                            Vec::new(),
+                            here.versions,
+                        ))
+                        .await?;
                 }
                 next_here = target.recv().await.transpose()?;
             }
             let Some(there) = there else { break };
             last_key = Some(there.key.clone());
-            tasks.start(KeyTask::new(self, there.key, there.versions, versions_here)).await?;
+            tasks
+                .start(KeyTask::new(self, there.key, there.versions, versions_here))
+                .await?;
         }
         while !tasks.running.is_empty() {
             tasks.finish_one().await?;
@@ -136,13 +197,15 @@ impl KeyTasks<'_> {
         }
         let number = self.started;
         self.started += 1;
-        self.running.spawn(task.run().map(move |outcome| Ok((number, outcome?))));
+        self.running
+            .spawn(task.run().map(move |outcome| Ok((number, outcome?))));
         Ok(())
     }
 
     async fn finish_one(&mut self) -> Result<(), WorkError> {
         if let Some(joined) = self.running.join_next().await {
-            let (number, outcome) = joined.map_err(|error| WorkError::Cluster(error.to_string()))??;
+            let (number, outcome) =
+                joined.map_err(|error| WorkError::Cluster(error.to_string()))??;
             self.finished.insert(number, outcome);
         }
         while let Some(outcome) = self.finished.remove(&self.retired) {

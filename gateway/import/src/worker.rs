@@ -33,7 +33,12 @@ const PAGES_AT_ONCE: usize = 16;
 type Claim = JobClaim<ImportRecord<Job>>;
 
 /// Works on all imports, as the process `holder`. Never returns. The future is boxed, so that it is compiled in this crate.
-pub fn run_imports(catalog: Catalog, objects: Objects, client: SourceClient, holder: [u8; 16]) -> BoxFuture<'static, ()> {
+pub fn run_imports(
+    catalog: Catalog,
+    objects: Objects,
+    client: SourceClient,
+    holder: [u8; 16],
+) -> BoxFuture<'static, ()> {
     watch_imports(catalog, objects, client, holder).boxed()
 }
 
@@ -50,7 +55,10 @@ async fn watch_imports(catalog: Catalog, objects: Objects, client: SourceClient,
         Some((names.map_err(report::error).unwrap_or_default(), updates))
     };
     let mut discovered = stream::unfold(catalog.watch_imports(), discover).boxed();
-    let (mut names, mut workers) = (BTreeSet::new(), FuturesUnordered::<BoxFuture<'_, String>>::new());
+    let (mut names, mut workers) = (
+        BTreeSet::new(),
+        FuturesUnordered::<BoxFuture<'_, String>>::new(),
+    );
     loop {
         tokio::select! {
             biased;
@@ -104,7 +112,12 @@ impl Worker {
 
     /// Does the work that there is, and returns whether the import is over. `pruned` is the report that was current at the last pruning.
     async fn poll(&self, pruned: &mut Option<u64>) -> Result<bool, Interrupted> {
-        if let Some(mut claim) = self.catalog.take_import::<Job>(&self.name, self.claimant()).boxed().await? {
+        if let Some(mut claim) = self
+            .catalog
+            .take_import::<Job>(&self.name, self.claimant())
+            .boxed()
+            .await?
+        {
             report::subject(format!("import {}", self.name));
             while claim.record().job.has_work() {
                 self.run_phase(&mut claim).boxed().await?;
@@ -114,7 +127,13 @@ impl Worker {
             report::pass_finished();
         }
         let record = self.catalog.import::<Job>(&self.name).boxed().await?;
-        let job = record.map_or(Job { phase: Phase::Cancelled, ..Job::default() }, |it| it.job);
+        let job = record.map_or(
+            Job {
+                phase: Phase::Cancelled,
+                ..Job::default()
+            },
+            |it| it.job,
+        );
         if job.is_over() || (!job.has_work() && *pruned != Some(job.pass.report)) {
             self.prune(&job).boxed().await?;
             *pruned = Some(job.pass.report);
@@ -126,7 +145,10 @@ impl Worker {
     async fn run_phase(&self, claim: &mut Claim) -> Result<(), Interrupted> {
         let mut job = claim.record().job.clone();
         job.cursor.bytes_ahead = 0;
-        let progress = Arc::new(Mutex::new(Progress { job: job.clone(), items: Vec::new() }));
+        let progress = Arc::new(Mutex::new(Progress {
+            job: job.clone(),
+            items: Vec::new(),
+        }));
         let ended = Notify::new();
         let work = async {
             let outcome = self.work(job, Arc::clone(&progress)).boxed().await;
@@ -143,7 +165,9 @@ impl Worker {
         let (outcome, ()) = tokio::try_join!(work, renew)?;
         match &outcome {
             Ok(()) => progress.lock().job.advance(self.now_ms()),
-            Err(Interrupted::Failed(why)) => progress.lock().job.error = Some(progress::shorten(why.clone())),
+            Err(Interrupted::Failed(why)) => {
+                progress.lock().job.error = Some(progress::shorten(why.clone()))
+            }
             Err(Interrupted::Superseded) => {}
         }
         self.save(claim, &progress).boxed().await.and(outcome)
@@ -152,10 +176,14 @@ impl Worker {
     async fn work(&self, job: Job, progress: Arc<Mutex<Progress>>) -> Result<(), WorkError> {
         match job.phase {
             Phase::Opening => buckets::release(self, &job, false).await,
-            Phase::Cancelling { delete_buckets } => buckets::release(self, &job, delete_buckets).await,
+            Phase::Cancelling { delete_buckets } => {
+                buckets::release(self, &job, delete_buckets).await
+            }
             _ => {
                 let pass = Pass::new(self.clone(), job, progress).await;
-                Arc::new(pass.map_err(|why| WorkError::Cluster(why.to_string()))?).run().await
+                Arc::new(pass.map_err(|why| WorkError::Cluster(why.to_string()))?)
+                    .run()
+                    .await
             }
         }
     }
@@ -172,12 +200,23 @@ impl Worker {
         if !pages.is_empty() {
             self.confirm(&claim.record().job).await?;
             let report = self.catalog.import_report(&self.name);
-            let writes: Vec<_> = pages.into_iter().zip(first..).map(|(bytes, page)| report.write(revision, page, bytes).boxed()).collect();
-            stream::iter(writes).buffer_unordered(PAGES_AT_ONCE).try_collect::<()>().boxed().await?;
+            let writes: Vec<_> = pages
+                .into_iter()
+                .zip(first..)
+                .map(|(bytes, page)| report.write(revision, page, bytes).boxed())
+                .collect();
+            stream::iter(writes)
+                .buffer_unordered(PAGES_AT_ONCE)
+                .try_collect::<()>()
+                .boxed()
+                .await?;
         }
         let info = job.info(&self.name, self.now_ms());
         report::progress(info.checked.versions, Some(info.total.versions), "versions");
-        self.catalog.save_import(claim, job, self.claimant()).boxed().await
+        self.catalog
+            .save_import(claim, job, self.claimant())
+            .boxed()
+            .await
     }
 
     /// Checks that this process still has the lease, for the same pass and phase.
@@ -192,19 +231,32 @@ impl Worker {
 
     /// Deletes earlier reports and secrets. A later revision may belong to a request that is about to be recorded.
     async fn prune(&self, job: &Job) -> Result<(), CatalogError> {
-        self.catalog.import_report(&self.name).prune(|revision| revision < job.pass.report).boxed().await?;
+        self.catalog
+            .import_report(&self.name)
+            .prune(|revision| revision < job.pass.report)
+            .boxed()
+            .await?;
         let is_obsolete = |revision| {
             if revision == job.secrets.0 {
                 job.is_over()
             } else {
-                revision < job.secrets.0 || source::revision_ms(revision) + ORPHAN_AGE_MS < self.now_ms()
+                revision < job.secrets.0
+                    || source::revision_ms(revision) + ORPHAN_AGE_MS < self.now_ms()
             }
         };
-        self.catalog.import_secrets(&self.name).prune(is_obsolete).boxed().await
+        self.catalog
+            .import_secrets(&self.name)
+            .prune(is_obsolete)
+            .boxed()
+            .await
     }
 
     fn claimant(&self) -> Claimant {
-        Claimant { holder: self.holder, now_ms: self.now_ms(), lease_ms: LEASE_MS }
+        Claimant {
+            holder: self.holder,
+            now_ms: self.now_ms(),
+            lease_ms: LEASE_MS,
+        }
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

@@ -23,28 +23,60 @@ pub(super) async fn json(client: &AdminClient, info: &ImportInfo) -> Result<(), 
     print_json(&Output { info, items })
 }
 
-pub(super) async fn text(client: &AdminClient, info: &ImportInfo, shows_all: bool) -> Result<(), Failure> {
+pub(super) async fn text(
+    client: &AdminClient,
+    info: &ImportInfo,
+    shows_all: bool,
+) -> Result<(), Failure> {
     let count = item_count(info);
-    let shown = if shows_all { count } else { count.min(ITEMS_SHOWN) };
-    for_items(client, info, shown, |item| println!("{}", printable(&describe(item)))).await?;
+    let shown = if shows_all {
+        count
+    } else {
+        count.min(ITEMS_SHOWN)
+    };
+    for_items(client, info, shown, |item| {
+        println!("{}", printable(&describe(item)))
+    })
+    .await?;
     if shown < count {
         println!("and {} more: see `ringfort import report`", count - shown);
     }
     if count > 0 {
         println!();
     }
-    println!("source   {}: {} buckets, {}", printable(&info.source), info.buckets, amount(info.total));
-    if let Some((free, fits)) = info.free_bytes.zip(info.fits).filter(|it| info.is_dry_run || !it.1) {
-        println!("room     {}: it {}", bytes(free), if fits { "fits" } else { "does not fit" });
+    println!(
+        "source   {}: {} buckets, {}",
+        printable(&info.source),
+        info.buckets,
+        amount(info.total)
+    );
+    if let Some((free, fits)) = info
+        .free_bytes
+        .zip(info.fits)
+        .filter(|it| info.is_dry_run || !it.1)
+    {
+        println!(
+            "room     {}: it {}",
+            bytes(free),
+            if fits { "fits" } else { "does not fit" }
+        );
     }
     if !info.is_dry_run {
         let (copied, took) = (amount(info.copied), span(info.pass_ms.div_ceil(1000)));
-        println!("pass {:<3} copied {copied}, deleted {}, retagged {}, in {took}", info.pass, info.deleted, info.relabelled);
+        println!(
+            "pass {:<3} copied {copied}, deleted {}, retagged {}, in {took}",
+            info.pass, info.deleted, info.relabelled
+        );
     }
-    println!("report   {} failed, {} skipped, {} notes", info.failed, info.skipped, info.notes);
+    println!(
+        "report   {} failed, {} skipped, {} notes",
+        info.failed, info.skipped, info.notes
+    );
     println!("state    {}", progress(info));
     match &info.error {
-        Some(error) if info.state.is_busy() => eprintln!("error: {}. The import keeps trying", printable(error)),
+        Some(error) if info.state.is_busy() => {
+            eprintln!("error: {}. The import keeps trying", printable(error))
+        }
         Some(error) => eprintln!("error: {}", printable(error)),
         None => {}
     }
@@ -56,12 +88,21 @@ pub(super) fn progress(info: &ImportInfo) -> String {
         ImportState::Scanning => return format!("scanning: {}", amount(info.checked)),
         ImportState::Copying | ImportState::Comparing => {
             let state = format!("{:?}", info.state).to_lowercase();
-            let left = info.eta_s.map(|it| format!(", about {} left", span(it))).unwrap_or_default();
-            return format!("{state}: {} of {}{left}", amount(info.checked), amount(info.total));
+            let left = info
+                .eta_s
+                .map(|it| format!(", about {} left", span(it)))
+                .unwrap_or_default();
+            return format!(
+                "{state}: {} of {}{left}",
+                amount(info.checked),
+                amount(info.total)
+            );
         }
         ImportState::Opening => "applying locks and settings",
         ImportState::Cancelling => "cancelling",
-        ImportState::Ready => "ready: the buckets are read-only. To switch, stop the source's writers and run `ringfort import finish`",
+        ImportState::Ready => {
+            "ready: the buckets are read-only. To switch, stop the source's writers and run `ringfort import finish`"
+        }
         ImportState::Done if info.is_dry_run => "done: this was a dry run, and nothing was copied",
         ImportState::Done => "done: the buckets are open",
         ImportState::Cancelled => "cancelled",
@@ -70,7 +111,12 @@ pub(super) fn progress(info: &ImportInfo) -> String {
 }
 
 /// Visits the first `count` items.
-async fn for_items(client: &AdminClient, info: &ImportInfo, mut count: u64, mut visit: impl FnMut(ImportItem)) -> Result<(), Failure> {
+async fn for_items(
+    client: &AdminClient,
+    info: &ImportInfo,
+    mut count: u64,
+    mut visit: impl FnMut(ImportItem),
+) -> Result<(), Failure> {
     let mut next = Some(0);
     while let Some(page) = next.filter(|_| count > 0) {
         let report = retry_outages(|| client.import_report(&info.name, page)).await?;
@@ -93,7 +139,10 @@ fn describe(item: ImportItem) -> String {
         return format!("{severity:<8} {}", item.message);
     };
     let key = item.key.map(|key| format!("/{key}")).unwrap_or_default();
-    let version = item.version_id.map(|id| format!(" (version {id})")).unwrap_or_default();
+    let version = item
+        .version_id
+        .map(|id| format!(" (version {id})"))
+        .unwrap_or_default();
     format!("{severity:<8} {bucket}{key}{version}: {}", item.message)
 }
 

@@ -71,7 +71,11 @@ impl SourceArgs {
             access_key: self.source_access_key.clone(),
             secret_key,
             session_token: variable("RINGFORT_SOURCE_SESSION_TOKEN")?,
-            ca_pem: self.source_ca_file.as_deref().map(|path| text::read("certificate", path)).transpose()?,
+            ca_pem: self
+                .source_ca_file
+                .as_deref()
+                .map(|path| text::read("certificate", path))
+                .transpose()?,
             buckets: self.bucket.clone(),
             account: self.account.clone(),
             iam_export: self.iam_export.as_deref().map(read_export).transpose()?,
@@ -87,10 +91,16 @@ impl SourceArgs {
 }
 
 fn read_export(path: &Path) -> Result<String, Failure> {
-    if path.metadata().is_ok_and(|it| it.len() > EXPORT_BYTES_MAX as u64) {
+    if path
+        .metadata()
+        .is_ok_and(|it| it.len() > EXPORT_BYTES_MAX as u64)
+    {
         let (path, limit) = (path.display(), EXPORT_BYTES_MAX >> 20);
-        return Err(Failure::usage(format!("{path} is larger than {limit} MiB: leave it out, and use the source's root key")));
+        return Err(Failure::usage(format!(
+            "{path} is larger than {limit} MiB: leave it out, and use the source's root key"
+        )));
     }
     let zip = file::read(path).map_err(Failure::start)?;
-    zip.map(hex::encode).ok_or_else(|| Failure::usage(format!("there is no file {}", path.display())))
+    zip.map(hex::encode)
+        .ok_or_else(|| Failure::usage(format!("there is no file {}", path.display())))
 }

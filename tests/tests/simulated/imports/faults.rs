@@ -8,7 +8,11 @@ fn is_listing(target: &str) -> bool {
 }
 
 fn needs_customer_key() -> http::Response<Bytes> {
-    error(400, "InvalidRequest", "The object was stored using a form of Server Side Encryption.")
+    error(
+        400,
+        "InvalidRequest",
+        "The object was stored using a form of Server Side Encryption.",
+    )
 }
 
 #[test]
@@ -97,7 +101,10 @@ fn a_write_after_the_last_pass_keeps_the_buckets_closed() {
             });
             let info = stores.run(ImportAction::Finish { force }).await;
             assert_eq!((info.state, stores.is_open().await), (state, force));
-            assert_eq!(info.error.is_some_and(|it| it.contains("still changing")), !force);
+            assert_eq!(
+                info.error.is_some_and(|it| it.contains("still changing")),
+                !force
+            );
             assert_eq!(stores.reported(ImportSeverity::Failed).await, ["late"]);
         }
     });
@@ -120,7 +127,12 @@ fn locks_that_the_key_may_not_read_are_not_dropped_in_silence() {
 fn a_pass_outlasts_crashes_and_outages_and_reports_each_item_once() {
     on_stores(true, async |stores| {
         for number in 0..40 {
-            stores.send(&format!("PUT /source/{:02}", number / 2), &"x".repeat(3000 + number)).await;
+            stores
+                .send(
+                    &format!("PUT /source/{:02}", number / 2),
+                    &"x".repeat(3000 + number),
+                )
+                .await;
         }
         let sealed = stores.send("PUT /source/0", "").await;
         stores.source.misbehave(|target, response| {
@@ -128,20 +140,38 @@ fn a_pass_outlasts_crashes_and_outages_and_reports_each_item_once() {
                 *response = needs_customer_key();
             }
         });
-        stores.begin(StartImport { bytes_per_s: Some(3000), parallel: Some(2), ..request() }).await;
+        stores
+            .begin(StartImport {
+                bytes_per_s: Some(3000),
+                parallel: Some(2),
+                ..request()
+            })
+            .await;
         for versions in [8, 16] {
-            let info = stores.until(|it| it.state == ImportState::Copying && it.checked.versions >= versions).await;
+            let info = stores
+                .until(|it| it.state == ImportState::Copying && it.checked.versions >= versions)
+                .await;
             assert!(info.eta_s.is_some());
             stores.restart_gateways().await;
         }
         stores.until(|it| it.checked.versions >= 24).await;
-        stores.source.misbehave(|_, response| *response = error(502, "BadGateway", ""));
-        assert_eq!(stores.until(|it| it.error.is_some()).await.state, ImportState::Copying);
+        stores
+            .source
+            .misbehave(|_, response| *response = error(502, "BadGateway", ""));
+        assert_eq!(
+            stores.until(|it| it.error.is_some()).await.state,
+            ImportState::Copying
+        );
         stores.source.recover();
         let info = stores.settled().await;
-        assert_eq!((info.total.versions, info.failed, info.error), (41, 0, None));
+        assert_eq!(
+            (info.total.versions, info.failed, info.error),
+            (41, 0, None)
+        );
         assert_eq!(stores.reported(ImportSeverity::Skipped).await, ["0"]);
-        stores.send(&format!("DELETE /source/0?versionId={sealed}"), "").await;
+        stores
+            .send(&format!("DELETE /source/0?versionId={sealed}"), "")
+            .await;
         stores.check_equal().await;
     });
 }

@@ -32,17 +32,31 @@ struct Stores {
 /// The source bucket has either versions and object lock, or neither.
 fn on_stores(has_versions: bool, test: impl AsyncFnOnce(Stores) + Send + 'static) {
     on_cluster(1, move |cluster| async move {
-        let stores = Stores { source: Arc::new(Source::new(cluster.clients(1))), cluster };
+        let stores = Stores {
+            source: Arc::new(Source::new(cluster.clients(1))),
+            cluster,
+        };
         stores.restart_gateways().await;
-        let headers = [("x-amz-bucket-object-lock-enabled", if has_versions { "true" } else { "false" })];
-        let request = Request { headers: &headers, ..Request::new(Method::PUT, "/source") };
+        let headers = [(
+            "x-amz-bucket-object-lock-enabled",
+            if has_versions { "true" } else { "false" },
+        )];
+        let request = Request {
+            headers: &headers,
+            ..Request::new(Method::PUT, "/source")
+        };
         stores.client().insist(request).await.unwrap();
         Box::pin(test(stores)).await;
     });
 }
 
 fn request() -> StartImport {
-    StartImport { source: "http://source.test".to_owned(), access_key: "key".to_owned(), secret_key: "top-secret".to_owned(), ..StartImport::default() }
+    StartImport {
+        source: "http://source.test".to_owned(),
+        access_key: "key".to_owned(),
+        secret_key: "top-secret".to_owned(),
+        ..StartImport::default()
+    }
 }
 
 async fn pass_seconds(seconds: u64) {
@@ -65,7 +79,14 @@ impl Stores {
     }
 
     fn catalog(&self) -> Catalog {
-        self.cluster.gateways.0[0].lock().running.as_ref().unwrap().1.catalog().clone()
+        self.cluster.gateways.0[0]
+            .lock()
+            .running
+            .as_ref()
+            .unwrap()
+            .1
+            .catalog()
+            .clone()
     }
 
     fn client(&self) -> Client {
@@ -76,10 +97,19 @@ impl Stores {
     async fn ask(&self, line: &str, body: &str) -> Answer {
         let (method, target) = line.split_once(' ').unwrap();
         let (path, query) = target.split_once('?').unwrap_or((target, ""));
-        let query: Vec<_> = query.split_terminator('&').map(|it| it.split_once('=').unwrap_or((it, ""))).collect();
+        let query: Vec<_> = query
+            .split_terminator('&')
+            .map(|it| it.split_once('=').unwrap_or((it, "")))
+            .collect();
         let body = Bytes::from(body.to_owned());
         let md5 = md5_base64(&body);
-        let request = Request { method: method.parse().unwrap(), path, query: &query, headers: &[("content-md5", &md5)], body };
+        let request = Request {
+            method: method.parse().unwrap(),
+            path,
+            query: &query,
+            headers: &[("content-md5", &md5)],
+            body,
+        };
         self.client().ask(1, request).await.answer.unwrap()
     }
 
@@ -87,18 +117,32 @@ impl Stores {
     async fn send(&self, line: &str, body: &str) -> String {
         let answer = self.ask(line, body).await;
         assert!(answer.status().is_success(), "{line}: {answer:?}");
-        answer.header("x-amz-version-id").unwrap_or_default().to_owned()
+        answer
+            .header("x-amz-version-id")
+            .unwrap_or_default()
+            .to_owned()
     }
 
     /// Every version in order, as clients see it.
     async fn contents(&self, bucket: &str) -> Vec<String> {
-        let listing = Element::parse(&self.ask(&format!("GET /{bucket}?versions"), "").await.body).unwrap();
+        let listing =
+            Element::parse(&self.ask(&format!("GET /{bucket}?versions"), "").await.body).unwrap();
         let mut contents = Vec::new();
-        for entry in listing.children.iter().filter(|it| it.name == "Version" || it.name == "DeleteMarker") {
-            let fields = ["Key", "VersionId", "LastModified", "ETag", "IsLatest"].map(|name| entry.text_of(name));
+        for entry in listing
+            .children
+            .iter()
+            .filter(|it| it.name == "Version" || it.name == "DeleteMarker")
+        {
+            let fields = ["Key", "VersionId", "LastModified", "ETag", "IsLatest"]
+                .map(|name| entry.text_of(name));
             let mut seen = fields.join(" ");
             for part in ["", "&tagging"].iter().filter(|_| entry.name == "Version") {
-                let answer = self.ask(&format!("GET /{bucket}/{}?versionId={}{part}", fields[0], fields[1]), "").await;
+                let answer = self
+                    .ask(
+                        &format!("GET /{bucket}/{}?versionId={}{part}", fields[0], fields[1]),
+                        "",
+                    )
+                    .await;
                 seen += &md5_base64(&answer.body);
             }
             contents.push(seen);
@@ -111,11 +155,17 @@ impl Stores {
     }
 
     async fn is_open(&self) -> bool {
-        self.ask("PUT /bucket/probe", "").await.status().is_success()
+        self.ask("PUT /bucket/probe", "")
+            .await
+            .status()
+            .is_success()
     }
 
     async fn begin(&self, request: StartImport) {
-        Imports(&self.catalog()).start(NAME, &request, &self.source_client(), None).await.unwrap();
+        Imports(&self.catalog())
+            .start(NAME, &request, &self.source_client(), None)
+            .await
+            .unwrap();
     }
 
     async fn start(&self) -> ImportInfo {
@@ -141,7 +191,11 @@ impl Stores {
                 return info;
             }
             seconds += 1;
-            assert!(seconds < 300, "{info:?}: {:?}", Imports(&self.catalog()).report(NAME, 0).await);
+            assert!(
+                seconds < 300,
+                "{info:?}: {:?}",
+                Imports(&self.catalog()).report(NAME, 0).await
+            );
         }
     }
 
@@ -150,7 +204,10 @@ impl Stores {
         let (mut keys, mut next) = (Vec::new(), Some(0));
         while let Some(page) = next {
             let report = Imports(&self.catalog()).report(NAME, page).await.unwrap();
-            let items = report.items.into_iter().filter(|it| it.severity == severity);
+            let items = report
+                .items
+                .into_iter()
+                .filter(|it| it.severity == severity);
             keys.extend(items.map(|it| it.key.unwrap_or_default()));
             next = report.next_page;
         }

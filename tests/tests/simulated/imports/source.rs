@@ -23,7 +23,11 @@ pub(super) struct Source {
 
 impl Source {
     pub(super) fn new(cluster: Cluster) -> Self {
-        Self { cluster, fault: Mutex::new(Box::new(|_, _| ())), requests: Mutex::default() }
+        Self {
+            cluster,
+            fault: Mutex::new(Box::new(|_, _| ())),
+            requests: Mutex::default(),
+        }
     }
 
     pub(super) fn misbehave(&self, fault: impl FnMut(&str, &mut Response<Bytes>) + Send + 'static) {
@@ -39,21 +43,47 @@ impl Source {
         let Some(key) = request.uri().path().strip_prefix("/bucket") else {
             return Response::new(BUCKETS.into());
         };
-        let pairs = request.uri().query().unwrap_or_default().split_terminator('&');
-        let pairs: Vec<_> = pairs.map(|it| it.split_once('=').unwrap_or((it, ""))).map(|(name, value)| (name, decode(value))).collect();
-        let query: Vec<_> = pairs.iter().map(|(name, value)| (*name, value.as_str())).collect();
-        let headers: Vec<_> = ["range", "x-amz-checksum-mode"].into_iter().filter_map(|name| Some((name, request.headers().get(name)?.to_str().ok()?))).collect();
+        let pairs = request
+            .uri()
+            .query()
+            .unwrap_or_default()
+            .split_terminator('&');
+        let pairs: Vec<_> = pairs
+            .map(|it| it.split_once('=').unwrap_or((it, "")))
+            .map(|(name, value)| (name, decode(value)))
+            .collect();
+        let query: Vec<_> = pairs
+            .iter()
+            .map(|(name, value)| (*name, value.as_str()))
+            .collect();
+        let headers: Vec<_> = ["range", "x-amz-checksum-mode"]
+            .into_iter()
+            .filter_map(|name| Some((name, request.headers().get(name)?.to_str().ok()?)))
+            .collect();
         let path = format!("/source{}", decode(key));
-        let request = Request { query: &query, headers: &headers, ..Request::new(request.method().clone(), &path) };
-        let answer = Client::new(&self.cluster, Duration::from_secs(60)).ask(0, request).await.answer;
-        answer.map_or_else(|_| error(503, "ServiceUnavailable", ""), |it| Response::from_parts(it.head, it.body))
+        let request = Request {
+            query: &query,
+            headers: &headers,
+            ..Request::new(request.method().clone(), &path)
+        };
+        let answer = Client::new(&self.cluster, Duration::from_secs(60))
+            .ask(0, request)
+            .await
+            .answer;
+        answer.map_or_else(
+            |_| error(503, "ServiceUnavailable", ""),
+            |it| Response::from_parts(it.head, it.body),
+        )
     }
 }
 
 impl HttpClient for Source {
     fn send(&self, request: http::Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
         Box::pin(async move {
-            assert!(matches!(*request.method(), Method::GET | Method::HEAD), "the source is only read");
+            assert!(
+                matches!(*request.method(), Method::GET | Method::HEAD),
+                "the source is only read"
+            );
             let target = request.uri().path_and_query().unwrap().as_str();
             self.requests.lock().push(target.to_owned());
             let mut response = self.forward(&request).await;
@@ -65,15 +95,21 @@ impl HttpClient for Source {
 
 pub(super) fn error(status: u16, code: &str, message: &str) -> Response<Bytes> {
     let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
-    Response::builder().status(status).body(body.into()).unwrap()
+    Response::builder()
+        .status(status)
+        .body(body.into())
+        .unwrap()
 }
 
 /// Removes the versions whose entry in a listing contains `text`.
 pub(super) fn omit(response: &mut Response<Bytes>, text: &str) {
     let listing = String::from_utf8_lossy(response.body());
-    let entries = listing.split_inclusive("</Version>").map(|piece| match piece.split_once("<Version>") {
-        Some((before, entry)) if entry.contains(text) => before,
-        _ => piece,
-    });
+    let entries =
+        listing
+            .split_inclusive("</Version>")
+            .map(|piece| match piece.split_once("<Version>") {
+                Some((before, entry)) if entry.contains(text) => before,
+                _ => piece,
+            });
     *response = Response::new(entries.collect::<String>().into());
 }
