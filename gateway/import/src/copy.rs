@@ -17,7 +17,6 @@ use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::storage_class;
-use ringfort_s3::versioning::Versioning;
 use ringfort_types::labels::{self, Tags};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -321,17 +320,10 @@ impl KeyTask {
 
     /// A store without versions may not know `versionId=null`.
     fn object<'a>(&'a self, id: Option<&'a str>) -> ObjectRef<'a> {
-        let is_versioned = self
-            .walk
-            .target
-            .as_ref()
-            .map_or(self.source.len() > 1, |it| {
-                it.versioning != Versioning::Unversioned
-            });
         ObjectRef {
             bucket: self.walk.name.as_str(),
             key: &self.key,
-            version_id: id.filter(|id| is_versioned || *id != NULL_ID),
+            version_id: id.filter(|id| self.is_versioned() || *id != NULL_ID),
         }
     }
 

@@ -192,13 +192,8 @@ impl Job {
 
     pub(crate) fn info(&self, name: &str, now_ms: u64) -> ImportInfo {
         let (pass, cursor) = (&self.pass, &self.cursor);
-        let ahead = ImportAmount {
-            versions: 0,
-            bytes: cursor.bytes_ahead,
-        };
-        let (mut checked, mut copied) = (cursor.checked, pass.copied);
-        checked += ahead;
-        copied += ahead;
+        let mut checked = cursor.checked;
+        checked.bytes = checked.bytes.saturating_add(cursor.bytes_ahead);
         let counted = self.total.unwrap_or_default();
         let total = ImportAmount {
             versions: counted.versions.max(checked.versions),
@@ -228,7 +223,7 @@ impl Job {
             } else {
                 checked
             },
-            copied,
+            copied: pass.copied,
             deleted: pass.deleted,
             relabelled: pass.relabelled,
             eta_s: estimate_s(checked, total, now_ms.saturating_sub(cursor.started_ms))

@@ -3,37 +3,31 @@
 //! After an error that may pass, the key is listed again in both stores. That follows a key that clients are changing, and tells
 //! an outage, which interrupts the pass, from a bad object, which is reported.
 
-use crate::attributes::{self, NULL_ID};
-use crate::diff::{HistoryDiff, VersionSummary};
+use crate::attributes;
+use crate::diff::VersionSummary;
 use crate::error::WorkError;
 use crate::job::{Goal, Phase};
 use crate::progress::{KeyOutcome, item, item_of_error};
 use crate::walk::BucketWalk;
 use futures_util::FutureExt as _;
-use futures_util::future::try_join_all;
-use metrics::counter;
 use parking_lot::Mutex;
 use ringfort_admin::import::{ImportAmount, ImportItem, ImportSeverity};
 use ringfort_objects::history::{HistoryEntry, HistoryHandle};
-use ringfort_remote::ListedVersion;
-use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::lock::Lock;
+use ringfort_remote::{ListedVersion, RemoteError};
 use ringfort_s3::storage_class;
+use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::ObjectKey;
-use ringfort_types::{labels, locks};
-use std::collections::{HashMap, HashSet};
+use std::collections::HashSet;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 const ATTEMPTS_MAX: usize = 3;
-/// The tags of a long history are compared so many at once.
-const VERSIONS_AT_ONCE: usize = 8;
 
 pub(crate) struct KeyTask {
     pub(crate) walk: Arc<BucketWalk>,
     pub(crate) key: String,
     pub(crate) source: Vec<ListedVersion>,
-    target: Vec<HistoryEntry>,
+    pub(crate) target: Vec<HistoryEntry>,
     pub(crate) outcome: Arc<Mutex<KeyOutcome>>,
     is_last_attempt: bool,
     /// Whether the last attempt has reported an error that an outage or a client may have caused.
@@ -92,7 +86,11 @@ impl KeyTask {
                 return outcome;
             }
             self.outcome.lock().items.clear();
-            self.source = self.list_again().await?;
+            let listed = self.list_again().await?;
+            // The comparison holds on to the bucket's listing: a store may fail to find an odd key by its prefix.
+            if walk.pass.job.phase != Phase::Comparing {
+                self.source = listed;
+            }
             if let Some(history) = history {
                 self.target = history.versions().boxed().await?;
             }
@@ -125,7 +123,11 @@ impl KeyTask {
                 .pass
                 .remote
                 .list_histories(self.walk.name.as_str(), &self.key, None);
-        let page = listing.next_page().boxed().await?.unwrap_or_default();
+        let page = match listing.next_page().boxed().await {
+            // Not every key is a valid prefix.
+            Err(RemoteError::Refused { status: 400, .. }) => return Ok(self.source.clone()),
+            page => page?.unwrap_or_default(),
+        };
         Ok(page
             .into_iter()
             .find(|it| it.key == self.key)
@@ -148,161 +150,16 @@ impl KeyTask {
                 );
             }
         }
+        if self.is_versioned() && self.source.iter().any(|it| it.version_id.is_none()) {
+            let message = "the source has versioning, but does not list versions: only the current one is copied";
+            self.report(None, item(ImportSeverity::Skipped, message));
+        }
         match (self.walk.pass.job.phase, history) {
             (Phase::Copying, Some(history)) => self.sync(history).boxed().await,
             (Phase::Configuring, Some(history)) => self.apply_locks(history).boxed().await,
             (Phase::Comparing, _) => self.compare().boxed().await,
             _ => self.copyable().boxed().await.map(drop),
         }
-    }
-
-    /// Makes the history here equal to the source's.
-    async fn sync(&self, history: HistoryHandle<'_>) -> Result<(), WorkError> {
-        let mut wanted: Vec<_> = self.source.iter().collect();
-        let mut diff = self.diff(&wanted);
-        if diff
-            .displaced
-            .iter()
-            .any(|index| self.target[*index].id.as_str() != NULL_ID)
-        {
-            // A version that cannot be copied must not displace the newer ones in every pass.
-            wanted = self.copyable().await?;
-            let narrowed = self.diff(&wanted);
-            diff.displaced = [narrowed.displaced, narrowed.deleted].concat();
-            diff.displaced
-                .retain(|index| diff.deleted.binary_search(index).is_err());
-            diff.kept = narrowed.kept;
-        }
-        for index in &diff.deleted {
-            let id = self.target[*index].id.as_str();
-            if self
-                .settle(Some(id), self.confirm_deleted(id).await)?
-                .is_none()
-            {
-                return Ok(());
-            }
-        }
-        // The null version stays until its successor replaces it, so an overwritten object is never missing.
-        let (null, displaced): (Vec<usize>, Vec<usize>) = diff
-            .displaced
-            .iter()
-            .partition(|index| self.target[**index].id.as_str() == NULL_ID);
-        for index in diff.deleted.iter().chain(&displaced) {
-            if !self.remove(history, &self.target[*index]).await? {
-                return Ok(());
-            }
-        }
-        self.outcome.lock().deleted += diff.deleted.len() as u64;
-        let (present, missing) = wanted.split_at(diff.kept.len());
-        self.sync_tags(history, present, &diff.kept).await?;
-        let newest = diff
-            .kept
-            .last()
-            .max(null.first())
-            .map(|index| self.target[*index].position);
-        let has_new_null = self.append(history, missing, newest).await?;
-        if let Some(index) = null.first().filter(|_| !has_new_null && !self.has_failed()) {
-            // Its successor was skipped. Clients must not take the old contents for the new.
-            self.remove(history, &self.target[*index]).await?;
-        }
-        Ok(())
-    }
-
-    /// Returns whether a null version was among those that it could copy.
-    async fn append(
-        &self,
-        history: HistoryHandle<'_>,
-        versions: &[&ListedVersion],
-        mut newest: Option<Ballot>,
-    ) -> Result<bool, WorkError> {
-        let mut has_null = false;
-        for version in versions {
-            let copied = self.copy(history, version, newest).boxed().await;
-            if let Some(position) = self.settle(version.version_id.as_deref(), copied)? {
-                newest = Some(position);
-                has_null |= attributes::version_id(version) == NULL_ID;
-                self.outcome.lock().copied += amount(version);
-                counter!(crate::metrics::COPIED).increment(1);
-            }
-        }
-        Ok(has_null)
-    }
-
-    /// Returns whether the version is gone.
-    async fn remove(
-        &self,
-        history: HistoryHandle<'_>,
-        version: &HistoryEntry,
-    ) -> Result<bool, WorkError> {
-        let removal = async {
-            if version.object.is_some()
-                && self
-                    .walk
-                    .target
-                    .as_ref()
-                    .is_some_and(|it| it.lock.is_some())
-            {
-                // A `finish` that has not opened the buckets may have locked it.
-                set_lock(history, version.position, Lock::default()).await?;
-            }
-            Ok(history.remove(version.position).boxed().await?)
-        };
-        Ok(self
-            .settle(Some(version.id.as_str()), removal.await)?
-            .is_some())
-    }
-
-    async fn sync_tags(
-        &self,
-        history: HistoryHandle<'_>,
-        versions: &[&ListedVersion],
-        indices: &[usize],
-    ) -> Result<(), WorkError> {
-        for (versions, indices) in versions
-            .chunks(VERSIONS_AT_ONCE)
-            .zip(indices.chunks(VERSIONS_AT_ONCE))
-        {
-            let reads: Vec<_> = versions
-                .iter()
-                .zip(indices)
-                .map(|(version, index)| {
-                    self.changed_tags(history, version, self.target[*index].position)
-                        .boxed()
-                })
-                .collect();
-            // One write at a time: the versions of a key share its register.
-            for (tags, index) in try_join_all(reads).await?.into_iter().zip(indices) {
-                if let Some(tags) = tags {
-                    history
-                        .relabel(self.target[*index].position, |it| {
-                            labels::set_tags(it, &tags)
-                        })
-                        .boxed()
-                        .await?;
-                    self.outcome.lock().relabelled += 1;
-                }
-            }
-        }
-        Ok(())
-    }
-
-    async fn changed_tags(
-        &self,
-        history: HistoryHandle<'_>,
-        version: &ListedVersion,
-        position: Ballot,
-    ) -> Result<Option<labels::Tags>, WorkError> {
-        if version.is_delete_marker {
-            return Ok(None);
-        }
-        let head = history
-            .head(position)
-            .boxed()
-            .await?
-            .ok_or(WorkError::Superseded)?;
-        self.note_lost_parts(version, head.part_count);
-        let tags = self.settle(version.version_id.as_deref(), self.tags(version).await)?;
-        Ok(tags.filter(|tags| *tags != labels::tags(&head.extensions)))
     }
 
     async fn compare(&self) -> Result<(), WorkError> {
@@ -324,35 +181,8 @@ impl KeyTask {
         Ok(())
     }
 
-    async fn apply_locks(&self, history: HistoryHandle<'_>) -> Result<(), WorkError> {
-        let listed: HashMap<_, _> = self
-            .source
-            .iter()
-            .map(|it| (attributes::summary(it), it))
-            .collect();
-        for version in &self.target {
-            if version.object.is_none() {
-                continue;
-            }
-            let locking = async {
-                let unlisted = || {
-                    WorkError::Inconsistent(
-                        "the source no longer lists it, so its lock is unknown".to_owned(),
-                    )
-                };
-                let headers = self
-                    .headers(listed.get(&summary(version)).ok_or_else(unlisted)?)
-                    .await?;
-                let lock = attributes::lock(headers, self.walk.pass.worker.now_ms())?;
-                set_lock(history, version.position, lock).await
-            };
-            self.settle(Some(version.id.as_str()), locking.await)?;
-        }
-        Ok(())
-    }
-
     /// The source's versions that are here, or could be copied. Reports the others.
-    async fn copyable(&self) -> Result<Vec<&ListedVersion>, WorkError> {
+    pub(crate) async fn copyable(&self) -> Result<Vec<&ListedVersion>, WorkError> {
         let present: HashSet<_> = self.target.iter().map(summary).collect();
         let mut versions = Vec::with_capacity(self.source.len());
         for version in &self.source {
@@ -367,16 +197,8 @@ impl KeyTask {
         Ok(versions)
     }
 
-    fn diff(&self, wanted: &[&ListedVersion]) -> HistoryDiff {
-        let source: Vec<_> = wanted.iter().map(|it| attributes::summary(it)).collect();
-        HistoryDiff::new(
-            &source,
-            &self.target.iter().map(summary).collect::<Vec<_>>(),
-        )
-    }
-
     /// Reports an error that is final for its version, and returns `None` for it. Any other error ends the attempt.
-    fn settle<T>(
+    pub(crate) fn settle<T>(
         &self,
         id: Option<&str>,
         result: Result<T, WorkError>,
@@ -387,7 +209,7 @@ impl KeyTask {
         match error {
             WorkError::Unsupported(_) | WorkError::Rejected(_) => {}
             WorkError::Inconsistent(_) | WorkError::Source(_) if self.is_last_attempt => {
-                self.is_in_doubt.store(true, Ordering::Relaxed)
+                self.is_in_doubt.store(true, Ordering::Relaxed);
             }
             _ => return Err(error),
         }
@@ -405,12 +227,11 @@ impl KeyTask {
         }
     }
 
-    fn has_failed(&self) -> bool {
-        self.outcome
-            .lock()
-            .items
-            .iter()
-            .any(|it| it.severity == ImportSeverity::Failed)
+    pub(crate) fn is_versioned(&self) -> bool {
+        let target = self.walk.target.as_ref();
+        target.map_or(self.source.len() > 1, |it| {
+            it.versioning != Versioning::Unversioned
+        })
     }
 
     fn report(&self, id: Option<&str>, item: ImportItem) {
@@ -424,28 +245,7 @@ impl KeyTask {
     }
 }
 
-async fn set_lock(
-    history: HistoryHandle<'_>,
-    position: Ballot,
-    lock: Lock,
-) -> Result<(), WorkError> {
-    // A read is much cheaper than a proposal that changes nothing.
-    if lock == Lock::default()
-        && history
-            .head(position)
-            .boxed()
-            .await?
-            .is_none_or(|it| locks::lock(&it.extensions) == lock)
-    {
-        return Ok(());
-    }
-    Ok(history
-        .relabel(position, |it| locks::set_lock(it, &lock))
-        .boxed()
-        .await?)
-}
-
-fn summary(version: &HistoryEntry) -> VersionSummary<'_> {
+pub(crate) fn summary(version: &HistoryEntry) -> VersionSummary<'_> {
     let object = version
         .object
         .as_ref()
@@ -453,7 +253,7 @@ fn summary(version: &HistoryEntry) -> VersionSummary<'_> {
     VersionSummary::new(version.id.as_str(), version.modified_ms, object)
 }
 
-fn amount(version: &ListedVersion) -> ImportAmount {
+pub(crate) fn amount(version: &ListedVersion) -> ImportAmount {
     ImportAmount {
         versions: 1,
         bytes: version.size,

@@ -19,6 +19,7 @@ pub mod metrics;
 mod pass;
 mod progress;
 mod source;
+mod sync;
 mod walk;
 mod worker;
 

@@ -23,9 +23,6 @@ pub(crate) struct Progress {
 pub(crate) struct KeyOutcome {
     pub(crate) key: String,
     pub(crate) checked: ImportAmount,
-    pub(crate) copied: ImportAmount,
-    pub(crate) deleted: u64,
-    pub(crate) relabelled: u64,
     pub(crate) bytes_read: u64,
     pub(crate) fingerprint: u64,
     pub(crate) items: Vec<ImportItem>,
@@ -43,15 +40,7 @@ impl Progress {
 
     /// Moves the cursor past a key.
     pub(crate) fn finish_key(&mut self, outcome: KeyOutcome) {
-        let Job {
-            pass,
-            cursor,
-            error,
-            ..
-        } = &mut self.job;
-        pass.copied += outcome.copied;
-        pass.deleted += outcome.deleted;
-        pass.relabelled += outcome.relabelled;
+        let Job { cursor, error, .. } = &mut self.job;
         cursor.checked += outcome.checked;
         cursor.bytes_ahead = cursor.bytes_ahead.saturating_sub(outcome.bytes_read);
         cursor.fingerprint = cursor.fingerprint.wrapping_add(outcome.fingerprint);
