@@ -64,7 +64,9 @@ impl Coordinator {
                 fetches: VecDeque::new(),
                 read_ahead: 0,
             };
-            Ok::<_, ReadError>(stream::try_unfold(download, Download::next))
+            let fetched = stream::try_unfold(download, Download::next);
+            let parts = fetched.map_ok(|parts| stream::iter(parts.into_iter().map(Ok)));
+            Ok::<_, ReadError>(parts.try_flatten())
         };
         Box::pin(stream::once(start).try_flatten())
     }
@@ -87,13 +89,13 @@ struct Download {
     key: Option<DataKey>,
     /// Ranges of plaintext that have not been requested yet.
     pieces: VecDeque<(ChunkRef, Range<u32>)>,
-    fetches: VecDeque<BoxFuture<'static, Result<Bytes, ReadError>>>,
+    fetches: VecDeque<BoxFuture<'static, Result<Vec<Bytes>, ReadError>>>,
     /// Grows when the client has to wait for a chunk, and shrinks otherwise, so that a slow client holds little memory.
     read_ahead: usize,
 }
 
 impl Download {
-    async fn next(mut self) -> Result<Option<(Bytes, Self)>, ReadError> {
+    async fn next(mut self) -> Result<Option<(Vec<Bytes>, Self)>, ReadError> {
         if self.fetches.is_empty() {
             self.start_fetch();
         }
@@ -156,9 +158,13 @@ impl Download {
             range: wanted.start..end,
             key: self.key.clone(),
             owner: Some(Arc::clone(&self.owner)),
+            is_probe: false,
         });
         self.fetches
-            .push_back(Box::pin(async move { Ok(memory.attach(fetch.await?)) }));
+            .push_back(Box::pin(async move { let mut parts = fetch.await?;
+            let last = parts.pop();
+            parts.extend(last.map(|last| memory.attach(last)));
+            Ok(parts) }));
     }
 }
 

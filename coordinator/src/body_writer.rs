@@ -1,10 +1,12 @@
-//! Accepts a body as it arrives. A small one is kept for the Accept; a large one is cut into chunks that are stored on
-//! majorities, a few at a time. Memory is bounded whatever the size, and a slow disk slows the sender.
+//! Accepts a body as it arrives. A small one is kept for the Accept; a large one is cut into chunks that are stored
+//! a few at a time. Memory is bounded whatever the size, and a slow disk slows the sender.
 
 use super::chunk_builder::ChunkBuilder;
+use super::chunks::OutgoingChunk;
+use super::destination::{ChunkSpec, code_of};
 use super::{Body, Coordinator, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
-use ringfort_ring::class::{self, ClassName};
+use ringfort_ring::class::ClassName;
 use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
@@ -13,8 +15,6 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-/// How many random ids to try for a chunk, to find one whose replicas are serving.
-const DRAWS_MAX: usize = 64;
 /// How often a chunk moves on to another partition when its own has lost its quorum.
 const MOVES_MAX: u32 = 2;
 /// A lack of memory cuts a body into no more chunks than this. A part's state has to list them all.
@@ -25,8 +25,9 @@ pub struct BodyWriter {
     coordinator: Coordinator,
     owner: ChunkOwner,
     key: Option<BodyKey>,
+    is_sealed: bool,
     inline_max: usize,
-    /// The storage class whose partitions take the chunks; `None`: the standard ones.
+    /// `None` is `STANDARD`.
     class: Option<ClassName>,
     /// How long the body is likely to be.
     expected: usize,
@@ -84,6 +85,7 @@ impl Coordinator {
         BodyWriter {
             coordinator: self.clone(),
             owner,
+            is_sealed: key.is_some(),
             key,
             inline_max,
             class: None,
@@ -104,11 +106,8 @@ impl BodyWriter {
     /// in the class's partitions.
     #[must_use]
     pub fn in_class(mut self, name: Option<&str>) -> Self {
-        self.class = name.and_then(ClassName::parse).filter(|name| {
-            let layout = self.coordinator.layout();
-            layout.is_some_and(|it| it.class(*name).is_some_and(|it| !it.rule.is_standard()))
-        });
-        if self.class.is_some() {
+        self.class = name.and_then(ClassName::parse);
+        if self.coordinator.has_own_home(self.class) {
             self.inline_max = 0;
         }
         self
@@ -146,7 +145,17 @@ impl BodyWriter {
         self.append(&data).await
     }
 
-    /// Finishes the body. When this returns, every chunk is on a majority.
+    /// Appends a sealed chunk of another body as it is, and waits until it is stored. Only for a writer that gets nothing else.
+    pub(super) async fn push_sealed(&mut self, digest: [u8; 32], data: Bytes) -> Result<(), WriteError> {
+        self.is_sealed = true;
+        self.chunked += data.len();
+        let len = u32::try_from(data.len()).unwrap_or(u32::MAX);
+        let chunk = ChunkRef { id: self.draw_id(len), len, digest };
+        self.add_chunk(OutgoingChunk::new(chunk, data, true));
+        self.await_transfers(0).await
+    }
+
+    /// Finishes the body. When this returns, every chunk is stored.
     ///
     /// # Errors
     /// If a chunk could not be stored.
@@ -208,56 +217,34 @@ impl BodyWriter {
         Ok(ChunkBuilder::new(memory, key, &inner.environment))
     }
 
-    fn random_id(&self) -> ChunkId {
-        let random = self.coordinator.environment().random_id();
-        ChunkId(class::chunk_id(random, self.class))
-    }
-
-    /// An id whose partition can take a chunk now. A large body has chunks in many partitions, and must not need them all.
-    fn draw_id(&self) -> Option<ChunkId> {
-        let mut drawn = std::iter::repeat_with(|| self.random_id()).take(DRAWS_MAX);
-        drawn.find(|id| self.has_quorum(*id))
-    }
-
-    fn has_quorum(&self, id: ChunkId) -> bool {
-        let place = self
-            .coordinator
-            .view()
-            .and_then(|view| view.place_chunk(id));
-        place.is_some_and(|place| self.coordinator.inner.health.has_quorum(&place))
+    fn draw_id(&self, len: u32) -> ChunkId {
+        self.coordinator.draw_chunk_id(ChunkSpec { class: self.class, is_sealed: self.is_sealed, len })
     }
 
     async fn send_chunk(&mut self, builder: ChunkBuilder) -> Result<(), WriteError> {
         self.is_fast = builder.has_filled_quickly();
-        let (data, digest) = builder.finish().await;
         self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
             .await?;
-        let chunk = ChunkRef {
-            id: self.draw_id().unwrap_or_else(|| self.random_id()),
-            len: u32::try_from(data.len()).unwrap_or(u32::MAX),
-            digest,
-        };
-        let index = self.chunks.len();
-        // Recorded before it is sent, so that cleanup finds it whatever happens next.
-        self.chunks.push(chunk);
-        self.start_transfer(Transfer {
-            index,
-            data,
-            moves: 0,
-        });
+        let id = self.draw_id(builder.stored_len());
+        let code = self.coordinator.layout().and_then(|it| code_of(&it, id));
+        let outgoing = builder.finish(id, code).await?;
+        self.add_chunk(outgoing);
         Ok(())
     }
 
-    fn start_transfer(&mut self, transfer: Transfer) {
-        let chunk = self.chunks[transfer.index];
+    fn add_chunk(&mut self, outgoing: OutgoingChunk) {
+        let transfer = Transfer { index: self.chunks.len(), data: outgoing.data.clone(), moves: 0 };
+        // Recorded before it is sent, so that cleanup finds it whatever happens next.
+        self.chunks.push(outgoing.chunk);
+        self.start_transfer(transfer, outgoing);
+    }
+
+    fn start_transfer(&mut self, transfer: Transfer, outgoing: OutgoingChunk) {
         let (coordinator, owner) = (self.coordinator.clone(), self.owner.clone());
-        let is_sealed = self.key.is_some();
         let mut alive = self.alive.subscribe();
         let abandoned = async move { while alive.changed().await.is_ok() {} };
         self.in_flight.spawn(async move {
-            let stored = coordinator
-                .store_chunk(chunk, transfer.data.clone(), is_sealed, &owner, abandoned)
-                .await;
+            let stored = coordinator.store_chunk(outgoing, &owner, abandoned).await;
             stored.map_err(|error| (transfer, error))
         });
     }
@@ -269,7 +256,7 @@ impl BodyWriter {
         Ok(())
     }
 
-    /// Waits for one transfer to end. A chunk whose partition has lost its quorum meanwhile starts again under another id.
+    /// Waits for one transfer to end. A chunk whose partition cannot take it any more starts again under another id.
     async fn await_transfer(&mut self) -> Result<(), WriteError> {
         let ended = self
             .in_flight
@@ -285,13 +272,15 @@ impl BodyWriter {
             return Ok(());
         };
         let failed = self.chunks[transfer.index];
-        if transfer.moves == MOVES_MAX || self.has_quorum(failed.id) {
+        let moved = ChunkRef { id: self.draw_id(failed.len), ..failed };
+        if transfer.moves == MOVES_MAX || self.coordinator.can_store(failed.id) || !self.coordinator.can_store(moved.id) {
             return Err(error);
         }
-        self.chunks[transfer.index].id = self.draw_id().ok_or(error)?;
+        self.chunks[transfer.index] = moved;
         self.coordinator.delete_chunks(vec![failed], Duration::ZERO);
         transfer.moves += 1;
-        self.start_transfer(transfer);
+        let outgoing = OutgoingChunk::new(moved, transfer.data.clone(), self.is_sealed);
+        self.start_transfer(transfer, outgoing);
         Ok(())
     }
 }

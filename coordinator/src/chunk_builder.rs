@@ -1,7 +1,13 @@
 //! Fills one chunk, sealed or not.
 
 use crate::memory::Reservation;
-use bytes::Bytes;
+use crate::WriteError;
+use crate::chunks::OutgoingChunk;
+use ringfort_erasure::finish_and_encode;
+use ringfort_ring::code::Code;
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkRef;
+use ringfort_types::sealed::sealed_len;
 use ringfort_types::data_key::DataKey;
 use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::environment::Environment;
@@ -64,17 +70,31 @@ impl ChunkBuilder {
         self.started.elapsed().as_millis() * FAST_BYTES_PER_MS <= self.plain_len as u128
     }
 
-    /// The bytes to store, and their digest.
-    pub(super) async fn finish(self) -> (Bytes, [u8; 32]) {
+    pub(super) fn stored_len(&self) -> u32 {
+        let plain_len = u32::try_from(self.plain_len).unwrap_or(u32::MAX);
+        match self.content {
+            Content::Plain(_) => plain_len,
+            Content::Sealed(_) => sealed_len(plain_len),
+        }
+    }
+
+    /// Computes the digest and, with a code, the fragments.
+    pub(super) async fn finish(self, id: ChunkId, code: Option<Code>) -> Result<OutgoingChunk, WriteError> {
+        let (len, is_sealed) = (self.stored_len(), matches!(self.content, Content::Sealed(_)));
         let content = self.content;
-        let finish = move || match content {
-            Content::Plain(bytes) => {
-                let digest = *blake3::hash(&bytes).as_bytes();
-                (Bytes::from(bytes), digest)
-            }
-            Content::Sealed(sealer) => sealer.finish(),
+        let finish = move || {
+            let (data, digest) = match (content, code) {
+                (Content::Sealed(sealer), Some(code)) => return finish_and_encode(code, id, *sealer),
+                (Content::Sealed(sealer), None) => sealer.finish(),
+                (Content::Plain(bytes), _) => {
+                    let digest = *blake3::hash(&bytes).as_bytes();
+                    (bytes.into(), digest)
+                }
+            };
+            Ok((ChunkRef { id, len, digest }, data, Vec::new()))
         };
-        let (data, digest) = process_bytes(self.plain_len, finish).await;
-        (self.memory.attach(data), digest)
+        let finished = process_bytes(self.plain_len, finish).await;
+        let (chunk, data, fragments) = finished.map_err(|error| WriteError::Corrupt(error.to_string()))?;
+        Ok(OutgoingChunk { chunk, data: self.memory.attach(data), is_sealed, fragments })
     }
 }

@@ -1,6 +1,7 @@
-//! Stores and deletes chunks. A chunk counts as stored once a majority of its replicas has it.
+//! Stores and deletes chunks. A chunk counts as stored once a majority of its replicas has it, or by the rule of its pool.
 
 use super::congestion::{Links, round_deadline};
+use super::destination::code_of;
 use super::fanout::Answers;
 use super::hedge::Hedge;
 use super::propose::STRAGGLER;
@@ -10,7 +11,11 @@ use super::window::Window;
 use super::{Coordinator, WriteError};
 use bytes::Bytes;
 use ringfort_ring::class::ClassName;
+use ringfort_erasure::{Fragment, encode};
 use ringfort_ring::id::NodeId;
+use ringfort_ring::piece::POOLS_MAX;
+use ringfort_ring::pool::{ChunkHome, PoolId};
+use ringfort_wire::blocking::process_bytes;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
@@ -36,18 +41,22 @@ const WINDOW_INITIAL_CHUNKS: usize = 8;
 pub(super) struct Flows(Vec<Flow>);
 
 pub(super) struct Flow {
-    class: Option<ClassName>,
+    home: ChunkHome,
     storing: Arc<Window>,
     pub(super) fetching: Arc<Window>,
     pub(super) hedge: Hedge,
+    pub(super) store_hedge: Hedge,
 }
 
 impl Flows {
     pub(super) fn new(links: &Links, chunk_bytes: usize) -> Self {
         let size = u32::try_from(WINDOW_INITIAL_CHUNKS * chunk_bytes).unwrap_or(u32::MAX);
-        let classes = std::iter::once(None).chain(ClassName::all().map(Some));
-        let flows = classes.map(|class| Flow {
-            class,
+        let classes = ClassName::all().map(ChunkHome::Class);
+        let pools = (0..POOLS_MAX).map(|number| ChunkHome::Pool(PoolId(number)));
+        let homes = std::iter::once(ChunkHome::Standard).chain(classes).chain(pools);
+        let flows = homes.map(|home| Flow {
+            home,
+            store_hedge: Hedge::default(),
             storing: Window::new(size, links.probe(Lane::Chunks)),
             fetching: Window::new(size, links.probe(Lane::Chunks)),
             hedge: Hedge::default(),
@@ -61,27 +70,92 @@ impl Flows {
     }
 
     pub(super) fn of(&self, chunk: ChunkRef) -> &Flow {
-        let class = ClassName::of_chunk(chunk.id.0);
-        let flow = self.0.iter().find(|flow| flow.class == class);
-        flow.expect("every class has a flow")
+        let home = ChunkHome::of_chunk(chunk.id.0);
+        let flow = self.0.iter().find(|flow| flow.home == home);
+        flow.expect("every class and pool has a flow")
+    }
+}
+
+/// A chunk that is ready to be stored.
+pub(super) struct OutgoingChunk {
+    pub(super) chunk: ChunkRef,
+    pub(super) data: Bytes,
+    pub(super) is_sealed: bool,
+    /// Empty until it is encoded.
+    pub(super) fragments: Vec<Fragment>,
+}
+
+impl OutgoingChunk {
+    pub(super) fn new(chunk: ChunkRef, data: Bytes, is_sealed: bool) -> Self {
+        Self { chunk, data, is_sealed, fragments: Vec::new() }
+    }
+
+    /// Computes the fragments, if its place needs them and it has none yet.
+    async fn encode_for(&mut self, place: &Place) -> Result<(), WriteError> {
+        let code = code_of(&place.view.layout, self.chunk.id);
+        if let Some(code) = code.filter(|_| self.fragments.is_empty()) {
+            let (chunk, data) = (self.chunk, self.data.clone());
+            let encoded = process_bytes(data.len(), move || encode(code, &chunk, &data)).await;
+            self.fragments = encoded.map_err(|error| WriteError::Corrupt(error.to_string()))?;
+        }
+        Ok(())
+    }
+
+    fn parity_bytes(&self) -> usize {
+        let all: usize = self.fragments.iter().map(|(_, data)| data.len()).sum();
+        all.saturating_sub(self.data.len())
+    }
+}
+
+/// Why an attempt did not store a chunk.
+#[derive(Default)]
+pub(super) struct StoreFailure {
+    errors: Vec<String>,
+    pub(super) full: Vec<Replica>,
+    /// Whether so many are full that retrying is pointless.
+    pub(super) is_full: bool,
+    is_stale: bool,
+    /// Whether any failure was something else than an unreachable replica.
+    has_reached_any: bool,
+    has_timed_out: bool,
+}
+
+impl StoreFailure {
+    /// Returns whether the replica has stored what it got, and otherwise notes why not.
+    pub(super) fn record(&mut self, from: Replica, reply: Result<StoreChunkReply, CallError>) -> bool {
+        match reply {
+            Ok(StoreChunkReply::Stored) => return true,
+            Ok(StoreChunkReply::Refused(refusal)) => {
+                self.is_stale |= refusal.reason == Reason::Epoch;
+                self.has_reached_any = true;
+            }
+            Err(error) => {
+                if matches!(&error, CallError::Refused(node) if node.code == NodeErrorCode::Full) {
+                    self.full.push(from);
+                }
+                self.has_reached_any |= !matches!(error, CallError::Unreachable(_));
+                self.has_timed_out |= error == CallError::TimedOut;
+                self.errors.push(error.to_string());
+            }
+        }
+        false
     }
 }
 
 impl Coordinator {
-    /// Stores a chunk on a majority of its replicas (of each half, while its partition moves). Once `abandoned` is ready, it
-    /// starts no further attempt.
+    /// Stores a chunk on enough members (of each half, while its partition moves). Once `abandoned` is ready, it starts no further
+    /// attempt.
     ///
     /// # Errors
-    /// If no majority stored it in time, or before it was abandoned. Some replicas may still hold it, so the caller should
-    /// delete it.
+    /// If too few stored it in time, or before it was abandoned. Some may still hold it, so the caller should delete it.
     pub(super) async fn store_chunk(
         &self,
-        chunk: ChunkRef,
-        data: Bytes,
-        is_sealed: bool,
+        mut outgoing: OutgoingChunk,
         owner: &ChunkOwner,
         abandoned: impl Future<Output = ()>,
     ) -> Result<(), WriteError> {
+        let chunk = outgoing.chunk;
+        let _parity = self.inner.memory.reserve(outgoing.parity_bytes());
         let (flow, mut abandoned) = (self.inner.flows.of(chunk), pin!(abandoned));
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut why = "no majority answered in time".to_owned();
@@ -91,86 +165,77 @@ impl Coordinator {
                 () = &mut abandoned => return Err(WriteError::NotEnoughReplicas(why)),
                 turn = budget.excluding(flow.storing.enter(chunk.len)) => turn,
             };
-            let place = self
-                .view()
-                .and_then(|view| view.place_chunk(chunk.id))
-                .ok_or_else(|| {
-                    WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-                })?;
-            let targets = place.targets();
-            let mut tally = Tally::new(place.rule.clone());
-            let asked = self.worth_asking(&place, &targets, data.len());
-            for (replica, _) in targets.iter().filter(|target| !asked.contains(target)) {
-                self.inner.hints.chunk_missed(*replica, chunk, owner);
-                tally.record(*replica, false);
-            }
-            let mut answers = self.send_copies(&place, &asked, chunk, &data, is_sealed, owner);
-            let mut errors = Vec::new();
-            let mut full = 0;
-            let mut is_stale = false;
-            // Whether every failure was an unreachable replica.
-            let mut are_gone = true;
-            let mut has_timed_out = false;
-            let mut until = round_deadline();
-            while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
-                let is_stored = match reply {
-                    Ok((StoreChunkReply::Stored, _)) => true,
-                    Ok((StoreChunkReply::Refused(refusal), _)) => {
-                        is_stale |= refusal.reason == Reason::Epoch;
-                        are_gone = false;
-                        false
-                    }
-                    Err(error) => {
-                        if matches!(&error, CallError::Refused(node) if node.code == NodeErrorCode::Full)
-                        {
-                            full += 1;
-                        }
-                        are_gone &= matches!(error, CallError::Unreachable(_));
-                        has_timed_out |= error == CallError::TimedOut;
-                        errors.push(error.to_string());
-                        false
-                    }
-                };
-                match tally.record(from, is_stored) {
-                    Verdict::Reached => {
-                        turn.end(true);
-                        let late: Vec<Replica> = asked
-                            .iter()
-                            .map(|(replica, _)| *replica)
-                            .filter(|replica| !tally.has_heard(*replica))
-                            .collect();
-                        self.let_straggle(chunk, owner, &late, answers);
-                        return Ok(());
-                    }
-                    // The remaining answers tell whether a majority is full. If so, retrying is pointless.
-                    Verdict::Impossible if (1..=targets.len() / 2).contains(&full) => {
-                        until = until.min(Instant::now() + STRAGGLER);
-                    }
-                    Verdict::Impossible => break,
-                    Verdict::Pending => {}
-                }
-            }
-            if has_timed_out {
+            let view = self.view().ok_or_else(|| {
+                WriteError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
+            })?;
+            let place = view.place_new_chunk(chunk.id).ok_or_else(|| {
+                WriteError::NotEnoughReplicas("the chunk's pool takes no more writes".to_owned())
+            })?;
+            outgoing.encode_for(&place).await?;
+            let attempt = match place.slots() {
+                Some(slots) => self.store_pieces(&place, &slots, &outgoing, owner).await,
+                None => self.store_copies(&place, &outgoing, owner).await,
+            };
+            let Err(failure) = attempt else {
+                turn.end(true);
+                return Ok(());
+            };
+            if failure.has_timed_out {
                 turn.time_out();
             } else {
                 turn.end(false);
             }
-            if full > targets.len() / 2 {
+            if failure.is_full {
                 return Err(WriteError::Full);
             }
-            if !errors.is_empty() {
-                why = errors.join("; ");
+            if !failure.errors.is_empty() {
+                why = failure.errors.join("; ");
             }
-            if is_stale {
+            if failure.is_stale {
                 self.await_newer_layout(&place.view).await;
             }
-            if !are_gone {
+            if failure.has_reached_any {
                 budget.note_answers();
             }
             if !self.may_try_again(&mut budget).await {
                 return Err(WriteError::NotEnoughReplicas(why));
             }
         }
+    }
+
+    /// One attempt to store a chunk on a majority of its replicas.
+    async fn store_copies(&self, place: &Place, outgoing: &OutgoingChunk, owner: &ChunkOwner) -> Result<(), StoreFailure> {
+        let (chunk, data, targets) = (outgoing.chunk, &outgoing.data, place.targets());
+        let mut tally = Tally::new(place.rule.clone());
+        let asked = self.worth_asking(place, &targets, data.len());
+        for (replica, _) in targets.iter().filter(|target| !asked.contains(target)) {
+            self.inner.hints.chunk_missed(*replica, chunk, owner);
+            tally.record(*replica, false);
+        }
+        let mut answers = self.send_copies(place, &asked, chunk, data, outgoing.is_sealed, owner);
+        let (mut failure, mut until) = (StoreFailure::default(), round_deadline());
+        while let Ok(Some((from, reply))) = timeout_at(until, answers.next()).await {
+            let is_stored = failure.record(from, reply.map(|(reply, _)| reply));
+            match tally.record(from, is_stored) {
+                Verdict::Reached => {
+                    let late: Vec<Replica> = asked
+                        .iter()
+                        .map(|(replica, _)| *replica)
+                        .filter(|replica| !tally.has_heard(*replica))
+                        .collect();
+                    self.let_straggle(chunk, owner, &late, answers);
+                    return Ok(());
+                }
+                // The remaining answers tell whether a majority is full.
+                Verdict::Impossible if (1..=targets.len() / 2).contains(&failure.full.len()) => {
+                    until = until.min(Instant::now() + STRAGGLER);
+                }
+                Verdict::Impossible => break,
+                Verdict::Pending => {}
+            }
+        }
+        failure.is_full = failure.full.len() > targets.len() / 2;
+        Err(failure)
     }
 
     /// Sends a chunk to each target. Those that do not store it get a hint.

@@ -1,5 +1,8 @@
-//! Reads a range of a chunk from any one of its replicas, and verifies it.
+//! Reads a range of a chunk from any one of its replicas, or from its fragments, and verifies it.
 
+use super::coded::frames::open_parts;
+use super::coded::read::KnownDamage;
+use super::destination::code_of;
 use super::retry_budget::RetryBudget;
 use super::view::Place;
 use super::{Coordinator, ReadError};
@@ -10,6 +13,8 @@ use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_types::data_key::DataKey;
+use ringfort_ring::slots::Slots;
+use ringfort_types::fragment::Geometry;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::blocking::process_bytes;
@@ -17,7 +22,7 @@ use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{
     FetchChunkReply, FetchChunkRequest, FetchSealedChunkRequest, VerifyChunkRequest,
 };
-use ringfort_wire::seal::{matches_digest, open_chunk};
+use ringfort_wire::seal::matches_digest;
 use ringfort_wire::transport::Lane;
 use std::ops::Range;
 use std::sync::Arc;
@@ -37,10 +42,12 @@ pub(super) struct ChunkRead {
     pub(super) key: Option<DataKey>,
     /// If it is known, a replica that lacks the chunk gets a hint.
     pub(super) owner: Option<Arc<ChunkOwner>>,
+    /// Whether the caller only wants to know that the chunk is there.
+    pub(super) is_probe: bool,
 }
 
 impl ChunkRead {
-    fn stored_range(&self) -> Range<u32> {
+    pub(super) fn stored_range(&self) -> Range<u32> {
         if self.key.is_some() {
             self.chunk.frames_of(&self.range)
         } else {
@@ -50,26 +57,30 @@ impl ChunkRead {
 
     /// The wanted bytes, if a replica's answer is right. With a key, the tags decide. Without one, a whole chunk must match its
     /// digest; a part of it was verified by the node against the disk's checksums, and by the transport.
-    fn verify(&self, data: Bytes) -> Option<Bytes> {
+    pub(super) fn verify(&self, parts: Vec<Bytes>) -> Option<Vec<Bytes>> {
         if let Some(key) = &self.key {
-            return open_chunk(key, &self.chunk, &self.range, data).ok();
+            return open_parts(key, &self.chunk, &self.range, parts);
         }
-        if data.len() != self.range.len() {
-            return None;
-        }
-        let is_partial = self.range != (0..self.chunk.len);
-        (is_partial || matches_digest(&self.chunk.digest, &data)).then_some(data)
+        let (data, is_partial) = (join(parts), self.range != (0..self.chunk.len));
+        (is_partial || matches_digest(&self.chunk.digest, &data)).then(|| vec![data])
+    }
+}
+
+fn join(parts: Vec<Bytes>) -> Bytes {
+    match <[Bytes; 1]>::try_from(parts) {
+        Ok([only]) => only,
+        Err(parts) => parts.concat().into(),
     }
 }
 
 /// Why a replica did not return a chunk.
-struct FetchFailure {
-    cause: Cause,
-    why: String,
+pub(super) struct FetchFailure {
+    pub(super) cause: Cause,
+    pub(super) why: String,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Cause {
+pub(super) enum Cause {
     Missing,
     Damaged,
     /// The request used an outdated layout.
@@ -88,12 +99,24 @@ impl Coordinator {
         chunk: ChunkRef,
         range: Range<u32>,
     ) -> impl Future<Output = Result<Bytes, ReadError>> + use<> {
-        self.start_fetch(ChunkRead {
+        let fetch = self.start_fetch(ChunkRead {
             chunk,
             range,
             key: None,
             owner: None,
-        })
+            is_probe: false,
+        });
+        async move { fetch.await.map(join) }
+    }
+
+    /// Checks that a copy of a chunk exists, or enough fragments. Reads one byte of each.
+    ///
+    /// # Errors
+    /// As [`Self::read_chunk`].
+    pub async fn probe_chunk(&self, chunk: ChunkRef) -> Result<(), ReadError> {
+        let range = chunk.len.saturating_sub(1)..chunk.len;
+        let read = ChunkRead { chunk, range, key: None, owner: None, is_probe: true };
+        self.start_fetch(read).await.map(drop)
     }
 
     /// Starts to read a range of a chunk in a task, so that a slow client does not make the replica look slow. Dropping the
@@ -101,7 +124,7 @@ impl Coordinator {
     pub(super) fn start_fetch(
         &self,
         read: ChunkRead,
-    ) -> impl Future<Output = Result<Bytes, ReadError>> + use<> {
+    ) -> impl Future<Output = Result<Vec<Bytes>, ReadError>> + use<> {
         let (coordinator, mut task) = (self.clone(), JoinSet::new());
         task.spawn(async move { coordinator.fetch_chunk(&read).await });
         async move {
@@ -112,29 +135,26 @@ impl Coordinator {
         }
     }
 
-    /// Reads a range of a chunk: from one replica, or from the next if that one fails or is slow.
-    async fn fetch_chunk(&self, read: &ChunkRead) -> Result<Bytes, ReadError> {
-        let (chunk, range, owner) = (read.chunk, &read.range, read.owner.as_deref());
-        let without: Mutex<Vec<Replica>> = Mutex::default();
+    /// Reads a range of a chunk, in consecutive parts.
+    async fn fetch_chunk(&self, read: &ChunkRead) -> Result<Vec<Bytes>, ReadError> {
+        let (chunk, range) = (read.chunk, &read.range);
+        let (mut damage, mut was_missing) = (KnownDamage::default(), false);
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let flow = self.inner.flows.of(chunk);
         let mut damaged_attempts = 0;
         loop {
             let room = flow.fetching.enter(range.end - range.start);
             let turn = budget.excluding(room).await;
-            let place = self
-                .view()
-                .and_then(|view| view.place_chunk(chunk.id))
-                .ok_or_else(|| {
-                    ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
-                })?;
-            let mut targets = place.targets();
-            targets.sort_by_cached_key(|target| {
-                (self.distance(*target), read_rank(chunk.id.0, target.0.disk))
-            });
-            let ask = |target| self.fetch_from(&place, target, read, &without);
-            let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Chunks);
-            let fetched = flow.hedge.first_of(targets, ask, is_congested).await;
+            let view = self.view().ok_or_else(|| {
+                ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
+            })?;
+            let place = view.place_chunk(chunk.id).ok_or_else(|| ReadError::Corrupt(format!("chunk {}: its pool is gone", chunk.id)))?;
+            let slots = place.slots();
+            let geometry = code_of(&view.layout, chunk.id).and_then(|code| Geometry::new(chunk.len, code.k()));
+            let fetched = match slots.as_ref().zip(geometry) {
+                Some((slots, geometry)) => self.fetch_pieces(&place, slots, geometry, read, &mut damage).await,
+                None => self.fetch_copy(&place, slots.as_ref(), read).await,
+            };
             match &fetched {
                 Err(failures) if failures.iter().any(|it| it.cause == Cause::TimedOut) => {
                     turn.time_out()
@@ -142,15 +162,7 @@ impl Coordinator {
                 fetched => turn.end(fetched.is_ok()),
             }
             let failures = match fetched {
-                Ok(data) => {
-                    // Another replica has the chunk, so it was not deleted. Queue a hint for those that lack it.
-                    for replica in without.into_inner() {
-                        if let Some(owner) = owner {
-                            self.inner.hints.chunk_missed(replica, chunk, owner);
-                        }
-                    }
-                    return Ok(data);
-                }
+                Ok(parts) => return Ok(parts),
                 Err(failures) => failures,
             };
             let any = |cause: Cause| failures.iter().any(|failure| failure.cause == cause);
@@ -161,14 +173,20 @@ impl Coordinator {
                 budget.note_answers();
                 continue;
             }
-            let errors: Vec<&str> = failures.iter().map(|it| it.why.as_str()).collect();
+            let mut errors: Vec<&str> = failures.iter().map(|it| it.why.as_str()).collect();
+            errors.sort_unstable();
+            errors.dedup();
             let why = format!("chunk {}: {}", chunk.id, errors.join("; "));
             if place.view.layout.lacks_class_of(chunk.id.0) {
                 // Another gateway wrote it using a newer layout, so these replicas were the wrong ones to ask.
-                without.lock().clear();
                 self.await_newer_layout(&place.view).await;
             } else if failures.iter().all(|it| it.cause == Cause::Missing) {
-                return Err(ReadError::Corrupt(why));
+                // In a pool, repair may have stored pieces where this attempt had looked, and then trimmed those that it had not.
+                if slots.is_none() || was_missing {
+                    return Err(ReadError::Corrupt(why));
+                }
+                was_missing = true;
+                continue;
             }
             // As in `store_chunk`, a slow replica is not gone. One timeout would otherwise use up all the budget.
             if any(Cause::TimedOut) {
@@ -181,6 +199,35 @@ impl Coordinator {
         }
     }
 
+    /// Reads from one replica, or from the next if that one fails or is slow. With `slots`, it is a pool's small chunk.
+    async fn fetch_copy(&self, place: &Place, slots: Option<&Slots>, read: &ChunkRead) -> Result<Vec<Bytes>, Vec<FetchFailure>> {
+        let (chunk, without) = (read.chunk, Mutex::default());
+        let should_have = |replica: &Replica| {
+            slots.is_none_or(|slots| {
+                let index = slots.index_of(replica.disk);
+                index.and_then(|it| place.own_piece(slots, chunk.id, it)).is_some()
+            })
+        };
+        let mut targets = place.targets();
+        targets.sort_by_cached_key(|target| {
+            (!should_have(&target.0), self.distance(*target), read_rank(chunk.id.0, target.0.disk))
+        });
+        let ask = |target| self.fetch_from(place, target, read, &without);
+        let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Chunks);
+        let hedge = &self.inner.flows.of(chunk).hedge;
+        let parts = hedge.first_of(targets, ask, is_congested).await?;
+        self.hint_lacking(read, without.into_inner().into_iter().filter(should_have));
+        Ok(parts)
+    }
+
+    /// Call it only after a successful read, which shows that the chunk was not deleted.
+    pub(super) fn hint_lacking(&self, read: &ChunkRead, lacking: impl IntoIterator<Item = Replica>) {
+        let Some(owner) = &read.owner else { return };
+        for replica in lacking {
+            self.inner.hints.chunk_missed(replica, read.chunk, owner);
+        }
+    }
+
     /// Reads from one replica, and adds it to `without` if it lacks the chunk.
     async fn fetch_from(
         &self,
@@ -188,17 +235,33 @@ impl Coordinator {
         (to, node): (Replica, NodeId),
         read: &ChunkRead,
         without: &Mutex<Vec<Replica>>,
-    ) -> Result<Bytes, FetchFailure> {
-        let (chunk, range) = (read.chunk, read.stored_range());
+    ) -> Result<Vec<Bytes>, FetchFailure> {
+        let id = read.chunk.id;
+        let fetched = self.fetch_range(place, to, id, read.stored_range(), read.key.is_some()).await;
+        if fetched.as_ref().is_err_and(|it| it.cause == Cause::Missing) {
+            without.lock().push(to);
+        }
+        let (data, read) = (fetched?, read.clone());
+        if let Some(parts) = process_bytes(data.len(), move || read.verify(vec![data])).await {
+            return Ok(parts);
+        }
+        warn!(chunk = %id, %node, "a replica sent a chunk with the wrong digest");
+        self.request_verification((to, node), id);
+        Err(FetchFailure { cause: Cause::Damaged, why: format!("{node}: wrong digest") })
+    }
+
+    /// Stored bytes of a chunk or fragment. If they bypass TLS, only their length has been checked.
+    pub(super) async fn fetch_range(&self, place: &Place, to: Replica, id: ChunkId, range: Range<u32>, bypasses_tls: bool) -> Result<Bytes, FetchFailure> {
+        let node = place.view.node(to).expect("a checked layout has each member's node");
         let request = FetchChunkRequest {
             to,
             partition: place.partition,
             epoch: place.epoch,
-            id: chunk.id,
+            id,
             from: range.start,
             len: range.end - range.start,
         };
-        let reply = if read.key.is_some() {
+        let reply = if bypasses_tls {
             let request = FetchSealedChunkRequest::from(request);
             let reply = self.call(node, Lane::Chunks, request, Bytes::new()).await;
             reply.map(|(reply, data)| (reply.outcome, data))
@@ -206,19 +269,12 @@ impl Coordinator {
             self.call(node, Lane::Chunks, request, Bytes::new()).await
         };
         let (cause, what) = match reply {
-            Ok((FetchChunkReply::Found, data)) => {
-                let read = read.clone();
-                if let Some(data) = process_bytes(data.len(), move || read.verify(data)).await {
-                    return Ok(data);
-                }
-                warn!(chunk = %chunk.id, %node, "a replica sent a chunk with the wrong digest");
-                self.request_verification((to, node), chunk.id);
-                (Cause::Damaged, "wrong digest".to_owned())
+            Ok((FetchChunkReply::Found, data)) if data.len() == range.len() => return Ok(data),
+            Ok((FetchChunkReply::Found, _)) => {
+                self.request_verification((to, node), id);
+                (Cause::Damaged, "wrong length".to_owned())
             }
-            Ok((FetchChunkReply::Missing, _)) => {
-                without.lock().push(to);
-                (Cause::Missing, "missing".to_owned())
-            }
+            Ok((FetchChunkReply::Missing, _)) => (Cause::Missing, "missing".to_owned()),
             Ok((FetchChunkReply::Refused(refusal), _)) => {
                 let cause = match refusal.reason {
                     Reason::Epoch => Cause::Stale,

@@ -95,7 +95,12 @@ impl Health {
 
     /// Whether a replica is asked after the others: its node failed to answer a moment ago, or its disk is slow.
     pub(super) fn is_asked_last(&self, replica: Replica, node: NodeId) -> bool {
-        self.is_suspect(node) || self.slow.read().contains(&replica.disk)
+        self.is_suspect(node) || self.is_slow(replica.disk)
+    }
+
+    /// Whether the control set has reported slow syncs on a disk.
+    pub(super) fn is_slow(&self, disk: DiskId) -> bool {
+        self.slow.read().contains(&disk)
     }
 
     /// Notes that a disk kept a round waiting after others had answered.
@@ -153,20 +158,20 @@ impl Health {
         counts
     }
 
-    /// Whether a majority of a partition's replicas is in, was serving at the last round of pings, and has not failed since.
+    /// Whether a majority of a partition's replicas is serving.
     pub(super) fn has_quorum(&self, place: &Place) -> bool {
-        let layout = &place.view.layout;
-        let counted = self.counted.lock();
-        place.rule.holds(|replica| {
-            let serves = |known: &Counted| known.serving.contains(&replica.disk);
-            let is_in = layout.disk(replica.disk).is_some_and(|(_, disk)| {
-                disk.standing == DiskStanding::In && replica.joined > disk.given_up
-            });
-            let node = place.view.node(replica);
-            is_in
-                && counted.as_ref().is_none_or(serves)
-                && node.is_some_and(|it| !self.is_suspect(it))
-        })
+        place.rule.holds(|replica| self.is_serving(&place.view, replica))
+    }
+
+    /// Whether a replica is in, was serving at the last round of pings, and has not failed since.
+    pub(super) fn is_serving(&self, view: &ClusterView, replica: Replica) -> bool {
+        let serves = |known: &Counted| known.serving.contains(&replica.disk);
+        let is_in = view.layout.disk(replica.disk).is_some_and(|(_, disk)| {
+            disk.standing == DiskStanding::In && replica.joined > disk.given_up
+        });
+        is_in
+            && self.counted.lock().as_ref().is_none_or(serves)
+            && view.node(replica).is_some_and(|it| !self.is_suspect(it))
     }
 
     /// Whether the node failed to answer a moment ago.

@@ -9,6 +9,8 @@ mod body_writer;
 mod chunk_builder;
 mod chunks;
 mod clocks;
+mod coded;
+mod destination;
 mod congestion;
 #[cfg(test)]
 mod fake;
@@ -48,7 +50,7 @@ pub use clocks::ClockBounds;
 pub use jobs::JOB_REPORT_EVERY;
 pub use owners::Owned;
 pub use readiness::Readiness;
-pub use rewrite::{BodySwap, SwapOutcome};
+pub use rewrite::{BodySwap, ClassChange, Relocation, SwapOutcome};
 pub use spread::DiskShares;
 pub use types::*;
 pub use versions::{
@@ -157,6 +159,8 @@ struct Inner {
     rechecks: RecheckQueue,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
+    /// Limits the chunks that rewrites hold in memory.
+    copying: Semaphore,
     flows: chunks::Flows,
     memory: memory::MemoryBudget,
     /// In pages.
@@ -197,6 +201,7 @@ impl Coordinator {
                 version_cache: owners::VersionCache::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 rechecks: RecheckQueue::default(),
+                copying: Semaphore::new(rewrite::COPYING_BYTES_MAX),
                 straggling: Arc::new(Semaphore::new(
                     chunks::STRAGGLING_CHUNKS * options.chunk_bytes,
                 )),

@@ -1,6 +1,6 @@
 //! The names and descriptions of the coordinator's metrics. No other file spells them out.
 
-use metrics::{describe_gauge, gauge};
+use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 /// Rows and chunks that replicas missed while this process wrote them, and have not been given yet, by `kind`.
 pub const HINTS_WAITING: &str = "ringfort_hints_waiting";
@@ -8,8 +8,18 @@ pub const HINTS_WAITING: &str = "ringfort_hints_waiting";
 /// Partitions by `state`: `whole`, `degraded`, `without_quorum`; and, counted separately, `moving`.
 pub const PARTITIONS: &str = "ringfort_partitions";
 
+/// Whole copies of coded chunks that were sent because too few fragments could be stored.
+pub const FALLBACK_COPIES: &str = "ringfort_fallback_copies_total";
+
+/// Reads of coded chunks that needed parity or a whole copy.
+pub const DEGRADED_READS: &str = "ringfort_degraded_reads_total";
+
 /// Tells the recorder what each name means. Call it once, after the recorder is installed.
 pub fn describe() {
+    describe_counter!(FALLBACK_COPIES, "Whole copies of erasure-coded chunks, sent because too few fragments could be stored in time.");
+    describe_counter!(DEGRADED_READS, "Reads of erasure-coded chunks that needed parity or a whole copy.");
+    counter!(FALLBACK_COPIES).increment(0);
+    counter!(DEGRADED_READS).increment(0);
     describe_gauge!(
         HINTS_WAITING,
         "Writes that a replica missed and has not received yet. Labels: `kind` (`rows`, `chunks`)."
@@ -19,6 +29,14 @@ pub fn describe() {
         "Partitions, as this process saw them within the last half second. Labels: `state` (`whole`, `degraded`: a majority \
          is available, `without_quorum`: requests get 503, `moving`: also counted in another state)."
     );
+}
+
+pub(crate) fn whole_copy_sent() {
+    counter!(FALLBACK_COPIES).increment(1);
+}
+
+pub(crate) fn degraded_read() {
+    counter!(DEGRADED_READS).increment(1);
 }
 
 /// Publishes the number of undelivered hints.

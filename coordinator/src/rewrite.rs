@@ -5,9 +5,12 @@
 //! Garbage collection finishes or undoes whatever a crash leaves between these steps.
 
 mod release;
+mod relocate;
 mod swap;
 
-pub use swap::{BodySwap, SwapOutcome};
+pub(super) use relocate::COPYING_BYTES_MAX;
+pub use relocate::Relocation;
+pub use swap::{BodySwap, ClassChange, SwapOutcome};
 
 use crate::{BucketRef, Change, Coordinator, Edited, InlineBody, Proposed, Seen, WriteError};
 use ringfort_ring::ballot::Ballot;

@@ -5,6 +5,7 @@ use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId, Shard};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::placement;
 use ringfort_ring::quorum::{QuorumRule, Replica};
+use ringfort_ring::slots::Slots;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner};
 use std::collections::HashMap;
@@ -28,6 +29,11 @@ pub(super) struct Place {
 }
 
 impl Place {
+    /// `None` unless the partition is erasure-coded.
+    pub(super) fn slots(&self) -> Option<Slots> {
+        self.view.layout.slots(self.partition)
+    }
+
     /// The members and their nodes. A member whose node is unknown (impossible in a checked layout) is left out.
     pub(super) fn targets(&self) -> Vec<(Replica, NodeId)> {
         self.rule

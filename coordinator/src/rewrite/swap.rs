@@ -16,6 +16,17 @@ pub struct BodySwap<'a> {
     pub new: &'a ObjectHead,
     /// The inline body that comes with a new owner. Only the newest version can get one.
     pub inline: Bytes,
+    /// Set if `new` has another storage class.
+    pub class_change: Option<ClassChange>,
+}
+
+/// What a lifecycle transition relies on, beside the version's class and tags. The swap checks it all again.
+#[derive(Clone, Copy, Debug)]
+pub struct ClassChange {
+    /// The replicas' clocks must have reached this time.
+    pub due_ms: u64,
+    /// Whether the version is its key's newest.
+    pub is_current: bool,
 }
 
 /// How a swap ended. Unless it is `Swapped`, nothing will ever refer to the new body.
@@ -62,6 +73,13 @@ impl BodySwap<'_> {
         if (current.owner, &current.body) != (self.old.owner, &self.old.body) {
             return Ok(SwapOutcome::Outdated);
         }
+        let is_same = |tag| current.extensions.bytes(tag) == self.old.extensions.bytes(tag);
+        let is_due = |change: ClassChange| {
+            edit.seen().has_reached(change.due_ms) && edit.is_newest(version) == change.is_current && is_same(ExtensionTag::TAGS)
+        };
+        if !is_same(ExtensionTag::STORAGE_CLASS) || !self.class_change.is_none_or(is_due) {
+            return Ok(SwapOutcome::Outdated);
+        }
         let mut rewrites = edit.state().rewrites();
         if !self.keeps_bytes() {
             let was_open = rewrites
@@ -90,9 +108,10 @@ impl BodySwap<'_> {
             checksums: self.new.checksums.clone(),
             ..*current
         };
-        let label = self.new.extensions.bytes(ExtensionTag::KMS_LABEL);
-        head.extensions
-            .set_bytes(ExtensionTag::KMS_LABEL, label.map(<[u8]>::to_vec));
+        for tag in [ExtensionTag::KMS_LABEL, ExtensionTag::STORAGE_CLASS] {
+            let label = self.new.extensions.bytes(tag);
+            head.extensions.set_bytes(tag, label.map(<[u8]>::to_vec));
+        }
         if edit.amend(version, head)?.is_err() {
             return Ok(SwapOutcome::Outdated);
         }

@@ -1,5 +1,6 @@
 //! Full disks: what is refused for certain, and what they are still sent.
 
+use crate::chunks::OutgoingChunk;
 use super::*;
 
 #[tokio::test]
@@ -92,10 +93,10 @@ async fn two_full_disks_refuse_a_chunk_while_the_third_is_down() {
             false => Some(Err(full())),
         });
         let (owner, data) = (owner(), Bytes::from_static(b"body"));
-        let stored = rig.coordinator.store_chunk(
+        let stored = rig.coordinator.store_chunk(OutgoingChunk::new(
             chunk(9, b"body"),
             data,
-            false,
+            false),
             &owner,
             std::future::pending(),
         );

@@ -1,5 +1,6 @@
 //! More clients than the nodes can serve within any timeout: all of them wait, none fails, and no work is done twice.
 
+use crate::chunks::OutgoingChunk;
 use super::*;
 use crate::fake::Link;
 use futures_util::future::join_all;
@@ -39,7 +40,7 @@ async fn a_crowd_of_uploads_sends_each_replica_once() {
     rig.throttle(30);
     let store = |_| {
         rig.coordinator
-            .store_chunk(chunk, data.clone(), false, &owner, pending())
+            .store_chunk(OutgoingChunk::new(chunk, data.clone(), false), &owner, pending())
     };
     let stored = join_all((0..CLIENTS).map(store)).await;
     assert!(stored.iter().all(Result::is_ok));
@@ -89,7 +90,7 @@ async fn a_whole_crowd_learns_of_an_outage() {
         rig.cluster.script(|_, _| Some(gone()));
         let store = |_| {
             rig.coordinator
-                .store_chunk(chunk, data.clone(), false, &owner, pending())
+                .store_chunk(OutgoingChunk::new(chunk, data.clone(), false), &owner, pending())
         };
         let stored = join_all((0..200).map(store)).await;
         assert!(stored.iter().all(Result::is_err));
@@ -120,7 +121,7 @@ async fn an_abandoned_upload_leaves_the_line() {
     let owner = owner();
     let last_in_line = rig
         .coordinator
-        .store_chunk(chunk, data, false, &owner, pending());
+        .store_chunk(OutgoingChunk::new(chunk, data, false), &owner, pending());
     last_in_line.await.unwrap();
     assert_eq!(stores.load(Ordering::Relaxed), 3 * 8, "one window's worth");
 }

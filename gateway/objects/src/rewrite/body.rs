@@ -93,6 +93,7 @@ impl ObjectHandle<'_> {
             old: &staged.old,
             new: &staged.new,
             inline: staged.inline.clone(),
+            class_change: None,
         };
         let mut swapped = coordinator.swap_body(bucket, &row, &swap).await;
         if swapped == Err(WriteError::BucketChanged) {

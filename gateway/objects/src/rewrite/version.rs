@@ -131,6 +131,7 @@ impl ObjectHandle<'_> {
             old,
             new: &new,
             inline: Bytes::new(),
+            class_change: None,
         };
         require_swapped(
             self.coordinator()

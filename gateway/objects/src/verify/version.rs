@@ -43,7 +43,7 @@ struct VersionLocation {
 pub(super) struct VersionChecker<'a> {
     pub(super) coordinator: &'a Coordinator,
     pub(super) bucket: BucketRef,
-    /// Whether to read only the last byte of each chunk.
+    /// Whether to read only one byte of each chunk, or of k of its fragments.
     pub(super) is_quick: bool,
     /// For how long to start new reads.
     pub(super) budget: Duration,
@@ -147,14 +147,11 @@ impl VersionChecker<'_> {
 
     /// Returns how many of the body's bytes were read. A sealed chunk is checked by its MAC, which needs no key.
     async fn read_chunk(&self, body: &BodyPlace, chunk: ChunkRef) -> Result<u64, ReadError> {
-        let from = if self.is_quick {
-            chunk.len.saturating_sub(1)
-        } else {
-            0
-        };
-        self.coordinator.read_chunk(chunk, from..chunk.len).await?;
-        let plain_len = body.plain_len(&chunk).unwrap_or(chunk.len);
-        Ok(plain_len.min(chunk.len - from).into())
+        if self.is_quick {
+            return self.coordinator.probe_chunk(chunk).await.map(|()| 1);
+        }
+        self.coordinator.read_chunk(chunk, 0..chunk.len).await?;
+        Ok(body.plain_len(&chunk).unwrap_or(chunk.len).into())
     }
 }
 

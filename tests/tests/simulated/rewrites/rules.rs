@@ -19,6 +19,7 @@ impl Store {
             old,
             new,
             inline: Bytes::new(),
+            class_change: None,
         };
         self.objects
             .coordinator()

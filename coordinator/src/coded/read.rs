@@ -1,0 +1,131 @@
+//! Carries out a [`ReadPlan`]: one attempt to read a range of a coded chunk.
+//!
+//! Only the result can be verified, so wrong bytes do not tell who sent them. Each sender then checks its own piece, and the next
+//! attempt does without the damaged ones.
+
+use super::read_plan::{ReadPlan, Source};
+use crate::fetch::{Cause, ChunkRead, FetchFailure};
+use crate::view::Place;
+use crate::{Coordinator, metrics};
+use bytes::Bytes;
+use futures_util::StreamExt as _;
+use futures_util::future::join_all;
+use futures_util::stream::FuturesUnordered;
+use ringfort_ring::piece::PieceId;
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::slots::{Held, Slots};
+use ringfort_types::fragment::Geometry;
+use ringfort_types::id::ChunkId;
+use ringfort_wire::blocking::process_bytes;
+use ringfort_wire::message::VerifyChunkRequest;
+use ringfort_wire::transport::Lane;
+use tokio::time::Instant;
+use tracing::warn;
+
+/// What the earlier attempts of a read have found out.
+#[derive(Default)]
+pub(crate) struct KnownDamage {
+    /// From then on, pieces travel inside TLS, and their nodes check them against the disk's checksums.
+    has_seen_wrong_bytes: bool,
+    pieces: Vec<(Replica, Held)>,
+}
+
+impl Coordinator {
+    pub(crate) async fn fetch_pieces(
+        &self,
+        place: &Place,
+        slots: &Slots,
+        geometry: Geometry,
+        read: &ChunkRead,
+        damage: &mut KnownDamage,
+    ) -> Result<Vec<Bytes>, Vec<FetchFailure>> {
+        let sources = self.sources(place, slots, damage);
+        let mut plan = ReadPlan::new(slots.code(), geometry, read.stored_range(), sources);
+        if read.is_probe {
+            plan.probe();
+        }
+        let bypasses_tls = read.key.is_some() && !damage.has_seen_wrong_bytes;
+        self.complete(&mut plan, place, read, bypasses_tls).await?;
+        if read.is_probe {
+            return Ok(Vec::new());
+        }
+        if plan.is_degraded() {
+            metrics::degraded_read();
+        }
+        let (senders, wanted) = (plan.senders(), read.clone());
+        let verify = move || wanted.verify(plan.into_parts().ok()?);
+        if let Some(parts) = process_bytes(read.range.len(), verify).await {
+            return Ok(parts);
+        }
+        warn!(chunk = %read.chunk.id, "a chunk's fragments give wrong bytes; their nodes will check them");
+        let checks: Vec<_> = senders.into_iter().map(|it| self.find_damage(place, read.chunk.id, it)).collect();
+        damage.pieces.extend(join_all(checks).await.into_iter().flatten());
+        damage.has_seen_wrong_bytes = true;
+        Err(vec![FetchFailure { cause: Cause::Damaged, why: "wrong digest".to_owned() }])
+    }
+
+    /// Old members come first: a new one may not have its fragment yet.
+    fn sources(&self, place: &Place, slots: &Slots, damage: &KnownDamage) -> Vec<Source> {
+        let health = &self.inner.health;
+        let sources = slots.all().flat_map(|slot| {
+            let replica = slot.replica;
+            let is_suspect = !health.is_serving(&place.view, replica) || health.is_slow(replica.disk) || health.is_late(replica.disk);
+            [Held::Fragment(slot.index), Held::Whole].map(|held| Source { replica, held, is_suspect })
+        });
+        sources.filter(|it| !damage.pieces.contains(&(it.replica, it.held))).collect()
+    }
+
+    /// Fetches until the plan is complete. Members that lack their fragment then get a hint.
+    async fn complete(&self, plan: &mut ReadPlan, place: &Place, read: &ChunkRead, bypasses_tls: bool) -> Result<(), Vec<FetchFailure>> {
+        let hedge = &self.inner.flows.of(read.chunk).hedge;
+        let mut calls = FuturesUnordered::new();
+        let (mut failures, mut lacking) = (Vec::new(), Vec::new());
+        while !plan.is_complete() {
+            for (source, range) in plan.poll() {
+                calls.push(async move {
+                    let (began, id) = (Instant::now(), piece_id(read.chunk.id, source.held));
+                    let answer = self.fetch_range(place, source.replica, id, range.clone(), bypasses_tls).await;
+                    ((source, range), answer.inspect(|_| hedge.note_success(began.elapsed())))
+                });
+            }
+            let answer = tokio::select! {
+                biased;
+                answer = calls.next() => answer,
+                _ = hedge.until_late(Instant::now(), || self.is_congested(place)) => {
+                    plan.handle_silence();
+                    continue;
+                }
+            };
+            match answer {
+                None => return Err(failures),
+                Some((request, Ok(data))) => plan.handle_answer(&request, Some(data)),
+                Some((request, Err(failure))) => {
+                    plan.handle_answer(&request, None);
+                    if request.0.held != Held::Whole && failure.cause == Cause::Missing {
+                        lacking.push(request.0.replica);
+                    }
+                    failures.push(failure);
+                }
+            }
+        }
+        plan.late().for_each(|it| self.inner.health.note_late(it.disk));
+        self.hint_lacking(read, lacking);
+        Ok(())
+    }
+
+    /// Has a member check its piece, and returns it if it is damaged. The member then rebuilds it.
+    async fn find_damage(&self, place: &Place, chunk: ChunkId, source: Source) -> Option<(Replica, Held)> {
+        let (to, id) = (source.replica, piece_id(chunk, source.held));
+        let (node, request) = (place.view.node(to)?, VerifyChunkRequest { to, id });
+        let reply = self.call(node, Lane::Chunks, request, Bytes::new()).await;
+        let (reply, _) = reply.inspect_err(|error| warn!(%chunk, %node, %error, "cannot have a fragment verified")).ok()?;
+        reply.is_damaged.then_some((to, source.held))
+    }
+}
+
+fn piece_id(chunk: ChunkId, held: Held) -> ChunkId {
+    match (PieceId::parse(chunk.0), held) {
+        (Some(id), Held::Fragment(index)) => ChunkId(id.fragment(index).to_bytes()),
+        _ => chunk,
+    }
+}

@@ -1,0 +1,286 @@
+//! Decides which pieces to fetch for a range of a coded chunk, and puts the answers together. Pure.
+//!
+//! It asks for the data fragments that hold the range. For one that fails or is late, it asks k others for the same range. If there
+//! are too few, it looks for a whole copy. Suspect members are the last resort.
+
+use bytes::Bytes;
+use ringfort_erasure::{CodingError, reconstruct};
+use ringfort_ring::code::Code;
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::slots::Held;
+use ringfort_types::fragment::Geometry;
+use std::ops::Range;
+
+/// A piece that a member may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Source {
+    pub(super) replica: Replica,
+    pub(super) held: Held,
+    pub(super) is_suspect: bool,
+}
+
+/// A range of a piece.
+pub(super) type Request = (Source, Range<u32>);
+/// A range of the fragment with this index.
+type Segment = (u8, Range<u32>);
+
+#[derive(PartialEq)]
+enum State {
+    Pending,
+    Late,
+    Received(Bytes),
+    Failed,
+}
+
+pub(super) struct ReadPlan {
+    code: Code,
+    geometry: Geometry,
+    /// What to read of a whole copy.
+    range: Range<u32>,
+    /// What to read of the data fragments.
+    segments: Vec<Segment>,
+    /// Best first.
+    sources: Vec<Source>,
+    requests: Vec<(Request, State)>,
+}
+
+impl ReadPlan {
+    pub(super) fn new(code: Code, geometry: Geometry, range: Range<u32>, sources: Vec<Source>) -> Self {
+        let segments = geometry.locate(range.clone()).collect();
+        Self { code, geometry, range, segments, sources, requests: Vec::new() }
+    }
+
+    /// Reads a byte of each data fragment instead. That takes as many pieces as the whole chunk does.
+    pub(super) fn probe(&mut self) {
+        self.segments = (0..self.geometry.k()).map(|index| (index, 0..1)).collect();
+    }
+
+    /// The requests to send now. The read has failed if there are none, and none is unanswered.
+    pub(super) fn poll(&mut self) -> Vec<Request> {
+        let awaits_whole = |((source, _), state): &(Request, State)| source.held == Held::Whole && *state == State::Pending;
+        if self.requests.iter().any(awaits_whole) {
+            return Vec::new();
+        }
+        let plan = |allows_suspects| {
+            let whole = || Some(vec![(self.source(Held::Whole, allows_suspects)?, self.range.clone())]);
+            self.plan_fragments(allows_suspects).or_else(whole)
+        };
+        let requests = plan(false).or_else(|| plan(true)).unwrap_or_default();
+        self.requests.extend(requests.iter().map(|it| (it.clone(), State::Pending)));
+        requests
+    }
+
+    /// `data` must have the requested length.
+    pub(super) fn handle_answer(&mut self, request: &Request, data: Option<Bytes>) {
+        if let Some((_, state)) = self.requests.iter_mut().find(|it| it.0 == *request) {
+            *state = data.map_or(State::Failed, State::Received);
+        }
+    }
+
+    /// No answer has come for much longer than usual. Late ones still count when they come.
+    pub(super) fn handle_silence(&mut self) {
+        for (_, state) in self.requests.iter_mut().filter(|it| it.1 == State::Pending) {
+            *state = State::Late;
+        }
+    }
+
+    pub(super) fn is_complete(&self) -> bool {
+        self.whole_copy().is_some() || self.gap().is_none_or(|gap| self.received_all(&gap).len() >= self.code.k())
+    }
+
+    /// Whether a data fragment has not arrived.
+    pub(super) fn is_degraded(&self) -> bool {
+        self.gap().is_some()
+    }
+
+    /// The members that are late, and have still not answered.
+    pub(super) fn late(&self) -> impl Iterator<Item = Replica> {
+        let late = self.requests.iter().filter(|it| it.1 == State::Late);
+        late.map(|((source, _), _)| source.replica)
+    }
+
+    /// The sources that have sent bytes.
+    pub(super) fn senders(&self) -> Vec<Source> {
+        let has_sent = |source: &Source| self.states_of(*source).any(|it| matches!(it, State::Received(_)));
+        self.sources.iter().copied().filter(has_sent).collect()
+    }
+
+    /// The range in consecutive parts, not yet verified. Copies nothing, and decodes only what has not arrived.
+    pub(super) fn into_parts(self) -> Result<Vec<Bytes>, CodingError> {
+        if let Some(whole) = self.whole_copy() {
+            return Ok(vec![whole]);
+        }
+        let gap = self.gap().unwrap_or_default();
+        let lost: Vec<u8> = self.lost().map(|(index, _)| *index).collect();
+        let mut decoded = reconstruct(self.code, &self.received_all(&gap), &lost)?.into_iter();
+        let parts = self.segments.iter().map(|(index, range)| {
+            let part = self.received(Held::Fragment(*index), range);
+            part.or_else(|| cut(&decoded.next()?, &gap, range)).ok_or(CodingError::TooFewFragments)
+        });
+        parts.collect()
+    }
+
+    /// What else to request so that fragments complete the read. `None` if too few can.
+    fn plan_fragments(&self, allows_suspects: bool) -> Option<Vec<Request>> {
+        let source = |index| self.source(Held::Fragment(index), allows_suspects);
+        let (mut wanted, lost): (Vec<Segment>, Vec<Segment>) = self
+            .segments
+            .iter()
+            .filter(|(index, range)| !self.expects(*index, range))
+            .cloned()
+            .partition(|(index, _)| source(*index).is_some());
+        if let Some(gap) = lost.into_iter().map(|(_, range)| range).reduce(hull) {
+            let (expected, others): (Vec<Segment>, Vec<Segment>) = self
+                .code
+                .indexes()
+                .map(|index| (index, self.geometry.clip(index, &gap)))
+                .partition(|(index, range)| self.expects(*index, range));
+            let mut others = others.into_iter().filter(|(index, _)| source(*index).is_some());
+            for _ in expected.len()..self.code.k() {
+                let (index, range) = others.next()?;
+                match wanted.iter_mut().find(|it| it.0 == index) {
+                    Some((_, own)) => *own = hull(own.clone(), range),
+                    None => wanted.push((index, range)),
+                }
+            }
+        }
+        wanted.into_iter().map(|(index, range)| Some((source(index)?, range))).collect()
+    }
+
+    /// The best source of a piece that has neither failed nor been late.
+    fn source(&self, held: Held, allows_suspects: bool) -> Option<Source> {
+        self.sources.iter().copied().find(|source| {
+            source.held == held
+                && (allows_suspects || !source.is_suspect)
+                && !self.states_of(*source).any(|it| matches!(it, State::Late | State::Failed))
+        })
+    }
+
+    fn states_of(&self, source: Source) -> impl Iterator<Item = &State> {
+        let own = self.requests.iter().filter(move |((it, _), _)| *it == source);
+        own.map(|(_, state)| state)
+    }
+
+    /// Whether a range of a fragment has arrived, or is about to.
+    fn expects(&self, index: u8, range: &Range<u32>) -> bool {
+        range.is_empty()
+            || self.requests.iter().any(|((source, asked), state)| {
+                source.held == Held::Fragment(index) && covers(asked, range) && matches!(state, State::Pending | State::Received(_))
+            })
+    }
+
+    fn received(&self, held: Held, range: &Range<u32>) -> Option<Bytes> {
+        if range.is_empty() {
+            return Some(Bytes::new());
+        }
+        self.requests.iter().find_map(|((source, asked), state)| match state {
+            State::Received(data) if source.held == held => cut(data, asked, range),
+            _ => None,
+        })
+    }
+
+    /// This range of every fragment that has sent it.
+    fn received_all(&self, range: &Range<u32>) -> Vec<(u8, Bytes)> {
+        let of = |index| self.received(Held::Fragment(index), &self.geometry.clip(index, range));
+        self.code.indexes().filter_map(|index| Some((index, of(index)?))).collect()
+    }
+
+    fn whole_copy(&self) -> Option<Bytes> {
+        self.received(Held::Whole, &self.range)
+    }
+
+    fn lost(&self) -> impl Iterator<Item = &Segment> {
+        self.segments.iter().filter(|(index, range)| self.received(Held::Fragment(*index), range).is_none())
+    }
+
+    /// The range that has to be decoded.
+    fn gap(&self) -> Option<Range<u32>> {
+        self.lost().map(|(_, range)| range.clone()).reduce(hull)
+    }
+}
+
+fn hull(one: Range<u32>, other: Range<u32>) -> Range<u32> {
+    one.start.min(other.start)..one.end.max(other.end)
+}
+
+fn covers(outer: &Range<u32>, inner: &Range<u32>) -> bool {
+    outer.start <= inner.start && inner.end <= outer.end
+}
+
+/// Bytes `inner`, if they are among `data`, which are bytes `outer`.
+fn cut(data: &Bytes, outer: &Range<u32>, inner: &Range<u32>) -> Option<Bytes> {
+    covers(outer, inner).then(|| data.slice((inner.start - outer.start) as usize..(inner.end - outer.start) as usize))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Held::{Fragment, Whole};
+    use super::*;
+    use ringfort_ring::id::{DiskId, Epoch};
+
+    /// Three fragments of 64 bytes, and one of 58.
+    const LEN: u32 = 250;
+
+    fn plan(range: Range<u32>, suspects: u8) -> ReadPlan {
+        let sources = (0..6).flat_map(|index| {
+            let replica = Replica { disk: DiskId([index; 16]), joined: Epoch::default() };
+            [Fragment(index), Whole].map(|held| Source { replica, held, is_suspect: suspects >> index & 1 == 1 })
+        });
+        ReadPlan::new(Code::new(4, 2).unwrap(), Geometry::new(LEN, 4).unwrap(), range, sources.collect())
+    }
+
+    fn asked(plan: &mut ReadPlan) -> Vec<(Held, Range<u32>)> {
+        plan.poll().into_iter().map(|(source, range)| (source.held, range)).collect()
+    }
+
+    /// Runs the plan against members that answer if `has` says so. The others fail, or stay silent.
+    fn run(mut plan: ReadPlan, are_silent: bool, has: impl Fn(u8, Held) -> bool) -> Option<Vec<u8>> {
+        let chunk = Bytes::from_iter((0..=u8::MAX).take(LEN as usize));
+        let mut fragments: Vec<_> = (0..).zip(chunk.chunks(64).map(Bytes::copy_from_slice)).collect();
+        fragments.extend((4..).zip(reconstruct(plan.code, &fragments, &[4, 5]).unwrap()));
+        while !plan.is_complete() {
+            let requests = Some(plan.poll()).filter(|it| !it.is_empty())?;
+            for request @ (source, range) in &requests {
+                let piece = match source.held {
+                    Fragment(index) => &fragments[usize::from(index)].1,
+                    Whole => &chunk,
+                };
+                if has(source.replica.disk.0[0], source.held) {
+                    plan.handle_answer(request, cut(piece, &(0..LEN), range));
+                } else if !are_silent {
+                    plan.handle_answer(request, None);
+                }
+            }
+            plan.handle_silence();
+        }
+        Some(plan.into_parts().unwrap().concat())
+    }
+
+    #[test]
+    fn a_healthy_read_asks_only_for_its_own_bytes() {
+        assert_eq!(asked(&mut plan(70..80, 0)), [(Fragment(1), 6..16)]);
+        assert_eq!(asked(&mut plan(190..LEN, 0b11)), [(Fragment(2), 62..64), (Fragment(3), 0..58)]);
+    }
+
+    #[test]
+    fn a_suspect_member_costs_no_round_trip() {
+        assert_eq!(asked(&mut plan(70..80, 0b10)), [0, 2, 3, 4].map(|it| (Fragment(it), 6..16)));
+        assert_eq!(asked(&mut plan(0..LEN, 0b10)).len(), 4);
+    }
+
+    #[test]
+    fn every_range_survives_every_loss_of_m_and_is_never_wrong() {
+        let edges = [0_u8, 1, 60, 64, 65, 128, 191, 249, 250];
+        let ranges = edges.iter().flat_map(|start| edges.map(|end| *start..end));
+        for range in ranges.filter(|it| !it.is_empty()) {
+            for (lost, are_silent) in (0_u8..64).flat_map(|it| [(it, false), (it, true)]) {
+                let plan = || plan(range.start.into()..range.end.into(), 0b1001);
+                let has = |index: u8, held| held != Whole && lost >> index & 1 == 0;
+                let (read, right) = (run(plan(), are_silent, has), Some(range.clone().collect()));
+                assert!(read == right || (read.is_none() && lost.count_ones() > 2), "{range:?} without {lost:b}");
+                let with_copy = |index, held| has(index, held) || (index, held) == (3, Whole);
+                assert_eq!(run(plan(), are_silent, with_copy), right);
+            }
+        }
+    }
+}

@@ -1,0 +1,145 @@
+//! Carries out a [`WritePlan`]: one attempt to store a chunk in a pool.
+
+use super::write_plan::{Holding, Member, WritePlan, WriteStep};
+use crate::chunks::{OutgoingChunk, StoreFailure};
+use crate::view::Place;
+use crate::{Coordinator, metrics};
+use ringfort_ring::piece::{Piece, PieceId};
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::slots::{Held, Slots};
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkOwner;
+use ringfort_wire::error::CallError;
+use ringfort_wire::message::{StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest};
+use ringfort_wire::transport::Lane;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+type Answer = (Holding, Result<StoreChunkReply, CallError>);
+
+impl Place {
+    /// What the member in a slot keeps of a chunk for good.
+    pub(crate) fn own_piece(&self, slots: &Slots, chunk: ChunkId, index: u8) -> Option<Held> {
+        let id = PieceId::parse(chunk.0)?;
+        if id.piece() != Piece::Small {
+            return Some(Held::Fragment(index));
+        }
+        let (k, m) = slots.code().into();
+        let mut homes = id.small_slots(self.partition, k + m, m);
+        homes.any(|home| home == index).then_some(Held::Whole)
+    }
+}
+
+impl Coordinator {
+    /// Whether enough members of a pool's partition are serving to store a chunk, if only as whole copies.
+    pub(crate) fn can_store_pieces(&self, place: &Place, slots: &Slots) -> bool {
+        are_enough(slots, |it| self.inner.health.is_serving(&place.view, it))
+    }
+
+    pub(crate) async fn store_pieces(&self, place: &Place, slots: &Slots, outgoing: &OutgoingChunk, owner: &ChunkOwner) -> Result<(), StoreFailure> {
+        let members = slots.all().map(|slot| Member {
+            replica: slot.replica,
+            own: place.own_piece(slots, outgoing.chunk.id, slot.index),
+            is_down: !self.inner.health.is_serving(&place.view, slot.replica),
+        });
+        let rule = slots.clone();
+        let mut plan = WritePlan::new(members.collect(), move |held: &[Holding]| rule.is_stored(held));
+        let hedge = &self.inner.flows.of(outgoing.chunk).store_hedge;
+        let (began, mut calls, mut failure) = (Instant::now(), JoinSet::new(), StoreFailure::default());
+        let mut was_late = false;
+        loop {
+            match plan.poll() {
+                WriteStep::Send(holdings) => calls.extend(holdings.into_iter().map(|it| self.send_piece(place, it, outgoing, owner))),
+                WriteStep::Stored => break,
+                WriteStep::Impossible => {
+                    failure.is_full = !failure.full.is_empty() && !are_enough(slots, |it| !failure.full.contains(&it));
+                    return Err(failure);
+                }
+            }
+            let answer = tokio::select! {
+                biased;
+                answer = calls.join_next() => answer,
+                _ = hedge.until_late(Instant::now(), || self.is_congested(place)) => {
+                    was_late = true;
+                    plan.handle_silence();
+                    continue;
+                }
+            };
+            let Some(Ok((holding, reply))) = answer else {
+                return Err(failure);
+            };
+            let is_outdated = matches!(&reply, Ok(StoreChunkReply::Refused(it)) if it.epoch > place.epoch);
+            plan.handle_answer(holding, failure.record(holding.0, reply));
+            // With the newer layout, fragments will probably do.
+            if is_outdated {
+                return Err(failure);
+            }
+        }
+        // Waiting for a silent member must not become what is usual.
+        if !was_late || plan.missed().next().is_none() {
+            hedge.note_success(began.elapsed());
+        }
+        self.finish_pieces(plan, calls, outgoing, owner);
+        Ok(())
+    }
+
+    fn send_piece(&self, place: &Place, (to, held): Holding, outgoing: &OutgoingChunk, owner: &ChunkOwner) -> impl Future<Output = Answer> + use<> {
+        let (chunk, data) = match held {
+            Held::Whole => (outgoing.chunk, outgoing.data.clone()),
+            Held::Fragment(index) => outgoing.fragments[usize::from(index)].clone(),
+        };
+        if held == Held::Whole && !outgoing.fragments.is_empty() {
+            metrics::whole_copy_sent();
+        }
+        let request = StoreSealedChunkRequest(StoreChunkRequest {
+            to,
+            partition: place.partition,
+            epoch: place.epoch,
+            chunk,
+            owner: owner.clone(),
+        });
+        let node = place.view.node(to).expect("a checked layout has each member's node");
+        let coordinator = self.clone();
+        async move {
+            let reply = coordinator.call(node, Lane::Chunks, request, data).await;
+            ((to, held), reply.map(|(reply, _)| reply))
+        }
+    }
+
+    /// Lets the remaining transfers of a stored chunk finish if memory allows. Members that end up without their piece get a hint.
+    fn finish_pieces(
+        &self,
+        mut plan: WritePlan<impl Fn(&[Holding]) -> bool + Send + 'static>,
+        mut calls: JoinSet<Answer>,
+        outgoing: &OutgoingChunk,
+        owner: &ChunkOwner,
+    ) {
+        if plan.missed().next().is_none() {
+            return;
+        }
+        let (coordinator, chunk, owner) = (self.clone(), outgoing.chunk, owner.clone());
+        tokio::spawn(async move {
+            // A data fragment keeps its whole chunk in memory.
+            if let Ok(_permit) = coordinator.inner.straggling.try_acquire_many(chunk.len) {
+                while let Some(Ok((holding, reply))) = calls.join_next().await {
+                    plan.handle_answer(holding, reply == Ok(StoreChunkReply::Stored));
+                }
+            }
+            for replica in plan.missed() {
+                coordinator.inner.hints.chunk_missed(replica, chunk, &owner);
+            }
+        });
+    }
+
+    /// Whether chunks are slow to cross the link to any member.
+    pub(super) fn is_congested(&self, place: &Place) -> bool {
+        let mut targets = place.targets().into_iter();
+        targets.any(|(_, node)| self.inner.transport.is_congested(node, Lane::Chunks))
+    }
+}
+
+/// Whether whole copies on the usable members would count as stored.
+fn are_enough(slots: &Slots, is_usable: impl Fn(Replica) -> bool) -> bool {
+    let usable = slots.all().filter(|slot| is_usable(slot.replica));
+    slots.is_stored(&Vec::from_iter(usable.map(|slot| (slot.replica, Held::Whole))))
+}

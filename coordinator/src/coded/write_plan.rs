@@ -1,0 +1,224 @@
+//! Decides which pieces of a chunk go to which members, and when the chunk counts as stored. Pure.
+//!
+//! Each member gets its own piece. If those that answer promptly cannot make the chunk durable that way, as few of them as
+//! possible also get a whole copy. Members that are known to be down are the last resort.
+
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::slots::Held;
+
+/// A piece on a member.
+pub(super) type Holding = (Replica, Held);
+
+pub(super) struct Member {
+    pub(super) replica: Replica,
+    /// What it keeps for good. Most members keep nothing of a small chunk.
+    pub(super) own: Option<Held>,
+    pub(super) is_down: bool,
+}
+
+/// One attempt, in one epoch. `Rule` says whether some holdings are durable enough.
+pub(super) struct WritePlan<Rule> {
+    members: Vec<Member>,
+    rule: Rule,
+    sent: Vec<(Holding, State)>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum State {
+    Pending,
+    Late,
+    Stored,
+    Failed,
+}
+
+/// How good a choice a member is, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Rank {
+    Prompt,
+    Late,
+    Down,
+    Failed,
+}
+
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum WriteStep {
+    /// Send these, if any, and wait for an answer.
+    Send(Vec<Holding>),
+    Stored,
+    Impossible,
+}
+
+impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
+    pub(super) fn new(members: Vec<Member>, rule: Rule) -> Self {
+        Self { members, rule, sent: Vec::new() }
+    }
+
+    pub(super) fn poll(&mut self) -> WriteStep {
+        let stored: Vec<Holding> = self.in_state(State::Stored).collect();
+        if (self.rule)(&stored) {
+            return WriteStep::Stored;
+        }
+        let mut ranks = [Rank::Prompt, Rank::Late, Rank::Down].into_iter();
+        let Some(mut needed) = ranks.find_map(|rank| self.holdings_up_to(rank)) else {
+            return WriteStep::Impossible;
+        };
+        needed.retain(|it| !self.was_sent(*it));
+        self.sent.extend(needed.iter().map(|it| (*it, State::Pending)));
+        WriteStep::Send(needed)
+    }
+
+    pub(super) fn handle_answer(&mut self, holding: Holding, is_stored: bool) {
+        for (sent, state) in &mut self.sent {
+            if *sent == holding {
+                *state = if is_stored { State::Stored } else { State::Failed };
+            } else if is_stored && *state == State::Late {
+                // All members may have been slow together. Whole copies would then only add to their load.
+                *state = State::Pending;
+            }
+        }
+    }
+
+    /// No answer has come for much longer than usual.
+    pub(super) fn handle_silence(&mut self) {
+        for (_, state) in self.sent.iter_mut().filter(|it| it.1 == State::Pending) {
+            *state = State::Late;
+        }
+    }
+
+    /// The members that have not stored their own piece.
+    pub(super) fn missed(&self) -> impl Iterator<Item = Replica> {
+        let owed = self.members.iter().filter_map(|it| Some((it.replica, it.own?)));
+        owed.filter(|it| !self.sent.contains(&(*it, State::Stored))).map(|(replica, _)| replica)
+    }
+
+    /// Enough holdings to store the chunk without waiting for members of a worse rank.
+    fn holdings_up_to(&self, rank: Rank) -> Option<Vec<Holding>> {
+        let mut holdings: Vec<Holding> = self.in_state(State::Stored).collect();
+        let mut copies = Vec::new();
+        for member in self.members.iter().filter(|it| self.rank(it) <= rank) {
+            let whole = (member.replica, Held::Whole);
+            let own = member.own.map(|own| (member.replica, own));
+            for holding in own.into_iter().chain(self.was_sent(whole).then_some(whole)) {
+                if !holdings.contains(&holding) {
+                    holdings.push(holding);
+                }
+            }
+            if !holdings.contains(&whole) {
+                copies.push(whole);
+            }
+        }
+        if (self.rule)(&holdings) {
+            return Some(holdings);
+        }
+        let required = holdings.len();
+        holdings.extend(copies);
+        if !(self.rule)(&holdings) {
+            return None;
+        }
+        for at in (required..holdings.len()).rev() {
+            let copy = holdings.remove(at);
+            if !(self.rule)(&holdings) {
+                holdings.insert(at, copy);
+            }
+        }
+        Some(holdings)
+    }
+
+    fn rank(&self, member: &Member) -> Rank {
+        let has = |state| self.in_state(state).any(|(replica, _)| replica == member.replica);
+        if has(State::Failed) {
+            Rank::Failed
+        } else if member.is_down {
+            Rank::Down
+        } else if has(State::Late) {
+            Rank::Late
+        } else {
+            Rank::Prompt
+        }
+    }
+
+    fn in_state(&self, state: State) -> impl Iterator<Item = Holding> {
+        self.sent.iter().filter(move |it| it.1 == state).map(|it| it.0)
+    }
+
+    fn was_sent(&self, holding: Holding) -> bool {
+        self.sent.iter().any(|(sent, _)| *sent == holding)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::WriteStep::{Impossible, Send, Stored};
+    use super::*;
+    use ringfort_ring::id::{DiskId, Epoch};
+
+    fn replica(index: u8) -> Replica {
+        Replica { disk: DiskId([index; 16]), joined: Epoch::default() }
+    }
+
+    fn fragment(index: u8) -> Holding {
+        (replica(index), Held::Fragment(index))
+    }
+
+    fn whole(index: u8) -> Holding {
+        (replica(index), Held::Whole)
+    }
+
+    /// The chunk must survive the loss of any one member.
+    fn plan(k: usize, width: u8, down: &[u8]) -> WritePlan<impl Fn(&[Holding]) -> bool> {
+        let members = (0..width).map(|index| Member {
+            replica: replica(index),
+            own: Some(Held::Fragment(index)),
+            is_down: down.contains(&index),
+        });
+        WritePlan::new(members.collect(), move |held: &[Holding]| {
+            (0..width).all(|lost| {
+                let mut left = held.iter().filter(|it| it.0 != replica(lost));
+                left.clone().count() >= k || left.any(|it| it.1 == Held::Whole)
+            })
+        })
+    }
+
+    #[test]
+    fn spare_parity_makes_whole_copies_needless() {
+        assert_eq!(plan(4, 6, &[2]).poll(), Send([0, 1, 3, 4, 5].map(fragment).into()));
+    }
+
+    #[test]
+    fn members_that_are_down_cost_two_whole_copies_and_no_wait() {
+        let mut plan = plan(4, 6, &[0, 5]);
+        let sent = [&[1, 2, 3, 4].map(fragment)[..], &[whole(1), whole(2)]].concat();
+        assert_eq!(plan.poll(), Send(sent.clone()));
+        for holding in sent {
+            assert_eq!(plan.poll(), Send(Vec::new()));
+            plan.handle_answer(holding, true);
+        }
+        assert_eq!(plan.poll(), Stored);
+        assert_eq!(Vec::from_iter(plan.missed()), [0, 5].map(replica));
+    }
+
+    #[test]
+    fn only_a_member_that_is_slower_than_the_others_is_replaced() {
+        let mut plan = plan(2, 3, &[]);
+        plan.poll();
+        plan.handle_silence();
+        for index in [0, 1] {
+            plan.handle_answer(fragment(index), true);
+            assert_eq!(plan.poll(), Send(Vec::new()));
+        }
+        plan.handle_silence();
+        assert_eq!(plan.poll(), Send(vec![whole(0), whole(1)]));
+        plan.handle_answer(fragment(2), true);
+        assert_eq!(plan.poll(), Stored);
+    }
+
+    #[test]
+    fn a_member_that_seems_down_is_tried_before_giving_up() {
+        let mut plan = plan(2, 3, &[2]);
+        plan.poll();
+        plan.handle_answer(whole(0), false);
+        assert_eq!(plan.poll(), Send(vec![fragment(2), whole(2)]));
+        plan.handle_answer(whole(2), false);
+        assert_eq!(plan.poll(), Impossible);
+    }
+}

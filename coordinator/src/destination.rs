@@ -1,0 +1,86 @@
+//! Where a new chunk goes. Its id decides that, so placing a chunk means drawing an id.
+
+use super::Coordinator;
+use super::view::{ClusterView, Place};
+use ringfort_ring::class::ClassName;
+use ringfort_ring::code::Code;
+use ringfort_ring::layout::Layout;
+use ringfort_ring::piece::{Piece, PieceId};
+use ringfort_ring::pool::{ChunkHome, PoolState};
+use ringfort_types::fragment::Geometry;
+use ringfort_types::id::ChunkId;
+use std::sync::Arc;
+
+/// A shorter chunk stays whole: its fragments would cost more in requests and records than they save.
+const CODED_MIN_BYTES: usize = 64 * 1024;
+/// How many random ids to try for a chunk, to find one whose members are serving.
+const DRAWS_MAX: usize = 64;
+
+/// What decides where a chunk belongs.
+#[derive(Clone, Copy)]
+pub(super) struct ChunkSpec {
+    /// `None` is `STANDARD`.
+    pub(super) class: Option<ClassName>,
+    pub(super) is_sealed: bool,
+    /// As stored.
+    pub(super) len: u32,
+}
+
+impl Coordinator {
+    /// Whether a class is stored differently from `STANDARD`. Even its small bodies then go into chunks.
+    pub(super) fn has_own_home(&self, class: Option<ClassName>) -> bool {
+        class.is_some() && self.layout().is_some_and(|it| it.home_for(class) != it.home_for(None))
+    }
+
+    /// An id whose partition can take the chunk now, if there is one. A large body has chunks in many partitions, and must not
+    /// need them all.
+    pub(super) fn draw_chunk_id(&self, spec: ChunkSpec) -> ChunkId {
+        let draw = || self.chunk_id(spec, self.environment().random_id());
+        let mut drawn = std::iter::repeat_with(draw).take(DRAWS_MAX);
+        drawn.find(|id| self.can_store(*id)).unwrap_or_else(draw)
+    }
+
+    /// Turns random bytes into an id where such chunks belong now.
+    pub(super) fn chunk_id(&self, spec: ChunkSpec, random: [u8; 16]) -> ChunkId {
+        let standard = ChunkId(ChunkHome::Standard.chunk_id(random));
+        let Some(layout) = self.layout() else {
+            return standard;
+        };
+        let id = ChunkId(layout.home_for(spec.class).chunk_id(random));
+        let Some((code, piece)) = code_of(&layout, id).zip(PieceId::parse(id.0)) else {
+            return id;
+        };
+        let coded_min = CODED_MIN_BYTES.min(self.inner.options.chunk_bytes / 2);
+        if !spec.is_sealed {
+            // Pieces travel outside TLS. This is a chunk list, or a part of an upload that began before sealing.
+            standard
+        } else if (spec.len as usize) < coded_min || Geometry::new(spec.len, code.k()).is_none() {
+            ChunkId(piece.with(Piece::Small).to_bytes())
+        } else {
+            id
+        }
+    }
+
+    /// Whether enough members of the chunk's partition are serving.
+    pub(super) fn can_store(&self, id: ChunkId) -> bool {
+        let place = self.view().and_then(|view| view.place_new_chunk(id));
+        place.is_some_and(|place| match place.slots() {
+            Some(slots) => self.can_store_pieces(&place, &slots),
+            None => self.inner.health.has_quorum(&place),
+        })
+    }
+}
+
+impl ClusterView {
+    /// `None` if the chunk's pool is dropped, or about to be.
+    pub(super) fn place_new_chunk(self: &Arc<Self>, id: ChunkId) -> Option<Place> {
+        let is_closed = self.layout.pool_of_chunk(id.0).is_some_and(|pool| pool.state == PoolState::Closed);
+        self.place_chunk(id).filter(|_| !is_closed)
+    }
+}
+
+/// The code that cuts a chunk into fragments. `None` if it is replicated, or small.
+pub(super) fn code_of(layout: &Layout, id: ChunkId) -> Option<Code> {
+    PieceId::parse(id.0).filter(|id| id.piece() == Piece::Whole)?;
+    layout.code_of(layout.chunk_placement().partition_of(id.0))
+}

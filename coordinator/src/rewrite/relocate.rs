@@ -1,0 +1,126 @@
+//! Finds bodies that are not where a new write would put them, and copies their ciphertext there. It needs no key.
+
+use crate::destination::{ChunkSpec, code_of};
+use crate::{Body, BucketRef, Coordinator, ReadError, WriteError};
+use bytes::Bytes;
+use ringfort_ring::class::ClassName;
+use ringfort_ring::layout::Layout;
+use ringfort_ring::pool::ChunkHome;
+use ringfort_types::id::ChunkId;
+use ringfort_types::labels;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef, ObjectHead};
+use ringfort_types::sealed::{ChunkSeal, Salt};
+use ringfort_wire::seal::mac;
+use tokio::sync::SemaphorePermit;
+
+pub(crate) const COPYING_BYTES_MAX: usize = 3 * ChunkRef::MAX_BYTES as usize;
+
+/// What moving a body would change.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Relocation {
+    /// How it is stored: `inline`, `3 replicas` or `4+2`.
+    pub from: String,
+    /// How it would be stored.
+    pub to: String,
+    /// Its bytes on all disks together.
+    pub disk_bytes_before: u64,
+    /// The same afterwards.
+    pub disk_bytes_after: u64,
+}
+
+impl Coordinator {
+    /// `None` if a version's body is where its storage class keeps new ones. Chunks never move back into a row.
+    ///
+    /// # Errors
+    /// If the cluster has not formed, or the chunk list cannot be read.
+    pub async fn plan_relocation(&self, bucket: BucketRef, head: &ObjectHead) -> Result<Option<Relocation>, ReadError> {
+        let layout = self.layout().ok_or_else(|| ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned()))?;
+        let class = labels::storage_class(&head.extensions).and_then(ClassName::parse);
+        let new_id = |len| self.chunk_id(ChunkSpec { class, is_sealed: true, len }, [0; 16]);
+        if head.body.is_inline() {
+            let inline_max = if self.has_own_home(class) { 0 } else { self.inline_max_of(bucket) };
+            let len = u32::try_from(head.size).unwrap_or(u32::MAX);
+            return Ok((len as usize > inline_max).then(|| Relocation {
+                from: "inline".to_owned(),
+                to: describe(&layout, new_id(len)),
+                disk_bytes_before: head.size * u64::from(layout.replicas),
+                disk_bytes_after: disk_bytes(&layout, new_id(len), len),
+            }));
+        }
+        let (chunks, home) = (self.data_chunks(&head.body, head.size).await?, layout.home_for(class));
+        let misplaced = chunks.iter().find(|it| ChunkHome::of_chunk(it.id.0) != home);
+        Ok(misplaced.map(|first| Relocation {
+            from: describe(&layout, first.id),
+            to: describe(&layout, new_id(first.len)),
+            disk_bytes_before: chunks.iter().map(|it| disk_bytes(&layout, it.id, it.len)).sum(),
+            disk_bytes_after: chunks.iter().map(|it| disk_bytes(&layout, new_id(it.len), it.len)).sum(),
+        }))
+    }
+
+    /// Copies a sealed body into new chunks of `owner`, in the storage class of `head`. `inline` came with its state.
+    ///
+    /// # Errors
+    /// If a chunk could not be read or stored.
+    pub async fn copy_sealed<E: From<ReadError> + From<WriteError>>(&self, head: &ObjectHead, inline: Bytes, owner: ChunkOwner) -> Result<Body, E> {
+        let mut writer = self.body_writer(owner, 0, None).in_class(labels::storage_class(&head.extensions));
+        if head.body.is_inline() {
+            let (digest, frames) = inline_as_chunk(head, &inline)
+                .ok_or_else(|| ReadError::Corrupt("the inline body is shorter than its head says".to_owned()))?;
+            writer.push_sealed(digest, frames).await?;
+        }
+        let list = self.body_list(&head.body).await?;
+        for chunk in list.chunks {
+            let _room = self.room_to_copy(chunk).await;
+            let data = self.read_chunk(chunk, 0..chunk.len).await?;
+            writer.push_sealed(chunk.digest, data).await?;
+        }
+        Ok(writer.finish().await?)
+    }
+
+    /// Reads every chunk of a body, and checks it against its digest.
+    ///
+    /// # Errors
+    /// As [`Self::read_chunk`] and [`Self::data_chunks`].
+    pub async fn read_back_chunks(&self, head: &ObjectHead) -> Result<(), ReadError> {
+        for chunk in self.data_chunks(&head.body, head.size).await? {
+            let _room = self.room_to_copy(chunk).await;
+            self.read_chunk(chunk, 0..chunk.len).await?;
+        }
+        Ok(())
+    }
+
+    async fn room_to_copy(&self, chunk: ChunkRef) -> SemaphorePermit<'_> {
+        let room = self.inner.copying.acquire_many(chunk.len.min(ChunkRef::MAX_BYTES));
+        room.await.expect("the semaphore is never closed")
+    }
+}
+
+/// A sealed inline body has the same frames as a chunk. Only its salt moves into a digest.
+fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Option<([u8; 32], Bytes)> {
+    let (salt, frames): (&Salt, _) = inline.split_first_chunk()?;
+    let seal = ChunkSeal {
+        salt: *salt,
+        mac: mac(salt, frames),
+        plain_len: head.size.try_into().ok()?,
+        mac_fragments: 0,
+    };
+    (inline.len() as u64 == head.inline_len()).then(|| (seal.to_digest(), inline.slice_ref(frames)))
+}
+
+fn describe(layout: &Layout, id: ChunkId) -> String {
+    let partition = layout.chunk_placement().partition_of(id.0);
+    match (layout.code_of(partition), layout.replicas_wanted(partition)) {
+        (Some(code), _) => code.to_string(),
+        (None, 1) => "1 replica".to_owned(),
+        (None, replicas) => format!("{replicas} replicas"),
+    }
+}
+
+fn disk_bytes(layout: &Layout, id: ChunkId, len: u32) -> u64 {
+    let (partition, len) = (layout.chunk_placement().partition_of(id.0), u64::from(len));
+    match (code_of(layout, id), layout.code_of(partition)) {
+        (Some(code), _) => len * code.width() as u64 / code.k() as u64,
+        (None, Some(code)) => len * (code.m() as u64 + 1),
+        (None, None) => len * u64::from(layout.replicas_wanted(partition)),
+    }
+}
