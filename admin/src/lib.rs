@@ -22,6 +22,7 @@ pub mod policy;
 pub mod quota;
 pub mod rate_limit;
 pub mod recovery;
+pub mod relocation;
 pub mod rewrite;
 pub mod rights;
 pub mod role;

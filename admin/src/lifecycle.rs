@@ -45,6 +45,24 @@ pub struct LifecycleRule {
     pub older_kept: Option<u32>,
     /// Uploads are aborted after so many days.
     pub abort_days: Option<u32>,
+    /// Its changes of storage class.
+    #[serde(default)]
+    pub transitions: Vec<LifecycleTransition>,
+}
+
+/// A change of storage class.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct LifecycleTransition {
+    /// The new class.
+    pub class: String,
+    /// Whether it is for older versions, and not for the newest.
+    pub is_noncurrent: bool,
+    /// They move after so many days.
+    pub days: Option<u32>,
+    /// They move from this time on, in milliseconds since 1970.
+    pub from_ms: Option<u64>,
+    /// How many older versions stay anyway.
+    pub kept: Option<u32>,
 }
 
 /// Where a preview continues.
@@ -74,7 +92,7 @@ pub struct PreviewGroup {
     pub at_ms: Option<u64>,
     /// The rule's id.
     pub rule: String,
-    /// `object`, `older-version`, `delete-marker` or `upload`.
+    /// `object`, `older-version`, `delete-marker` or `upload` for a removal, or `transition to CLASS`.
     pub what: String,
     /// How many.
     pub count: u64,

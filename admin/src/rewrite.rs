@@ -1,4 +1,4 @@
-//! Rewrites, which rewrap or encrypt the existing objects of a bucket in the background.
+//! Rewrites, which rewrap, encrypt or move the existing objects of a bucket in the background.
 
 use crate::client::{AdminClient, AdminError, segment};
 use http::Method;
@@ -8,7 +8,7 @@ use utoipa::ToSchema;
 /// `GET` lists rewrites, `POST` starts them, and `DELETE` with a bucket's name cancels one.
 pub const REWRITES_PATH: &str = "/admin/v1/rewrites";
 
-/// What a rewrite does. Objects with SSE-C stay as they are.
+/// What a rewrite does. Only `relocate` changes objects with SSE-C.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 pub enum RewriteKind {
@@ -18,6 +18,8 @@ pub enum RewriteKind {
     Encrypt,
     /// Also encrypts the others again, under the bucket's default if it has one.
     Reencrypt,
+    /// Moves bodies to where their storage class keeps new ones.
+    Relocate,
 }
 
 /// How far a rewrite is.
@@ -40,7 +42,7 @@ pub enum RewriteState {
 pub struct StartRewrite {
     /// What to do.
     pub action: RewriteKind,
-    /// The bucket. Only `rewrap` may leave it out, which means all.
+    /// The bucket. Only `rewrap` and `relocate` may leave it out, which means all.
     pub bucket: Option<String>,
 }
 

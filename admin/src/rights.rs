@@ -47,7 +47,7 @@ rights! {
     ManageOperators,
     /// Create and revoke join tokens.
     ManageJoinTokens,
-    /// Manage encryption keys.
+    /// Manage encryption keys, and rewrite stored objects.
     ManageKms,
     /// Export metadata, secrets included.
     Backup,

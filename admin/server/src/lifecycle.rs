@@ -8,12 +8,12 @@ use crate::policy::allows;
 use axum::Json;
 use axum::extract::{Path, State};
 use ringfort_admin::lifecycle::{
-    LifecycleRule, LifecycleRules, PreviewGroup, PreviewPage, PreviewRequest,
+    LifecycleRule, LifecycleRules, LifecycleTransition, PreviewGroup, PreviewPage, PreviewRequest,
 };
 use ringfort_admin::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
-use ringfort_s3::lifecycle::{Expiration, Lifecycle, LifecycleDay, Rule, TransitionMinimumSize};
+use ringfort_s3::lifecycle::{Expiration, Lifecycle, LifecycleDay, Rule, Transition, TransitionMinimumSize, TransitionTime};
 use ringfort_s3::xml::lifecycle::read_lifecycle;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -113,12 +113,15 @@ fn parse_draft(
 
 /// The count and bytes of what is removed, grouped by time and rule.
 #[derive(Default)]
-struct Groups(BTreeMap<(Option<u64>, String, ExpiryKind), (u64, u64)>);
+struct Groups(BTreeMap<GroupKey, (u64, u64)>);
+
+/// The time, the rule, what it does, and the new class.
+type GroupKey = (Option<u64>, String, ExpiryKind, Option<String>);
 
 impl Groups {
     fn add(&mut self, found: ExpiryCandidate, now_ms: u64) {
         let at_ms = Some(found.at_ms).filter(|at_ms| *at_ms > now_ms);
-        let group = (at_ms, found.rule, found.what);
+        let group = (at_ms, found.rule, found.what, found.transition.map(|it| it.class));
         let (count, bytes) = self.0.entry(group).or_default();
         *count += 1;
         *bytes = bytes.saturating_add(found.bytes);
@@ -127,10 +130,10 @@ impl Groups {
     fn finish(self) -> Vec<PreviewGroup> {
         let groups = self.0.into_iter();
         groups
-            .map(|((at_ms, rule, what), (count, bytes))| PreviewGroup {
+            .map(|((at_ms, rule, what, class), (count, bytes))| PreviewGroup {
                 at_ms,
                 rule,
-                what: what.name().to_owned(),
+                what: class.map_or(what.name().to_owned(), |class| format!("{} to {class}", what.name())),
                 count,
                 bytes,
             })
@@ -159,5 +162,15 @@ fn to_info(rule: &Rule) -> LifecycleRule {
         older_days: rule.older.map(|older| older.days),
         older_kept: rule.older.and_then(|older| older.newer),
         abort_days: rule.abort_days,
+transitions: rule.transitions.iter().map(transition_info).collect(),
     }
+}
+
+fn transition_info(transition: &Transition) -> LifecycleTransition {
+    let (days, from_ms, kept) = match transition.time {
+        TransitionTime::Days(days) => (Some(days), None, None),
+        TransitionTime::From(time_ms) => (None, Some(time_ms), None),
+        TransitionTime::Noncurrent { days, newer } => (Some(days), None, newer),
+    };
+    LifecycleTransition { class: transition.class.clone(), is_noncurrent: transition.is_noncurrent(), days, from_ms, kept }
 }

@@ -8,9 +8,10 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use futures_util::TryStreamExt as _;
 use ringfort_admin::key_usage::{KeyUsagePage, KeyUsageRequest};
+use ringfort_admin::relocation::{RelocationPage, RelocationRequest};
 use ringfort_admin::rewrite::{RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite};
 use ringfort_catalog::{Bucket, CatalogError, RewriteAction, RewriteJob};
-use ringfort_objects::rewrite::key_usage_page;
+use ringfort_objects::rewrite::{key_usage_page, relocation_page};
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_s3::names::BucketName;
 
@@ -25,7 +26,7 @@ pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<Rewrite
     }))
 }
 
-/// Starts to rewrap or encrypt existing objects.
+/// Starts to rewrap, encrypt or relocate existing objects.
 #[utoipa::path(post, path = "/admin/v1/rewrites", request_body = StartRewrite,
     responses((status = 200, body = RewriteList)))]
 pub(crate) async fn start(
@@ -38,15 +39,16 @@ pub(crate) async fn start(
         RewriteKind::Rewrap => RewriteAction::Rewrap,
         RewriteKind::Encrypt => RewriteAction::Encrypt,
         RewriteKind::Reencrypt => RewriteAction::Reencrypt,
+RewriteKind::Relocate => RewriteAction::Relocate,
     };
     let names: Vec<BucketName> = match &request.bucket {
         Some(name) => vec![parse(name)?],
-        None if action == RewriteAction::Rewrap => {
+        None if !action.encrypts() => {
             catalog.bucket_names("", None).try_collect().await?
         }
         None => return Err(CatalogError::Invalid("name the bucket to encrypt".to_owned()).into()),
     };
-    catalog.kms().refresh().await.map_err(CatalogError::Kms)?;
+if action != RewriteAction::Relocate { catalog.kms().refresh().await.map_err(CatalogError::Kms)?; }
     let (mut started, mut busy) = (RewriteList::default(), Vec::new());
     for name in &names {
         let bucket = match catalog.bucket_fresh(name).await? {
@@ -65,7 +67,7 @@ pub(crate) async fn start(
             &format!("{action:?}"),
         );
         started.rewrites.push(describe(&state, job));
-        if action != RewriteAction::Rewrap {
+        if action.encrypts() {
             started.warnings.extend(warning(&bucket).map(str::to_owned));
         }
     }
@@ -112,6 +114,16 @@ pub(crate) async fn key_usage(
     Ok(Json(key_usage_page(&state.catalog, &request).await?))
 }
 
+/// Counts a page of the versions that a relocation would move.
+#[utoipa::path(post, path = "/admin/v1/relocation-preview", request_body = RelocationRequest,
+    responses((status = 200, body = RelocationPage)))]
+pub(crate) async fn preview_relocation(
+    State(state): State<AdminState>,
+    JsonBody(request): JsonBody<RelocationRequest>,
+) -> Result<Json<RelocationPage>, ApiError> {
+    Ok(Json(Box::pin(relocation_page(&state.catalog, &request)).await?))
+}
+
 /// What may surprise an operator who encrypts this bucket.
 fn warning(bucket: &Bucket) -> Option<&'static str> {
     let setting = bucket.settings.encryption.as_deref();
@@ -148,6 +160,7 @@ fn describe(state: &AdminState, job: RewriteJob) -> RewriteInfo {
             RewriteAction::Rewrap => RewriteKind::Rewrap,
             RewriteAction::Encrypt => RewriteKind::Encrypt,
             RewriteAction::Reencrypt => RewriteKind::Reencrypt,
+RewriteAction::Relocate => RewriteKind::Relocate,
         },
         state: if job.is_done && progress.failed > 0 {
             RewriteState::Failed

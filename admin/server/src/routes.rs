@@ -76,6 +76,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), routes!(rewrite::list))
         .add(Operator(Right::ManageKms), routes!(rewrite::start))
         .add(Operator(Right::ManageKms), routes!(rewrite::cancel))
+        .add(Operator(Right::ManageKms), routes!(rewrite::preview_relocation))
         .add(Operator(Right::ManageKms), routes!(rewrite::key_usage))
 
         .add(Operator(Right::ReadCluster), routes!(import::list))

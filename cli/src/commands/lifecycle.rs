@@ -4,7 +4,7 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, moment, print_json, print_table};
 use crate::failure::Failure;
 use clap::Args;
-use ringfort_admin::lifecycle::{LifecycleRule, LifecycleRules, PreviewGroup};
+use ringfort_admin::lifecycle::{LifecycleRule, LifecycleRules, LifecycleTransition, PreviewGroup};
 use serde::Serialize;
 use std::collections::BTreeMap;
 
@@ -13,7 +13,7 @@ use std::collections::BTreeMap;
 pub(crate) struct LifecycleArgs {
     /// The bucket's name
     name: String,
-    /// Show what the rules will delete, how much, and when. Reads the whole bucket and deletes nothing
+    /// Show what the rules will delete or move, how much, and when. Reads the whole bucket and changes nothing
     #[arg(long)]
     preview: bool,
     #[command(flatten)]
@@ -84,9 +84,10 @@ fn show_rules(args: &LifecycleArgs, rules: &LifecycleRules) -> Result<(), Failur
             status.to_owned(),
             scope_of(rule),
             effect_of(rule),
+Vec::from_iter(rule.transitions.iter().map(describe_transition)).join(", "),
         ]
     });
-    print_table(&["RULE", "STATUS", "FOR", "DELETES"], rows.collect());
+    print_table(&["RULE", "STATUS", "FOR", "DELETES", "MOVES"], rows.collect());
     Ok(())
 }
 
@@ -158,6 +159,15 @@ fn effect_of(rule: &LifecycleRule) -> String {
             .map(|days| format!("unfinished uploads after {days}d")),
     );
     effects.join(", ")
+}
+
+fn describe_transition(transition: &LifecycleTransition) -> String {
+    let what = if transition.is_noncurrent { "older versions" } else { "objects" };
+    let mut words = vec![format!("{what} to {}", transition.class)];
+    words.extend(transition.days.map(|days| format!("after {days}d")));
+    words.extend(transition.from_ms.map(|ms| format!("from {}", moment(ms))));
+    words.extend(transition.kept.map(|kept| format!("except the newest {kept}")));
+    words.join(" ")
 }
 
 #[cfg(test)]

@@ -1,4 +1,4 @@
-//! `ringfort rewrite`: encrypts existing objects, and rewraps their keys. With `--wait`, exit code 1 if any version was skipped.
+//! `ringfort rewrite`: encrypts or moves existing objects, and rewraps their keys. With `--wait`, exit code 1 if any version was skipped.
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::jobs::needs_upgrade;
@@ -7,6 +7,7 @@ use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use ringfort_admin::client::{AdminClient, AdminError};
+use ringfort_admin::relocation::{RelocationPage, RelocationRequest};
 use ringfort_admin::rewrite::{RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
@@ -34,6 +35,16 @@ pub(crate) enum RewriteCommand {
     Rewrap {
         /// Only this bucket [default: all buckets]
         bucket: Option<String>,
+        #[command(flatten)]
+        args: WaitArgs,
+    },
+    /// After a storage class has changed its code, store existing objects as new ones are stored. Needs no encryption key
+    Relocate {
+        /// Only this bucket [default: all buckets]
+        bucket: Option<String>,
+        /// Show what would move, and its disk space before and after. Changes nothing
+        #[arg(long, conflicts_with = "wait")]
+        preview: bool,
         #[command(flatten)]
         args: WaitArgs,
     },
@@ -85,6 +96,14 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
             }),
             args,
         ),
+        RewriteCommand::Relocate { bucket, preview, args } => {
+            if preview {
+                preview_relocation(&args.admin, bucket).await?;
+                return Ok(ExitCode::SUCCESS);
+            }
+            let action = RewriteKind::Relocate;
+            (Some(StartRewrite { action, bucket }), args)
+        }
         RewriteCommand::Status(args) => (None, args),
         RewriteCommand::Cancel { bucket, admin } => {
             let left = admin
@@ -123,6 +142,31 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
     } else {
         ExitCode::SUCCESS
     })
+}
+
+async fn preview_relocation(admin: &AdminArgs, bucket: Option<String>) -> Result<(), Failure> {
+    let (client, mut request) = (admin.client()?, RelocationRequest { bucket, cursor: None });
+    let mut total = client.preview_relocation(&request).await.map_err(needs_upgrade)?;
+    while total.next.is_some() {
+        request.cursor = total.next;
+        let RelocationPage { groups, next } = retry_outages(|| client.preview_relocation(&request)).await?;
+        total.next = next;
+        groups.into_iter().for_each(|group| total.add(group));
+    }
+    if admin.json {
+        return print_json(&total);
+    }
+    if total.groups.is_empty() {
+        anstream::println!("nothing to move: every version is stored as its class says");
+        return Ok(());
+    }
+    let rows = total.groups.into_iter().map(|it| {
+        let mut row = vec![it.bucket, it.from, it.to, it.versions.to_string()];
+        row.extend([it.bytes, it.disk_bytes_before, it.disk_bytes_after].map(bytes));
+        row
+    });
+    print_table(&["BUCKET", "FROM", "TO", "VERSIONS", "SIZE", "ON DISK", "AFTERWARDS"], rows.collect());
+    Ok(())
 }
 
 fn is_unfinished(rewrite: &RewriteInfo) -> bool {

@@ -7,9 +7,8 @@ use super::closed_buckets::{BucketImport, CLOSED};
 use super::error::CatalogError;
 use super::quota::Quota;
 use super::rate_limit::RateLimit;
-use super::record::{BucketPhase, BucketRecord, RecordError, read_extension};
+use super::record::{BucketPhase, BucketRecord, RecordError};
 use super::registers::{CasOutcome, RegisterValue};
-use super::settings::LIFECYCLE;
 use super::sharing::Sharing;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -291,7 +290,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         region: record.region.clone(),
         created_ms: record.created_ms,
         versioning: record.versioning().map_err(corrupt)?,
-        lifecycle: read_extension(&record.extensions, LIFECYCLE, "its lifecycle rules")
+        lifecycle: record.lifecycle()
             .map_err(corrupt)?
             .map(Arc::new),
         settings: BucketSettings::decode(&record.extensions).map_err(|(setting, error)| {

@@ -17,7 +17,7 @@ const ACTIVE: &str = "rewrite/";
 const FINISHED: &str = "rewritten/";
 const ATTEMPTS_MAX: usize = 8;
 
-/// What a rewrite does. Versions with SSE-C stay as they are. The order of the variants is on disk.
+/// What a rewrite does. Only `Relocate` changes versions with SSE-C. The order of the variants is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum RewriteAction {
     /// Wraps each data key under the current generation of its key. No chunk moves.
@@ -26,6 +26,16 @@ pub enum RewriteAction {
     Encrypt,
     /// Also gives encrypted versions a fresh data key: under the bucket's default, or else under the key that they have.
     Reencrypt,
+    /// Moves bodies to where their storage class keeps new ones. It needs no key.
+    Relocate,
+}
+
+impl RewriteAction {
+    /// Whether it seals bodies under the bucket's default encryption.
+    #[must_use]
+    pub const fn encrypts(self) -> bool {
+        matches!(self, Self::Encrypt | Self::Reencrypt)
+    }
 }
 
 /// A rewrite of one bucket.

@@ -2,14 +2,27 @@
 
 use super::bucket_register::{raising, register_name};
 use super::buckets::{ATTEMPTS_MAX, Bucket};
-use super::record::BucketRecord;
+use super::record::{BucketRecord, RecordError, read_extension};
 use super::registers::CasOutcome;
 use super::{Catalog, CatalogError};
-use ringfort_s3::lifecycle::Lifecycle;
+use ringfort_s3::lifecycle::{Lifecycle, Transition};
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 
-pub(crate) const LIFECYCLE: Extension<Lifecycle> = Extension::new(ExtensionTag::LIFECYCLE);
+const LIFECYCLE: Extension<Lifecycle> = Extension::new(ExtensionTag::LIFECYCLE);
+const TRANSITIONS: Extension<Vec<Vec<Transition>>> = Extension::new(ExtensionTag::LIFECYCLE_TRANSITIONS);
+
+impl BucketRecord {
+    pub(crate) fn lifecycle(&self) -> Result<Option<Lifecycle>, RecordError> {
+        let mut lifecycle = read_extension(&self.extensions, LIFECYCLE, "its lifecycle rules")?;
+        let transitions = read_extension(&self.extensions, TRANSITIONS, "its transitions")?;
+        let rules = lifecycle.iter_mut().flat_map(|it| &mut it.rules);
+        for (rule, transitions) in rules.zip(transitions.unwrap_or_default()) {
+            rule.transitions = transitions;
+        }
+        Ok(lifecycle)
+    }
+}
 
 impl Catalog {
     /// Whether an extension may be stored, that is, whether every process in the cluster can read it.
@@ -30,12 +43,16 @@ impl Catalog {
         tag: ExtensionTag,
         encoded: Option<Vec<u8>>,
     ) -> Result<(), CatalogError> {
+        self.set_settings(bucket, &[(tag, encoded)]).await
+    }
+
+    async fn set_settings(&self, bucket: &Bucket, settings: &[(ExtensionTag, Option<Vec<u8>>)]) -> Result<(), CatalogError> {
         self.change_rules(bucket, |record| {
-            if record.extensions.bytes(tag) == encoded.as_deref() {
+            if settings.iter().all(|(tag, encoded)| record.extensions.bytes(*tag) == encoded.as_deref()) {
                 return Ok(None);
             }
             let mut next = raising(record);
-            next.extensions.set_bytes(tag, encoded.clone());
+            for (tag, encoded) in settings { next.extensions.set_bytes(*tag, encoded.clone()); }
             Ok(Some(next))
         })
         .await
@@ -50,7 +67,9 @@ impl Catalog {
         bucket: &Bucket,
         rules: Option<&Lifecycle>,
     ) -> Result<(), CatalogError> {
-        self.set_setting(bucket, ExtensionTag::LIFECYCLE, rules.map(encode))
+        let transitions = rules.and_then(Lifecycle::encode_transitions);
+let settings = [(ExtensionTag::LIFECYCLE, rules.map(encode)), (ExtensionTag::LIFECYCLE_TRANSITIONS, transitions)];
+self.set_settings(bucket, &settings)
             .await
     }
 

@@ -87,9 +87,9 @@ impl ObjectHandle<'_> {
             head,
             inline.clone(),
             range.clone(),
-            key,
+            key.clone(),
         );
-        let mut body = self.resumable(head, range, body);
+        let mut body = self.resumable(head, key, range, body);
         Ok(match body.next().await.transpose()? {
             Some(first) => Box::pin(stream::iter([Ok(first)]).chain(body)),
             None => Box::pin(stream::empty()),

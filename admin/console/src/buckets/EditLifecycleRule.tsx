@@ -8,7 +8,7 @@ import { PairsField } from "../ui/PairsField";
 import { Notice } from "../ui/status";
 import { LifecyclePreview } from "./LifecyclePreview";
 
-const readForm = (values: FormValues): LifecycleRule => ({
+const readForm = (values: FormValues, stored?: LifecycleRule): LifecycleRule => ({
   id: values.text("id"),
   isEnabled: values.has("isEnabled"),
   prefix: values.text("prefix"),
@@ -21,6 +21,7 @@ const readForm = (values: FormValues): LifecycleRule => ({
   olderDays: values.text("olderDays"),
   olderKept: values.text("olderKept"),
   abortDays: values.text("abortDays"),
+  transitions: stored?.transitions ?? [],
 });
 
 interface Props {
@@ -68,7 +69,7 @@ export function EditLifecycleRule({ bucket, stored, rule = stored }: Props) {
     <FormDialog
       title="Lifecycle rule"
       submit="Preview"
-      onSubmit={async (values) => openDialog(<Review bucket={bucket} stored={stored} rule={readForm(values)} />)}
+      onSubmit={async (values) => openDialog(<Review bucket={bucket} stored={stored} rule={readForm(values, rule)} />)}
     >
       <div className="fields">
         <Field label="Name" name="id" isRequired autoFocus defaultValue={rule?.id} />

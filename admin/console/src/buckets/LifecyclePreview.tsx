@@ -13,6 +13,11 @@ const SCAN_MS = 4000;
 
 const idOf = (group: Group) => `${group.at_ms} ${group.what} ${group.rule}`;
 
+function describe(group: Group): string {
+  const [noun = "", ...destination] = group.what.split(" ");
+  return [count(group.count, noun.replace("-", " ")), ...destination].join(" ");
+}
+
 async function scan(name: string, document: string | undefined, start: string | null, signal: AbortSignal) {
   const deadline = performance.now() + SCAN_MS;
   const groups: Group[] = [];
@@ -68,12 +73,12 @@ export function LifecyclePreview({ bucket, document }: { bucket: string; documen
             <p className="muted">Nothing matches.</p>
           ) : (
             <Table
-              label="Planned deletions"
+              label="Planned changes"
               rows={groups}
               rowKey={idOf}
               columns={[
                 { title: "When", cell: ({ at_ms }) => (at_ms ? dateTime(at_ms) : <Badge tone="warn">Due now</Badge>) },
-                { title: "What", cell: (group) => count(group.count, group.what.replace("-", " ")) },
+                { title: "What", cell: describe },
                 { title: "Rule", isWideOnly: true, cell: ({ rule }) => <bdi>{rule}</bdi> },
                 { title: "Size", kind: "number", cell: (group) => bytes(group.bytes) },
               ]}

@@ -56,6 +56,7 @@ export function LifecycleTab({ bucket }: { bucket: string }) {
                   },
                   { title: "Applies to", cell: (rule) => <bdi>{scope(rule)}</bdi> },
                   { title: "Deletes", cell: effect },
+                  ...(rules.some(moves) ? [{ title: "Moves", cell: moves }] : []),
                   {
                     title: "Actions",
                     kind: "controls",
@@ -73,7 +74,7 @@ export function LifecycleTab({ bucket }: { bucket: string }) {
         </Loaded>
       </Card>
       {setting.data?.some((rule) => rule.isEnabled) && (
-        <Card title="Preview" summary="What these rules will delete, of what is stored now.">
+        <Card title="Preview" summary="What these rules will delete or move, of what is stored now.">
           <LifecyclePreview bucket={bucket} />
         </Card>
       )}
@@ -105,4 +106,13 @@ function effect(rule: LifecycleRule): string {
     after("unfinished uploads", rule.abortDays),
   ];
   return capitalize(parts.filter(Boolean).join(", "));
+}
+
+function moves({ transitions }: LifecycleRule): string {
+  const parts = transitions.map((it) => {
+    const days = Number(it.Days || it.NoncurrentDays);
+    const when = it.Date ? `from ${it.Date.slice(0, 10)}` : `after ${count(days, "day")}`;
+    return `${it.NoncurrentDays ? "older versions" : "objects"} to ${it.StorageClass} ${when}`;
+  });
+  return capitalize(parts.join(", "));
 }

@@ -14,7 +14,7 @@ export function Rewrites() {
   if (error) return <Failure error={error} />;
   if (!data?.rewrites.length) return null;
   return (
-    <Card title="Rewrites" summary="Stored objects are encrypted, or moved to a new key.">
+    <Card title="Rewrites" summary="Stored objects are encrypted, or moved to a new key or code.">
       <Table
         label="Rewrites"
         rows={data.rewrites}

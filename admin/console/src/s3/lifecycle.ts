@@ -2,6 +2,14 @@ import { readTags, tagElements } from "./object";
 import { xmlSetting } from "./settings";
 import { all, text, writeXml, type XmlTree } from "./xml";
 
+const readTransition = (transition: Element) => ({
+  Days: text(transition, "Days"),
+  Date: text(transition, "Date"),
+  NoncurrentDays: text(transition, "NoncurrentDays"),
+  NewerNoncurrentVersions: text(transition, "NewerNoncurrentVersions"),
+  StorageClass: text(transition, "StorageClass"),
+});
+
 /** Numbers stay text, as in the document and the form. Empty means "not set". */
 const readRule = (rule: Element) => ({
   id: text(rule, "ID"),
@@ -13,9 +21,10 @@ const readRule = (rule: Element) => ({
   expireDays: text(rule, "Expiration > Days"),
   expireDate: text(rule, "Expiration > Date").slice(0, 10),
   removesMarkers: text(rule, "ExpiredObjectDeleteMarker") === "true",
-  olderDays: text(rule, "NoncurrentDays"),
-  olderKept: text(rule, "NewerNoncurrentVersions"),
+  olderDays: text(rule, "NoncurrentVersionExpiration > NoncurrentDays"),
+  olderKept: text(rule, "NoncurrentVersionExpiration > NewerNoncurrentVersions"),
   abortDays: text(rule, "DaysAfterInitiation"),
+  transitions: all(rule, "Transition, NoncurrentVersionTransition").map(readTransition),
 });
 
 export type LifecycleRule = ReturnType<typeof readRule>;
@@ -34,6 +43,8 @@ function writeRule(rule: LifecycleRule): XmlTree {
     ID: rule.id,
     Status: rule.isEnabled ? "Enabled" : "Disabled",
     Filter: Object.values(filter).flat().length > 1 ? { And: filter } : filter,
+    Transition: rule.transitions.filter((it) => !it.NoncurrentDays).map(withoutEmpty),
+    NoncurrentVersionTransition: rule.transitions.filter((it) => it.NoncurrentDays).map(withoutEmpty),
     Expiration: withoutEmpty({
       Days: rule.expireDays,
       Date: rule.expireDate && `${rule.expireDate}T00:00:00Z`,

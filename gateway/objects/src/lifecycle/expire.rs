@@ -40,16 +40,16 @@ fn is_removable(expiry: Option<ScheduledExpiry<'_>>, lock: &Lock, now_ms: u64) -
 }
 
 impl Expiry<'_> {
-    fn object<'a>(&'a self, key: &'a ObjectKey) -> ObjectHandle<'a> {
+    pub(super) fn object<'a>(&'a self, key: &'a ObjectKey) -> ObjectHandle<'a> {
         self.objects.object(&System, self.bucket, key)
     }
 
-    fn now_ms(&self) -> u64 {
+    pub(super) fn now_ms(&self) -> u64 {
         self.objects.coordinator().environment().now_ms()
     }
 
-    /// Notes what a rule has deleted. `selected`: the version or upload, as a query names it.
-    fn audit(&self, action: &str, rule: Option<&str>, key: &ObjectKey, selected: &str) {
+    /// Notes what a rule has done. `selected`: the version or upload, as a query names it.
+    pub(super) fn audit(&self, action: &str, rule: Option<&str>, key: &ObjectKey, selected: &str) {
         AuditEvent {
             by: &format!("lifecycle rule {}", rule.unwrap_or_default()),
             account: &self.bucket.owner,
@@ -151,7 +151,7 @@ mod tests {
                 days: 1,
                 newer: None,
             }),
-            abort_days: None,
+            abort_days: None, transitions: Vec::new(),
         };
         let expiry = Some(ScheduledExpiry {
             at_ms: 10,

@@ -16,7 +16,8 @@ use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
-use ringfort_s3::names::BucketName;
+use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::ObjectKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -56,7 +57,9 @@ impl LeasedJob for BucketPass<'_> {
     async fn step(&self, (place, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
         let page = self.survey.page(place.clone()).await;
         let page = page.map_err(|error| interrupted(&error.into()))?;
-        let next = page.next.map(|next| next.past(&page.found));
+        // An expiration deals with all versions of its key, but a transition only with one.
+        let judged = if self.survey.lifecycle.has_transitions() { &[] } else { &page.found[..] };
+        let next = page.next.map(|next| next.past(judged));
         self.worker
             .remove_all(&self.survey, page.found, removed)
             .await?;
@@ -214,12 +217,12 @@ impl<'a> Worker<'a> {
             lifecycle: survey.lifecycle,
             day: self.day,
         };
-        let mut keys: BTreeMap<ObjectKey, BTreeSet<ExpiryKind>> = BTreeMap::new();
+        let mut keys: BTreeMap<ObjectKey, Vec<ExpiryCandidate>> = BTreeMap::new();
         for found in found {
-            keys.entry(found.key).or_default().insert(found.what);
+            keys.entry(found.key.clone()).or_default().push(found);
         }
         let mut done = stream::iter(keys)
-            .map(|(key, what)| async move { remove(expiry, &key, &what).await }.boxed())
+            .map(|(key, found)| async move { apply(expiry, &key, &found).await }.boxed())
             .buffer_unordered(KEYS_AT_ONCE);
         let (mut passed_over, mut why, mut failure) = (0_u64, None, None);
         while let Some(result) = done.next().await {
@@ -293,14 +296,32 @@ fn interrupted(failure: &OperationError) -> Interrupted {
     }
 }
 
-async fn remove(
+/// As on S3, a removal comes before a transition, and a transition before a delete marker.
+async fn apply(
     expiry: Expiry<'_>,
     key: &ObjectKey,
-    what: &BTreeSet<ExpiryKind>,
+    found: &[ExpiryCandidate],
 ) -> Result<Removed, OperationError> {
+let what: BTreeSet<ExpiryKind> = found.iter().map(|it| it.what).collect();
     let mut removed = Removed::default();
     if what.contains(&ExpiryKind::OlderVersion) || what.contains(&ExpiryKind::DeleteMarker) {
         removed += expiry.expire_versions(key).await?;
+    }
+    let is_replaced = what.contains(&ExpiryKind::Object) && expiry.bucket.versioning != Versioning::Enabled;
+    let transitions: Vec<_> = found.iter().filter_map(|it| it.transition.as_ref()).filter(|it| !(is_replaced && it.version == VersionId::Null)).collect();
+    for planned in transitions {
+        match expiry.transition(key, planned).await {
+            // A client got in between.
+            Ok(()) | Err(OperationError::Write(WriteError::Conflict)) => {}
+            // A class that is full or down must not hold up expirations.
+            Err(error) => {
+                let why = error.to_log().ok_or(error)?;
+                metrics::lifecycle_failed();
+                tracing::warn!(bucket = expiry.bucket.name.as_str(), %key, %why, "a transition waits until tomorrow");
+                report::error(why);
+                break;
+            }
+        }
     }
     if what.contains(&ExpiryKind::Object) {
         removed += expiry.expire_object(key).await?;
@@ -319,7 +340,6 @@ mod tests {
     use ringfort_coordinator::BucketRef;
     use ringfort_ring::id::Generation;
     use ringfort_s3::ownership::ObjectOwnership;
-    use ringfort_s3::versioning::Versioning;
     use ringfort_types::id::BucketId;
 
     #[test]

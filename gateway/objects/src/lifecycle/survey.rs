@@ -1,5 +1,7 @@
-//! Scans a bucket page by page and reports what the rules will remove, and when.
+//! Scans a bucket page by page and reports what the rules will remove or move, and when.
 
+use super::PlannedTransition;
+use ringfort_s3::names::VersionId;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
@@ -8,7 +10,7 @@ use ringfort_coordinator::{
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::lifecycle::{
-    Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleTarget, ScheduledExpiry,
+    Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleTarget, ScheduledExpiry, VersionAge,
 };
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{ObjectKey, RowKey};
@@ -20,13 +22,14 @@ use serde::{Deserialize, Serialize};
 const PAGE: usize = 1_000;
 const READS_AT_ONCE: usize = 8;
 
-/// What a rule removes.
+/// What a rule removes, or that it changes a storage class.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum ExpiryKind {
     Object,
     OlderVersion,
     DeleteMarker,
     Upload,
+    Transition,
 }
 
 impl ExpiryKind {
@@ -37,11 +40,12 @@ impl ExpiryKind {
             Self::OlderVersion => "older-version",
             Self::DeleteMarker => "delete-marker",
             Self::Upload => "upload",
+Self::Transition => "transition",
         }
     }
 }
 
-/// Something that a rule will remove.
+/// Something that a rule will remove or move.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ExpiryCandidate {
     pub key: ObjectKey,
@@ -49,6 +53,7 @@ pub struct ExpiryCandidate {
     pub bytes: u64,
     pub at_ms: u64,
     pub rule: String,
+    pub transition: Option<PlannedTransition>,
 }
 
 /// A survey's position. Objects come first, then uploads; each kind is scanned by the prefixes that the rules name.
@@ -132,6 +137,8 @@ struct Candidate {
     key: ObjectKey,
     /// Set for an older version.
     id: Option<Ballot>,
+    version: VersionId,
+    class: Option<String>,
     made_ms: u64,
     size: Option<u64>,
     behind: Option<NoncurrentPosition>,
@@ -142,7 +149,7 @@ impl ExpiryScan<'_> {
     pub async fn page(&self, place: ScanCursor) -> Result<Page, ReadError> {
         let has_effect = |rule: &Rule| match place.is_at_uploads {
             true => rule.abort_days.is_some(),
-            false => rule.expiration.is_some() || rule.older.is_some(),
+            false => rule.expiration.is_some() || rule.older.is_some() || !rule.transitions.is_empty(),
         };
         let prefixes = self.lifecycle.prefixes(has_effect);
         let Some(prefix) = prefixes.get(place.prefix) else {
@@ -224,6 +231,8 @@ impl ExpiryScan<'_> {
             Listed::Object { key, summary } => Some(Candidate {
                 key: ObjectKey::parse(key.as_str())?,
                 id: None,
+version: VersionId::Null,
+class: summary.storage_class,
                 made_ms: summary.modified_ms,
                 size: Some(summary.size),
                 behind: None,
@@ -292,7 +301,9 @@ impl ExpiryScan<'_> {
                 key,
                 id: (!is_latest).then_some(version.id),
                 made_ms: version.made_ms,
-                size: object.map(|(summary, _)| summary.size),
+version: VersionId::of(version),
+size: object.as_ref().map(|(summary, _)| summary.size),
+class: object.and_then(|(summary, _)| summary.storage_class),
                 behind: at,
             });
         }
@@ -338,7 +349,7 @@ impl ExpiryScan<'_> {
         &self,
         candidates: Vec<Candidate>,
     ) -> Result<Vec<ExpiryCandidate>, ReadError> {
-        let found: Vec<Option<ExpiryCandidate>> = stream::iter(candidates)
+        let found: Vec<Vec<ExpiryCandidate>> = stream::iter(candidates)
             .map(|candidate| async move { self.evaluate(&candidate).await }.boxed())
             .buffered(READS_AT_ONCE)
             .try_collect()
@@ -347,10 +358,10 @@ impl ExpiryScan<'_> {
     }
 
     /// Reads the tags only if they affect the result.
-    async fn evaluate(&self, candidate: &Candidate) -> Result<Option<ExpiryCandidate>, ReadError> {
+    async fn evaluate(&self, candidate: &Candidate) -> Result<Vec<ExpiryCandidate>, ReadError> {
         let perhaps = self.found(candidate, None);
         let is_marker = candidate.size.is_none();
-        if perhaps.is_none() || is_marker || !self.lifecycle.asks_for_tags(candidate.key.as_str()) {
+        if perhaps.is_empty() || is_marker || !self.lifecycle.asks_for_tags(candidate.key.as_str()) {
             return Ok(perhaps);
         }
         let (reference, key) = (self.bucket.reference, &candidate.key);
@@ -365,10 +376,10 @@ impl ExpiryScan<'_> {
             }
         };
         let head = state.and_then(|state| state.head);
-        Ok(head.and_then(|head| self.found(candidate, Some(&labels::tags(&head.extensions)))))
+        Ok(head.map_or_else(Vec::new, |head| self.found(candidate, Some(&labels::tags(&head.extensions)))))
     }
 
-    fn found(&self, candidate: &Candidate, tags: Option<&Tags>) -> Option<ExpiryCandidate> {
+    fn found(&self, candidate: &Candidate, tags: Option<&Tags>) -> Vec<ExpiryCandidate> {
         let (key, made_ms) = (candidate.key.as_str(), candidate.made_ms);
         let subject = match candidate.size {
             Some(size) => RuleTarget { key, size, tags },
@@ -388,7 +399,26 @@ impl ExpiryScan<'_> {
                 self.lifecycle.lone_marker_expires(self.day, key, made_ms),
             ),
         };
-        self.tell(&candidate.key, what, candidate.size.unwrap_or(0), expiry)
+        let mut found = self.transitions(candidate, subject, expiry);
+        found.extend(self.tell(&candidate.key, what, subject.size, expiry));
+        found
+    }
+
+    /// The transitions of a version until it expires.
+    fn transitions(&self, candidate: &Candidate, subject: RuleTarget<'_>, expiry: Option<ScheduledExpiry<'_>>) -> Vec<ExpiryCandidate> {
+        if candidate.size.is_none() {
+            return Vec::new();
+        }
+        let (made_ms, behind, now_ms) = (candidate.made_ms, candidate.behind, self.coordinator.environment().now_ms());
+        let age = behind.map_or(VersionAge::Current(made_ms), VersionAge::Noncurrent);
+        let end_ms = expiry.map_or(u64::MAX, |it| it.at_ms.max(now_ms));
+        let steps = self.lifecycle.transitions(self.day, subject, candidate.class.as_deref(), age, now_ms);
+        let found = steps.into_iter().filter(|(_, due)| due.at_ms <= end_ms).filter_map(|(class, due)| {
+            let planned = PlannedTransition { class: class.to_owned(), version: candidate.version.clone(), made_ms, behind };
+            let found = self.tell(&candidate.key, ExpiryKind::Transition, subject.size, Some(due))?;
+            Some(ExpiryCandidate { transition: Some(planned), ..found })
+        });
+        found.collect()
     }
 
     fn tell(
@@ -405,6 +435,7 @@ impl ExpiryScan<'_> {
             bytes,
             at_ms: expiry.at_ms,
             rule: expiry.rule.id.clone(),
+transition: None,
         })
     }
 }
@@ -422,6 +453,7 @@ mod tests {
             bytes: 0,
             at_ms: 0,
             rule: String::new(),
+transition: None,
         };
         let within = ScanCursor {
             within: Some(("k".to_owned(), Ballot::ZERO, NoncurrentPosition::newest(0))),

@@ -8,9 +8,11 @@ use crate::{ObjectHandle, ObjectVersion};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryStreamExt as _};
+use ringfort_catalog::Bucket;
+use std::sync::Arc;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{
-    Body, BodyStream, BodySwap, BucketRef, PlacedBody, SwapOutcome, WriteError,
+    Body, BodyStream, BodySwap, ClassChange, PlacedBody, SwapOutcome, WriteError,
 };
 use ringfort_s3::encryption::{EncryptionRequest, ManagedEncryption};
 use ringfort_types::data_key::DataKey;
@@ -24,13 +26,14 @@ const RENEW_EVERY: Duration = Duration::from_secs(15);
 
 /// A version's new body, which is stored but not swapped in. Dropping it deletes its chunks.
 pub struct StagedBody {
-    old: Box<ObjectHead>,
-    new: ObjectHead,
-    inline: Bytes,
-    /// Of the plaintext that was read from the old body.
-    digest: blake3::Hash,
-    body: Body,
-    placed: PlacedBody,
+    pub(super) old: Box<ObjectHead>,
+    pub(super) new: ObjectHead,
+    pub(super) inline: Bytes,
+    /// Of the plaintext that was read from the old body. `None` if ciphertext was copied.
+    pub(super) digest: Option<blake3::Hash>,
+    pub(super) class_change: Option<ClassChange>,
+    pub(super) body: Body,
+    pub(super) placed: PlacedBody,
 }
 
 impl StagedBody {
@@ -60,7 +63,7 @@ impl ObjectHandle<'_> {
         // The swap of an older version cannot carry a body, so even a small one goes into a chunk.
         let stays_inline = version.head.body.is_inline()
             && version.row == row
-            && version.head.size <= coordinator.inline_max() as u64;
+            && version.head.size <= coordinator.inline_max_of(self.bucket.reference) as u64;
         let owner = if stays_inline {
             BodyOwner::Upload(UploadId(coordinator.environment().random_id()))
         } else {
@@ -93,12 +96,15 @@ impl ObjectHandle<'_> {
             old: &staged.old,
             new: &staged.new,
             inline: staged.inline.clone(),
-            class_change: None,
+            class_change: staged.class_change,
         };
         let mut swapped = coordinator.swap_body(bucket, &row, &swap).await;
         if swapped == Err(WriteError::BucketChanged) {
-            bucket = self.current_bucket().await?;
-            swapped = coordinator.swap_body(bucket, &row, &swap).await;
+            let current = self.current_bucket().await?;
+            bucket = current.reference;
+            if swap.class_change.is_none() || current.lifecycle == self.bucket.lifecycle {
+swapped = coordinator.swap_body(bucket, &row, &swap).await;
+}
         }
         if swapped != Ok(SwapOutcome::Swapped) {
             self.abort(staged.new.owner).await;
@@ -123,7 +129,7 @@ impl ObjectHandle<'_> {
         Ok(RewriteOutcome::Rewritten)
     }
 
-    async fn seal_again(
+    pub(super) async fn seal_again(
         &self,
         version: ObjectVersion,
         (from, to): (&BodyCipher, &BodyCipher),
@@ -182,7 +188,8 @@ impl ObjectHandle<'_> {
             old,
             new,
             inline,
-            digest: hasher.finalize(),
+            digest: Some(hasher.finalize()),
+class_change: None,
             body,
             placed,
         })
@@ -190,13 +197,16 @@ impl ObjectHandle<'_> {
 
     /// Reads the new body as a client would, from its manifest alone.
     async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
+        let Some(digest) = staged.digest else {
+return Ok(self.coordinator().read_back_chunks(&staged.new).await?);
+};
         let key = self.data_key_of(&staged.new).await?;
         let mut plaintext = self.plaintext(&staged.new, staged.inline.clone(), key);
         let mut hasher = blake3::Hasher::new();
         while let Some(bytes) = plaintext.try_next().await? {
             hasher.update(&bytes);
         }
-        if hasher.count() != staged.old.size || hasher.finalize() != staged.digest {
+        if hasher.count() != staged.old.size || hasher.finalize() != digest {
             return Err(
                 WriteError::Corrupt("the rewritten body does not read back".to_owned()).into(),
             );
@@ -246,7 +256,7 @@ impl ObjectHandle<'_> {
     async fn renew_until_ended(&self, owner: BodyOwner) {
         loop {
             tokio::time::sleep(RENEW_EVERY).await;
-            let bucket = self.current_bucket().await.unwrap_or(self.bucket.reference);
+            let bucket = self.current_bucket().await.map_or(self.bucket.reference, |it| it.reference);
             match self
                 .coordinator()
                 .renew_rewrite(bucket, &self.row(), owner)
@@ -270,7 +280,7 @@ impl ObjectHandle<'_> {
     }
 
     /// The bucket in its newest generation. A change of its settings must not cost hours of copying.
-    async fn current_bucket(&self) -> Result<BucketRef, OperationError> {
+    async fn current_bucket(&self) -> Result<Arc<Bucket>, OperationError> {
         let found = self
             .objects
             .catalog
@@ -278,8 +288,7 @@ impl ObjectHandle<'_> {
             .boxed()
             .await?;
         let same = found
-            .map(|it| it.reference)
-            .filter(|it| it.id == self.bucket.reference.id);
+            .filter(|it| it.reference.id == self.bucket.reference.id);
         same.ok_or(OperationError::BucketChanged)
     }
 }

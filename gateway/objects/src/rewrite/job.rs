@@ -8,7 +8,7 @@ use crate::{Objects, System};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_catalog::{
-    Bucket, CatalogError, JobClaim, RewriteAction, RewriteJob, RewriteProgress,
+    Bucket, CatalogError, JobClaim, RewriteJob, RewriteProgress,
 };
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
@@ -168,7 +168,7 @@ impl BucketRewrite<'_> {
             list_objects(coordinator, bucket.reference, progress.after.clone(), limit).await?;
         let batch = first_batch(&listed);
         if let Some(first) = batch.first()
-            && self.job.action != RewriteAction::Rewrap
+            && self.job.action.encrypts()
         {
             // Without the default key every version would fail. Wait for it, or for a gateway that has it.
             let object = self.worker.objects.object(&System, &bucket, &first.key);

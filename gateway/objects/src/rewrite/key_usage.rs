@@ -2,8 +2,8 @@
 //!
 //! The caller holds the position. Whatever cannot be read is an error, because an operator may destroy a key that seems unused.
 
-use super::scan::{Position, list_objects, parse_key};
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use super::scan::{Position, decode_cursor, parse_key, read_heads};
+use futures_util::{FutureExt as _, TryStreamExt as _};
 use ringfort_admin::key_usage::{KeyUsage, KeyUsagePage, KeyUsageRequest};
 use ringfort_catalog::{Bucket, Catalog, CatalogError};
 use ringfort_coordinator::{Coordinator, ListQuery, ReadError};
@@ -17,7 +17,6 @@ use ringfort_wire::message::{After, ListWhat};
 use serde::{Deserialize, Serialize};
 
 const PAGE: usize = 500;
-const READS_AT_ONCE: usize = 16;
 
 /// Uploads come first, so that one which is completed meanwhile is not missed.
 #[derive(Serialize, Deserialize)]
@@ -39,7 +38,7 @@ pub async fn key_usage_page(
 ) -> Result<KeyUsagePage, CatalogError> {
     let mut page = KeyUsagePage::default();
     let cursor = match (&request.cursor, &request.bucket) {
-        (Some(text), _) => Some(decode(text)?),
+        (Some(text), _) => Some(decode_cursor(text)?),
         (None, Some(bucket)) => Some((bucket.clone(), Stage::Uploads(After::Start))),
         (None, None) => next_bucket(catalog, None).await?,
     };
@@ -77,17 +76,6 @@ pub async fn key_usage_page(
     };
     page.next = next.map(|cursor| hex::encode(encode(&cursor)));
     Ok(page)
-}
-
-fn decode(text: &str) -> Result<Cursor, CatalogError> {
-    let cursor = hex::decode(text)
-        .ok()
-        .and_then(|bytes| postcard::from_bytes(&bytes).ok());
-    cursor.ok_or_else(|| {
-        CatalogError::Invalid(
-            "the cursor is not valid: send the `next` of the previous page, or none".to_owned(),
-        )
-    })
 }
 
 async fn next_bucket(
@@ -137,24 +125,9 @@ async fn count_versions(
     after: Option<Position>,
     page: &mut KeyUsagePage,
 ) -> Result<Option<Stage>, ReadError> {
-    let (listed, next) = list_objects(coordinator, bucket.reference, after, PAGE).await?;
-    let reads: Vec<_> = listed
-        .iter()
-        .map(|it| {
-            coordinator
-                .read_version(bucket.reference, &it.key, it.version.id)
-                .boxed()
-        })
-        .collect();
-    let mut states = stream::iter(reads).buffered(READS_AT_ONCE).boxed();
-    while let Some(state) = states.try_next().await? {
-        if let Some(head) = state.and_then(|it| it.head) {
-            page.add(KeyUsage {
-                versions: 1,
-                bytes: head.size,
-                ..classify(bucket, head.body.key())?
-            });
-        }
+    let (heads, next) = read_heads(coordinator, bucket.reference, after, PAGE).await?;
+    for head in heads {
+        page.add(KeyUsage { versions: 1, bytes: head.size, ..classify(bucket, head.body.key())? });
     }
     Ok(next.map(|next| Stage::Versions(Some(next))))
 }

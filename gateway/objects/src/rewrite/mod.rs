@@ -1,8 +1,10 @@
-//! Rewraps and encrypts existing versions while clients use them (DESIGN 4.21), and reports what still needs each key.
+//! Rewraps, encrypts and moves existing versions while clients use them (DESIGN 4.21), and reports what still needs each key.
 
 mod body;
 mod job;
 mod key_usage;
+mod preview;
+mod relocate;
 mod resume;
 mod scan;
 mod version;
@@ -10,4 +12,5 @@ mod version;
 pub use body::StagedBody;
 pub use job::run_rewrites;
 pub use key_usage::key_usage_page;
+pub use preview::relocation_page;
 pub use version::RewriteOutcome;

@@ -7,6 +7,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyStream, ReadError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::BucketName;
+use ringfort_types::data_key::{DataKey, StoredKey};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::{BodyOwner, ObjectHead};
 use std::ops::Range;
@@ -18,6 +19,8 @@ struct ResumableRead {
     version: Ballot,
     /// The owner of the chunks that `body` reads.
     owner: BodyOwner,
+    /// A relocation keeps the key, and with SSE-C only the client can unwrap it.
+    data_key: Option<(StoredKey, DataKey)>,
     remaining: Range<u64>,
     body: BodyStream,
 }
@@ -27,6 +30,7 @@ impl ObjectHandle<'_> {
     pub(crate) fn resumable(
         &self,
         head: &ObjectHead,
+        data_key: Option<DataKey>,
         range: Range<u64>,
         body: BodyStream,
     ) -> BodyStream {
@@ -39,6 +43,7 @@ impl ObjectHandle<'_> {
             key: self.key.clone(),
             version: head.version,
             owner: head.owner,
+data_key: head.body.key().cloned().zip(data_key),
             remaining: range,
             body,
         });
@@ -80,7 +85,10 @@ impl ResumableRead {
             return Ok(false);
         };
         let object = self.objects.object(&System, &bucket, &self.key);
-        let key = object.data_key_of(&head).await?;
+        let key = match &self.data_key {
+Some((stored, key)) if head.body.key() == Some(stored) => Some(key.clone()),
+_ => object.data_key_of(&head).await?,
+};
         // A rewrite never turns chunks into an inline body.
         self.body = coordinator.read_body_with_key(
             bucket.reference,

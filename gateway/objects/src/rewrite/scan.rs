@@ -1,5 +1,9 @@
 //! Walks the versions of a bucket. It finds every one that exists throughout.
 
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use ringfort_catalog::CatalogError;
+use ringfort_types::manifest::ObjectHead;
+use serde::de::DeserializeOwned;
 use ringfort_coordinator::{
     AfterVersion, BucketRef, Coordinator, ListedVersion, ReadError, VersionQuery,
 };
@@ -8,6 +12,8 @@ use ringfort_ring::register::versions::Version;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
+
+const READS_AT_ONCE: usize = 16;
 
 /// A walk continues after this version.
 pub(super) type Position = (ObjectKey, Ballot);
@@ -58,6 +64,23 @@ pub(super) async fn list_objects(
         .next
         .map(|(key, id)| parse_key(&key).map(|key| (key, id.unwrap_or(Ballot::ZERO))));
     Ok((objects, next.transpose()?))
+}
+
+/// Like [`list_objects`], with the manifest of each.
+pub(super) async fn read_heads(coordinator: &Coordinator, bucket: BucketRef, after: Option<Position>, limit: usize) -> Result<(Vec<ObjectHead>, Option<Position>), ReadError> {
+    let (listed, next) = list_objects(coordinator, bucket, after, limit).await?;
+    let reads: Vec<_> = listed.iter().map(|it| coordinator.read_version(bucket, &it.key, it.version.id).boxed()).collect();
+    let states: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).boxed().try_collect().await?;
+    let heads = states.into_iter().filter_map(|state| Some(*state?.head?));
+    Ok((heads.collect(), next))
+}
+
+/// Decodes the position that a client of the admin API has kept.
+pub(super) fn decode_cursor<T: DeserializeOwned>(text: &str) -> Result<T, CatalogError> {
+    let cursor = hex::decode(text).ok().and_then(|bytes| postcard::from_bytes(&bytes).ok());
+    cursor.ok_or_else(|| {
+        CatalogError::Invalid("the cursor is not valid: send the `next` of the previous page, or none".to_owned())
+    })
 }
 
 pub(super) fn parse_key(key: &str) -> Result<ObjectKey, ReadError> {

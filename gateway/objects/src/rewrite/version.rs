@@ -62,7 +62,7 @@ impl ObjectHandle<'_> {
         Err(WriteError::Conflict.into())
     }
 
-    async fn find_if_present(
+    pub(crate) async fn find_if_present(
         &self,
         id: &VersionId,
         wants_body: bool,
@@ -80,6 +80,7 @@ impl ObjectHandle<'_> {
     ) -> Result<RewriteOutcome, OperationError> {
         let own = match (action, version.head.body.envelope().is_some()) {
             (RewriteAction::Rewrap, _) => return self.rewrap(&version.head).await,
+            (RewriteAction::Relocate, _) => return self.relocate(version, None).boxed().await,
             (RewriteAction::Encrypt | RewriteAction::Reencrypt, false) => {
                 Some(ManagedEncryption::default())
             }

@@ -96,7 +96,7 @@ pub struct ScheduledExpiry<'a> {
 }
 
 impl Filter {
-    fn covers(&self, subject: RuleTarget<'_>) -> bool {
+    pub(super) fn covers(&self, subject: RuleTarget<'_>) -> bool {
         let has = |tag| subject.tags.is_none_or(|tags| tags.contains(tag));
         self.covers_key(subject.key)
             && self.size_above.is_none_or(|size| subject.size > size)
@@ -192,7 +192,7 @@ impl Lifecycle {
         prefixes
     }
 
-    fn enabled(&self) -> impl Iterator<Item = &Rule> {
+    pub(super) fn enabled(&self) -> impl Iterator<Item = &Rule> {
         self.rules.iter().filter(|rule| rule.is_enabled)
     }
 

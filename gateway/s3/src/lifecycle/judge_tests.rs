@@ -17,7 +17,7 @@ fn rule(id: &str) -> Rule {
         filter: Filter::default(),
         expiration: None,
         older: None,
-        abort_days: None,
+        abort_days: None, transitions: Vec::new(),
     }
 }
 

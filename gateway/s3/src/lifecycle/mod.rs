@@ -1,11 +1,13 @@
-//! A bucket's lifecycle rules: which objects they are for, and when these expire
+//! A bucket's lifecycle rules: which objects they are for, and when these expire or change their class
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/intro-lifecycle-rules.html>).
 //!
 //! Pure: the caller says what it has found, how long a day lasts, and what time it is.
 
 mod judge;
+mod transition;
 
 pub use judge::{LifecycleDay, NoncurrentPosition, RuleTarget, ScheduledExpiry};
+pub use transition::{TRANSITION_CLASSES, Transition, TransitionTime, VersionAge};
 
 use ringfort_types::labels::Tags;
 use serde::{Deserialize, Serialize};
@@ -17,7 +19,7 @@ use std::collections::BTreeSet;
 pub struct Lifecycle {
     /// In the order of the document.
     pub rules: Vec<Rule>,
-    /// Which objects are too small for transitions: only echoed, because there are no transitions.
+    /// Which objects are too small for transitions.
     pub smallest: TransitionMinimumSize,
 }
 
@@ -46,6 +48,9 @@ pub struct Rule {
     pub older: Option<NoncurrentExpiration>,
     /// An upload is aborted this many days after its creation.
     pub abort_days: Option<u32>,
+    /// Stored apart: see [`Lifecycle::encode_transitions`].
+    #[serde(skip)]
+    pub transitions: Vec<Transition>,
 }
 
 /// Which objects a rule applies to: those that meet all of these conditions.

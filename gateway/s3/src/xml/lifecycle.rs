@@ -2,6 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketLifecycleConfiguration.html>).
 
 use super::lifecycle_rule::RuleBuilder;
+use super::lifecycle_transition::write_transition;
 use super::read::{ElementEvent, malformed, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
@@ -16,7 +17,7 @@ const RULES_MAX: usize = 1_000;
 /// Reads the body of a request that sets rules. A rule without an id gets one from `new_id`.
 ///
 /// # Errors
-/// S3's error for a malformed document or invalid rules; `NotImplemented` for transitions.
+/// S3's error for a malformed document or invalid rules.
 pub fn read_lifecycle(
     body: &[u8],
     smallest: TransitionMinimumSize,
@@ -39,7 +40,6 @@ pub fn read_lifecycle(
         return Err(malformed());
     }
     check_version(&rules)?;
-    let has_transitions = rules.iter().any(RuleBuilder::has_transition);
     let rules = rules.into_iter().map(|draft| draft.finish(&mut new_id));
     let rules: Vec<Rule> = rules.collect::<Result<_, _>>()?;
     let mut ids = BTreeSet::new();
@@ -48,12 +48,6 @@ pub fn read_lifecycle(
             "Rule ID must be unique. Found same ID for more than one rule",
             "ID",
             &twice.id,
-        ));
-    }
-    if has_transitions {
-        return Err(S3Error::with_message(
-            ErrorCode::NotImplemented,
-            "Transitions between storage classes are not supported.",
         ));
     }
     Ok(Lifecycle { rules, smallest })
@@ -119,6 +113,7 @@ fn write_filter(document: &mut Document, filter: &Filter) {
 }
 
 fn write_actions(document: &mut Document, rule: &Rule) {
+for transition in &rule.transitions { write_transition(document, transition); }
     if let Some(expiration) = rule.expiration {
         document.open("Expiration");
         match expiration {

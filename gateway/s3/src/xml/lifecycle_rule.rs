@@ -1,10 +1,10 @@
 //! Parses one lifecycle rule: what S3 accepts as a rule, and its errors for anything else.
 
+use super::lifecycle_transition::{check_transitions, read_transition};
 use super::read::{malformed, set_once};
 use super::tagging::TagList;
 use crate::error::{ErrorCode, S3Error};
-use crate::lifecycle::{Expiration, Filter, FilterPlace, NoncurrentExpiration, Rule};
-use crate::storage_class;
+use crate::lifecycle::{Expiration, Filter, FilterPlace, NoncurrentExpiration, Rule, Transition};
 use crate::tags::{TagTarget, to_set};
 use crate::time::parse_iso8601;
 use ringfort_types::labels::Tags;
@@ -52,7 +52,7 @@ pub(super) struct RuleBuilder {
     joined: Conditions,
     has_and: bool,
     transition: BTreeMap<&'static str, String>,
-    has_transition: bool,
+    transitions: Vec<Transition>,
 }
 
 #[derive(Default)]
@@ -93,7 +93,11 @@ impl RuleBuilder {
             }
             ["Filter", "And", path @ ..] => self.joined.take(path, text),
             ["Filter", path @ ..] if !path.is_empty() => self.plain.take(path, text),
-            ["Transition" | "NoncurrentVersionTransition"] => self.end_transition(),
+            [action @ ("Transition" | "NoncurrentVersionTransition")] => {
+let texts = std::mem::take(&mut self.transition);
+self.transitions.push(read_transition(action, &texts)?);
+Ok(())
+}
             ["Transition" | "NoncurrentVersionTransition", name] => {
                 let known = TRANSITION.into_iter().find(|known| known == name);
                 match self.transition.insert(known.ok_or_else(malformed)?, text) {
@@ -116,32 +120,12 @@ impl RuleBuilder {
         }
     }
 
-    /// Checks a transition as S3 does, although none is supported.
-    fn end_transition(&mut self) -> Result<(), S3Error> {
-        let transition = std::mem::take(&mut self.transition);
-        let text = |name: &str| transition.get(name).map(String::as_str);
-        let class = text("StorageClass").ok_or_else(malformed)?;
-        storage_class::parse(class.trim()).map_err(|_| malformed())?;
-        let days = text("Days").or(text("NoncurrentDays"));
-        match (days, text("Date")) {
-            (Some(days), None) => number(days).map(drop)?,
-            (None, Some(date)) => midnight(date).map(drop)?,
-            _ => return Err(malformed()),
-        }
-        self.has_transition = true;
-        Ok(())
-    }
-
     pub(super) fn has_filter(&self) -> bool {
         self.texts.contains_key("Filter")
     }
 
     pub(super) fn has_prefix(&self) -> bool {
         self.texts.contains_key("Prefix")
-    }
-
-    pub(super) fn has_transition(&self) -> bool {
-        self.has_transition
     }
 
     /// The rule; one without an id gets a new one.
@@ -168,7 +152,7 @@ impl RuleBuilder {
                 "AbortIncompleteMultipartUpload",
             )?),
         };
-        if expiration.is_none() && older.is_none() && abort_days.is_none() && !self.has_transition {
+        if expiration.is_none() && older.is_none() && abort_days.is_none() && self.transitions.is_empty() {
             return Err(invalid(
                 "At least one action needs to be specified in a rule",
             ));
@@ -185,14 +169,17 @@ impl RuleBuilder {
                 "NewerNoncurrentVersions element can only be used in Lifecycle V2.",
             ));
         }
-        Ok(Rule {
+        let rule = Rule {
             id,
             is_enabled,
             filter,
             expiration,
             older,
             abort_days,
-        })
+transitions: self.transitions,
+        };
+check_transitions(&rule)?;
+Ok(rule)
     }
 
     fn text(&self, path: &str) -> Option<&str> {
@@ -316,7 +303,7 @@ fn check_bare(filter: &Filter, action: &str) -> Result<(), S3Error> {
     )))
 }
 
-fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
+pub(super) fn invalid(message: impl Into<std::borrow::Cow<'static, str>>) -> S3Error {
     S3Error::with_message(ErrorCode::InvalidRequest, message)
 }
 
@@ -325,7 +312,7 @@ fn number(text: &str) -> Result<u64, S3Error> {
 }
 
 /// A number of days or versions. The last name in `path` is its element.
-fn positive(text: &str, path: &str, action: &str) -> Result<u32, S3Error> {
+pub(super) fn positive(text: &str, path: &str, action: &str) -> Result<u32, S3Error> {
     let number: i32 = text.parse().map_err(|_| malformed())?;
     let name = path.rsplit('/').next().unwrap_or(path);
     match u32::try_from(number) {
@@ -339,7 +326,7 @@ fn positive(text: &str, path: &str, action: &str) -> Result<u32, S3Error> {
 }
 
 /// A date, which has to be a midnight.
-fn midnight(text: &str) -> Result<u64, S3Error> {
+pub(super) fn midnight(text: &str) -> Result<u64, S3Error> {
     let text = text.trim();
     let whole = match text.len() {
         10 => format!("{text}T00:00:00Z"),

@@ -264,25 +264,35 @@ fn both_versions_of_the_api_are_taken_but_not_together() {
     );
 }
 
+fn transition(time: &str, class: &str) -> String {
+    let prefix = if time.contains("Noncurrent") { "NoncurrentVersion" } else { "" };
+    format!("<{prefix}Transition>{time}<StorageClass>{class}</StorageClass></{prefix}Transition>")
+}
+
 #[test]
-fn transitions_are_checked_and_not_supported() {
-    let to = |inner: &str| {
-        rule(&format!(
-            "<Transition>{inner}<StorageClass>GLACIER</StorageClass></Transition>{ONE_DAY}"
-        ))
-    };
-    refused(
-        &to("<Days>0</Days>"),
-        ErrorCode::NotImplemented,
-        "Transitions",
-    );
-    refused(
-        &to("<Date>2026-01-02T01:00:00Z</Date>"),
-        ErrorCode::InvalidArgument,
-        "midnight",
-    );
-    refused(&to(""), ErrorCode::MalformedXML, "");
-    let older = "<NoncurrentVersionTransition><NoncurrentDays>2</NoncurrentDays>\
-        <StorageClass>GLACIER</StorageClass></NoncurrentVersionTransition>";
-    refused(&rule(older), ErrorCode::NotImplemented, "Transitions");
+fn transitions_are_read_back() {
+    let older = "<NoncurrentDays>2</NoncurrentDays><NewerNoncurrentVersions>3</NewerNoncurrentVersions>";
+    for time in ["<Days>0</Days>", "<Date>2026-01-02T00:00:00.000Z</Date>"] {
+        let actions = transition(time, "GLACIER") + &transition(older, "GLACIER");
+        assert!(write_lifecycle(&read(&rule(&actions)).unwrap()).contains(&actions));
+    }
+}
+
+#[test]
+fn transitions_that_are_malformed_or_out_of_order_are_refused() {
+    use ErrorCode::{InvalidArgument, InvalidRequest, MalformedXML};
+    let after = |days: i32, class| transition(&format!("<Days>{days}</Days>"), class);
+    let on = |date| transition(&format!("<Date>{date}</Date>"), "GLACIER");
+    for (actions, code, message) in [
+        (transition("", "GLACIER"), MalformedXML, ""),
+        (after(1, "STANDARD"), MalformedXML, ""),
+        (after(-1, "GLACIER"), InvalidArgument, "nonnegative"),
+        (on("2026-01-02T01:00:00Z"), InvalidArgument, "midnight"),
+        (on("2026-01-02") + ONE_DAY, InvalidRequest, "mixed"),
+        (after(1, "GLACIER") + ONE_DAY, InvalidArgument, "Expiration"),
+        (after(1, "GLACIER") + &after(2, "GLACIER"), InvalidRequest, "different"),
+        (after(1, "GLACIER") + &after(30, "STANDARD_IA"), InvalidArgument, "greater"),
+    ] {
+        refused(&rule(&actions), code, message);
+    }
 }

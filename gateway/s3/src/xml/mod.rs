@@ -8,6 +8,7 @@ pub mod encryption;
 pub mod escape;
 pub mod lifecycle;
 mod lifecycle_rule;
+mod lifecycle_transition;
 pub mod object_lock;
 pub mod ownership;
 pub mod public_access_block;

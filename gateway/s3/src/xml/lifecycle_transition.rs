@@ -1,0 +1,94 @@
+//! Reads, checks and writes the transitions of a lifecycle rule.
+
+use super::lifecycle_rule::{invalid, midnight, positive};
+use super::read::malformed;
+use super::write::Document;
+use crate::error::S3Error;
+use crate::lifecycle::{Expiration, FilterPlace, Rule, TRANSITION_CLASSES, Transition, TransitionTime};
+use std::collections::BTreeMap;
+use std::mem::discriminant;
+
+/// Reads the element `action` from the texts of its children.
+pub(super) fn read_transition(action: &str, texts: &BTreeMap<&str, String>) -> Result<Transition, S3Error> {
+    const NEWER: &str = "NewerNoncurrentVersions";
+    let text = |name: &str| texts.get(name).map(|text| text.trim());
+    let class = text("StorageClass").filter(|it| TRANSITION_CLASSES.contains(it));
+    let days = |name: &str, text: &str| {
+        let days: i32 = text.parse().map_err(|_| malformed())?;
+        u32::try_from(days).map_err(|_| S3Error::invalid_argument(format!("'{name}' in {action} action must be nonnegative"), name, text))
+    };
+    let time = match (action, ["Days", "Date", "NoncurrentDays", NEWER].map(text)) {
+        ("Transition", [Some(text), None, None, None]) => TransitionTime::Days(days("Days", text)?),
+        ("Transition", [None, Some(date), None, None]) => TransitionTime::From(midnight(date)?),
+        ("NoncurrentVersionTransition", [None, None, Some(text), newer]) => TransitionTime::Noncurrent {
+            days: days("NoncurrentDays", text)?,
+            newer: newer.map(|it| positive(it, NEWER, action)).transpose()?,
+        },
+        _ => return Err(malformed()),
+    };
+    Ok(Transition { time, class: class.ok_or_else(malformed)?.to_owned() })
+}
+
+/// Within a rule, colder classes come later, and expiration comes last.
+pub(super) fn check_transitions(rule: &Rule) -> Result<(), S3Error> {
+    for (at, transition) in rule.transitions.iter().enumerate() {
+        let action = transition.action();
+        if rule.filter.place == FilterPlace::Rule && matches!(transition.time, TransitionTime::Noncurrent { newer: Some(_), .. }) {
+            return Err(invalid("NewerNoncurrentVersions element can only be used in Lifecycle V2."));
+        }
+        for other in rule.transitions[..at].iter().filter(|it| it.action() == action) {
+            if other.class == transition.class {
+                return Err(invalid(format!("'StorageClass' must be different for '{action}' actions in same 'Rule'")));
+            }
+            let (warmer, colder) = if transition.is_colder_than(&other.class) { (other, transition) } else { (transition, other) };
+            check_order(warmer, colder.time, &format!("{action} action for StorageClass '{}'", colder.class))?;
+        }
+        match (transition.is_noncurrent(), rule.expiration, rule.older) {
+            (false, Some(Expiration::Days(days)), _) => check_order(transition, TransitionTime::Days(days), "Expiration action")?,
+            (false, Some(Expiration::From(ms)), _) => check_order(transition, TransitionTime::From(ms), "Expiration action")?,
+            (true, _, Some(older)) => {
+                let time = TransitionTime::Noncurrent { days: older.days, newer: older.newer };
+                check_order(transition, time, "NoncurrentVersionExpiration action")?;
+            }
+            _ => {}
+        }
+    }
+    Ok(())
+}
+
+fn check_order(first: &Transition, later: TransitionTime, later_action: &str) -> Result<(), S3Error> {
+    if discriminant(&first.time) != discriminant(&later) {
+        return Err(invalid("Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule"));
+    }
+    let element = |time| match time {
+        TransitionTime::Days(days) => ("Days", u64::from(days)),
+        TransitionTime::From(time_ms) => ("Date", time_ms),
+        TransitionTime::Noncurrent { days, .. } => ("NoncurrentDays", u64::from(days)),
+    };
+    let (name, value) = element(later);
+    if value > element(first.time).1 {
+        return Ok(());
+    }
+    let message = format!(
+        "'{name}' in the {later_action} must be greater than '{name}' in the {} action for StorageClass '{}'",
+        first.action(),
+        first.class
+    );
+    Err(S3Error::invalid_argument(message, name, value.to_string()))
+}
+
+pub(super) fn write_transition(document: &mut Document, transition: &Transition) {
+    document.open(transition.action());
+    match transition.time {
+        TransitionTime::Days(days) => document.value("Days", days),
+        TransitionTime::From(time_ms) => document.time("Date", time_ms),
+        TransitionTime::Noncurrent { days, newer } => {
+            document.value("NoncurrentDays", days);
+            if let Some(newer) = newer {
+                document.value("NewerNoncurrentVersions", newer);
+            }
+        }
+    }
+    document.text("StorageClass", &transition.class);
+    document.close(transition.action());
+}
