@@ -59,6 +59,14 @@ def open_frames(data_key: bytes, salt: bytes, frames: bytes) -> bytes:
     return b"".join(cipher.decrypt(number.to_bytes(12, "big"), frames[at : at + step], None) for number, at in starts)
 
 
+def chunk_mac(salt: bytes, k: int, stored: bytes) -> int:
+    keys = [salt[:11] + len(stored).to_bytes(3, "little") + bytes([k, index]) for index in range(k)] or [salt]
+    step, mac = 16 * -(-len(stored) // (16 * len(keys))), 0
+    for index, key in enumerate(keys):
+        mac ^= int.from_bytes(AESGCM(key).encrypt(bytes(12), b"", stored[index * step :][:step])[:12], "big")
+    return mac
+
+
 def decrypt(disks: list[Path], key: bytes, unwrapped: bytes | None) -> Iterator[bytes]:
     found, name = list(records(disks)), struct.pack("<H", len(key)) + key + b"\0"
     chunks = {fields[:16]: payload for kind, fields, payload in found if kind == CHUNK}
@@ -80,9 +88,10 @@ def decrypt(disks: list[Path], key: bytes, unwrapped: bytes | None) -> Iterator[
     if data_key is None:
         sys.exit(f"pass --data-key after unwrapping this envelope: {state.string().hex()}")
     yield open_frames(data_key, inline[:16], inline[16:])
-    for chunk_id, _, digest in refs:
-        salt, mac, stored = digest[:16], digest[16:28], chunks.get(chunk_id, b"")
-        if AESGCM(salt).encrypt(bytes(12), b"", stored)[:12] != mac:
+    for chunk_id, length, digest in refs:
+        fragments = (chunks.get(chunk_id[:15] + bytes([chunk_id[15] & 0xC0 | index]), b"") for index in range(32))
+        salt, stored = digest[:16], (chunks.get(chunk_id) or b"".join(fragments))[:length]
+        if len(stored) != length or chunk_mac(salt, digest[31] // 8, stored) != int.from_bytes(digest[16:28], "big"):
             sys.exit(f"chunk {chunk_id.hex()} is damaged, or on another disk")
         yield open_frames(data_key, salt, stored)
 

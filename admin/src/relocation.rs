@@ -46,7 +46,11 @@ pub struct RelocationGroup {
 impl RelocationPage {
     /// Counts more versions, of the last bucket or a later one.
     pub fn add(&mut self, more: RelocationGroup) {
-        let mut of_bucket = self.groups.iter_mut().rev().take_while(|it| it.bucket == more.bucket);
+        let mut of_bucket = self
+            .groups
+            .iter_mut()
+            .rev()
+            .take_while(|it| it.bucket == more.bucket);
         let Some(group) = of_bucket.find(|it| it.from == more.from && it.to == more.to) else {
             return self.groups.push(more);
         };
@@ -62,7 +66,11 @@ impl AdminClient {
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn preview_relocation(&self, request: &RelocationRequest) -> Result<RelocationPage, AdminError> {
-        self.call(Method::POST, "/admin/v1/relocation-preview", Some(request)).await
+    pub async fn preview_relocation(
+        &self,
+        request: &RelocationRequest,
+    ) -> Result<RelocationPage, AdminError> {
+        self.call(Method::POST, "/admin/v1/relocation-preview", Some(request))
+            .await
     }
 }

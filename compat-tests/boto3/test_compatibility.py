@@ -236,7 +236,7 @@ def use_bucket(it, bucket):
     moves = {"Rules": [{**rule, "Transitions": [{"Days": 30, "StorageClass": "GLACIER"}]}]}
     it.yes("PutBucketLifecycleConfiguration", Bucket=bucket, LifecycleConfiguration=expires)
     it.yes("GetBucketLifecycleConfiguration", Bucket=bucket)
-    it.without("PutBucketLifecycleConfiguration", "transitions", Bucket=bucket, LifecycleConfiguration=moves)
+    it.yes("PutBucketLifecycleConfiguration", Bucket=bucket, LifecycleConfiguration=moves)
     it.yes("DeleteBucketLifecycle", Bucket=bucket)
 
 

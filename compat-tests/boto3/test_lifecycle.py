@@ -53,7 +53,7 @@ def test_what_cannot_be_a_rule_changes_nothing(s3, bucket, feature_level):
         (rule(Status="enabled"), (400, "MalformedXML")),
         (rule(Expiration={"Days": 0}), (400, "InvalidArgument")),
         (rule(Expiration={"Date": datetime(2026, 1, 1, 5, tzinfo=timezone.utc)}), (400, "InvalidArgument")),
-        (rule(Transitions=[{"Days": 30, "StorageClass": "GLACIER"}]), (501, "NotImplemented")),
+        (rule(Transitions=[{"Days": 30, "StorageClass": "STANDARD"}]), (400, "MalformedXML")),
     ]:
         assert error_of_or_none(lambda: set_rules(s3, bucket, odd)) == owed
     assert s3.get_bucket_lifecycle_configuration(Bucket=bucket)["Rules"] == [rule()]

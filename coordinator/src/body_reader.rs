@@ -160,11 +160,12 @@ impl Download {
             owner: Some(Arc::clone(&self.owner)),
             is_probe: false,
         });
-        self.fetches
-            .push_back(Box::pin(async move { let mut parts = fetch.await?;
+        self.fetches.push_back(Box::pin(async move {
+            let mut parts = fetch.await?;
             let last = parts.pop();
             parts.extend(last.map(|last| memory.attach(last)));
-            Ok(parts) }));
+            Ok(parts)
+        }));
     }
 }
 

@@ -146,11 +146,19 @@ impl BodyWriter {
     }
 
     /// Appends a sealed chunk of another body as it is, and waits until it is stored. Only for a writer that gets nothing else.
-    pub(super) async fn push_sealed(&mut self, digest: [u8; 32], data: Bytes) -> Result<(), WriteError> {
+    pub(super) async fn push_sealed(
+        &mut self,
+        digest: [u8; 32],
+        data: Bytes,
+    ) -> Result<(), WriteError> {
         self.is_sealed = true;
         self.chunked += data.len();
         let len = u32::try_from(data.len()).unwrap_or(u32::MAX);
-        let chunk = ChunkRef { id: self.draw_id(len), len, digest };
+        let chunk = ChunkRef {
+            id: self.draw_id(len),
+            len,
+            digest,
+        };
         self.add_chunk(OutgoingChunk::new(chunk, data, true));
         self.await_transfers(0).await
     }
@@ -218,7 +226,11 @@ impl BodyWriter {
     }
 
     fn draw_id(&self, len: u32) -> ChunkId {
-        self.coordinator.draw_chunk_id(ChunkSpec { class: self.class, is_sealed: self.is_sealed, len })
+        self.coordinator.draw_chunk_id(ChunkSpec {
+            class: self.class,
+            is_sealed: self.is_sealed,
+            len,
+        })
     }
 
     async fn send_chunk(&mut self, builder: ChunkBuilder) -> Result<(), WriteError> {
@@ -233,7 +245,11 @@ impl BodyWriter {
     }
 
     fn add_chunk(&mut self, outgoing: OutgoingChunk) {
-        let transfer = Transfer { index: self.chunks.len(), data: outgoing.data.clone(), moves: 0 };
+        let transfer = Transfer {
+            index: self.chunks.len(),
+            data: outgoing.data.clone(),
+            moves: 0,
+        };
         // Recorded before it is sent, so that cleanup finds it whatever happens next.
         self.chunks.push(outgoing.chunk);
         self.start_transfer(transfer, outgoing);
@@ -272,8 +288,14 @@ impl BodyWriter {
             return Ok(());
         };
         let failed = self.chunks[transfer.index];
-        let moved = ChunkRef { id: self.draw_id(failed.len), ..failed };
-        if transfer.moves == MOVES_MAX || self.coordinator.can_store(failed.id) || !self.coordinator.can_store(moved.id) {
+        let moved = ChunkRef {
+            id: self.draw_id(failed.len),
+            ..failed
+        };
+        if transfer.moves == MOVES_MAX
+            || self.coordinator.can_store(failed.id)
+            || !self.coordinator.can_store(moved.id)
+        {
             return Err(error);
         }
         self.chunks[transfer.index] = moved;

@@ -1,14 +1,14 @@
 //! Fills one chunk, sealed or not.
 
-use crate::memory::Reservation;
 use crate::WriteError;
 use crate::chunks::OutgoingChunk;
+use crate::memory::Reservation;
 use ringfort_erasure::finish_and_encode;
 use ringfort_ring::code::Code;
+use ringfort_types::data_key::DataKey;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkRef;
 use ringfort_types::sealed::sealed_len;
-use ringfort_types::data_key::DataKey;
 use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::seal::ChunkSealer;
@@ -79,12 +79,21 @@ impl ChunkBuilder {
     }
 
     /// Computes the digest and, with a code, the fragments.
-    pub(super) async fn finish(self, id: ChunkId, code: Option<Code>) -> Result<OutgoingChunk, WriteError> {
-        let (len, is_sealed) = (self.stored_len(), matches!(self.content, Content::Sealed(_)));
+    pub(super) async fn finish(
+        self,
+        id: ChunkId,
+        code: Option<Code>,
+    ) -> Result<OutgoingChunk, WriteError> {
+        let (len, is_sealed) = (
+            self.stored_len(),
+            matches!(self.content, Content::Sealed(_)),
+        );
         let content = self.content;
         let finish = move || {
             let (data, digest) = match (content, code) {
-                (Content::Sealed(sealer), Some(code)) => return finish_and_encode(code, id, *sealer),
+                (Content::Sealed(sealer), Some(code)) => {
+                    return finish_and_encode(code, id, *sealer);
+                }
                 (Content::Sealed(sealer), None) => sealer.finish(),
                 (Content::Plain(bytes), _) => {
                     let digest = *blake3::hash(&bytes).as_bytes();
@@ -94,7 +103,13 @@ impl ChunkBuilder {
             Ok((ChunkRef { id, len, digest }, data, Vec::new()))
         };
         let finished = process_bytes(self.plain_len, finish).await;
-        let (chunk, data, fragments) = finished.map_err(|error| WriteError::Corrupt(error.to_string()))?;
-        Ok(OutgoingChunk { chunk, data: self.memory.attach(data), is_sealed, fragments })
+        let (chunk, data, fragments) =
+            finished.map_err(|error| WriteError::Corrupt(error.to_string()))?;
+        Ok(OutgoingChunk {
+            chunk,
+            data: self.memory.attach(data),
+            is_sealed,
+            fragments,
+        })
     }
 }

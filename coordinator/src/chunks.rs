@@ -10,15 +10,15 @@ use super::view::Place;
 use super::window::Window;
 use super::{Coordinator, WriteError};
 use bytes::Bytes;
-use ringfort_ring::class::ClassName;
 use ringfort_erasure::{Fragment, encode};
+use ringfort_ring::class::ClassName;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::piece::POOLS_MAX;
 use ringfort_ring::pool::{ChunkHome, PoolId};
-use ringfort_wire::blocking::process_bytes;
 use ringfort_ring::quorum::{Replica, Tally, Verdict};
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{
     DeleteChunksRequest, StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest,
@@ -53,7 +53,9 @@ impl Flows {
         let size = u32::try_from(WINDOW_INITIAL_CHUNKS * chunk_bytes).unwrap_or(u32::MAX);
         let classes = ClassName::all().map(ChunkHome::Class);
         let pools = (0..POOLS_MAX).map(|number| ChunkHome::Pool(PoolId(number)));
-        let homes = std::iter::once(ChunkHome::Standard).chain(classes).chain(pools);
+        let homes = std::iter::once(ChunkHome::Standard)
+            .chain(classes)
+            .chain(pools);
         let flows = homes.map(|home| Flow {
             home,
             store_hedge: Hedge::default(),
@@ -87,7 +89,12 @@ pub(super) struct OutgoingChunk {
 
 impl OutgoingChunk {
     pub(super) fn new(chunk: ChunkRef, data: Bytes, is_sealed: bool) -> Self {
-        Self { chunk, data, is_sealed, fragments: Vec::new() }
+        Self {
+            chunk,
+            data,
+            is_sealed,
+            fragments: Vec::new(),
+        }
     }
 
     /// Computes the fragments, if its place needs them and it has none yet.
@@ -122,7 +129,11 @@ pub(super) struct StoreFailure {
 
 impl StoreFailure {
     /// Returns whether the replica has stored what it got, and otherwise notes why not.
-    pub(super) fn record(&mut self, from: Replica, reply: Result<StoreChunkReply, CallError>) -> bool {
+    pub(super) fn record(
+        &mut self,
+        from: Replica,
+        reply: Result<StoreChunkReply, CallError>,
+    ) -> bool {
         match reply {
             Ok(StoreChunkReply::Stored) => return true,
             Ok(StoreChunkReply::Refused(refusal)) => {
@@ -204,7 +215,12 @@ impl Coordinator {
     }
 
     /// One attempt to store a chunk on a majority of its replicas.
-    async fn store_copies(&self, place: &Place, outgoing: &OutgoingChunk, owner: &ChunkOwner) -> Result<(), StoreFailure> {
+    async fn store_copies(
+        &self,
+        place: &Place,
+        outgoing: &OutgoingChunk,
+        owner: &ChunkOwner,
+    ) -> Result<(), StoreFailure> {
         let (chunk, data, targets) = (outgoing.chunk, &outgoing.data, place.targets());
         let mut tally = Tally::new(place.rule.clone());
         let asked = self.worth_asking(place, &targets, data.len());

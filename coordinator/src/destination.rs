@@ -29,7 +29,10 @@ pub(super) struct ChunkSpec {
 impl Coordinator {
     /// Whether a class is stored differently from `STANDARD`. Even its small bodies then go into chunks.
     pub(super) fn has_own_home(&self, class: Option<ClassName>) -> bool {
-        class.is_some() && self.layout().is_some_and(|it| it.home_for(class) != it.home_for(None))
+        class.is_some()
+            && self
+                .layout()
+                .is_some_and(|it| it.home_for(class) != it.home_for(None))
     }
 
     /// An id whose partition can take the chunk now, if there is one. A large body has chunks in many partitions, and must not
@@ -74,7 +77,10 @@ impl Coordinator {
 impl ClusterView {
     /// `None` if the chunk's pool is dropped, or about to be.
     pub(super) fn place_new_chunk(self: &Arc<Self>, id: ChunkId) -> Option<Place> {
-        let is_closed = self.layout.pool_of_chunk(id.0).is_some_and(|pool| pool.state == PoolState::Closed);
+        let is_closed = self
+            .layout
+            .pool_of_chunk(id.0)
+            .is_some_and(|pool| pool.state == PoolState::Closed);
         self.place_chunk(id).filter(|_| !is_closed)
     }
 }

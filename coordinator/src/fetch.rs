@@ -12,8 +12,8 @@ use ringfort_ring::id::NodeId;
 use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
-use ringfort_types::data_key::DataKey;
 use ringfort_ring::slots::Slots;
+use ringfort_types::data_key::DataKey;
 use ringfort_types::fragment::Geometry;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
@@ -31,10 +31,9 @@ use tokio::time::Instant;
 use tracing::warn;
 
 /// How many attempts to read a chunk may find a damaged copy and no intact one. Waiting longer rarely helps.
-const DAMAGED_ATTEMPTS_MAX: u32 = 3;
+const DAMAGED_ATTEMPTS_MAX: usize = 3;
 
 /// What to read.
-#[derive(Clone)]
 pub(super) struct ChunkRead {
     pub(super) chunk: ChunkRef,
     /// Of the plaintext if there is a key, and of the stored bytes otherwise.
@@ -57,12 +56,15 @@ impl ChunkRead {
 
     /// The wanted bytes, if a replica's answer is right. With a key, the tags decide. Without one, a whole chunk must match its
     /// digest; a part of it was verified by the node against the disk's checksums, and by the transport.
-    pub(super) fn verify(&self, parts: Vec<Bytes>) -> Option<Vec<Bytes>> {
+    pub(super) async fn verify(&self, parts: Vec<Bytes>) -> Option<Vec<Bytes>> {
         if let Some(key) = &self.key {
+            // This takes under a millisecond, and the bytes are in this thread's cache.
             return open_parts(key, &self.chunk, &self.range, parts);
         }
         let (data, is_partial) = (join(parts), self.range != (0..self.chunk.len));
-        (is_partial || matches_digest(&self.chunk.digest, &data)).then(|| vec![data])
+        let (digest, len) = (self.chunk.digest, data.len());
+        let check = move || (is_partial || matches_digest(&digest, &data)).then(|| vec![data]);
+        process_bytes(len, check).await
     }
 }
 
@@ -115,7 +117,13 @@ impl Coordinator {
     /// As [`Self::read_chunk`].
     pub async fn probe_chunk(&self, chunk: ChunkRef) -> Result<(), ReadError> {
         let range = chunk.len.saturating_sub(1)..chunk.len;
-        let read = ChunkRead { chunk, range, key: None, owner: None, is_probe: true };
+        let read = ChunkRead {
+            chunk,
+            range,
+            key: None,
+            owner: None,
+            is_probe: true,
+        };
         self.start_fetch(read).await.map(drop)
     }
 
@@ -148,11 +156,17 @@ impl Coordinator {
             let view = self.view().ok_or_else(|| {
                 ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
             })?;
-            let place = view.place_chunk(chunk.id).ok_or_else(|| ReadError::Corrupt(format!("chunk {}: its pool is gone", chunk.id)))?;
+            let place = view.place_chunk(chunk.id).ok_or_else(|| {
+                ReadError::Corrupt(format!("chunk {}: its pool is gone", chunk.id))
+            })?;
             let slots = place.slots();
-            let geometry = code_of(&view.layout, chunk.id).and_then(|code| Geometry::new(chunk.len, code.k()));
+            let geometry =
+                code_of(&view.layout, chunk.id).and_then(|code| Geometry::new(chunk.len, code.k()));
             let fetched = match slots.as_ref().zip(geometry) {
-                Some((slots, geometry)) => self.fetch_pieces(&place, slots, geometry, read, &mut damage).await,
+                Some((slots, geometry)) => {
+                    self.fetch_pieces(&place, slots, geometry, read, &mut damage)
+                        .await
+                }
                 None => self.fetch_copy(&place, slots.as_ref(), read).await,
             };
             match &fetched {
@@ -192,25 +206,38 @@ impl Coordinator {
             if any(Cause::TimedOut) {
                 budget.note_answers();
             }
-            damaged_attempts += u32::from(any(Cause::Damaged));
-            if damaged_attempts == DAMAGED_ATTEMPTS_MAX || !self.may_try_again(&mut budget).await {
+            damaged_attempts += usize::from(any(Cause::Damaged));
+            if damaged_attempts >= DAMAGED_ATTEMPTS_MAX + damage.count()
+                || !self.may_try_again(&mut budget).await
+            {
                 return Err(ReadError::NotEnoughReplicas(why));
             }
         }
     }
 
     /// Reads from one replica, or from the next if that one fails or is slow. With `slots`, it is a pool's small chunk.
-    async fn fetch_copy(&self, place: &Place, slots: Option<&Slots>, read: &ChunkRead) -> Result<Vec<Bytes>, Vec<FetchFailure>> {
+    async fn fetch_copy(
+        &self,
+        place: &Place,
+        slots: Option<&Slots>,
+        read: &ChunkRead,
+    ) -> Result<Vec<Bytes>, Vec<FetchFailure>> {
         let (chunk, without) = (read.chunk, Mutex::default());
         let should_have = |replica: &Replica| {
             slots.is_none_or(|slots| {
                 let index = slots.index_of(replica.disk);
-                index.and_then(|it| place.own_piece(slots, chunk.id, it)).is_some()
+                index
+                    .and_then(|it| place.own_piece(slots, chunk.id, it))
+                    .is_some()
             })
         };
         let mut targets = place.targets();
         targets.sort_by_cached_key(|target| {
-            (!should_have(&target.0), self.distance(*target), read_rank(chunk.id.0, target.0.disk))
+            (
+                !should_have(&target.0),
+                self.distance(*target),
+                read_rank(chunk.id.0, target.0.disk),
+            )
         });
         let ask = |target| self.fetch_from(place, target, read, &without);
         let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Chunks);
@@ -221,7 +248,11 @@ impl Coordinator {
     }
 
     /// Call it only after a successful read, which shows that the chunk was not deleted.
-    pub(super) fn hint_lacking(&self, read: &ChunkRead, lacking: impl IntoIterator<Item = Replica>) {
+    pub(super) fn hint_lacking(
+        &self,
+        read: &ChunkRead,
+        lacking: impl IntoIterator<Item = Replica>,
+    ) {
         let Some(owner) = &read.owner else { return };
         for replica in lacking {
             self.inner.hints.chunk_missed(replica, read.chunk, owner);
@@ -237,22 +268,37 @@ impl Coordinator {
         without: &Mutex<Vec<Replica>>,
     ) -> Result<Vec<Bytes>, FetchFailure> {
         let id = read.chunk.id;
-        let fetched = self.fetch_range(place, to, id, read.stored_range(), read.key.is_some()).await;
+        let fetched = self
+            .fetch_range(place, to, id, read.stored_range(), read.key.is_some())
+            .await;
         if fetched.as_ref().is_err_and(|it| it.cause == Cause::Missing) {
             without.lock().push(to);
         }
-        let (data, read) = (fetched?, read.clone());
-        if let Some(parts) = process_bytes(data.len(), move || read.verify(vec![data])).await {
+        let data = fetched?;
+        if let Some(parts) = read.verify(vec![data]).await {
             return Ok(parts);
         }
         warn!(chunk = %id, %node, "a replica sent a chunk with the wrong digest");
         self.request_verification((to, node), id);
-        Err(FetchFailure { cause: Cause::Damaged, why: format!("{node}: wrong digest") })
+        Err(FetchFailure {
+            cause: Cause::Damaged,
+            why: format!("{node}: wrong digest"),
+        })
     }
 
     /// Stored bytes of a chunk or fragment. If they bypass TLS, only their length has been checked.
-    pub(super) async fn fetch_range(&self, place: &Place, to: Replica, id: ChunkId, range: Range<u32>, bypasses_tls: bool) -> Result<Bytes, FetchFailure> {
-        let node = place.view.node(to).expect("a checked layout has each member's node");
+    pub(super) async fn fetch_range(
+        &self,
+        place: &Place,
+        to: Replica,
+        id: ChunkId,
+        range: Range<u32>,
+        bypasses_tls: bool,
+    ) -> Result<Bytes, FetchFailure> {
+        let node = place
+            .view
+            .node(to)
+            .expect("a checked layout has each member's node");
         let request = FetchChunkRequest {
             to,
             partition: place.partition,

@@ -160,7 +160,9 @@ impl Health {
 
     /// Whether a majority of a partition's replicas is serving.
     pub(super) fn has_quorum(&self, place: &Place) -> bool {
-        place.rule.holds(|replica| self.is_serving(&place.view, replica))
+        place
+            .rule
+            .holds(|replica| self.is_serving(&place.view, replica))
     }
 
     /// Whether a replica is in, was serving at the last round of pings, and has not failed since.

@@ -10,8 +10,8 @@ mod chunk_builder;
 mod chunks;
 mod clocks;
 mod coded;
-mod destination;
 mod congestion;
+mod destination;
 #[cfg(test)]
 mod fake;
 mod fanout;

@@ -16,8 +16,14 @@ pub const DEGRADED_READS: &str = "ringfort_degraded_reads_total";
 
 /// Tells the recorder what each name means. Call it once, after the recorder is installed.
 pub fn describe() {
-    describe_counter!(FALLBACK_COPIES, "Whole copies of erasure-coded chunks, sent because too few fragments could be stored in time.");
-    describe_counter!(DEGRADED_READS, "Reads of erasure-coded chunks that needed parity or a whole copy.");
+    describe_counter!(
+        FALLBACK_COPIES,
+        "Whole copies of erasure-coded chunks, sent because too few fragments could be stored in time."
+    );
+    describe_counter!(
+        DEGRADED_READS,
+        "Reads of erasure-coded chunks that needed parity or a whole copy."
+    );
     counter!(FALLBACK_COPIES).increment(0);
     counter!(DEGRADED_READS).increment(0);
     describe_gauge!(

@@ -6,7 +6,8 @@ use metrics::{
 };
 use parking_lot::RwLock;
 use ringfort_objects::metrics::{
-    LIFECYCLE_FAILED, LIFECYCLE_REMOVED, LIFECYCLE_REMOVED_BYTES, LIFECYCLE_TRANSITIONED_BYTES, QUOTA_EXCEEDED, lifecycle_removed,
+    LIFECYCLE_FAILED, LIFECYCLE_REMOVED, LIFECYCLE_REMOVED_BYTES, LIFECYCLE_TRANSITIONED_BYTES,
+    QUOTA_EXCEEDED, lifecycle_removed,
 };
 use ringfort_s3::operation::Operation;
 use std::collections::BTreeMap;
@@ -86,7 +87,11 @@ pub fn describe() {
         Unit::Bytes,
         "Bytes of the objects and versions that rules have removed."
     );
-    describe_counter!(LIFECYCLE_TRANSITIONED_BYTES, Unit::Bytes, "Bytes of the versions that rules have moved to another storage class.");
+    describe_counter!(
+        LIFECYCLE_TRANSITIONED_BYTES,
+        Unit::Bytes,
+        "Bytes of the versions that rules have moved to another storage class."
+    );
     describe_counter!(
         LIFECYCLE_FAILED,
         "Keys that were skipped until the next day, and interrupted runs; the log has the reason."
@@ -118,7 +123,7 @@ fn begin_at_zero() {
         HANDSHAKES_FAILED,
         ANSWERS_CUT,
         LIFECYCLE_FAILED,
-LIFECYCLE_TRANSITIONED_BYTES,
+        LIFECYCLE_TRANSITIONED_BYTES,
     ] {
         counter!(name).increment(0);
     }

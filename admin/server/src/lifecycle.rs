@@ -13,7 +13,9 @@ use ringfort_admin::lifecycle::{
 use ringfort_admin::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
-use ringfort_s3::lifecycle::{Expiration, Lifecycle, LifecycleDay, Rule, Transition, TransitionMinimumSize, TransitionTime};
+use ringfort_s3::lifecycle::{
+    Expiration, Lifecycle, LifecycleDay, Rule, Transition, TransitionMinimumSize, TransitionTime,
+};
 use ringfort_s3::xml::lifecycle::read_lifecycle;
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -121,7 +123,12 @@ type GroupKey = (Option<u64>, String, ExpiryKind, Option<String>);
 impl Groups {
     fn add(&mut self, found: ExpiryCandidate, now_ms: u64) {
         let at_ms = Some(found.at_ms).filter(|at_ms| *at_ms > now_ms);
-        let group = (at_ms, found.rule, found.what, found.transition.map(|it| it.class));
+        let group = (
+            at_ms,
+            found.rule,
+            found.what,
+            found.transition.map(|it| it.class),
+        );
         let (count, bytes) = self.0.entry(group).or_default();
         *count += 1;
         *bytes = bytes.saturating_add(found.bytes);
@@ -130,13 +137,17 @@ impl Groups {
     fn finish(self) -> Vec<PreviewGroup> {
         let groups = self.0.into_iter();
         groups
-            .map(|((at_ms, rule, what, class), (count, bytes))| PreviewGroup {
-                at_ms,
-                rule,
-                what: class.map_or(what.name().to_owned(), |class| format!("{} to {class}", what.name())),
-                count,
-                bytes,
-            })
+            .map(
+                |((at_ms, rule, what, class), (count, bytes))| PreviewGroup {
+                    at_ms,
+                    rule,
+                    what: class.map_or(what.name().to_owned(), |class| {
+                        format!("{} to {class}", what.name())
+                    }),
+                    count,
+                    bytes,
+                },
+            )
             .collect()
     }
 }
@@ -162,7 +173,7 @@ fn to_info(rule: &Rule) -> LifecycleRule {
         older_days: rule.older.map(|older| older.days),
         older_kept: rule.older.and_then(|older| older.newer),
         abort_days: rule.abort_days,
-transitions: rule.transitions.iter().map(transition_info).collect(),
+        transitions: rule.transitions.iter().map(transition_info).collect(),
     }
 }
 
@@ -172,5 +183,11 @@ fn transition_info(transition: &Transition) -> LifecycleTransition {
         TransitionTime::From(time_ms) => (None, Some(time_ms), None),
         TransitionTime::Noncurrent { days, newer } => (Some(days), None, newer),
     };
-    LifecycleTransition { class: transition.class.clone(), is_noncurrent: transition.is_noncurrent(), days, from_ms, kept }
+    LifecycleTransition {
+        class: transition.class.clone(),
+        is_noncurrent: transition.is_noncurrent(),
+        days,
+        from_ms,
+        kept,
+    }
 }

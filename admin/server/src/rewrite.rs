@@ -39,16 +39,16 @@ pub(crate) async fn start(
         RewriteKind::Rewrap => RewriteAction::Rewrap,
         RewriteKind::Encrypt => RewriteAction::Encrypt,
         RewriteKind::Reencrypt => RewriteAction::Reencrypt,
-RewriteKind::Relocate => RewriteAction::Relocate,
+        RewriteKind::Relocate => RewriteAction::Relocate,
     };
     let names: Vec<BucketName> = match &request.bucket {
         Some(name) => vec![parse(name)?],
-        None if !action.encrypts() => {
-            catalog.bucket_names("", None).try_collect().await?
-        }
+        None if !action.encrypts() => catalog.bucket_names("", None).try_collect().await?,
         None => return Err(CatalogError::Invalid("name the bucket to encrypt".to_owned()).into()),
     };
-if action != RewriteAction::Relocate { catalog.kms().refresh().await.map_err(CatalogError::Kms)?; }
+    if action != RewriteAction::Relocate {
+        catalog.kms().refresh().await.map_err(CatalogError::Kms)?;
+    }
     let (mut started, mut busy) = (RewriteList::default(), Vec::new());
     for name in &names {
         let bucket = match catalog.bucket_fresh(name).await? {
@@ -121,7 +121,9 @@ pub(crate) async fn preview_relocation(
     State(state): State<AdminState>,
     JsonBody(request): JsonBody<RelocationRequest>,
 ) -> Result<Json<RelocationPage>, ApiError> {
-    Ok(Json(Box::pin(relocation_page(&state.catalog, &request)).await?))
+    Ok(Json(
+        Box::pin(relocation_page(&state.catalog, &request)).await?,
+    ))
 }
 
 /// What may surprise an operator who encrypts this bucket.
@@ -160,7 +162,7 @@ fn describe(state: &AdminState, job: RewriteJob) -> RewriteInfo {
             RewriteAction::Rewrap => RewriteKind::Rewrap,
             RewriteAction::Encrypt => RewriteKind::Encrypt,
             RewriteAction::Reencrypt => RewriteKind::Reencrypt,
-RewriteAction::Relocate => RewriteKind::Relocate,
+            RewriteAction::Relocate => RewriteKind::Relocate,
         },
         state: if job.is_done && progress.failed > 0 {
             RewriteState::Failed

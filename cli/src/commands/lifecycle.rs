@@ -84,10 +84,13 @@ fn show_rules(args: &LifecycleArgs, rules: &LifecycleRules) -> Result<(), Failur
             status.to_owned(),
             scope_of(rule),
             effect_of(rule),
-Vec::from_iter(rule.transitions.iter().map(describe_transition)).join(", "),
+            Vec::from_iter(rule.transitions.iter().map(describe_transition)).join(", "),
         ]
     });
-    print_table(&["RULE", "STATUS", "FOR", "DELETES", "MOVES"], rows.collect());
+    print_table(
+        &["RULE", "STATUS", "FOR", "DELETES", "MOVES"],
+        rows.collect(),
+    );
     Ok(())
 }
 
@@ -162,11 +165,19 @@ fn effect_of(rule: &LifecycleRule) -> String {
 }
 
 fn describe_transition(transition: &LifecycleTransition) -> String {
-    let what = if transition.is_noncurrent { "older versions" } else { "objects" };
+    let what = if transition.is_noncurrent {
+        "older versions"
+    } else {
+        "objects"
+    };
     let mut words = vec![format!("{what} to {}", transition.class)];
     words.extend(transition.days.map(|days| format!("after {days}d")));
     words.extend(transition.from_ms.map(|ms| format!("from {}", moment(ms))));
-    words.extend(transition.kept.map(|kept| format!("except the newest {kept}")));
+    words.extend(
+        transition
+            .kept
+            .map(|kept| format!("except the newest {kept}")),
+    );
     words.join(" ")
 }
 

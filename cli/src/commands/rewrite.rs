@@ -96,7 +96,11 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
             }),
             args,
         ),
-        RewriteCommand::Relocate { bucket, preview, args } => {
+        RewriteCommand::Relocate {
+            bucket,
+            preview,
+            args,
+        } => {
             if preview {
                 preview_relocation(&args.admin, bucket).await?;
                 return Ok(ExitCode::SUCCESS);
@@ -145,11 +149,21 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
 }
 
 async fn preview_relocation(admin: &AdminArgs, bucket: Option<String>) -> Result<(), Failure> {
-    let (client, mut request) = (admin.client()?, RelocationRequest { bucket, cursor: None });
-    let mut total = client.preview_relocation(&request).await.map_err(needs_upgrade)?;
+    let (client, mut request) = (
+        admin.client()?,
+        RelocationRequest {
+            bucket,
+            cursor: None,
+        },
+    );
+    let mut total = client
+        .preview_relocation(&request)
+        .await
+        .map_err(needs_upgrade)?;
     while total.next.is_some() {
         request.cursor = total.next;
-        let RelocationPage { groups, next } = retry_outages(|| client.preview_relocation(&request)).await?;
+        let RelocationPage { groups, next } =
+            retry_outages(|| client.preview_relocation(&request)).await?;
         total.next = next;
         groups.into_iter().for_each(|group| total.add(group));
     }
@@ -165,7 +179,18 @@ async fn preview_relocation(admin: &AdminArgs, bucket: Option<String>) -> Result
         row.extend([it.bytes, it.disk_bytes_before, it.disk_bytes_after].map(bytes));
         row
     });
-    print_table(&["BUCKET", "FROM", "TO", "VERSIONS", "SIZE", "ON DISK", "AFTERWARDS"], rows.collect());
+    print_table(
+        &[
+            "BUCKET",
+            "FROM",
+            "TO",
+            "VERSIONS",
+            "SIZE",
+            "ON DISK",
+            "AFTERWARDS",
+        ],
+        rows.collect(),
+    );
     Ok(())
 }
 

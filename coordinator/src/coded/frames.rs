@@ -10,7 +10,12 @@ use std::ops::Range;
 const SEALED_FRAME: usize = sealed_len(FRAME_BYTES) as usize;
 
 /// Bytes `range` of the plaintext. `None` unless the parts are exactly the frames that hold it.
-pub(crate) fn open_parts(key: &DataKey, chunk: &ChunkRef, range: &Range<u32>, parts: Vec<Bytes>) -> Option<Vec<Bytes>> {
+pub(crate) fn open_parts(
+    key: &DataKey,
+    chunk: &ChunkRef,
+    range: &Range<u32>,
+    parts: Vec<Bytes>,
+) -> Option<Vec<Bytes>> {
     let (mut plain, mut start) = (Vec::new(), range.start);
     for run in cut_between_frames(parts) {
         let frames = u32::try_from(run.len().div_ceil(SEALED_FRAME)).ok()?;
@@ -27,7 +32,8 @@ fn cut_between_frames(parts: Vec<Bytes>) -> Vec<Bytes> {
     let mut parts = parts.into_iter().peekable();
     while let Some(mut part) = parts.next() {
         if !spanning.is_empty() {
-            spanning.extend_from_slice(&part.split_to(part.len().min(SEALED_FRAME - spanning.len())));
+            spanning
+                .extend_from_slice(&part.split_to(part.len().min(SEALED_FRAME - spanning.len())));
             if spanning.len() == SEALED_FRAME {
                 runs.push(std::mem::take(&mut spanning).freeze());
             }
@@ -55,8 +61,17 @@ mod tests {
         let mut sealer = ChunkSealer::new(&key, [1; 16], plain.len());
         sealer.push(&plain);
         let (stored, digest) = sealer.finish();
-        let chunk = ChunkRef { id: ChunkId([0; 16]), len: sealed_len(300_000), digest };
-        for range in [0..300_000, 65_535..65_537, 70_000..262_144, 299_999..300_000] {
+        let chunk = ChunkRef {
+            id: ChunkId([0; 16]),
+            len: sealed_len(300_000),
+            digest,
+        };
+        for range in [
+            0..300_000,
+            65_535..65_537,
+            70_000..262_144,
+            299_999..300_000,
+        ] {
             let frames = chunk.frames_of(&range);
             let frames = &stored[frames.start as usize..frames.end as usize];
             for len in [5_000, SEALED_FRAME - 1, SEALED_FRAME, 140_000, 400_000] {

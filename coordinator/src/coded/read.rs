@@ -16,7 +16,6 @@ use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::{Held, Slots};
 use ringfort_types::fragment::Geometry;
 use ringfort_types::id::ChunkId;
-use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::message::VerifyChunkRequest;
 use ringfort_wire::transport::Lane;
 use tokio::time::Instant;
@@ -28,6 +27,13 @@ pub(crate) struct KnownDamage {
     /// From then on, pieces travel inside TLS, and their nodes check them against the disk's checksums.
     has_seen_wrong_bytes: bool,
     pieces: Vec<(Replica, Held)>,
+}
+
+impl KnownDamage {
+    /// How many pieces were ruled out. Each is worth another attempt.
+    pub(crate) fn count(&self) -> usize {
+        self.pieces.len()
+    }
 }
 
 impl Coordinator {
@@ -52,16 +58,25 @@ impl Coordinator {
         if plan.is_degraded() {
             metrics::degraded_read();
         }
-        let (senders, wanted) = (plan.senders(), read.clone());
-        let verify = move || wanted.verify(plan.into_parts().ok()?);
-        if let Some(parts) = process_bytes(read.range.len(), verify).await {
+        let senders = plan.senders();
+        if let Ok(parts) = plan.into_parts()
+            && let Some(parts) = read.verify(parts).await
+        {
             return Ok(parts);
         }
         warn!(chunk = %read.chunk.id, "a chunk's fragments give wrong bytes; their nodes will check them");
-        let checks: Vec<_> = senders.into_iter().map(|it| self.find_damage(place, read.chunk.id, it)).collect();
-        damage.pieces.extend(join_all(checks).await.into_iter().flatten());
+        let checks: Vec<_> = senders
+            .into_iter()
+            .map(|it| self.find_damage(place, read.chunk.id, it))
+            .collect();
+        damage
+            .pieces
+            .extend(join_all(checks).await.into_iter().flatten());
         damage.has_seen_wrong_bytes = true;
-        Err(vec![FetchFailure { cause: Cause::Damaged, why: "wrong digest".to_owned() }])
+        Err(vec![FetchFailure {
+            cause: Cause::Damaged,
+            why: "wrong digest".to_owned(),
+        }])
     }
 
     /// Old members come first: a new one may not have its fragment yet.
@@ -69,23 +84,48 @@ impl Coordinator {
         let health = &self.inner.health;
         let sources = slots.all().flat_map(|slot| {
             let replica = slot.replica;
-            let is_suspect = !health.is_serving(&place.view, replica) || health.is_slow(replica.disk) || health.is_late(replica.disk);
-            [Held::Fragment(slot.index), Held::Whole].map(|held| Source { replica, held, is_suspect })
+            let is_suspect = !health.is_serving(&place.view, replica)
+                || health.is_slow(replica.disk)
+                || health.is_late(replica.disk);
+            [Held::Fragment(slot.index), Held::Whole].map(|held| Source {
+                replica,
+                held,
+                is_suspect,
+            })
         });
-        sources.filter(|it| !damage.pieces.contains(&(it.replica, it.held))).collect()
+        sources
+            .filter(|it| !damage.pieces.contains(&(it.replica, it.held)))
+            .collect()
     }
 
     /// Fetches until the plan is complete. Members that lack their fragment then get a hint.
-    async fn complete(&self, plan: &mut ReadPlan, place: &Place, read: &ChunkRead, bypasses_tls: bool) -> Result<(), Vec<FetchFailure>> {
+    async fn complete(
+        &self,
+        plan: &mut ReadPlan,
+        place: &Place,
+        read: &ChunkRead,
+        bypasses_tls: bool,
+    ) -> Result<(), Vec<FetchFailure>> {
         let hedge = &self.inner.flows.of(read.chunk).hedge;
         let mut calls = FuturesUnordered::new();
         let (mut failures, mut lacking) = (Vec::new(), Vec::new());
+        // The caller has reserved memory for the range, but decoding takes up to k times as much.
+        let (mut requested, mut memory) = (0, Vec::new());
         while !plan.is_complete() {
             for (source, range) in plan.poll() {
+                requested += range.len();
+                if requested > read.stored_range().len() {
+                    memory.push(self.inner.memory.reserve(range.len()));
+                }
                 calls.push(async move {
                     let (began, id) = (Instant::now(), piece_id(read.chunk.id, source.held));
-                    let answer = self.fetch_range(place, source.replica, id, range.clone(), bypasses_tls).await;
-                    ((source, range), answer.inspect(|_| hedge.note_success(began.elapsed())))
+                    let answer = self
+                        .fetch_range(place, source.replica, id, range.clone(), bypasses_tls)
+                        .await;
+                    (
+                        (source, range),
+                        answer.inspect(|_| hedge.note_success(began.elapsed())),
+                    )
                 });
             }
             let answer = tokio::select! {
@@ -108,17 +148,25 @@ impl Coordinator {
                 }
             }
         }
-        plan.late().for_each(|it| self.inner.health.note_late(it.disk));
+        plan.late()
+            .for_each(|it| self.inner.health.note_late(it.disk));
         self.hint_lacking(read, lacking);
         Ok(())
     }
 
     /// Has a member check its piece, and returns it if it is damaged. The member then rebuilds it.
-    async fn find_damage(&self, place: &Place, chunk: ChunkId, source: Source) -> Option<(Replica, Held)> {
+    async fn find_damage(
+        &self,
+        place: &Place,
+        chunk: ChunkId,
+        source: Source,
+    ) -> Option<(Replica, Held)> {
         let (to, id) = (source.replica, piece_id(chunk, source.held));
         let (node, request) = (place.view.node(to)?, VerifyChunkRequest { to, id });
         let reply = self.call(node, Lane::Chunks, request, Bytes::new()).await;
-        let (reply, _) = reply.inspect_err(|error| warn!(%chunk, %node, %error, "cannot have a fragment verified")).ok()?;
+        let (reply, _) = reply
+            .inspect_err(|error| warn!(%chunk, %node, %error, "cannot have a fragment verified"))
+            .ok()?;
         reply.is_damaged.then_some((to, source.held))
     }
 }

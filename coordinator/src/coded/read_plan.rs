@@ -45,9 +45,21 @@ pub(super) struct ReadPlan {
 }
 
 impl ReadPlan {
-    pub(super) fn new(code: Code, geometry: Geometry, range: Range<u32>, sources: Vec<Source>) -> Self {
+    pub(super) fn new(
+        code: Code,
+        geometry: Geometry,
+        range: Range<u32>,
+        sources: Vec<Source>,
+    ) -> Self {
         let segments = geometry.locate(range.clone()).collect();
-        Self { code, geometry, range, segments, sources, requests: Vec::new() }
+        Self {
+            code,
+            geometry,
+            range,
+            segments,
+            sources,
+            requests: Vec::new(),
+        }
     }
 
     /// Reads a byte of each data fragment instead. That takes as many pieces as the whole chunk does.
@@ -57,16 +69,24 @@ impl ReadPlan {
 
     /// The requests to send now. The read has failed if there are none, and none is unanswered.
     pub(super) fn poll(&mut self) -> Vec<Request> {
-        let awaits_whole = |((source, _), state): &(Request, State)| source.held == Held::Whole && *state == State::Pending;
+        let awaits_whole = |((source, _), state): &(Request, State)| {
+            source.held == Held::Whole && *state == State::Pending
+        };
         if self.requests.iter().any(awaits_whole) {
             return Vec::new();
         }
         let plan = |allows_suspects| {
-            let whole = || Some(vec![(self.source(Held::Whole, allows_suspects)?, self.range.clone())]);
+            let whole = || {
+                Some(vec![(
+                    self.source(Held::Whole, allows_suspects)?,
+                    self.range.clone(),
+                )])
+            };
             self.plan_fragments(allows_suspects).or_else(whole)
         };
         let requests = plan(false).or_else(|| plan(true)).unwrap_or_default();
-        self.requests.extend(requests.iter().map(|it| (it.clone(), State::Pending)));
+        self.requests
+            .extend(requests.iter().map(|it| (it.clone(), State::Pending)));
         requests
     }
 
@@ -85,7 +105,10 @@ impl ReadPlan {
     }
 
     pub(super) fn is_complete(&self) -> bool {
-        self.whole_copy().is_some() || self.gap().is_none_or(|gap| self.received_all(&gap).len() >= self.code.k())
+        self.whole_copy().is_some()
+            || self
+                .gap()
+                .is_none_or(|gap| self.received_all(&gap).len() >= self.code.k())
     }
 
     /// Whether a data fragment has not arrived.
@@ -101,7 +124,10 @@ impl ReadPlan {
 
     /// The sources that have sent bytes.
     pub(super) fn senders(&self) -> Vec<Source> {
-        let has_sent = |source: &Source| self.states_of(*source).any(|it| matches!(it, State::Received(_)));
+        let has_sent = |source: &Source| {
+            self.states_of(*source)
+                .any(|it| matches!(it, State::Received(_)))
+        };
         self.sources.iter().copied().filter(has_sent).collect()
     }
 
@@ -115,7 +141,8 @@ impl ReadPlan {
         let mut decoded = reconstruct(self.code, &self.received_all(&gap), &lost)?.into_iter();
         let parts = self.segments.iter().map(|(index, range)| {
             let part = self.received(Held::Fragment(*index), range);
-            part.or_else(|| cut(&decoded.next()?, &gap, range)).ok_or(CodingError::TooFewFragments)
+            part.or_else(|| cut(&decoded.next()?, &gap, range))
+                .ok_or(CodingError::TooFewFragments)
         });
         parts.collect()
     }
@@ -135,7 +162,9 @@ impl ReadPlan {
                 .indexes()
                 .map(|index| (index, self.geometry.clip(index, &gap)))
                 .partition(|(index, range)| self.expects(*index, range));
-            let mut others = others.into_iter().filter(|(index, _)| source(*index).is_some());
+            let mut others = others
+                .into_iter()
+                .filter(|(index, _)| source(*index).is_some());
             for _ in expected.len()..self.code.k() {
                 let (index, range) = others.next()?;
                 match wanted.iter_mut().find(|it| it.0 == index) {
@@ -144,7 +173,10 @@ impl ReadPlan {
                 }
             }
         }
-        wanted.into_iter().map(|(index, range)| Some((source(index)?, range))).collect()
+        wanted
+            .into_iter()
+            .map(|(index, range)| Some((source(index)?, range)))
+            .collect()
     }
 
     /// The best source of a piece that has neither failed nor been late.
@@ -152,12 +184,17 @@ impl ReadPlan {
         self.sources.iter().copied().find(|source| {
             source.held == held
                 && (allows_suspects || !source.is_suspect)
-                && !self.states_of(*source).any(|it| matches!(it, State::Late | State::Failed))
+                && !self
+                    .states_of(*source)
+                    .any(|it| matches!(it, State::Late | State::Failed))
         })
     }
 
     fn states_of(&self, source: Source) -> impl Iterator<Item = &State> {
-        let own = self.requests.iter().filter(move |((it, _), _)| *it == source);
+        let own = self
+            .requests
+            .iter()
+            .filter(move |((it, _), _)| *it == source);
         own.map(|(_, state)| state)
     }
 
@@ -165,7 +202,9 @@ impl ReadPlan {
     fn expects(&self, index: u8, range: &Range<u32>) -> bool {
         range.is_empty()
             || self.requests.iter().any(|((source, asked), state)| {
-                source.held == Held::Fragment(index) && covers(asked, range) && matches!(state, State::Pending | State::Received(_))
+                source.held == Held::Fragment(index)
+                    && covers(asked, range)
+                    && matches!(state, State::Pending | State::Received(_))
             })
     }
 
@@ -173,16 +212,21 @@ impl ReadPlan {
         if range.is_empty() {
             return Some(Bytes::new());
         }
-        self.requests.iter().find_map(|((source, asked), state)| match state {
-            State::Received(data) if source.held == held => cut(data, asked, range),
-            _ => None,
-        })
+        self.requests
+            .iter()
+            .find_map(|((source, asked), state)| match state {
+                State::Received(data) if source.held == held => cut(data, asked, range),
+                _ => None,
+            })
     }
 
     /// This range of every fragment that has sent it.
     fn received_all(&self, range: &Range<u32>) -> Vec<(u8, Bytes)> {
         let of = |index| self.received(Held::Fragment(index), &self.geometry.clip(index, range));
-        self.code.indexes().filter_map(|index| Some((index, of(index)?))).collect()
+        self.code
+            .indexes()
+            .filter_map(|index| Some((index, of(index)?)))
+            .collect()
     }
 
     fn whole_copy(&self) -> Option<Bytes> {
@@ -190,7 +234,9 @@ impl ReadPlan {
     }
 
     fn lost(&self) -> impl Iterator<Item = &Segment> {
-        self.segments.iter().filter(|(index, range)| self.received(Held::Fragment(*index), range).is_none())
+        self.segments
+            .iter()
+            .filter(|(index, range)| self.received(Held::Fragment(*index), range).is_none())
     }
 
     /// The range that has to be decoded.
@@ -209,7 +255,9 @@ fn covers(outer: &Range<u32>, inner: &Range<u32>) -> bool {
 
 /// Bytes `inner`, if they are among `data`, which are bytes `outer`.
 fn cut(data: &Bytes, outer: &Range<u32>, inner: &Range<u32>) -> Option<Bytes> {
-    covers(outer, inner).then(|| data.slice((inner.start - outer.start) as usize..(inner.end - outer.start) as usize))
+    covers(outer, inner).then(|| {
+        data.slice((inner.start - outer.start) as usize..(inner.end - outer.start) as usize)
+    })
 }
 
 #[cfg(test)]
@@ -223,20 +271,41 @@ mod tests {
 
     fn plan(range: Range<u32>, suspects: u8) -> ReadPlan {
         let sources = (0..6).flat_map(|index| {
-            let replica = Replica { disk: DiskId([index; 16]), joined: Epoch::default() };
-            [Fragment(index), Whole].map(|held| Source { replica, held, is_suspect: suspects >> index & 1 == 1 })
+            let replica = Replica {
+                disk: DiskId([index; 16]),
+                joined: Epoch::default(),
+            };
+            [Fragment(index), Whole].map(|held| Source {
+                replica,
+                held,
+                is_suspect: suspects >> index & 1 == 1,
+            })
         });
-        ReadPlan::new(Code::new(4, 2).unwrap(), Geometry::new(LEN, 4).unwrap(), range, sources.collect())
+        ReadPlan::new(
+            Code::new(4, 2).unwrap(),
+            Geometry::new(LEN, 4).unwrap(),
+            range,
+            sources.collect(),
+        )
     }
 
     fn asked(plan: &mut ReadPlan) -> Vec<(Held, Range<u32>)> {
-        plan.poll().into_iter().map(|(source, range)| (source.held, range)).collect()
+        plan.poll()
+            .into_iter()
+            .map(|(source, range)| (source.held, range))
+            .collect()
     }
 
     /// Runs the plan against members that answer if `has` says so. The others fail, or stay silent.
-    fn run(mut plan: ReadPlan, are_silent: bool, has: impl Fn(u8, Held) -> bool) -> Option<Vec<u8>> {
+    fn run(
+        mut plan: ReadPlan,
+        are_silent: bool,
+        has: impl Fn(u8, Held) -> bool,
+    ) -> Option<Vec<u8>> {
         let chunk = Bytes::from_iter((0..=u8::MAX).take(LEN as usize));
-        let mut fragments: Vec<_> = (0..).zip(chunk.chunks(64).map(Bytes::copy_from_slice)).collect();
+        let mut fragments: Vec<_> = (0..)
+            .zip(chunk.chunks(64).map(Bytes::copy_from_slice))
+            .collect();
         fragments.extend((4..).zip(reconstruct(plan.code, &fragments, &[4, 5]).unwrap()));
         while !plan.is_complete() {
             let requests = Some(plan.poll()).filter(|it| !it.is_empty())?;
@@ -259,12 +328,18 @@ mod tests {
     #[test]
     fn a_healthy_read_asks_only_for_its_own_bytes() {
         assert_eq!(asked(&mut plan(70..80, 0)), [(Fragment(1), 6..16)]);
-        assert_eq!(asked(&mut plan(190..LEN, 0b11)), [(Fragment(2), 62..64), (Fragment(3), 0..58)]);
+        assert_eq!(
+            asked(&mut plan(190..LEN, 0b11)),
+            [(Fragment(2), 62..64), (Fragment(3), 0..58)]
+        );
     }
 
     #[test]
     fn a_suspect_member_costs_no_round_trip() {
-        assert_eq!(asked(&mut plan(70..80, 0b10)), [0, 2, 3, 4].map(|it| (Fragment(it), 6..16)));
+        assert_eq!(
+            asked(&mut plan(70..80, 0b10)),
+            [0, 2, 3, 4].map(|it| (Fragment(it), 6..16))
+        );
         assert_eq!(asked(&mut plan(0..LEN, 0b10)).len(), 4);
     }
 
@@ -277,7 +352,10 @@ mod tests {
                 let plan = || plan(range.start.into()..range.end.into(), 0b1001);
                 let has = |index: u8, held| held != Whole && lost >> index & 1 == 0;
                 let (read, right) = (run(plan(), are_silent, has), Some(range.clone().collect()));
-                assert!(read == right || (read.is_none() && lost.count_ones() > 2), "{range:?} without {lost:b}");
+                assert!(
+                    read == right || (read.is_none() && lost.count_ones() > 2),
+                    "{range:?} without {lost:b}"
+                );
                 let with_copy = |index, held| has(index, held) || (index, held) == (3, Whole);
                 assert_eq!(run(plan(), are_silent, with_copy), right);
             }

@@ -36,23 +36,37 @@ impl Coordinator {
         are_enough(slots, |it| self.inner.health.is_serving(&place.view, it))
     }
 
-    pub(crate) async fn store_pieces(&self, place: &Place, slots: &Slots, outgoing: &OutgoingChunk, owner: &ChunkOwner) -> Result<(), StoreFailure> {
+    pub(crate) async fn store_pieces(
+        &self,
+        place: &Place,
+        slots: &Slots,
+        outgoing: &OutgoingChunk,
+        owner: &ChunkOwner,
+    ) -> Result<(), StoreFailure> {
         let members = slots.all().map(|slot| Member {
             replica: slot.replica,
             own: place.own_piece(slots, outgoing.chunk.id, slot.index),
             is_down: !self.inner.health.is_serving(&place.view, slot.replica),
         });
         let rule = slots.clone();
-        let mut plan = WritePlan::new(members.collect(), move |held: &[Holding]| rule.is_stored(held));
+        let mut plan = WritePlan::new(members.collect(), move |held: &[Holding]| {
+            rule.is_stored(held)
+        });
         let hedge = &self.inner.flows.of(outgoing.chunk).store_hedge;
-        let (began, mut calls, mut failure) = (Instant::now(), JoinSet::new(), StoreFailure::default());
+        let (began, mut calls, mut failure) =
+            (Instant::now(), JoinSet::new(), StoreFailure::default());
         let mut was_late = false;
         loop {
             match plan.poll() {
-                WriteStep::Send(holdings) => calls.extend(holdings.into_iter().map(|it| self.send_piece(place, it, outgoing, owner))),
+                WriteStep::Send(holdings) => calls.extend(
+                    holdings
+                        .into_iter()
+                        .map(|it| self.send_piece(place, it, outgoing, owner)),
+                ),
                 WriteStep::Stored => break,
                 WriteStep::Impossible => {
-                    failure.is_full = !failure.full.is_empty() && !are_enough(slots, |it| !failure.full.contains(&it));
+                    failure.is_full = !failure.full.is_empty()
+                        && !are_enough(slots, |it| !failure.full.contains(&it));
                     return Err(failure);
                 }
             }
@@ -68,7 +82,8 @@ impl Coordinator {
             let Some(Ok((holding, reply))) = answer else {
                 return Err(failure);
             };
-            let is_outdated = matches!(&reply, Ok(StoreChunkReply::Refused(it)) if it.epoch > place.epoch);
+            let is_outdated =
+                matches!(&reply, Ok(StoreChunkReply::Refused(it)) if it.epoch > place.epoch);
             plan.handle_answer(holding, failure.record(holding.0, reply));
             // With the newer layout, fragments will probably do.
             if is_outdated {
@@ -83,7 +98,13 @@ impl Coordinator {
         Ok(())
     }
 
-    fn send_piece(&self, place: &Place, (to, held): Holding, outgoing: &OutgoingChunk, owner: &ChunkOwner) -> impl Future<Output = Answer> + use<> {
+    fn send_piece(
+        &self,
+        place: &Place,
+        (to, held): Holding,
+        outgoing: &OutgoingChunk,
+        owner: &ChunkOwner,
+    ) -> impl Future<Output = Answer> + use<> {
         let (chunk, data) = match held {
             Held::Whole => (outgoing.chunk, outgoing.data.clone()),
             Held::Fragment(index) => outgoing.fragments[usize::from(index)].clone(),
@@ -98,7 +119,10 @@ impl Coordinator {
             chunk,
             owner: owner.clone(),
         });
-        let node = place.view.node(to).expect("a checked layout has each member's node");
+        let node = place
+            .view
+            .node(to)
+            .expect("a checked layout has each member's node");
         let coordinator = self.clone();
         async move {
             let reply = coordinator.call(node, Lane::Chunks, request, data).await;
@@ -141,5 +165,7 @@ impl Coordinator {
 /// Whether whole copies on the usable members would count as stored.
 fn are_enough(slots: &Slots, is_usable: impl Fn(Replica) -> bool) -> bool {
     let usable = slots.all().filter(|slot| is_usable(slot.replica));
-    slots.is_stored(&Vec::from_iter(usable.map(|slot| (slot.replica, Held::Whole))))
+    slots.is_stored(&Vec::from_iter(
+        usable.map(|slot| (slot.replica, Held::Whole)),
+    ))
 }

@@ -50,7 +50,11 @@ pub(super) enum WriteStep {
 
 impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
     pub(super) fn new(members: Vec<Member>, rule: Rule) -> Self {
-        Self { members, rule, sent: Vec::new() }
+        Self {
+            members,
+            rule,
+            sent: Vec::new(),
+        }
     }
 
     pub(super) fn poll(&mut self) -> WriteStep {
@@ -63,14 +67,19 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
             return WriteStep::Impossible;
         };
         needed.retain(|it| !self.was_sent(*it));
-        self.sent.extend(needed.iter().map(|it| (*it, State::Pending)));
+        self.sent
+            .extend(needed.iter().map(|it| (*it, State::Pending)));
         WriteStep::Send(needed)
     }
 
     pub(super) fn handle_answer(&mut self, holding: Holding, is_stored: bool) {
         for (sent, state) in &mut self.sent {
             if *sent == holding {
-                *state = if is_stored { State::Stored } else { State::Failed };
+                *state = if is_stored {
+                    State::Stored
+                } else {
+                    State::Failed
+                };
             } else if is_stored && *state == State::Late {
                 // All members may have been slow together. Whole copies would then only add to their load.
                 *state = State::Pending;
@@ -87,8 +96,12 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
 
     /// The members that have not stored their own piece.
     pub(super) fn missed(&self) -> impl Iterator<Item = Replica> {
-        let owed = self.members.iter().filter_map(|it| Some((it.replica, it.own?)));
-        owed.filter(|it| !self.sent.contains(&(*it, State::Stored))).map(|(replica, _)| replica)
+        let owed = self
+            .members
+            .iter()
+            .filter_map(|it| Some((it.replica, it.own?)));
+        owed.filter(|it| !self.sent.contains(&(*it, State::Stored)))
+            .map(|(replica, _)| replica)
     }
 
     /// Enough holdings to store the chunk without waiting for members of a worse rank.
@@ -125,7 +138,10 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
     }
 
     fn rank(&self, member: &Member) -> Rank {
-        let has = |state| self.in_state(state).any(|(replica, _)| replica == member.replica);
+        let has = |state| {
+            self.in_state(state)
+                .any(|(replica, _)| replica == member.replica)
+        };
         if has(State::Failed) {
             Rank::Failed
         } else if member.is_down {
@@ -138,7 +154,10 @@ impl<Rule: Fn(&[Holding]) -> bool> WritePlan<Rule> {
     }
 
     fn in_state(&self, state: State) -> impl Iterator<Item = Holding> {
-        self.sent.iter().filter(move |it| it.1 == state).map(|it| it.0)
+        self.sent
+            .iter()
+            .filter(move |it| it.1 == state)
+            .map(|it| it.0)
     }
 
     fn was_sent(&self, holding: Holding) -> bool {
@@ -153,7 +172,10 @@ mod tests {
     use ringfort_ring::id::{DiskId, Epoch};
 
     fn replica(index: u8) -> Replica {
-        Replica { disk: DiskId([index; 16]), joined: Epoch::default() }
+        Replica {
+            disk: DiskId([index; 16]),
+            joined: Epoch::default(),
+        }
     }
 
     fn fragment(index: u8) -> Holding {
@@ -181,7 +203,10 @@ mod tests {
 
     #[test]
     fn spare_parity_makes_whole_copies_needless() {
-        assert_eq!(plan(4, 6, &[2]).poll(), Send([0, 1, 3, 4, 5].map(fragment).into()));
+        assert_eq!(
+            plan(4, 6, &[2]).poll(),
+            Send([0, 1, 3, 4, 5].map(fragment).into())
+        );
     }
 
     #[test]

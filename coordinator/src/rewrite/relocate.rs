@@ -33,12 +33,31 @@ impl Coordinator {
     ///
     /// # Errors
     /// If the cluster has not formed, or the chunk list cannot be read.
-    pub async fn plan_relocation(&self, bucket: BucketRef, head: &ObjectHead) -> Result<Option<Relocation>, ReadError> {
-        let layout = self.layout().ok_or_else(|| ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned()))?;
+    pub async fn plan_relocation(
+        &self,
+        bucket: BucketRef,
+        head: &ObjectHead,
+    ) -> Result<Option<Relocation>, ReadError> {
+        let layout = self.layout().ok_or_else(|| {
+            ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
+        })?;
         let class = labels::storage_class(&head.extensions).and_then(ClassName::parse);
-        let new_id = |len| self.chunk_id(ChunkSpec { class, is_sealed: true, len }, [0; 16]);
+        let new_id = |len| {
+            self.chunk_id(
+                ChunkSpec {
+                    class,
+                    is_sealed: true,
+                    len,
+                },
+                [0; 16],
+            )
+        };
         if head.body.is_inline() {
-            let inline_max = if self.has_own_home(class) { 0 } else { self.inline_max_of(bucket) };
+            let inline_max = if self.has_own_home(class) {
+                0
+            } else {
+                self.inline_max_of(bucket)
+            };
             let len = u32::try_from(head.size).unwrap_or(u32::MAX);
             return Ok((len as usize > inline_max).then(|| Relocation {
                 from: "inline".to_owned(),
@@ -47,13 +66,24 @@ impl Coordinator {
                 disk_bytes_after: disk_bytes(&layout, new_id(len), len),
             }));
         }
-        let (chunks, home) = (self.data_chunks(&head.body, head.size).await?, layout.home_for(class));
-        let misplaced = chunks.iter().find(|it| ChunkHome::of_chunk(it.id.0) != home);
+        let (chunks, home) = (
+            self.data_chunks(&head.body, head.size).await?,
+            layout.home_for(class),
+        );
+        let misplaced = chunks
+            .iter()
+            .find(|it| ChunkHome::of_chunk(it.id.0) != home);
         Ok(misplaced.map(|first| Relocation {
             from: describe(&layout, first.id),
             to: describe(&layout, new_id(first.len)),
-            disk_bytes_before: chunks.iter().map(|it| disk_bytes(&layout, it.id, it.len)).sum(),
-            disk_bytes_after: chunks.iter().map(|it| disk_bytes(&layout, new_id(it.len), it.len)).sum(),
+            disk_bytes_before: chunks
+                .iter()
+                .map(|it| disk_bytes(&layout, it.id, it.len))
+                .sum(),
+            disk_bytes_after: chunks
+                .iter()
+                .map(|it| disk_bytes(&layout, new_id(it.len), it.len))
+                .sum(),
         }))
     }
 
@@ -61,11 +91,19 @@ impl Coordinator {
     ///
     /// # Errors
     /// If a chunk could not be read or stored.
-    pub async fn copy_sealed<E: From<ReadError> + From<WriteError>>(&self, head: &ObjectHead, inline: Bytes, owner: ChunkOwner) -> Result<Body, E> {
-        let mut writer = self.body_writer(owner, 0, None).in_class(labels::storage_class(&head.extensions));
+    pub async fn copy_sealed<E: From<ReadError> + From<WriteError>>(
+        &self,
+        head: &ObjectHead,
+        inline: Bytes,
+        owner: ChunkOwner,
+    ) -> Result<Body, E> {
+        let mut writer = self
+            .body_writer(owner, 0, None)
+            .in_class(labels::storage_class(&head.extensions));
         if head.body.is_inline() {
-            let (digest, frames) = inline_as_chunk(head, &inline)
-                .ok_or_else(|| ReadError::Corrupt("the inline body is shorter than its head says".to_owned()))?;
+            let (digest, frames) = inline_as_chunk(head, &inline).ok_or_else(|| {
+                ReadError::Corrupt("the inline body is shorter than its head says".to_owned())
+            })?;
             writer.push_sealed(digest, frames).await?;
         }
         let list = self.body_list(&head.body).await?;
@@ -90,7 +128,10 @@ impl Coordinator {
     }
 
     async fn room_to_copy(&self, chunk: ChunkRef) -> SemaphorePermit<'_> {
-        let room = self.inner.copying.acquire_many(chunk.len.min(ChunkRef::MAX_BYTES));
+        let room = self
+            .inner
+            .copying
+            .acquire_many(chunk.len.min(ChunkRef::MAX_BYTES));
         room.await.expect("the semaphore is never closed")
     }
 }

@@ -75,7 +75,9 @@ impl BodySwap<'_> {
         }
         let is_same = |tag| current.extensions.bytes(tag) == self.old.extensions.bytes(tag);
         let is_due = |change: ClassChange| {
-            edit.seen().has_reached(change.due_ms) && edit.is_newest(version) == change.is_current && is_same(ExtensionTag::TAGS)
+            edit.seen().has_reached(change.due_ms)
+                && edit.is_newest(version) == change.is_current
+                && is_same(ExtensionTag::TAGS)
         };
         if !is_same(ExtensionTag::STORAGE_CLASS) || !self.class_change.is_none_or(is_due) {
             return Ok(SwapOutcome::Outdated);

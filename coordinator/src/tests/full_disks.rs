@@ -1,7 +1,7 @@
 //! Full disks: what is refused for certain, and what they are still sent.
 
-use crate::chunks::OutgoingChunk;
 use super::*;
+use crate::chunks::OutgoingChunk;
 
 #[tokio::test]
 async fn full_disks_refuse_a_new_value_definitely_before_any_accept_and_take_a_delete() {
@@ -93,10 +93,8 @@ async fn two_full_disks_refuse_a_chunk_while_the_third_is_down() {
             false => Some(Err(full())),
         });
         let (owner, data) = (owner(), Bytes::from_static(b"body"));
-        let stored = rig.coordinator.store_chunk(OutgoingChunk::new(
-            chunk(9, b"body"),
-            data,
-            false),
+        let stored = rig.coordinator.store_chunk(
+            OutgoingChunk::new(chunk(9, b"body"), data, false),
             &owner,
             std::future::pending(),
         );

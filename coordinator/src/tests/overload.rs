@@ -1,7 +1,7 @@
 //! More clients than the nodes can serve within any timeout: all of them wait, none fails, and no work is done twice.
 
-use crate::chunks::OutgoingChunk;
 use super::*;
+use crate::chunks::OutgoingChunk;
 use crate::fake::Link;
 use futures_util::future::join_all;
 use ringfort_ring::class::{ClassName, chunk_id};
@@ -39,8 +39,11 @@ async fn a_crowd_of_uploads_sends_each_replica_once() {
     let (chunk, data) = rig.large_chunk_on_all();
     rig.throttle(30);
     let store = |_| {
-        rig.coordinator
-            .store_chunk(OutgoingChunk::new(chunk, data.clone(), false), &owner, pending())
+        rig.coordinator.store_chunk(
+            OutgoingChunk::new(chunk, data.clone(), false),
+            &owner,
+            pending(),
+        )
     };
     let stored = join_all((0..CLIENTS).map(store)).await;
     assert!(stored.iter().all(Result::is_ok));
@@ -89,8 +92,11 @@ async fn a_whole_crowd_learns_of_an_outage() {
         rig.throttle(ms_per_call);
         rig.cluster.script(|_, _| Some(gone()));
         let store = |_| {
-            rig.coordinator
-                .store_chunk(OutgoingChunk::new(chunk, data.clone(), false), &owner, pending())
+            rig.coordinator.store_chunk(
+                OutgoingChunk::new(chunk, data.clone(), false),
+                &owner,
+                pending(),
+            )
         };
         let stored = join_all((0..200).map(store)).await;
         assert!(stored.iter().all(Result::is_err));
@@ -119,9 +125,9 @@ async fn an_abandoned_upload_leaves_the_line() {
     });
     drop(writers);
     let owner = owner();
-    let last_in_line = rig
-        .coordinator
-        .store_chunk(OutgoingChunk::new(chunk, data, false), &owner, pending());
+    let last_in_line =
+        rig.coordinator
+            .store_chunk(OutgoingChunk::new(chunk, data, false), &owner, pending());
     last_in_line.await.unwrap();
     assert_eq!(stores.load(Ordering::Relaxed), 3 * 8, "one window's worth");
 }

@@ -1,7 +1,7 @@
 //! All nodes behind one link of 10 Mbit/s: everything is slow, nothing fails, and little is sent twice.
 
-use crate::chunks::OutgoingChunk;
 use super::*;
+use crate::chunks::OutgoingChunk;
 use futures_util::future::join_all;
 use ringfort_wire::transport::BoxFuture;
 use std::future::pending;
@@ -70,8 +70,11 @@ async fn chunks_are_stored_and_fetched() {
     let data = Bytes::from(vec![7; CHUNK_BYTES as usize]);
     let chunk = chunk(9, &data);
     let store = |_| {
-        rig.coordinator
-            .store_chunk(OutgoingChunk::new(chunk, data.clone(), false), &owner, pending())
+        rig.coordinator.store_chunk(
+            OutgoingChunk::new(chunk, data.clone(), false),
+            &owner,
+            pending(),
+        )
     };
     assert!(join_all((0..40).map(store)).await.iter().all(Result::is_ok));
     let fetch = |_| rig.coordinator.read_chunk(chunk, 1..CHUNK_BYTES);

@@ -290,9 +290,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         region: record.region.clone(),
         created_ms: record.created_ms,
         versioning: record.versioning().map_err(corrupt)?,
-        lifecycle: record.lifecycle()
-            .map_err(corrupt)?
-            .map(Arc::new),
+        lifecycle: record.lifecycle().map_err(corrupt)?.map(Arc::new),
         settings: BucketSettings::decode(&record.extensions).map_err(|(setting, error)| {
             corrupt(RecordError::Malformed(format!(
                 "its setting {setting:?}: {error}"

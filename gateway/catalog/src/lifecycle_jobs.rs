@@ -33,7 +33,12 @@ impl Rules {
         let scanned = (bucket.lifecycle.as_deref(), bucket.versioning as u8);
         let mut bytes = postcard::to_allocvec(&scanned)
             .expect("serialising plain data to a vector does not fail");
-bytes.extend(scanned.0.and_then(|it| it.encode_transitions()).unwrap_or_default());
+        bytes.extend(
+            scanned
+                .0
+                .and_then(|it| it.encode_transitions())
+                .unwrap_or_default(),
+        );
         Self {
             generation: bucket.reference.generation,
             digest: blake3::hash(&bytes).into(),

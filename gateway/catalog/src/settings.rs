@@ -10,7 +10,8 @@ use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 
 const LIFECYCLE: Extension<Lifecycle> = Extension::new(ExtensionTag::LIFECYCLE);
-const TRANSITIONS: Extension<Vec<Vec<Transition>>> = Extension::new(ExtensionTag::LIFECYCLE_TRANSITIONS);
+const TRANSITIONS: Extension<Vec<Vec<Transition>>> =
+    Extension::new(ExtensionTag::LIFECYCLE_TRANSITIONS);
 
 impl BucketRecord {
     pub(crate) fn lifecycle(&self) -> Result<Option<Lifecycle>, RecordError> {
@@ -46,13 +47,22 @@ impl Catalog {
         self.set_settings(bucket, &[(tag, encoded)]).await
     }
 
-    async fn set_settings(&self, bucket: &Bucket, settings: &[(ExtensionTag, Option<Vec<u8>>)]) -> Result<(), CatalogError> {
+    async fn set_settings(
+        &self,
+        bucket: &Bucket,
+        settings: &[(ExtensionTag, Option<Vec<u8>>)],
+    ) -> Result<(), CatalogError> {
         self.change_rules(bucket, |record| {
-            if settings.iter().all(|(tag, encoded)| record.extensions.bytes(*tag) == encoded.as_deref()) {
+            if settings
+                .iter()
+                .all(|(tag, encoded)| record.extensions.bytes(*tag) == encoded.as_deref())
+            {
                 return Ok(None);
             }
             let mut next = raising(record);
-            for (tag, encoded) in settings { next.extensions.set_bytes(*tag, encoded.clone()); }
+            for (tag, encoded) in settings {
+                next.extensions.set_bytes(*tag, encoded.clone());
+            }
             Ok(Some(next))
         })
         .await
@@ -68,9 +78,11 @@ impl Catalog {
         rules: Option<&Lifecycle>,
     ) -> Result<(), CatalogError> {
         let transitions = rules.and_then(Lifecycle::encode_transitions);
-let settings = [(ExtensionTag::LIFECYCLE, rules.map(encode)), (ExtensionTag::LIFECYCLE_TRANSITIONS, transitions)];
-self.set_settings(bucket, &settings)
-            .await
+        let settings = [
+            (ExtensionTag::LIFECYCLE, rules.map(encode)),
+            (ExtensionTag::LIFECYCLE_TRANSITIONS, transitions),
+        ];
+        self.set_settings(bucket, &settings).await
     }
 
     /// Changes how requests to a bucket are checked. `change` returns the new record, which begins raising the next generation,

@@ -29,7 +29,8 @@ mod tests {
             filter: Filter::default(),
             expiration: None,
             older: None,
-            abort_days: None, transitions: Vec::new(),
+            abort_days: None,
+            transitions: Vec::new(),
         };
         let fate = ScheduledExpiry {
             at_ms: 1_356_048_000_000,

@@ -47,8 +47,8 @@ pub(super) async fn put_bucket_lifecycle(
         lifecycle.keep_ids(before, &made);
     }
     if lifecycle.has_transitions() {
-request.require_form(ExtensionTag::LIFECYCLE_TRANSITIONS, "lifecycle")?;
-}
+        request.require_form(ExtensionTag::LIFECYCLE_TRANSITIONS, "lifecycle")?;
+    }
     request.require_form(ExtensionTag::LIFECYCLE, "lifecycle")?;
     let catalog = request.gateway.catalog();
     catalog.set_lifecycle(bucket, Some(&lifecycle)).await?;

@@ -77,7 +77,7 @@ impl Store {
     }
 }
 
-async fn verify(
+pub(crate) async fn verify(
     gateway: &Gateway,
     mut request: VerifyRequest,
 ) -> Result<VerifyReport, VerifyError> {

@@ -151,7 +151,8 @@ mod tests {
                 days: 1,
                 newer: None,
             }),
-            abort_days: None, transitions: Vec::new(),
+            abort_days: None,
+            transitions: Vec::new(),
         };
         let expiry = Some(ScheduledExpiry {
             at_ms: 10,

@@ -58,7 +58,11 @@ impl LeasedJob for BucketPass<'_> {
         let page = self.survey.page(place.clone()).await;
         let page = page.map_err(|error| interrupted(&error.into()))?;
         // An expiration deals with all versions of its key, but a transition only with one.
-        let judged = if self.survey.lifecycle.has_transitions() { &[] } else { &page.found[..] };
+        let judged = if self.survey.lifecycle.has_transitions() {
+            &[]
+        } else {
+            &page.found[..]
+        };
         let next = page.next.map(|next| next.past(judged));
         self.worker
             .remove_all(&self.survey, page.found, removed)
@@ -302,13 +306,18 @@ async fn apply(
     key: &ObjectKey,
     found: &[ExpiryCandidate],
 ) -> Result<Removed, OperationError> {
-let what: BTreeSet<ExpiryKind> = found.iter().map(|it| it.what).collect();
+    let what: BTreeSet<ExpiryKind> = found.iter().map(|it| it.what).collect();
     let mut removed = Removed::default();
     if what.contains(&ExpiryKind::OlderVersion) || what.contains(&ExpiryKind::DeleteMarker) {
         removed += expiry.expire_versions(key).await?;
     }
-    let is_replaced = what.contains(&ExpiryKind::Object) && expiry.bucket.versioning != Versioning::Enabled;
-    let transitions: Vec<_> = found.iter().filter_map(|it| it.transition.as_ref()).filter(|it| !(is_replaced && it.version == VersionId::Null)).collect();
+    let is_replaced =
+        what.contains(&ExpiryKind::Object) && expiry.bucket.versioning != Versioning::Enabled;
+    let transitions: Vec<_> = found
+        .iter()
+        .filter_map(|it| it.transition.as_ref())
+        .filter(|it| !(is_replaced && it.version == VersionId::Null))
+        .collect();
     for planned in transitions {
         match expiry.transition(key, planned).await {
             // A client got in between.

@@ -1,7 +1,6 @@
 //! Scans a bucket page by page and reports what the rules will remove or move, and when.
 
 use super::PlannedTransition;
-use ringfort_s3::names::VersionId;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
@@ -12,6 +11,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_s3::lifecycle::{
     Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleTarget, ScheduledExpiry, VersionAge,
 };
+use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::labels::{self, Tags};
@@ -40,7 +40,7 @@ impl ExpiryKind {
             Self::OlderVersion => "older-version",
             Self::DeleteMarker => "delete-marker",
             Self::Upload => "upload",
-Self::Transition => "transition",
+            Self::Transition => "transition",
         }
     }
 }
@@ -149,7 +149,9 @@ impl ExpiryScan<'_> {
     pub async fn page(&self, place: ScanCursor) -> Result<Page, ReadError> {
         let has_effect = |rule: &Rule| match place.is_at_uploads {
             true => rule.abort_days.is_some(),
-            false => rule.expiration.is_some() || rule.older.is_some() || !rule.transitions.is_empty(),
+            false => {
+                rule.expiration.is_some() || rule.older.is_some() || !rule.transitions.is_empty()
+            }
         };
         let prefixes = self.lifecycle.prefixes(has_effect);
         let Some(prefix) = prefixes.get(place.prefix) else {
@@ -231,8 +233,8 @@ impl ExpiryScan<'_> {
             Listed::Object { key, summary } => Some(Candidate {
                 key: ObjectKey::parse(key.as_str())?,
                 id: None,
-version: VersionId::Null,
-class: summary.storage_class,
+                version: VersionId::Null,
+                class: summary.storage_class,
                 made_ms: summary.modified_ms,
                 size: Some(summary.size),
                 behind: None,
@@ -271,7 +273,7 @@ class: summary.storage_class,
                 version,
                 is_latest,
                 object,
-                ..
+                original_id,
             } = entry
             else {
                 continue;
@@ -301,9 +303,9 @@ class: summary.storage_class,
                 key,
                 id: (!is_latest).then_some(version.id),
                 made_ms: version.made_ms,
-version: VersionId::of(version),
-size: object.as_ref().map(|(summary, _)| summary.size),
-class: object.and_then(|(summary, _)| summary.storage_class),
+                version: VersionId::of(version, original_id.as_deref()),
+                size: object.as_ref().map(|(summary, _)| summary.size),
+                class: object.and_then(|(summary, _)| summary.storage_class),
                 behind: at,
             });
         }
@@ -361,7 +363,8 @@ class: object.and_then(|(summary, _)| summary.storage_class),
     async fn evaluate(&self, candidate: &Candidate) -> Result<Vec<ExpiryCandidate>, ReadError> {
         let perhaps = self.found(candidate, None);
         let is_marker = candidate.size.is_none();
-        if perhaps.is_empty() || is_marker || !self.lifecycle.asks_for_tags(candidate.key.as_str()) {
+        if perhaps.is_empty() || is_marker || !self.lifecycle.asks_for_tags(candidate.key.as_str())
+        {
             return Ok(perhaps);
         }
         let (reference, key) = (self.bucket.reference, &candidate.key);
@@ -376,7 +379,9 @@ class: object.and_then(|(summary, _)| summary.storage_class),
             }
         };
         let head = state.and_then(|state| state.head);
-        Ok(head.map_or_else(Vec::new, |head| self.found(candidate, Some(&labels::tags(&head.extensions)))))
+        Ok(head.map_or_else(Vec::new, |head| {
+            self.found(candidate, Some(&labels::tags(&head.extensions)))
+        }))
     }
 
     fn found(&self, candidate: &Candidate, tags: Option<&Tags>) -> Vec<ExpiryCandidate> {
@@ -405,19 +410,46 @@ class: object.and_then(|(summary, _)| summary.storage_class),
     }
 
     /// The transitions of a version until it expires.
-    fn transitions(&self, candidate: &Candidate, subject: RuleTarget<'_>, expiry: Option<ScheduledExpiry<'_>>) -> Vec<ExpiryCandidate> {
+    fn transitions(
+        &self,
+        candidate: &Candidate,
+        subject: RuleTarget<'_>,
+        expiry: Option<ScheduledExpiry<'_>>,
+    ) -> Vec<ExpiryCandidate> {
         if candidate.size.is_none() {
             return Vec::new();
         }
-        let (made_ms, behind, now_ms) = (candidate.made_ms, candidate.behind, self.coordinator.environment().now_ms());
+        let (made_ms, behind, now_ms) = (
+            candidate.made_ms,
+            candidate.behind,
+            self.coordinator.environment().now_ms(),
+        );
         let age = behind.map_or(VersionAge::Current(made_ms), VersionAge::Noncurrent);
         let end_ms = expiry.map_or(u64::MAX, |it| it.at_ms.max(now_ms));
-        let steps = self.lifecycle.transitions(self.day, subject, candidate.class.as_deref(), age, now_ms);
-        let found = steps.into_iter().filter(|(_, due)| due.at_ms <= end_ms).filter_map(|(class, due)| {
-            let planned = PlannedTransition { class: class.to_owned(), version: candidate.version.clone(), made_ms, behind };
-            let found = self.tell(&candidate.key, ExpiryKind::Transition, subject.size, Some(due))?;
-            Some(ExpiryCandidate { transition: Some(planned), ..found })
-        });
+        let steps =
+            self.lifecycle
+                .transitions(self.day, subject, candidate.class.as_deref(), age, now_ms);
+        let found = steps
+            .into_iter()
+            .filter(|(_, due)| due.at_ms <= end_ms)
+            .filter_map(|(class, due)| {
+                let planned = PlannedTransition {
+                    class: class.to_owned(),
+                    version: candidate.version.clone(),
+                    made_ms,
+                    behind,
+                };
+                let found = self.tell(
+                    &candidate.key,
+                    ExpiryKind::Transition,
+                    subject.size,
+                    Some(due),
+                )?;
+                Some(ExpiryCandidate {
+                    transition: Some(planned),
+                    ..found
+                })
+            });
         found.collect()
     }
 
@@ -435,7 +467,7 @@ class: object.and_then(|(summary, _)| summary.storage_class),
             bytes,
             at_ms: expiry.at_ms,
             rule: expiry.rule.id.clone(),
-transition: None,
+            transition: None,
         })
     }
 }
@@ -453,7 +485,7 @@ mod tests {
             bytes: 0,
             at_ms: 0,
             rule: String::new(),
-transition: None,
+            transition: None,
         };
         let within = ScanCursor {
             within: Some(("k".to_owned(), Ballot::ZERO, NoncurrentPosition::newest(0))),

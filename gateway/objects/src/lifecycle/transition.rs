@@ -27,9 +27,17 @@ pub struct PlannedTransition {
 
 impl Expiry<'_> {
     /// Carries out the transition that is due for the version now, if any.
-    pub async fn transition(&self, key: &ObjectKey, planned: &PlannedTransition) -> Result<(), OperationError> {
+    pub async fn transition(
+        &self,
+        key: &ObjectKey,
+        planned: &PlannedTransition,
+    ) -> Result<(), OperationError> {
         let (object, now_ms) = (self.object(key), self.now_ms());
-        let Some(version) = object.find_if_present(&planned.version, true).boxed().await? else {
+        let Some(version) = object
+            .find_if_present(&planned.version, true)
+            .boxed()
+            .await?
+        else {
             return Ok(());
         };
         let (head, is_current) = (&version.head, version.row == object.row());
@@ -39,13 +47,29 @@ impl Expiry<'_> {
             _ => return Ok(()),
         };
         let (tags, size) = (labels::tags(&head.extensions), head.size);
-        let target = RuleTarget { key: key.as_str(), size, tags: Some(&tags) };
-        let steps = self.lifecycle.transitions(self.day, target, labels::storage_class(&head.extensions), age, now_ms);
+        let target = RuleTarget {
+            key: key.as_str(),
+            size,
+            tags: Some(&tags),
+        };
+        let steps = self.lifecycle.transitions(
+            self.day,
+            target,
+            labels::storage_class(&head.extensions),
+            age,
+            now_ms,
+        );
         let Some(&(class, due)) = steps.first().filter(|(_, due)| due.at_ms <= now_ms) else {
             return Ok(());
         };
-        let change = ClassChange { due_ms: due.at_ms, is_current };
-        object.relocate(version, Some((class, change))).boxed().await?;
+        let change = ClassChange {
+            due_ms: due.at_ms,
+            is_current,
+        };
+        object
+            .relocate(version, Some((class, change)))
+            .boxed()
+            .await?;
         metrics::lifecycle_transitioned(size);
         let selected = format!("?versionId={}", planned.version.as_str());
         self.audit("TransitionObject", Some(&due.rule.id), key, &selected);

@@ -9,7 +9,6 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
-use std::sync::Arc;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{
     Body, BodyStream, BodySwap, ClassChange, PlacedBody, SwapOutcome, WriteError,
@@ -19,6 +18,7 @@ use ringfort_types::data_key::DataKey;
 use ringfort_types::id::UploadId;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
+use std::sync::Arc;
 use std::time::Duration;
 
 /// Far below `--orphan-age`, after which an open rewrite expires.
@@ -103,8 +103,8 @@ impl ObjectHandle<'_> {
             let current = self.current_bucket().await?;
             bucket = current.reference;
             if swap.class_change.is_none() || current.lifecycle == self.bucket.lifecycle {
-swapped = coordinator.swap_body(bucket, &row, &swap).await;
-}
+                swapped = coordinator.swap_body(bucket, &row, &swap).await;
+            }
         }
         if swapped != Ok(SwapOutcome::Swapped) {
             self.abort(staged.new.owner).await;
@@ -189,7 +189,7 @@ swapped = coordinator.swap_body(bucket, &row, &swap).await;
             new,
             inline,
             digest: Some(hasher.finalize()),
-class_change: None,
+            class_change: None,
             body,
             placed,
         })
@@ -198,8 +198,8 @@ class_change: None,
     /// Reads the new body as a client would, from its manifest alone.
     async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
         let Some(digest) = staged.digest else {
-return Ok(self.coordinator().read_back_chunks(&staged.new).await?);
-};
+            return Ok(self.coordinator().read_back_chunks(&staged.new).await?);
+        };
         let key = self.data_key_of(&staged.new).await?;
         let mut plaintext = self.plaintext(&staged.new, staged.inline.clone(), key);
         let mut hasher = blake3::Hasher::new();
@@ -256,7 +256,10 @@ return Ok(self.coordinator().read_back_chunks(&staged.new).await?);
     async fn renew_until_ended(&self, owner: BodyOwner) {
         loop {
             tokio::time::sleep(RENEW_EVERY).await;
-            let bucket = self.current_bucket().await.map_or(self.bucket.reference, |it| it.reference);
+            let bucket = self
+                .current_bucket()
+                .await
+                .map_or(self.bucket.reference, |it| it.reference);
             match self
                 .coordinator()
                 .renew_rewrite(bucket, &self.row(), owner)
@@ -287,8 +290,7 @@ return Ok(self.coordinator().read_back_chunks(&staged.new).await?);
             .bucket_fresh(&self.bucket.name)
             .boxed()
             .await?;
-        let same = found
-            .filter(|it| it.reference.id == self.bucket.reference.id);
+        let same = found.filter(|it| it.reference.id == self.bucket.reference.id);
         same.ok_or(OperationError::BucketChanged)
     }
 }

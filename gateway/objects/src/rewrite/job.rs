@@ -7,9 +7,7 @@ use super::scan::{ListedObject, list_objects};
 use crate::{Objects, System};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, refusal};
-use ringfort_catalog::{
-    Bucket, CatalogError, JobClaim, RewriteJob, RewriteProgress,
-};
+use ringfort_catalog::{Bucket, CatalogError, JobClaim, RewriteJob, RewriteProgress};
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
 use ringfort_kms::KmsError;

@@ -127,7 +127,11 @@ async fn count_versions(
 ) -> Result<Option<Stage>, ReadError> {
     let (heads, next) = read_heads(coordinator, bucket.reference, after, PAGE).await?;
     for head in heads {
-        page.add(KeyUsage { versions: 1, bytes: head.size, ..classify(bucket, head.body.key())? });
+        page.add(KeyUsage {
+            versions: 1,
+            bytes: head.size,
+            ..classify(bucket, head.body.key())?
+        });
     }
     Ok(next.map(|next| Stage::Versions(Some(next))))
 }

@@ -16,7 +16,10 @@ type Cursor = (String, Option<Position>);
 ///
 /// # Errors
 /// `Invalid` for a wrong cursor, `NoSuchBucket`, or why a manifest cannot be read. The same page can be requested again.
-pub async fn relocation_page(catalog: &Catalog, request: &RelocationRequest) -> Result<RelocationPage, CatalogError> {
+pub async fn relocation_page(
+    catalog: &Catalog,
+    request: &RelocationRequest,
+) -> Result<RelocationPage, CatalogError> {
     let (coordinator, mut page) = (catalog.coordinator(), RelocationPage::default());
     let cursor = match (&request.cursor, &request.bucket) {
         (Some(text), _) => Some(decode_cursor(text)?),
@@ -54,7 +57,10 @@ pub async fn relocation_page(catalog: &Catalog, request: &RelocationRequest) -> 
     Ok(page)
 }
 
-async fn next_bucket(catalog: &Catalog, after: Option<&str>) -> Result<Option<Cursor>, CatalogError> {
+async fn next_bucket(
+    catalog: &Catalog,
+    after: Option<&str>,
+) -> Result<Option<Cursor>, CatalogError> {
     let name = catalog.bucket_names("", after).try_next().await?;
     Ok(name.map(|name| (name.as_str().to_owned(), None)))
 }

@@ -16,40 +16,81 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
 
 impl ObjectHandle<'_> {
     /// Moves the body if it has to. A transition also changes the version's class. The version must have been found with its body.
-    pub(crate) async fn relocate(&self, mut version: ObjectVersion, transition: Option<(&str, ClassChange)>) -> Result<RewriteOutcome, OperationError> {
-        let (coordinator, bucket, old) = (self.coordinator(), self.bucket.reference, version.head.clone());
+    pub(crate) async fn relocate(
+        &self,
+        mut version: ObjectVersion,
+        transition: Option<(&str, ClassChange)>,
+    ) -> Result<RewriteOutcome, OperationError> {
+        let (coordinator, bucket, old) = (
+            self.coordinator(),
+            self.bucket.reference,
+            version.head.clone(),
+        );
         let (class, class_change) = transition.unzip();
         if let Some(class) = class {
             labels::set_storage_class(&mut version.head.extensions, class);
         }
-        if coordinator.plan_relocation(bucket, &version.head).await?.is_some() {
+        if coordinator
+            .plan_relocation(bucket, &version.head)
+            .await?
+            .is_some()
+        {
             let staged = self.stage_relocation(version).boxed().await?;
-            return self.swap_in(StagedBody { old, class_change, ..staged }).boxed().await;
+            return self
+                .swap_in(StagedBody {
+                    old,
+                    class_change,
+                    ..staged
+                })
+                .boxed()
+                .await;
         }
         if class.is_none() {
             return Ok(RewriteOutcome::Unchanged);
         }
-        let swap = BodySwap { old: &old, new: &version.head, inline: Bytes::new(), class_change };
+        let swap = BodySwap {
+            old: &old,
+            new: &version.head,
+            inline: Bytes::new(),
+            class_change,
+        };
         require_swapped(coordinator.swap_body(bucket, &self.row(), &swap).await?)?;
         Ok(RewriteOutcome::Rewritten)
     }
 
     /// Stores the body of a version once more, with the encryption that it has. The version must have been found with its body.
-    pub async fn stage_relocation(&self, version: ObjectVersion) -> Result<StagedBody, OperationError> {
-        let opened = self.coordinator().open_rewrite(self.bucket.reference, &self.row(), version.head.version).await?;
+    pub async fn stage_relocation(
+        &self,
+        version: ObjectVersion,
+    ) -> Result<StagedBody, OperationError> {
+        let opened = self
+            .coordinator()
+            .open_rewrite(self.bucket.reference, &self.row(), version.head.version)
+            .await?;
         let owner = opened.ok_or_else(backlogged)?;
-        self.while_open(owner, self.stage_copy(version, owner).boxed()).await
+        self.while_open(owner, self.stage_copy(version, owner).boxed())
+            .await
     }
 
-    async fn stage_copy(&self, version: ObjectVersion, owner: BodyOwner) -> Result<StagedBody, OperationError> {
+    async fn stage_copy(
+        &self,
+        version: ObjectVersion,
+        owner: BodyOwner,
+    ) -> Result<StagedBody, OperationError> {
         if version.head.body.key().is_none() {
             let key = StoredKey::Bare(self.coordinator().new_data_key());
             let cipher = self.open_cipher(Some(&key), None, KeyUse::Body).await?;
-            return self.seal_again(version, (&BodyCipher::default(), &cipher), owner, false).await;
+            return self
+                .seal_again(version, (&BodyCipher::default(), &cipher), owner, false)
+                .await;
         }
         let (body, placed) = self.copy_ciphertext(&version, owner).await?;
         Ok(StagedBody {
-            new: ObjectHead { owner, body: placed.place().clone(), ..(*version.head).clone() },
+            new: ObjectHead {
+                owner,
+                body: placed.place().clone(),
+                ..(*version.head).clone()
+            },
             old: version.head,
             inline: Bytes::new(),
             digest: None,
@@ -60,12 +101,24 @@ impl ObjectHandle<'_> {
     }
 
     /// Copies a sealed body that is not empty into chunks of `owner`.
-    pub(crate) async fn copy_ciphertext(&self, version: &ObjectVersion, owner: BodyOwner) -> Result<(Body, PlacedBody), OperationError> {
-        let (coordinator, head, owner) = (self.coordinator(), &version.head, self.chunk_owner(owner)?);
+    pub(crate) async fn copy_ciphertext(
+        &self,
+        version: &ObjectVersion,
+        owner: BodyOwner,
+    ) -> Result<(Body, PlacedBody), OperationError> {
+        let (coordinator, head, owner) =
+            (self.coordinator(), &version.head, self.chunk_owner(owner)?);
         let parts = coordinator.body_list(&head.body).await?.parts;
-        let body = coordinator.copy_sealed::<OperationError>(head, version.inline.clone(), owner.clone()).await?;
-        let list = BodyList { chunks: body.chunks().to_vec(), parts };
-        let placed = coordinator.body_place(&owner, list, head.body.key().cloned()).await?;
+        let body = coordinator
+            .copy_sealed::<OperationError>(head, version.inline.clone(), owner.clone())
+            .await?;
+        let list = BodyList {
+            chunks: body.chunks().to_vec(),
+            parts,
+        };
+        let placed = coordinator
+            .body_place(&owner, list, head.body.key().cloned())
+            .await?;
         Ok((body, placed))
     }
 }

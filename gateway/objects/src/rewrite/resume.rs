@@ -43,7 +43,7 @@ impl ObjectHandle<'_> {
             key: self.key.clone(),
             version: head.version,
             owner: head.owner,
-data_key: head.body.key().cloned().zip(data_key),
+            data_key: head.body.key().cloned().zip(data_key),
             remaining: range,
             body,
         });
@@ -86,9 +86,9 @@ impl ResumableRead {
         };
         let object = self.objects.object(&System, &bucket, &self.key);
         let key = match &self.data_key {
-Some((stored, key)) if head.body.key() == Some(stored) => Some(key.clone()),
-_ => object.data_key_of(&head).await?,
-};
+            Some((stored, key)) if head.body.key() == Some(stored) => Some(key.clone()),
+            _ => object.data_key_of(&head).await?,
+        };
         // A rewrite never turns chunks into an inline body.
         self.body = coordinator.read_body_with_key(
             bucket.reference,

@@ -2,8 +2,6 @@
 
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::CatalogError;
-use ringfort_types::manifest::ObjectHead;
-use serde::de::DeserializeOwned;
 use ringfort_coordinator::{
     AfterVersion, BucketRef, Coordinator, ListedVersion, ReadError, VersionQuery,
 };
@@ -11,7 +9,9 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Version;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::message::After;
+use serde::de::DeserializeOwned;
 
 const READS_AT_ONCE: usize = 16;
 
@@ -67,19 +67,39 @@ pub(super) async fn list_objects(
 }
 
 /// Like [`list_objects`], with the manifest of each.
-pub(super) async fn read_heads(coordinator: &Coordinator, bucket: BucketRef, after: Option<Position>, limit: usize) -> Result<(Vec<ObjectHead>, Option<Position>), ReadError> {
+pub(super) async fn read_heads(
+    coordinator: &Coordinator,
+    bucket: BucketRef,
+    after: Option<Position>,
+    limit: usize,
+) -> Result<(Vec<ObjectHead>, Option<Position>), ReadError> {
     let (listed, next) = list_objects(coordinator, bucket, after, limit).await?;
-    let reads: Vec<_> = listed.iter().map(|it| coordinator.read_version(bucket, &it.key, it.version.id).boxed()).collect();
-    let states: Vec<_> = stream::iter(reads).buffered(READS_AT_ONCE).boxed().try_collect().await?;
+    let reads: Vec<_> = listed
+        .iter()
+        .map(|it| {
+            coordinator
+                .read_version(bucket, &it.key, it.version.id)
+                .boxed()
+        })
+        .collect();
+    let states: Vec<_> = stream::iter(reads)
+        .buffered(READS_AT_ONCE)
+        .boxed()
+        .try_collect()
+        .await?;
     let heads = states.into_iter().filter_map(|state| Some(*state?.head?));
     Ok((heads.collect(), next))
 }
 
 /// Decodes the position that a client of the admin API has kept.
 pub(super) fn decode_cursor<T: DeserializeOwned>(text: &str) -> Result<T, CatalogError> {
-    let cursor = hex::decode(text).ok().and_then(|bytes| postcard::from_bytes(&bytes).ok());
+    let cursor = hex::decode(text)
+        .ok()
+        .and_then(|bytes| postcard::from_bytes(&bytes).ok());
     cursor.ok_or_else(|| {
-        CatalogError::Invalid("the cursor is not valid: send the `next` of the previous page, or none".to_owned())
+        CatalogError::Invalid(
+            "the cursor is not valid: send the `next` of the previous page, or none".to_owned(),
+        )
     })
 }
 

@@ -17,7 +17,8 @@ fn rule(id: &str) -> Rule {
         filter: Filter::default(),
         expiration: None,
         older: None,
-        abort_days: None, transitions: Vec::new(),
+        abort_days: None,
+        transitions: Vec::new(),
     }
 }
 

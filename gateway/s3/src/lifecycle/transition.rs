@@ -3,13 +3,23 @@
 //!
 //! Versions only move to colder classes. Of several transitions that are due, the coldest wins.
 
-use super::{Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleTarget, ScheduledExpiry, TransitionMinimumSize};
+use super::{
+    Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleTarget, ScheduledExpiry,
+    TransitionMinimumSize,
+};
 use ringfort_types::extensions::encode;
 use serde::{Deserialize, Serialize};
 use std::cmp::Reverse;
 
 /// The classes that a rule can name, warmest first. All others are warmer still.
-pub const TRANSITION_CLASSES: [&str; 6] = ["STANDARD_IA", "INTELLIGENT_TIERING", "ONEZONE_IA", "GLACIER_IR", "GLACIER", "DEEP_ARCHIVE"];
+pub const TRANSITION_CLASSES: [&str; 6] = [
+    "STANDARD_IA",
+    "INTELLIGENT_TIERING",
+    "ONEZONE_IA",
+    "GLACIER_IR",
+    "GLACIER",
+    "DEEP_ARCHIVE",
+];
 const SIZE_MIN_BYTES: u64 = 128 * 1024;
 
 /// A `Transition` or `NoncurrentVersionTransition`.
@@ -56,7 +66,11 @@ impl Transition {
     /// Its element's name.
     #[must_use]
     pub const fn action(&self) -> &'static str {
-        if self.is_noncurrent() { "NoncurrentVersionTransition" } else { "Transition" }
+        if self.is_noncurrent() {
+            "NoncurrentVersionTransition"
+        } else {
+            "Transition"
+        }
     }
 
     /// Whether it would move a version of this class.
@@ -67,10 +81,13 @@ impl Transition {
 
     fn due_ms(&self, day: LifecycleDay, age: VersionAge) -> Option<u64> {
         match (self.time, age) {
-            (TransitionTime::Days(days), VersionAge::Current(made_ms)) => Some(day.midnight_after(made_ms, days)),
+            (TransitionTime::Days(days), VersionAge::Current(made_ms)) => {
+                Some(day.midnight_after(made_ms, days))
+            }
             (TransitionTime::From(time_ms), VersionAge::Current(_)) => Some(time_ms),
             (TransitionTime::Noncurrent { days, newer }, VersionAge::Noncurrent(behind)) => {
-                (behind.newer >= newer.unwrap_or(0)).then(|| day.midnight_after(behind.since_ms, days))
+                (behind.newer >= newer.unwrap_or(0))
+                    .then(|| day.midnight_after(behind.since_ms, days))
             }
             _ => None,
         }
@@ -80,12 +97,25 @@ impl Transition {
 impl Lifecycle {
     /// The classes that a version of `class` will pass through, each with its time and rule. Only the first can be due at `now_ms`.
     #[must_use]
-    pub fn transitions(&self, day: LifecycleDay, version: RuleTarget<'_>, class: Option<&str>, age: VersionAge, now_ms: u64) -> Vec<(&str, ScheduledExpiry<'_>)> {
+    pub fn transitions(
+        &self,
+        day: LifecycleDay,
+        version: RuleTarget<'_>,
+        class: Option<&str>,
+        age: VersionAge,
+        now_ms: u64,
+    ) -> Vec<(&str, ScheduledExpiry<'_>)> {
         let mut steps = Vec::new();
         for rule in self.enabled().filter(|rule| rule.filter.covers(version)) {
-            for transition in rule.transitions.iter().filter(|it| version.size >= self.size_min(rule, it)) {
+            for transition in rule
+                .transitions
+                .iter()
+                .filter(|it| version.size >= self.size_min(rule, it))
+            {
                 let due = transition.due_ms(day, age);
-                steps.extend(due.map(|at_ms| (transition.class.as_str(), ScheduledExpiry { at_ms, rule })));
+                steps.extend(
+                    due.map(|at_ms| (transition.class.as_str(), ScheduledExpiry { at_ms, rule })),
+                );
             }
         }
         steps.sort_by_key(|(class, due)| (due.at_ms.max(now_ms), Reverse(coldness(class))));
@@ -113,8 +143,13 @@ impl Lifecycle {
 
     /// A rule that filters by size has no other minimum.
     fn size_min(&self, rule: &Rule, transition: &Transition) -> u64 {
-        let is_exempt = self.smallest == TransitionMinimumSize::VariesByStorageClass && transition.is_colder_than("GLACIER_IR");
-        if is_exempt || rule.filter.size_above.or(rule.filter.size_below).is_some() { 0 } else { SIZE_MIN_BYTES }
+        let is_exempt = self.smallest == TransitionMinimumSize::VariesByStorageClass
+            && transition.is_colder_than("GLACIER_IR");
+        if is_exempt || rule.filter.size_above.or(rule.filter.size_below).is_some() {
+            0
+        } else {
+            SIZE_MIN_BYTES
+        }
     }
 }
 
@@ -132,7 +167,13 @@ mod tests {
         let transitions = [
             (TransitionTime::Days(0), "STANDARD_IA"),
             (TransitionTime::Days(9), "GLACIER"),
-            (TransitionTime::Noncurrent { days: 2, newer: Some(1) }, "DEEP_ARCHIVE"),
+            (
+                TransitionTime::Noncurrent {
+                    days: 2,
+                    newer: Some(1),
+                },
+                "DEEP_ARCHIVE",
+            ),
         ];
         let rule = Rule {
             id: "a".to_owned(),
@@ -141,21 +182,55 @@ mod tests {
             expiration: None,
             older: None,
             abort_days: None,
-            transitions: transitions.map(|(time, class)| Transition { time, class: class.to_owned() }).into(),
+            transitions: transitions
+                .map(|(time, class)| Transition {
+                    time,
+                    class: class.to_owned(),
+                })
+                .into(),
         };
-        Lifecycle { rules: vec![rule], ..Lifecycle::default() }
+        Lifecycle {
+            rules: vec![rule],
+            ..Lifecycle::default()
+        }
     }
 
     /// A day lasts a millisecond.
-    fn steps(rules: &Lifecycle, size: u64, class: Option<&str>, age: VersionAge, now_ms: u64) -> String {
-        let (day, version) = (LifecycleDay::lasting(Duration::from_millis(1)), RuleTarget { key: "k", size, tags: None });
+    fn steps(
+        rules: &Lifecycle,
+        size: u64,
+        class: Option<&str>,
+        age: VersionAge,
+        now_ms: u64,
+    ) -> String {
+        let (day, version) = (
+            LifecycleDay::lasting(Duration::from_millis(1)),
+            RuleTarget {
+                key: "k",
+                size,
+                tags: None,
+            },
+        );
         let steps = rules.transitions(day, version, class, age, now_ms);
-        Vec::from_iter(steps.iter().map(|(class, due)| format!("{class} {}", due.at_ms))).join(", ")
+        Vec::from_iter(
+            steps
+                .iter()
+                .map(|(class, due)| format!("{class} {}", due.at_ms)),
+        )
+        .join(", ")
     }
 
     #[test]
     fn a_version_only_gets_colder_and_skips_what_is_overdue() {
-        let steps = |class, now_ms| steps(&rules(), SIZE_MIN_BYTES, class, VersionAge::Current(0), now_ms);
+        let steps = |class, now_ms| {
+            steps(
+                &rules(),
+                SIZE_MIN_BYTES,
+                class,
+                VersionAge::Current(0),
+                now_ms,
+            )
+        };
         assert_eq!(steps(None, 9), "STANDARD_IA 1, GLACIER 10");
         assert_eq!(steps(None, 10), "GLACIER 10");
         assert_eq!(steps(Some("ONEZONE_IA"), 0), "GLACIER 10");
@@ -166,12 +241,16 @@ mod tests {
     fn an_older_version_waits_for_enough_newer_ones() {
         let age = |newer| VersionAge::Noncurrent(NoncurrentPosition { since_ms: 5, newer });
         assert_eq!(steps(&rules(), SIZE_MIN_BYTES, None, age(0), 0), "");
-        assert_eq!(steps(&rules(), SIZE_MIN_BYTES, None, age(1), 0), "DEEP_ARCHIVE 8");
+        assert_eq!(
+            steps(&rules(), SIZE_MIN_BYTES, None, age(1), 0),
+            "DEEP_ARCHIVE 8"
+        );
     }
 
     #[test]
     fn a_small_version_moves_only_on_request() {
-        let steps = |rules: &Lifecycle| steps(rules, SIZE_MIN_BYTES - 1, None, VersionAge::Current(0), 0);
+        let steps =
+            |rules: &Lifecycle| steps(rules, SIZE_MIN_BYTES - 1, None, VersionAge::Current(0), 0);
         let mut rules = rules();
         assert_eq!(steps(&rules), "");
         rules.smallest = TransitionMinimumSize::VariesByStorageClass;

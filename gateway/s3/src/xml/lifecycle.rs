@@ -113,7 +113,9 @@ fn write_filter(document: &mut Document, filter: &Filter) {
 }
 
 fn write_actions(document: &mut Document, rule: &Rule) {
-for transition in &rule.transitions { write_transition(document, transition); }
+    for transition in &rule.transitions {
+        write_transition(document, transition);
+    }
     if let Some(expiration) = rule.expiration {
         document.open("Expiration");
         match expiration {

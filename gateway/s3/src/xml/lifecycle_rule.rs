@@ -94,10 +94,10 @@ impl RuleBuilder {
             ["Filter", "And", path @ ..] => self.joined.take(path, text),
             ["Filter", path @ ..] if !path.is_empty() => self.plain.take(path, text),
             [action @ ("Transition" | "NoncurrentVersionTransition")] => {
-let texts = std::mem::take(&mut self.transition);
-self.transitions.push(read_transition(action, &texts)?);
-Ok(())
-}
+                let texts = std::mem::take(&mut self.transition);
+                self.transitions.push(read_transition(action, &texts)?);
+                Ok(())
+            }
             ["Transition" | "NoncurrentVersionTransition", name] => {
                 let known = TRANSITION.into_iter().find(|known| known == name);
                 match self.transition.insert(known.ok_or_else(malformed)?, text) {
@@ -152,7 +152,11 @@ Ok(())
                 "AbortIncompleteMultipartUpload",
             )?),
         };
-        if expiration.is_none() && older.is_none() && abort_days.is_none() && self.transitions.is_empty() {
+        if expiration.is_none()
+            && older.is_none()
+            && abort_days.is_none()
+            && self.transitions.is_empty()
+        {
             return Err(invalid(
                 "At least one action needs to be specified in a rule",
             ));
@@ -176,10 +180,10 @@ Ok(())
             expiration,
             older,
             abort_days,
-transitions: self.transitions,
+            transitions: self.transitions,
         };
-check_transitions(&rule)?;
-Ok(rule)
+        check_transitions(&rule)?;
+        Ok(rule)
     }
 
     fn text(&self, path: &str) -> Option<&str> {

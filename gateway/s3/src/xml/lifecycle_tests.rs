@@ -265,13 +265,18 @@ fn both_versions_of_the_api_are_taken_but_not_together() {
 }
 
 fn transition(time: &str, class: &str) -> String {
-    let prefix = if time.contains("Noncurrent") { "NoncurrentVersion" } else { "" };
+    let prefix = if time.contains("Noncurrent") {
+        "NoncurrentVersion"
+    } else {
+        ""
+    };
     format!("<{prefix}Transition>{time}<StorageClass>{class}</StorageClass></{prefix}Transition>")
 }
 
 #[test]
 fn transitions_are_read_back() {
-    let older = "<NoncurrentDays>2</NoncurrentDays><NewerNoncurrentVersions>3</NewerNoncurrentVersions>";
+    let older =
+        "<NoncurrentDays>2</NoncurrentDays><NewerNoncurrentVersions>3</NewerNoncurrentVersions>";
     for time in ["<Days>0</Days>", "<Date>2026-01-02T00:00:00.000Z</Date>"] {
         let actions = transition(time, "GLACIER") + &transition(older, "GLACIER");
         assert!(write_lifecycle(&read(&rule(&actions)).unwrap()).contains(&actions));
@@ -290,8 +295,16 @@ fn transitions_that_are_malformed_or_out_of_order_are_refused() {
         (on("2026-01-02T01:00:00Z"), InvalidArgument, "midnight"),
         (on("2026-01-02") + ONE_DAY, InvalidRequest, "mixed"),
         (after(1, "GLACIER") + ONE_DAY, InvalidArgument, "Expiration"),
-        (after(1, "GLACIER") + &after(2, "GLACIER"), InvalidRequest, "different"),
-        (after(1, "GLACIER") + &after(30, "STANDARD_IA"), InvalidArgument, "greater"),
+        (
+            after(1, "GLACIER") + &after(2, "GLACIER"),
+            InvalidRequest,
+            "different",
+        ),
+        (
+            after(1, "GLACIER") + &after(30, "STANDARD_IA"),
+            InvalidArgument,
+            "greater",
+        ),
     ] {
         refused(&rule(&actions), code, message);
     }

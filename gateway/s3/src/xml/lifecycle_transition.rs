@@ -4,50 +4,93 @@ use super::lifecycle_rule::{invalid, midnight, positive};
 use super::read::malformed;
 use super::write::Document;
 use crate::error::S3Error;
-use crate::lifecycle::{Expiration, FilterPlace, Rule, TRANSITION_CLASSES, Transition, TransitionTime};
+use crate::lifecycle::{
+    Expiration, FilterPlace, Rule, TRANSITION_CLASSES, Transition, TransitionTime,
+};
 use std::collections::BTreeMap;
 use std::mem::discriminant;
 
 /// Reads the element `action` from the texts of its children.
-pub(super) fn read_transition(action: &str, texts: &BTreeMap<&str, String>) -> Result<Transition, S3Error> {
+pub(super) fn read_transition(
+    action: &str,
+    texts: &BTreeMap<&str, String>,
+) -> Result<Transition, S3Error> {
     const NEWER: &str = "NewerNoncurrentVersions";
     let text = |name: &str| texts.get(name).map(|text| text.trim());
     let class = text("StorageClass").filter(|it| TRANSITION_CLASSES.contains(it));
     let days = |name: &str, text: &str| {
         let days: i32 = text.parse().map_err(|_| malformed())?;
-        u32::try_from(days).map_err(|_| S3Error::invalid_argument(format!("'{name}' in {action} action must be nonnegative"), name, text))
+        u32::try_from(days).map_err(|_| {
+            S3Error::invalid_argument(
+                format!("'{name}' in {action} action must be nonnegative"),
+                name,
+                text,
+            )
+        })
     };
     let time = match (action, ["Days", "Date", "NoncurrentDays", NEWER].map(text)) {
         ("Transition", [Some(text), None, None, None]) => TransitionTime::Days(days("Days", text)?),
         ("Transition", [None, Some(date), None, None]) => TransitionTime::From(midnight(date)?),
-        ("NoncurrentVersionTransition", [None, None, Some(text), newer]) => TransitionTime::Noncurrent {
-            days: days("NoncurrentDays", text)?,
-            newer: newer.map(|it| positive(it, NEWER, action)).transpose()?,
-        },
+        ("NoncurrentVersionTransition", [None, None, Some(text), newer]) => {
+            TransitionTime::Noncurrent {
+                days: days("NoncurrentDays", text)?,
+                newer: newer.map(|it| positive(it, NEWER, action)).transpose()?,
+            }
+        }
         _ => return Err(malformed()),
     };
-    Ok(Transition { time, class: class.ok_or_else(malformed)?.to_owned() })
+    Ok(Transition {
+        time,
+        class: class.ok_or_else(malformed)?.to_owned(),
+    })
 }
 
 /// Within a rule, colder classes come later, and expiration comes last.
 pub(super) fn check_transitions(rule: &Rule) -> Result<(), S3Error> {
     for (at, transition) in rule.transitions.iter().enumerate() {
         let action = transition.action();
-        if rule.filter.place == FilterPlace::Rule && matches!(transition.time, TransitionTime::Noncurrent { newer: Some(_), .. }) {
-            return Err(invalid("NewerNoncurrentVersions element can only be used in Lifecycle V2."));
+        if rule.filter.place == FilterPlace::Rule
+            && matches!(
+                transition.time,
+                TransitionTime::Noncurrent { newer: Some(_), .. }
+            )
+        {
+            return Err(invalid(
+                "NewerNoncurrentVersions element can only be used in Lifecycle V2.",
+            ));
         }
-        for other in rule.transitions[..at].iter().filter(|it| it.action() == action) {
+        for other in rule.transitions[..at]
+            .iter()
+            .filter(|it| it.action() == action)
+        {
             if other.class == transition.class {
-                return Err(invalid(format!("'StorageClass' must be different for '{action}' actions in same 'Rule'")));
+                return Err(invalid(format!(
+                    "'StorageClass' must be different for '{action}' actions in same 'Rule'"
+                )));
             }
-            let (warmer, colder) = if transition.is_colder_than(&other.class) { (other, transition) } else { (transition, other) };
-            check_order(warmer, colder.time, &format!("{action} action for StorageClass '{}'", colder.class))?;
+            let (warmer, colder) = if transition.is_colder_than(&other.class) {
+                (other, transition)
+            } else {
+                (transition, other)
+            };
+            check_order(
+                warmer,
+                colder.time,
+                &format!("{action} action for StorageClass '{}'", colder.class),
+            )?;
         }
         match (transition.is_noncurrent(), rule.expiration, rule.older) {
-            (false, Some(Expiration::Days(days)), _) => check_order(transition, TransitionTime::Days(days), "Expiration action")?,
-            (false, Some(Expiration::From(ms)), _) => check_order(transition, TransitionTime::From(ms), "Expiration action")?,
+            (false, Some(Expiration::Days(days)), _) => {
+                check_order(transition, TransitionTime::Days(days), "Expiration action")?
+            }
+            (false, Some(Expiration::From(ms)), _) => {
+                check_order(transition, TransitionTime::From(ms), "Expiration action")?
+            }
             (true, _, Some(older)) => {
-                let time = TransitionTime::Noncurrent { days: older.days, newer: older.newer };
+                let time = TransitionTime::Noncurrent {
+                    days: older.days,
+                    newer: older.newer,
+                };
                 check_order(transition, time, "NoncurrentVersionExpiration action")?;
             }
             _ => {}
@@ -56,9 +99,15 @@ pub(super) fn check_transitions(rule: &Rule) -> Result<(), S3Error> {
     Ok(())
 }
 
-fn check_order(first: &Transition, later: TransitionTime, later_action: &str) -> Result<(), S3Error> {
+fn check_order(
+    first: &Transition,
+    later: TransitionTime,
+    later_action: &str,
+) -> Result<(), S3Error> {
     if discriminant(&first.time) != discriminant(&later) {
-        return Err(invalid("Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule"));
+        return Err(invalid(
+            "Found mixed 'Date' and 'Days' based Expiration and Transition actions in lifecycle rule",
+        ));
     }
     let element = |time| match time {
         TransitionTime::Days(days) => ("Days", u64::from(days)),

@@ -7,7 +7,7 @@ use ringfort_kms::KeyName;
 use ringfort_objects::rewrite::key_usage_page;
 
 impl Store {
-    async fn start(&self, action: RewriteAction) {
+    pub(super) async fn start(&self, action: RewriteAction) {
         self.catalog
             .start_rewrite(&self.bucket, action)
             .await
@@ -15,7 +15,7 @@ impl Store {
             .unwrap();
     }
 
-    async fn await_end(&self) -> RewriteProgress {
+    pub(super) async fn await_end(&self) -> RewriteProgress {
         for _ in 0..300 {
             pass_seconds(1).await;
             let job = self.catalog.rewrites().await.unwrap().remove(0);

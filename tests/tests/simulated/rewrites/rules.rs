@@ -9,7 +9,7 @@ use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 
 impl Store {
-    fn row(&self) -> RowKey {
+    pub(super) fn row(&self) -> RowKey {
         RowKey::object(self.bucket.reference.id, self.key.clone())
     }
 

@@ -89,7 +89,8 @@ fn abort_after_a_day() -> Lifecycle {
             filter: Filter::default(),
             expiration: None,
             older: None,
-            abort_days: Some(1), transitions: Vec::new(),
+            abort_days: Some(1),
+            transitions: Vec::new(),
         }],
         smallest: TransitionMinimumSize::default(),
     }
