@@ -8,7 +8,7 @@ use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use crate::claim::claim_disk;
 use crate::repair::{
-    Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, Scrubber,
+    Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, Rebuilder, Scrubber,
     SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
@@ -117,6 +117,7 @@ impl Node {
             jobs.supervise("delete-chunks", || run_deletions(disk, self.inner.pulse)),
             jobs.supervise("fetch-chunks", || self.fetch_missing(disk, transport)),
             jobs.supervise("scrub", || scrubber.run(disk)),
+            jobs.supervise("rebuild-fragments", || self.rebuild(disk, joiner)),
             jobs.supervise("compact", || compact(disk)),
             jobs.supervise("build-index", || build_index_lists(disk)),
             jobs.supervise("move-partitions", || self.join_and_leave(disk, joiner)),
@@ -201,6 +202,19 @@ impl Node {
                 report::pass_finished();
                 self.inner.pulse.wait(Duration::from_secs(1)).await;
             }
+        }
+    }
+
+    async fn rebuild(&self, disk: &DiskReplica, joiner: &Joiner) {
+        let rebuilder = Rebuilder::new(joiner, disk, &joiner.repair);
+        loop {
+            while let Some(layout) = self.layout()
+                && Box::pin(rebuilder.run_queue(&layout)).await
+            {
+                tokio::task::yield_now().await;
+            }
+            report::pass_finished();
+            self.inner.pulse.wait(Duration::from_secs(1)).await;
         }
     }
 

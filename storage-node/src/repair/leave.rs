@@ -6,6 +6,7 @@
 mod homes;
 
 use super::join::Joiner;
+use super::pools::Rebuilder;
 use crate::replica::DiskReplica;
 use homes::Homes;
 use ringfort_engine::EngineError;
@@ -64,10 +65,15 @@ impl Leaver {
         if due.is_empty() {
             return Ok((0, 0));
         }
-        let partitions: Vec<_> = due.iter().map(|(partition, _)| *partition).collect();
-        let lacking = Homes::new(joiner, disk, layout)
-            .lacking(&partitions)
-            .await?;
+        let partitions = due.iter().map(|(partition, _)| *partition);
+        let (coded, replicated): (Vec<_>, Vec<_>) = partitions.partition(|it| layout.code_of(*it).is_some());
+        let mut lacking = Homes::new(joiner, disk, layout).lacking(&replicated).await?;
+        let rebuilder = Rebuilder::new(joiner, disk, &joiner.repair);
+        for partition in coded {
+            if !rebuilder.hand_over(layout, partition).await? {
+                lacking.insert(partition);
+            }
+        }
         for partition in &lacking {
             // Check again after another grace period.
             self.since.insert(*partition, Instant::now());

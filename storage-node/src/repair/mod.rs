@@ -4,6 +4,8 @@ mod diff;
 mod garbage;
 mod join;
 mod leave;
+mod owners;
+mod pools;
 mod scrub;
 mod sweep;
 mod sweep_board;
@@ -12,12 +14,14 @@ mod testing;
 
 pub use garbage::{GarbagePace, GarbageReport, GarbageTotals};
 pub use join::{JoinPace, JoinTotals};
+pub use pools::RebuildTotals;
 pub use scrub::ScrubPace;
 pub use sweep::{SweepPace, SweepReport, SweepTotals};
 
 pub(crate) use garbage::{Collector, Memory as GarbageMemory, collect_disk};
 pub(crate) use join::{Joined, Joiner};
 pub(crate) use leave::{LEAVE_GRACE, Leaver};
+pub(crate) use pools::Rebuilder;
 pub(crate) use scrub::{Board, Scrubber, kept_on};
 pub(crate) use sweep::{Plan as SweepPlan, Scope as SweepScope, Sweeper, sweep_disk};
 pub(crate) use sweep_board::SweepBoard;

@@ -12,7 +12,7 @@ mod rows;
 pub(crate) use plan::Plan;
 
 use super::sweep_board::SweepProgress;
-use crate::replica::DiskReplica;
+use crate::replica::{DiskReplica, PoolSlot};
 use plan::{Counts, Neighbour, Pair};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
@@ -179,6 +179,15 @@ impl Excess {
         })
     }
 
+    /// The same for two members of a pool's partition, which hold different pieces.
+    fn in_pool((my_slot, their_slot): (PoolSlot, PoolSlot), mine: &PartitionDigest, theirs: &PartitionDigest) -> Option<Self> {
+        let (mine, theirs) = (Leaves::from_sums(&mine.chunks)?, Leaves::from_sums(&theirs.chunks)?);
+        Some(Self {
+            rows: Leaves::default(),
+            chunks: my_slot.difference(&mine, their_slot, &theirs),
+        })
+    }
+
     fn leaves(&self) -> (u32, u32) {
         (self.rows.occupied(), self.chunks.occupied())
     }
@@ -203,6 +212,7 @@ pub(crate) async fn sweep_disk(
     progress: &SweepProgress,
 ) -> SweepReport {
     let mut report = SweepReport::default();
+    let mut is_up = HashMap::new();
     for (&neighbour, shared) in &mut plan.neighbours {
         let Some(node) = layout.node_of(neighbour).map(|node| node.id) else {
             progress.advance(shared.partition_count());
@@ -211,9 +221,10 @@ pub(crate) async fn sweep_disk(
         let unequal = sweeper
             .first_look(disk, (node, neighbour), layout, shared, &mut report)
             .await;
-        let differing = sweeper
+        let mut differing = sweeper
             .second_look(disk, node, unequal, scope, &mut report)
             .await;
+        sweeper.postpone_trims(layout, &mut differing, &mut is_up).await;
         for some in differing.chunks(LEAF_SETS_MAX) {
             if let Err(error) = sweeper
                 .mend_rows(disk, node, some, scope, &mut report)
@@ -333,11 +344,15 @@ impl Sweeper {
             let mut digests = mine.digests.into_iter().zip(theirs.digests);
             for pair in pairs {
                 let excess = match digests.next() {
-                    Some((Some(mine), Some(theirs))) if mine == theirs => continue,
-                    Some((Some(mine), Some(theirs))) => Excess::of(&mine, &theirs),
+                    Some((Some(mine), Some(theirs))) => match pair.slots {
+                        Some(slots) => Excess::in_pool(slots, &mine, &theirs),
+                        None if mine == theirs => continue,
+                        None => Excess::of(&mine, &theirs),
+                    },
                     _ => None,
                 };
                 match excess {
+                    Some(excess) if excess.leaves() == (0, 0) => {}
                     Some(excess) => found.unequal.push((*pair, excess)),
                     None => found.unknown.push(pair.partition),
                 }

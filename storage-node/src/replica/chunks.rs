@@ -26,12 +26,13 @@ impl DiskReplica {
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(StoreChunkReply::Refused(refusal));
         }
+        self.check_slot(request.partition, request.chunk.id)?;
         verify(&request.chunk, &data).await?;
         let is_here = self
             .engine()
             .look_up(|it| it.has_chunk(request.chunk.id))
             .await;
-        if is_here.map_err(node_error)? {
+        if is_here.map_err(node_error)? && !self.is_damaged(request.chunk.id) {
             // Check the epoch again, as below: hashing took time.
             let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
             return Ok(match check_epoch(&guard, request.epoch) {
@@ -73,7 +74,7 @@ impl DiskReplica {
             .await
             .map_err(|error| NodeError::new(NodeErrorCode::Unavailable, error.to_string()))?
             .map_err(node_error)?;
-        self.inner.missing.found(request.chunk.id);
+        self.note_stored(request.chunk.id);
         Ok(StoreChunkReply::Stored)
     }
 
@@ -158,7 +159,7 @@ impl DiskReplica {
 
     fn replace_damaged(&self, chunk: ChunkId, error: &str) {
         tracing::error!(%error, %chunk, "a chunk is damaged; fetching it from another replica");
-        self.inner.missing.note_lost(chunk);
+        self.note_rotten_chunk(chunk);
     }
 }
 

@@ -5,6 +5,7 @@
 //! so answers in the new epoch include all of that, durably. A sync that read while an Accept of the old epoch was still queued
 //! would miss it.
 
+use super::PoolSlot;
 use parking_lot::{RwLock, RwLockReadGuard};
 use ringfort_engine::partition_map::PartitionMap;
 use ringfort_engine::{Commit, Engine, EngineError, Mutation, PartitionFacts};
@@ -42,6 +43,7 @@ struct Seat {
     epoch: Epoch,
     replica: Replica,
     standing: Standing,
+    slot: Option<PoolSlot>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -117,6 +119,7 @@ impl Members {
                     epoch: row.epoch,
                     replica,
                     standing,
+                    slot: PoolSlot::of(layout, partition, disk),
                 };
                 next.insert(partition, seat);
             }
@@ -275,6 +278,12 @@ impl Members {
         let seats = self.seats.read();
         let seat = seats.get(&partition);
         seat.is_some_and(|seat| seat.standing != Standing::New)
+    }
+
+    /// This disk's slot, if the partition belongs to a pool and the disk keeps its chunks.
+    pub(super) fn slot_in(&self, partition: PartitionId) -> Option<PoolSlot> {
+        let seats = self.seats.read();
+        seats.get(&partition).filter(|seat| seat.standing != Standing::New)?.slot
     }
 
     pub(super) fn adoptions(&self) -> watch::Receiver<u64> {

@@ -9,6 +9,7 @@ use ringfort_jobs::report;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::chunk_term;
+use ringfort_ring::piece::PieceId;
 use ringfort_types::id::{ChunkId, Payload, RowKey};
 use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, KeyState, PartState};
 use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest};
@@ -90,7 +91,7 @@ impl MissingChunks {
     }
 
     /// Notes that the damaged copy on this disk is the only one.
-    fn note_nowhere(&self, chunk: ChunkId) {
+    pub(super) fn note_nowhere(&self, chunk: ChunkId) {
         self.found(chunk);
         let mut missing = self.inner.lock();
         if missing.nowhere.len() < REMEMBERED_MAX {
@@ -210,8 +211,17 @@ impl DiskReplica {
         }
     }
 
-    /// Notes a chunk if it should be here but is missing, and returns whether it is.
+    /// Notes a chunk if it should be here but is missing, and returns whether it is. In a pool, a surplus piece counts too.
     pub(crate) fn note_chunk(&self, chunk: ChunkRef, owner: ChunkOwner) -> bool {
+        if let Some(id) = PieceId::parse(chunk.id.0)
+            && let Some(slot) = self.slot_for(id)
+        {
+            let has_work = !self.is_in_order(slot, id);
+            if has_work {
+                self.rebuilds().add(id, Instant::now() + PATIENCE);
+            }
+            return has_work;
+        }
         let Some(partition) = self.partition_of_chunk(chunk.id) else {
             return false;
         };
@@ -245,6 +255,10 @@ impl DiskReplica {
         }
         let due = self.inner.missing.due(16);
         for (chunk, wanted) in &due {
+            if layout.pool_of_chunk(chunk.0).is_some() {
+                self.pass_to_rebuilds(*chunk, wanted);
+                continue;
+            }
             let is_here =
                 wanted.named.is_some() && self.inner.engine.has_chunk(*chunk).unwrap_or(false);
             let fetched = if is_here {
@@ -275,6 +289,16 @@ impl DiskReplica {
             self.expand(transport, layout, list).await;
         }
         was_any
+    }
+
+    /// Moves a chunk that was noted before this disk had its slot in the chunk's pool.
+    fn pass_to_rebuilds(&self, id: ChunkId, wanted: &Wanted) {
+        self.inner.missing.found(id);
+        if let Some((chunk, owner)) = wanted.named.clone() {
+            self.note_chunk(chunk, owner);
+        } else if !self.queue_damaged_piece(id) && self.has_chunk(id) {
+            self.inner.missing.note(id, None, AGAIN);
+        }
     }
 
     async fn fetch_one(
@@ -471,7 +495,7 @@ impl DiskReplica {
             .await
             .map_err(|error| error.to_string())?;
         if self.keep(partition, epoch, chunk, owner, data).await {
-            self.inner.missing.found(chunk.id);
+            self.note_stored(chunk.id);
             Ok(())
         } else {
             Err("it could not be stored".to_owned())

@@ -18,6 +18,8 @@ mod members;
 mod missing;
 mod parts;
 mod pieces;
+mod pool_slot;
+mod rebuild_queue;
 mod register;
 mod slots;
 pub(crate) mod start;
@@ -29,6 +31,7 @@ use horizon::{HorizonKeeper, cover_bad_slot};
 use lines::Lines;
 use members::Members;
 use missing::MissingChunks;
+use rebuild_queue::RebuildQueue;
 use ringfort_engine::{CorruptContent, Engine, EngineError, Mutation, RecoveryReport};
 use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
@@ -47,6 +50,7 @@ use std::sync::Arc;
 pub(crate) use deletions::Deletions;
 pub(crate) use learner::{Adoption, Learning};
 pub(crate) use members::Basis;
+pub(crate) use pool_slot::PoolSlot;
 
 /// One disk of a node, as its peers see it. Cheap to clone.
 #[derive(Clone)]
@@ -64,6 +68,7 @@ struct Inner {
     members: Members,
     generations: Generations,
     missing: MissingChunks,
+    rebuilds: parking_lot::Mutex<RebuildQueue>,
     deletions: Deletions,
     recovery: RecoveryReport,
     /// This start of the disk. The disk answers nothing until the start is confirmed.
@@ -99,6 +104,7 @@ impl DiskReplica {
                 lines: Lines::default(),
                 deletions: Deletions::new(engine.clone()),
                 missing,
+                rebuilds: parking_lot::Mutex::default(),
                 engine,
                 environment,
                 max_skew_ms,
@@ -118,7 +124,9 @@ impl DiskReplica {
 
     /// Notes that a chunk of this disk is unreadable, so that it is fetched again.
     pub(crate) fn note_rotten_chunk(&self, chunk: ChunkId) {
-        self.inner.missing.note_lost(chunk);
+        if !self.queue_damaged_piece(chunk) {
+            self.inner.missing.note_lost(chunk);
+        }
     }
 
     pub(crate) fn deletions(&self) -> &Deletions {
@@ -292,7 +300,7 @@ impl DiskReplica {
             total_bytes: stats.total_bytes,
             // An unavailable disk fetches nothing. Its count would outlast the rebuild of its data on other disks.
             missing_chunks: match self.inner.engine.unavailable() {
-                None => self.inner.missing.count(),
+                None => self.inner.missing.count() + self.rebuilds().len() as u64,
                 Some(_) => 0,
             },
             recovery: self.recovery_in_words(),

@@ -1,36 +1,127 @@
 //! The pieces that one disk holds of a pool's chunk. Each is stored as a chunk under an id of its own.
 
-use super::{DiskReplica, check_epoch, node_error};
-use ringfort_engine::EngineError;
-use ringfort_types::id::BucketId;
+use super::{DiskReplica, PoolSlot, RebuildQueue, check_epoch, node_error};
+use parking_lot::MutexGuard;
+use ringfort_engine::{EngineError, Mutation};
+use ringfort_ring::id::{Epoch, PartitionId};
+use ringfort_ring::piece::{Piece, PieceId};
+use ringfort_ring::quorum::Replica;
+use ringfort_types::id::{BucketId, ChunkId};
 use ringfort_types::manifest::ChunkRef;
-use ringfort_wire::error::NodeError;
+use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{FindPiecesReply, FindPiecesRequest};
+use tokio::time::Instant;
 
 impl DiskReplica {
     /// Describes the durable pieces of a chunk.
-    pub(crate) async fn find_pieces(
-        &self,
-        request: FindPiecesRequest,
-    ) -> Result<FindPiecesReply, NodeError> {
+    pub(crate) async fn find_pieces(&self, request: FindPiecesRequest) -> Result<FindPiecesReply, NodeError> {
+        let (engine, joined) = (self.engine(), request.to.joined);
+        let is_replaced = engine.partition(request.partition).joined > joined;
+        if is_replaced || engine.lost_up_to(request.partition) >= Some(joined) {
+            return Ok(FindPiecesReply::Ended);
+        }
         self.inner.members.settled(request.partition).await?;
         let guard = self.guard(request.to, request.partition, BucketId::SYSTEM)?;
         if let Err(refusal) = check_epoch(&guard, request.epoch) {
             return Ok(FindPiecesReply::Refused(refusal));
         }
-        let engine = self.engine();
         let ids = engine.look_up(|it| it.pieces_of(request.chunk)).await;
         let mut held = Vec::new();
         for id in ids.map_err(node_error)? {
             match engine.chunk_facts(id).await {
-                Ok(Some(facts)) => {
+                Ok(Some(facts)) if !self.is_damaged(id) => {
                     let (len, digest) = (facts.len_bytes, facts.digest);
                     held.push((ChunkRef { id, len, digest }, facts.owner));
                 }
-                Ok(None) | Err(EngineError::Corrupt { .. }) => {}
+                Ok(_) | Err(EngineError::Corrupt { .. }) => {}
                 Err(error) => return Err(node_error(error)),
             }
         }
         Ok(FindPiecesReply::Held(held))
+    }
+
+    pub(crate) fn rebuilds(&self) -> MutexGuard<'_, RebuildQueue> {
+        self.inner.rebuilds.lock()
+    }
+
+    /// This disk's slot in a chunk's partition. `None` unless that belongs to a pool, and the disk keeps its chunks.
+    pub(crate) fn slot_for(&self, chunk: PieceId) -> Option<PoolSlot> {
+        let partition = self.partition_of_chunk(ChunkId(chunk.to_bytes()))?;
+        self.inner.members.slot_in(partition)
+    }
+
+    /// Whether the piece of a chunk that belongs on this disk is missing or damaged.
+    pub(crate) fn lacks_piece(&self, slot: PoolSlot, chunk: PieceId) -> bool {
+        let own = slot.piece_of(chunk).map(|piece| ChunkId(chunk.with(piece).to_bytes()));
+        own.is_some_and(|id| !self.has_chunk(id) || self.is_damaged(id))
+    }
+
+    /// Whether this disk holds exactly what it should of a chunk. A failed lookup counts as no.
+    pub(crate) fn is_in_order(&self, slot: PoolSlot, chunk: PieceId) -> bool {
+        let own = slot.piece_of(chunk).map(|piece| ChunkId(chunk.with(piece).to_bytes()));
+        let held = self.engine().pieces_of(ChunkId(chunk.to_bytes()));
+        held.is_ok_and(|held| held == own.as_slice()) && !own.is_some_and(|id| self.is_damaged(id))
+    }
+
+    /// Deletes the pieces of a chunk that do not belong on this disk, and returns how many. The caller has seen every piece in its
+    /// slot, in that epoch.
+    pub(crate) async fn trim(&self, own: Replica, epoch: Epoch, slot: PoolSlot, chunk: PieceId) -> Result<u64, EngineError> {
+        let mut surplus = self.engine().pieces_of(ChunkId(chunk.to_bytes()))?;
+        surplus.retain(|id| PieceId::parse(id.0).is_some_and(|id| !slot.is_home_of(id)));
+        let commits: Vec<_> = {
+            // In a later epoch, the disk may have the slot in which such a piece belongs.
+            let seats = self.inner.members.seats();
+            if seats.epoch_of(own, slot.partition) != Ok(epoch) {
+                return Ok(0);
+            }
+            let delete = |id: &ChunkId| self.engine().submit(Mutation::DeleteChunk { id: *id });
+            surplus.iter().map(delete).collect()
+        };
+        for commit in commits {
+            commit.await?;
+        }
+        Ok(surplus.len() as u64)
+    }
+
+    /// Tells the scrub that nothing can replace the damaged pieces of a chunk.
+    pub(crate) fn give_up_on(&self, chunk: PieceId) {
+        let held = self.engine().pieces_of(ChunkId(chunk.to_bytes()));
+        for id in held.into_iter().flatten().filter(|id| self.is_damaged(*id)) {
+            self.inner.missing.note_nowhere(id);
+        }
+    }
+
+    /// Queues a damaged piece for its rebuild. False if the id is not of a pool in which this disk has a slot.
+    pub(super) fn queue_damaged_piece(&self, id: ChunkId) -> bool {
+        let Some(piece) = PieceId::parse(id.0).filter(|it| self.slot_for(*it).is_some()) else {
+            return false;
+        };
+        self.inner.missing.found(id);
+        self.rebuilds().add_damaged(piece, Instant::now());
+        true
+    }
+
+    pub(super) fn is_damaged(&self, id: ChunkId) -> bool {
+        PieceId::parse(id.0).is_some_and(|id| self.rebuilds().is_damaged(id))
+    }
+
+    /// Notes that an intact chunk or piece has been written.
+    pub(super) fn note_stored(&self, id: ChunkId) {
+        self.inner.missing.found(id);
+        if let Some(id) = PieceId::parse(id.0) {
+            self.rebuilds().clear_damage(id);
+        }
+    }
+
+    /// Refuses a fragment that belongs in another slot: its writer must not count it.
+    pub(super) fn check_slot(&self, partition: PartitionId, id: ChunkId) -> Result<(), NodeError> {
+        if let Some(Piece::Fragment(index)) = PieceId::parse(id.0).map(PieceId::piece)
+            && let Some(slot) = self.inner.members.slot_in(partition)
+            && index != slot.index
+        {
+            let why = format!("fragment {index} does not belong in slot {}", slot.index);
+            return Err(NodeError::new(NodeErrorCode::Malformed, why));
+        }
+        Ok(())
     }
 }

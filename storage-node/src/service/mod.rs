@@ -11,6 +11,7 @@ use crate::node::Node;
 use crate::replica::{DiskReplica, compare_list, list};
 use ringfort_engine::CachePolicy;
 use ringfort_ring::id::DiskId;
+use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::placement::read_rank;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
@@ -249,6 +250,12 @@ async fn store_chunk(
 
 /// Whether the chunk's writer would read it from this replica first. A writer in this process prefers this node's disks.
 fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool {
+    if let Some(id) = PieceId::parse(request.chunk.id.0)
+        && let Piece::Fragment(index) = id.piece()
+    {
+        let code = node.layout().and_then(|layout| layout.code_of(request.partition));
+        return code.is_some_and(|code| usize::from(index) < code.k());
+    }
     let is_in_process = *writer == Peer::Node(node.id());
     let rule = node
         .layout()

@@ -17,6 +17,7 @@ mod tests;
 mod tombstones;
 mod undated;
 
+pub(super) use rules::is_spared;
 pub(crate) use pass::{Collector, Memory, collect_disk};
 
 use std::time::Duration;

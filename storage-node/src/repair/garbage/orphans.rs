@@ -9,6 +9,7 @@ use super::rules::{is_named_here, is_spared, is_young};
 use ringfort_coordinator::{BucketRef, Owned, ReadError};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::PartitionId;
+use ringfort_ring::piece::chunk_of;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef, KeyState};
 use std::collections::{HashMap, HashSet};
@@ -228,6 +229,12 @@ impl Pass<'_> {
         }
     }
 
+    /// How many pieces like this one make up its chunk.
+    fn pieces_per_chunk(&self, id: ChunkId) -> u64 {
+        let pool = self.layout.pool_of_chunk(id.0).filter(|_| chunk_of(id.0) != id.0);
+        pool.map_or(1, |pool| pool.code.k() as u64)
+    }
+
     /// Requests deletion of the chunks on all their replicas, after the grace period for readers.
     fn delete(&mut self, chunks: Vec<ChunkRef>) {
         if chunks.is_empty() {
@@ -238,7 +245,7 @@ impl Pass<'_> {
         for chunk in &chunks {
             self.memory.condemn(chunk.id, until);
             self.report.chunks_deleted += 1;
-            self.report.chunk_bytes_deleted += u64::from(chunk.len);
+            self.report.chunk_bytes_deleted += u64::from(chunk.len) * self.pieces_per_chunk(chunk.id);
         }
         self.collector.coordinator.delete_chunks(chunks, grace);
     }

@@ -112,7 +112,7 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
 }
 
 /// Whether the owner still needs the chunk.
-pub(super) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
+pub(crate) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     match owned {
         Owned::OpenUpload => true,
         Owned::Chunks(named) => ids_in_manifests(chunk).iter().any(|id| named.contains(id)),

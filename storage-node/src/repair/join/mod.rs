@@ -12,10 +12,12 @@ mod seats;
 #[cfg(test)]
 pub(super) mod tests;
 
+use super::pools::{RebuildTotals, Rebuilder};
 use crate::replica::{DiskReplica, Learning};
 use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
 use ringfort_jobs::{RateLimiter, report};
+use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{DiskStanding, Layout, NodeStanding};
 use ringfort_ring::quorum::{Replica, majority};
@@ -66,6 +68,8 @@ pub struct JoinTotals {
     pub bytes: u64,
     /// Rows that no majority agreed on, and that were settled.
     pub settled: u64,
+    /// What all its members have repaired in pools.
+    pub pools: RebuildTotals,
 }
 
 /// How one batch ended.
@@ -113,7 +117,7 @@ impl Joiner {
     /// can.
     pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> Joined {
         if let Err(error) = self.take_seats(disk, layout, &BTreeSet::new()).await {
-            tracing::error!(%error, disk = %disk.id(), "cannot start recovered partitions");
+            tracing::error!(%error, disk = %disk.id(), "cannot start new partitions");
             report::error(error);
             return Joined::Stuck;
         }
@@ -128,26 +132,58 @@ impl Joiner {
         };
         // Restoring lost replicas comes before rebalancing.
         let of_kind = |one: &Learning| self::is_repair(layout, one) == is_repair;
-        let (some, left): (Vec<_>, Vec<_>) = all.into_iter().partition(of_kind);
+        let (mut some, left): (Vec<_>, Vec<_>) = all.into_iter().partition(of_kind);
         let has_more = some.len() > BATCH || !left.is_empty() || !new.is_empty();
+        let urgency = |one: &Learning| {
+            let code = layout.code_of(one.partition);
+            let left = one.old.iter().filter(|old| !is_lost(layout, one, old));
+            // A partition with too few members left may never finish, so it comes last.
+            let spare = left.count().checked_sub(code.map_or(1, Code::k));
+            (spare.unwrap_or(usize::MAX), code.is_some())
+        };
+        some.sort_by_cached_key(urgency);
+        some.truncate(BATCH);
+        let groups: Vec<_> = some.chunk_by(|a, b| urgency(a) == urgency(b)).map(<[_]>::to_vec).collect();
+        let copying = some.iter().map(|one| one.partition).collect();
+        let (finish, finished) = oneshot::channel();
+        let mut has_copied = false;
+        let copy = async {
+            for group in groups {
+                has_copied |= self.copy(disk, layout, group, is_repair).await;
+            }
+            // The receiver is awaited in the same `join!`.
+            let _ = finish.send(());
+        };
+        tokio::join!(copy, self.take_seats_meanwhile(disk, &copying, finished));
+        match (has_copied, has_more) {
+            (false, _) => Joined::Stuck,
+            (true, true) => Joined::More,
+            (true, false) => Joined::Idle,
+        }
+    }
+
+    /// Copies partitions that are all coded or all replicated, and returns whether any is now complete.
+    async fn copy(&self, disk: &DiskReplica, layout: &Layout, some: Vec<Learning>, is_repair: bool) -> bool {
         let limiter = if is_repair {
             &self.repair
         } else {
             &self.balance
         };
-        let some: Vec<_> = some.into_iter().take(BATCH).collect();
+        let is_coded = some.iter().any(|one| layout.code_of(one.partition).is_some());
         let count = some.len();
-        let copying = some.iter().map(|one| one.partition).collect();
         let mut batch = Batch::new(layout, disk, some, limiter);
-        let (has_copied, copied) = oneshot::channel();
-        let copy = async {
-            self.adopt_as_stayer(layout, &mut batch).await;
-            self.copy_rows(&mut batch).await;
-            self.copy_chunks(&mut batch).await;
-            // The receiver is awaited in the same `join!`.
-            let _ = has_copied.send(());
-        };
-        tokio::join!(copy, self.take_seats_meanwhile(disk, &copying, copied));
+            if is_coded {
+                let rebuilder = Rebuilder::new(self, disk, limiter);
+                for one in batch.learning.values() {
+                    if let Err(why) = Box::pin(rebuilder.join(layout, one)).await {
+                        batch.failed.insert(one.partition, why);
+                    }
+                }
+            } else {
+                self.adopt_as_stayer(layout, &mut batch).await;
+                self.copy_rows(&mut batch).await;
+                self.copy_chunks(&mut batch).await;
+            }
         let done: Vec<_> = batch.under_way().cloned().collect();
         if let Some((partition, why)) = batch.failed.first_key_value() {
             report::error(format_args!("partition {partition}: {why}"));
@@ -159,17 +195,13 @@ impl Joiner {
         if let Err(error) = disk.note_synced(&done).await {
             tracing::error!(%error, disk = %disk.id(), "cannot mark partitions as copied");
             report::error(error);
-            return Joined::Stuck;
+            return false;
         }
         if !done.is_empty() {
             tracing::info!(partitions = done.len(), disk = %disk.id(), is_repair, "copied partitions");
         }
         self.totals.lock().partitions += u64::try_from(done.len()).unwrap_or(0);
-        match (done.is_empty(), has_more) {
-            (true, _) => Joined::Stuck,
-            (false, true) => Joined::More,
-            (false, false) => Joined::Idle,
-        }
+        !done.is_empty()
     }
 
     async fn ask<C: Call>(
@@ -297,10 +329,11 @@ impl<'a> Batch<'a> {
 /// Whether a move restores a lost replica: an old member is out, or the disk returns empty to its own partition. A move away from
 /// a sole replica that is out restores nothing and may never finish, so it must not take priority.
 fn is_repair(layout: &Layout, learning: &Learning) -> bool {
-    let is_lost = |old: &Replica| {
-        is_out(layout, old.disk) || (old.disk == learning.own.disk && *old != learning.own)
-    };
-    learning.old.len() > 1 && learning.old.iter().any(is_lost)
+    learning.old.len() > 1 && learning.old.iter().any(|old| is_lost(layout, learning, old))
+}
+
+fn is_lost(layout: &Layout, learning: &Learning, old: &Replica) -> bool {
+    is_out(layout, old.disk) || (old.disk == learning.own.disk && *old != learning.own)
 }
 
 /// Whether a disk or its node is out, or is no longer in the layout.

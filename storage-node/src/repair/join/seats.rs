@@ -4,7 +4,7 @@
 //! more partitions. [`Leaver`](crate::repair::Leaver) must not run concurrently with this: it would delete what is accepted here.
 
 use super::{Batch, Joiner};
-use crate::replica::DiskReplica;
+use crate::replica::{Adoption, DiskReplica};
 use ringfort_engine::EngineError;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
@@ -23,7 +23,7 @@ impl Joiner {
     /// land after the wipe that a new identity starts with.
     ///
     /// # Errors
-    /// If the engine fails while starting partitions that a recovery gave this disk.
+    /// If the engine fails while starting partitions of a pool, or those that a recovery gave this disk.
     pub(super) async fn take_seats(
         &self,
         disk: &DiskReplica,
@@ -41,6 +41,10 @@ impl Joiner {
         new.retain(|one| !copying.contains(&one.partition) && disk.must_adopt(one));
         // Adopting discards a partition's rows, and a recovered member that has yet to begin may hold their last copy.
         new.retain(|one| !one.old.contains(&one.own));
+        // A pool's partition has no registers, so there is nothing to adopt.
+        let coded = new.extract_if(.., |one| layout.code_of(one.partition).is_some());
+        let coded: Vec<_> = coded.map(|one| (one, Adoption::default())).collect();
+        disk.adopt_as_new(&coded, &[]).await?;
         let mut is_done = true;
         for some in new.chunks(SyncFactsRequest::MAX) {
             let mut batch = Batch::new(layout, disk, some.to_vec(), &self.repair);
@@ -79,7 +83,7 @@ impl Joiner {
                 Ok(true) => PAUSE_MAX,
                 Ok(false) => (pause * 2).min(PAUSE_MAX),
                 Err(error) => {
-                    tracing::error!(%error, disk = %disk.id(), "cannot start recovered partitions");
+                    tracing::error!(%error, disk = %disk.id(), "cannot start new partitions");
                     PAUSE_MAX
                 }
             };

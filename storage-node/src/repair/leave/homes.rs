@@ -6,7 +6,7 @@
 
 use crate::repair::join::Joiner;
 use crate::replica::DiskReplica;
-use ringfort_coordinator::Owned;
+use crate::repair::owners::OwnerCache;
 use ringfort_engine::EngineError;
 use ringfort_engine::compare::LeafMasks;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};
@@ -14,19 +14,17 @@ use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::{LEAVES, Leaves};
 use ringfort_ring::quorum::{Replica, majority};
 use ringfort_types::id::{ChunkId, Payload};
-use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     Call, DigestsRequest, FetchChunkReply, FetchChunkRequest, StoreChunkReply, StoreChunkRequest,
 };
 use ringfort_wire::transport::{Lane, call};
-use std::collections::{BTreeSet, HashMap};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// How long one request may take.
 const DEADLINE: Duration = Duration::from_secs(10);
-/// How many owners are remembered: the owner of a deleted object comes up for each of its chunks.
-const OWNERS_MAX: usize = 256;
 
 /// A member of a partition, and how to address it.
 #[derive(Clone, Copy)]
@@ -44,7 +42,7 @@ pub(super) struct Homes<'a> {
     layout: &'a Layout,
     /// Disks that did not answer, so that they are not waited for again for each chunk.
     silent: BTreeSet<DiskId>,
-    owners: HashMap<ChunkOwner, Owned>,
+    owners: OwnerCache<'a>,
 }
 
 impl<'a> Homes<'a> {
@@ -54,7 +52,7 @@ impl<'a> Homes<'a> {
             disk,
             layout,
             silent: BTreeSet::new(),
-            owners: HashMap::new(),
+            owners: OwnerCache::new(&joiner.coordinator, disk),
         }
     }
 
@@ -187,7 +185,7 @@ impl<'a> Homes<'a> {
             Ok(Some(facts)) => facts,
             failed => return is_lost(&failed) || holders >= least,
         };
-        match self.is_wanted(chunk, &facts.owner).await {
+        match self.owners.is_wanted(chunk, &facts.owner).await {
             Some(true) => {}
             Some(false) => return true,
             None => return holders >= least,
@@ -212,23 +210,6 @@ impl<'a> Homes<'a> {
             holders += usize::from(stored == Some(StoreChunkReply::Stored));
         }
         holders >= least
-    }
-
-    /// Whether a chunk's owner still refers to it; `None` if that cannot be determined now.
-    async fn is_wanted(&mut self, chunk: ChunkId, owner: &ChunkOwner) -> Option<bool> {
-        if !self.owners.contains_key(owner) {
-            if self.owners.len() >= OWNERS_MAX {
-                self.owners.clear();
-            }
-            let held = self.disk.generation_of(owner.bucket);
-            let owned = self.joiner.coordinator.owned(owner, held).await.ok()?;
-            self.owners.insert(owner.clone(), owned);
-        }
-        Some(match self.owners.get(owner)? {
-            Owned::OpenUpload => true,
-            Owned::Chunks(named) => named.contains(&chunk),
-            Owned::Nothing => false,
-        })
     }
 }
 

@@ -3,13 +3,16 @@
 use super::{Differing, PIECE, Pair, SweepReport, Sweeper, leaf_sets};
 use crate::repair::diff::{Diff, Difference};
 use crate::replica::DiskReplica;
-use ringfort_coordinator::Owned;
-use ringfort_ring::id::{NodeId, PartitionId};
+use crate::repair::owners::OwnerCache;
+use ringfort_ring::layout::Layout;
+use ringfort_ring::piece::PieceId;
+use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::CallError;
-use ringfort_wire::message::{NoteChunksRequest, ScanChunksRequest};
-use std::collections::HashMap;
+use ringfort_wire::message::{ChangeCountsRequest, NoteChunksRequest, ScanChunksRequest};
+use ringfort_ring::quorum::Replica;
+use std::collections::hash_map::{Entry, HashMap};
 
 impl Sweeper {
     /// Scans the chunks of the differing leaves, and has each side fetch those that it lacks and should have.
@@ -30,7 +33,7 @@ impl Sweeper {
         let mut diff = Diff::new();
         let (mut my_after, mut their_after): (Option<ChunkId>, Option<ChunkId>) = (None, None);
         // A chunk whose body is still being written is not referenced yet; the writer's hints and the next sweep handle it.
-        let mut owners = Owners::default();
+        let mut owners = OwnerCache::new(&self.coordinator, disk);
         while !diff.is_done() {
             let is_mine = diff.wants_mine();
             let request = ScanChunksRequest {
@@ -48,10 +51,15 @@ impl Sweeper {
             if !reply.refused.is_empty() {
                 return Err(CallError::Unreachable("the layout has changed".to_owned()));
             }
-            let entries = reply
-                .chunks
-                .into_iter()
-                .map(|(chunk, owner)| (chunk.id, (chunk, owner)));
+            let (mut entries, mut lacking) = (Vec::new(), Vec::new());
+            for (chunk, owner) in reply.chunks {
+                let pair = disk.partition_of_chunk(chunk.id).and_then(|it| pairs.get(&it));
+                match classify(chunk.id, pair, is_mine) {
+                    Listed::Shared(id) => entries.push((id, (chunk, owner))),
+                    Listed::Surplus => lacking.push(Lacking { chunk, owner, is_here: false }),
+                    Listed::Unrelated => {}
+                }
+            }
             if is_mine {
                 my_after = reply.examined;
                 diff.feed_mine(entries, reply.examined);
@@ -59,48 +67,30 @@ impl Sweeper {
                 their_after = reply.examined;
                 diff.feed_theirs(entries, reply.examined);
             }
-            let lacking = self.named(disk, &mut owners, diff.take(), report).await;
+            lacking.extend(diff.take().into_iter().filter_map(Lacking::of));
+            let lacking = still_named(lacking, &mut owners, report).await;
             self.note(disk, node, &pairs, lacking, report).await;
             tokio::time::sleep(self.pace.pause).await;
         }
         Ok(())
     }
 
-    /// Of the chunks that a side lacks, those that their owners still refer to.
-    async fn named(
-        &self,
-        disk: &DiskReplica,
-        owners: &mut Owners,
-        differences: Vec<Difference<ChunkId, (ChunkRef, ChunkOwner)>>,
-        report: &mut SweepReport,
-    ) -> Vec<Lacking> {
-        let mut lacking = Vec::new();
-        for difference in differences {
-            let (chunk, owner, is_here) = match (difference.mine, difference.theirs) {
-                (Some((chunk, owner)), None) => (chunk, owner, true),
-                (None, Some((chunk, owner))) => (chunk, owner, false),
-                // Both sides have it: the same id means the same chunk, whatever a damaged record says.
-                _ => continue,
+    /// Leaves out the surplus pieces of partitions in which a member is down. Nothing can be trimmed there, and every write adds one.
+    pub(super) async fn postpone_trims(&self, layout: &Layout, differing: &mut [Differing], is_up: &mut HashMap<DiskId, bool>) {
+        for one in differing {
+            let surplus = one.pair.slots.map_or(0, |(mine, _)| mine.surplus_leaves());
+            let Some(rule) = layout.rule(one.pair.partition).filter(|_| one.chunks & surplus != 0) else {
+                continue;
             };
-            match owners.owned(self, disk, &owner).await {
-                Some(Owned::OpenUpload) => {}
-                Some(Owned::Chunks(chunks)) if chunks.contains(&chunk.id) => {}
-                Some(Owned::Chunks(_) | Owned::Nothing) => {
-                    report.chunks_unnamed += 1;
-                    continue;
+            for Replica { disk, .. } in rule.members() {
+                if let (Entry::Vacant(entry), Some(node)) = (is_up.entry(disk), layout.node_of(disk)) {
+                    entry.insert(self.ask(node.id, ChangeCountsRequest { disk }).await.is_ok());
                 }
-                None => {
-                    report.failed += 1;
-                    continue;
+                if is_up.get(&disk) != Some(&true) {
+                    one.chunks &= !surplus;
                 }
             }
-            lacking.push(Lacking {
-                chunk,
-                owner,
-                is_here,
-            });
         }
-        lacking
     }
 
     async fn note(
@@ -132,36 +122,56 @@ impl Sweeper {
     }
 }
 
-/// A chunk that one side has and the other lacks.
+/// A chunk that one side lacks, or of which this disk holds a surplus piece.
 struct Lacking {
     chunk: ChunkRef,
     owner: ChunkOwner,
-    /// Whether this disk is the one that has it.
+    /// Whether this disk is in order, so that the other side has to act.
     is_here: bool,
 }
 
-/// A cache of the chunks that owners refer to. A body's chunks are scattered over the ids, so its owner comes up repeatedly.
-#[derive(Default)]
-struct Owners(HashMap<ChunkOwner, Owned>);
-
-impl Owners {
-    /// How many owners one pass remembers; each list is bounded by the size of its owner's body.
-    const MAX: usize = 256;
-
-    async fn owned(
-        &mut self,
-        sweeper: &Sweeper,
-        disk: &DiskReplica,
-        owner: &ChunkOwner,
-    ) -> Option<&Owned> {
-        if !self.0.contains_key(owner) {
-            if self.0.len() >= Self::MAX {
-                self.0.clear();
-            }
-            let held = disk.generation_of(owner.bucket);
-            let owned = sweeper.coordinator.owned(owner, held).await;
-            self.0.insert(owner.clone(), owned.ok()?);
-        }
-        self.0.get(owner)
+impl Lacking {
+    fn of(difference: Difference<ChunkId, (ChunkRef, ChunkOwner)>) -> Option<Self> {
+        let is_here = difference.mine.is_some();
+        // If both sides have it, the same id means the same chunk, whatever a damaged record says.
+        let (chunk, owner) = difference.mine.xor(difference.theirs)?;
+        Some(Self { chunk, owner, is_here })
     }
+}
+
+/// What a listed chunk or piece means for a comparison.
+enum Listed {
+    /// Both sides should hold something of the chunk with this id.
+    Shared(ChunkId),
+    /// This disk holds it, but it does not belong in its slot.
+    Surplus,
+    /// Another comparison covers it.
+    Unrelated,
+}
+
+fn classify(id: ChunkId, pair: Option<&Pair>, is_mine: bool) -> Listed {
+    let Some((piece, (mine, theirs))) = PieceId::parse(id.0).zip(pair.and_then(|it| it.slots)) else {
+        return Listed::Shared(id);
+    };
+    let (holder, other) = if is_mine { (mine, theirs) } else { (theirs, mine) };
+    if holder.is_home_of(piece) && other.piece_of(piece).is_some() {
+        Listed::Shared(ChunkId(piece.chunk().to_bytes()))
+    } else if is_mine && !holder.is_home_of(piece) {
+        Listed::Surplus
+    } else {
+        Listed::Unrelated
+    }
+}
+
+/// Those that their owners still refer to.
+async fn still_named(lacking: Vec<Lacking>, owners: &mut OwnerCache<'_>, report: &mut SweepReport) -> Vec<Lacking> {
+    let mut named = Vec::new();
+    for one in lacking {
+        match owners.is_wanted(one.chunk.id, &one.owner).await {
+            Some(true) => named.push(one),
+            Some(false) => report.chunks_unnamed += 1,
+            None => report.failed += 1,
+        }
+    }
+    named
 }

@@ -6,6 +6,7 @@
 //! Replicas that were equal stay equal until one of them changes. Disks count their changes per [stripe](stripe_of) of partitions,
 //! and a sweep skips a stripe if it was equal and neither count has moved since.
 
+use crate::replica::PoolSlot;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{BootId, DiskId, Epoch, Era, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Row};
@@ -20,6 +21,8 @@ pub(super) struct Pair {
     pub(super) epoch: Epoch,
     pub(super) mine: Replica,
     pub(super) theirs: Replica,
+    /// In a pool: the slots of the two, in that order.
+    pub(super) slots: Option<(PoolSlot, PoolSlot)>,
 }
 
 /// A disk's comparisons in one layout, and which of them found the replicas equal. Safe to lose.
@@ -139,11 +142,14 @@ fn pair_in(layout: &Layout, partition: PartitionId, my_index: u16) -> Option<Pai
             joined: member.joined,
         })
     };
+    let (mine, theirs) = (replica(mine)?, replica(theirs)?);
+    let slot = |member: Replica| PoolSlot::of(layout, partition, member.disk);
     Some(Pair {
         partition,
         epoch: row.epoch,
-        mine: replica(mine)?,
-        theirs: replica(theirs)?,
+        mine,
+        theirs,
+        slots: slot(mine).zip(slot(theirs)),
     })
 }
 

@@ -1,0 +1,51 @@
+//! Whether a chunk's owner still names it. A body's chunks are scattered over the ids, so its owner comes up repeatedly.
+
+use super::garbage::is_spared;
+use crate::replica::DiskReplica;
+use ringfort_coordinator::{Coordinator, Owned};
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkOwner;
+use std::collections::HashMap;
+
+/// Each owner's list is bounded by the size of its body.
+const OWNERS_MAX: usize = 256;
+
+/// What owners named when one pass first asked for them.
+pub(super) struct OwnerCache<'a> {
+    coordinator: &'a Coordinator,
+    disk: &'a DiskReplica,
+    known: HashMap<ChunkOwner, Owned>,
+}
+
+impl<'a> OwnerCache<'a> {
+    pub(super) fn new(coordinator: &'a Coordinator, disk: &'a DiskReplica) -> Self {
+        Self {
+            coordinator,
+            disk,
+            known: HashMap::new(),
+        }
+    }
+
+    /// Whether an object or an open upload may need a chunk or piece; `None` if that cannot be determined now.
+    pub(super) async fn is_wanted(&mut self, chunk: ChunkId, owner: &ChunkOwner) -> Option<bool> {
+        Some(is_spared(self.owned(owner).await?, chunk))
+    }
+
+    /// Whether an object names a chunk; `None` if that cannot be determined now.
+    pub(super) async fn is_in_object(&mut self, chunk: ChunkId, owner: &ChunkOwner) -> Option<bool> {
+        let owned = self.owned(owner).await?;
+        Some(*owned != Owned::OpenUpload && is_spared(owned, chunk))
+    }
+
+    async fn owned(&mut self, owner: &ChunkOwner) -> Option<&Owned> {
+        if !self.known.contains_key(owner) {
+            if self.known.len() >= OWNERS_MAX {
+                self.known.clear();
+            }
+            let held = self.disk.generation_of(owner.bucket);
+            let owned = self.coordinator.owned(owner, held).await.ok()?;
+            self.known.insert(owner.clone(), owned);
+        }
+        self.known.get(owner)
+    }
+}

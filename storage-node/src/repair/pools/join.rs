@@ -1,0 +1,156 @@
+//! Fills a new member's slot in a pool's partition. It takes its piece of every chunk that any member lists, referenced or not: a
+//! writer may still refer to it in a later Accept.
+
+use super::plan::has_heard_enough;
+use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
+use crate::replica::Learning;
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _};
+use ringfort_ring::layout::Layout;
+use ringfort_ring::piece::{PieceId, chunk_of};
+use ringfort_ring::quorum::Replica;
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::message::{FindPiecesReply, LeafSet, ScanChunksRequest};
+use std::collections::BTreeMap;
+use tokio::time::Instant;
+
+/// Pieces listed in one answer. A join holds up to two answers of each member.
+const PAGE: u16 = 500;
+
+/// One member's pieces, in the order of their ids.
+struct Listing {
+    member: Replica,
+    pieces: Vec<(ChunkRef, ChunkOwner)>,
+    state: ListingState,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ListingState {
+    /// Everything up to this id has been listed.
+    Open(ChunkId),
+    Finished,
+    Silent,
+    /// The member's identity has ended.
+    Ended,
+}
+
+impl Rebuilder<'_> {
+    /// # Errors
+    /// Why the move must not end yet. Whatever can be rebuilt is rebuilt even so.
+    pub(crate) async fn join(&self, layout: &Layout, learning: &Learning) -> Result<(), String> {
+        let partition = PoolPartition::of(layout, learning.partition).ok_or("it belongs to no pool")?;
+        let listing = |member| Listing {
+            member,
+            pieces: Vec::new(),
+            state: ListingState::Open(ChunkId::default()),
+        };
+        let mut listings: Vec<_> = partition.members().into_iter().map(listing).collect();
+        let mut outcome = Ok(());
+        while let Some(reached) = listed_by_all(&listings) {
+            join_all(listings.iter_mut().map(|it| self.list_more(&partition, it, reached))).await;
+            let listed = members_in(&listings, |it| matches!(it, ListingState::Open(_) | ListingState::Finished));
+            let silent = members_in(&listings, |it| it == ListingState::Silent);
+            if !listed.contains(&learning.own) {
+                return Err("the layout has changed".to_owned());
+            }
+            if !has_heard_enough(&partition.slots, &listed, &silent) {
+                outcome = outcome.and(Err("too few of its members listed their fragments".to_owned()));
+            }
+            let mut chunks = take_listed(&partition, &mut listings);
+            chunks.sort_by_cached_key(|it| it.survey.redundancy());
+            let mut taken = Vec::new();
+            for chunk in chunks {
+                taken.push(self.take(&partition, learning.own, chunk));
+            }
+            let mut taken = stream::iter(taken).buffer_unordered(REBUILT_AT_ONCE);
+            while let Some(one) = taken.next().await {
+                outcome = outcome.and(one);
+            }
+            if outcome.is_err() && !self.disk.has_room_for_copies() {
+                break;
+            }
+        }
+        outcome
+    }
+
+    /// Fetches a member's next page, unless it is a page ahead of the slowest listing, which has `reached` that id.
+    async fn list_more(&self, partition: &PoolPartition<'_>, listing: &mut Listing, reached: ChunkId) {
+        let (ListingState::Open(after), to) = (listing.state, listing.member) else {
+            return;
+        };
+        if after > reached && listing.pieces.len() >= usize::from(PAGE) {
+            return;
+        }
+        let wanted = vec![LeafSet {
+            to,
+            partition: partition.id,
+            epoch: partition.epoch,
+            leaves: u32::MAX,
+        }];
+        let request = ScanChunksRequest { wanted, after: Some(after), limit: PAGE };
+        listing.state = match self.ask(partition, to, request).await {
+            Some(reply) if reply.refused.is_empty() => {
+                listing.pieces.extend(reply.chunks);
+                reply.examined.map_or(ListingState::Finished, ListingState::Open)
+            }
+            // A scan does not say why it was refused.
+            Some(_) => match self.find_pieces(partition, to, ChunkId::default()).await {
+                Some(FindPiecesReply::Ended) => ListingState::Ended,
+                _ => ListingState::Silent,
+            },
+            None => ListingState::Silent,
+        };
+    }
+
+    /// Stores what this disk should hold of one chunk, or leaves the chunk out if it cannot be rebuilt.
+    async fn take(&self, partition: &PoolPartition<'_>, own: Replica, mut listed: Inventory<'_>) -> Result<(), String> {
+        let chunk = listed.survey.chunk;
+        let mut restored = Box::pin(self.restore(partition, own, &mut listed)).await;
+        if matches!(restored, Err(RebuildError::Unavailable | RebuildError::Unrecoverable)) {
+            // The listings may be minutes old, so only a fresh survey gives the verdict.
+            let mut fresh = self.survey(partition, chunk).await;
+            restored = Box::pin(self.restore(partition, own, &mut fresh)).await;
+        }
+        match restored {
+            Ok(bytes) => {
+                let mut totals = self.joiner.totals.lock();
+                totals.chunks += u64::from(bytes > 0);
+                totals.bytes += bytes;
+            }
+            // The queue reports it, if an object needs it.
+            Err(RebuildError::Unrecoverable) => self.disk.rebuilds().add(chunk, Instant::now()),
+            Err(error) => return Err(format!("chunk {}: {error}", ChunkId(chunk.to_bytes()))),
+        }
+        Ok(())
+    }
+}
+
+/// How far the slowest listing has got; `None` if none is open.
+fn listed_by_all(listings: &[Listing]) -> Option<ChunkId> {
+    let open = listings.iter().filter_map(|listing| match listing.state {
+        ListingState::Open(after) => Some(after),
+        ListingState::Finished | ListingState::Silent | ListingState::Ended => None,
+    });
+    open.min()
+}
+
+fn members_in(listings: &[Listing], state: fn(ListingState) -> bool) -> Vec<Replica> {
+    listings.iter().filter(|it| state(it.state)).map(|it| it.member).collect()
+}
+
+/// Takes the chunks that all listings have passed. A chunk's own id sorts after those of its fragments.
+fn take_listed<'p>(partition: &'p PoolPartition<'_>, listings: &mut [Listing]) -> Vec<Inventory<'p>> {
+    let reached = listed_by_all(listings);
+    let mut chunks = BTreeMap::new();
+    for listing in listings {
+        let passed = listing.pieces.partition_point(|(piece, _)| reached.is_none_or(|id| chunk_of(piece.id.0) <= id.0));
+        for piece in listing.pieces.drain(..passed) {
+            if let Some(id) = PieceId::parse(piece.0.id.0) {
+                let inventory = chunks.entry(id.chunk()).or_insert_with(|| Inventory::new(partition, id));
+                inventory.add(listing.member, piece);
+            }
+        }
+    }
+    chunks.into_values().collect()
+}

@@ -1,0 +1,101 @@
+//! Checks that a pool's partition no longer needs the pieces on a former member, and hands over those that it lacks.
+//!
+//! The disk may have been out during the move, so its fragment may be the one that makes a chunk readable again.
+
+use super::plan::{Survey, pool_slot};
+use super::rebuilder::{PoolPartition, Rebuilder};
+use crate::repair::owners::OwnerCache;
+use ringfort_engine::EngineError;
+use ringfort_engine::compare::LeafMasks;
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::layout::Layout;
+use ringfort_ring::merkle::Leaves;
+use ringfort_ring::piece::PieceId;
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkRef;
+use ringfort_wire::message::{DigestsRequest, StoreChunkReply, StoreChunkRequest};
+
+impl Rebuilder<'_> {
+    /// Whether this disk may delete everything that it holds of a partition.
+    pub(crate) async fn hand_over(&self, layout: &Layout, id: PartitionId) -> Result<bool, EngineError> {
+        let Some(partition) = PoolPartition::of(layout, id) else {
+            return Ok(false);
+        };
+        let doubtful = self.doubtful_leaves(&partition).await.unwrap_or(u32::MAX);
+        let doubtful = LeafMasks::from([(id, doubtful)]);
+        let mut owners = OwnerCache::new(&self.joiner.coordinator, self.disk);
+        let (mut after, mut may_delete) = (None, true);
+        loop {
+            let scanned = self.disk.chunks_in(&doubtful, after).await?;
+            for (id, _) in scanned.found {
+                let Some(id) = PieceId::parse(id.0) else {
+                    continue;
+                };
+                let mut survey = self.survey(&partition, id).await.survey;
+                let is_wanted = !survey.recipients(id.piece()).is_empty();
+                match self.release(&partition, id, &mut survey, &mut owners).await {
+                    Ok(true) | Err(EngineError::Corrupt { .. }) => {}
+                    // Most other chunks wait for that member too, and this disk's joins wait for this check.
+                    Ok(false) if survey.awaits_member() && !is_wanted => return Ok(false),
+                    Ok(false) => may_delete = false,
+                    Err(error) => return Err(error),
+                }
+            }
+            after = scanned.examined;
+            if after.is_none() {
+                return Ok(may_delete);
+            }
+        }
+    }
+
+    /// The leaves in which the members differ from each other, or none holds the same as this disk. `None` if one does not answer.
+    async fn doubtful_leaves(&self, partition: &PoolPartition<'_>) -> Option<u32> {
+        let mut members = Vec::new();
+        for slot in partition.slots.wanted() {
+            let replicas = vec![(slot.replica, partition.id, partition.epoch)];
+            let mut reply = self.ask(partition, slot.replica, DigestsRequest { replicas }).await?;
+            let sums = Leaves::from_sums(&reply.digests.pop()??.chunks)?;
+            members.push((pool_slot(&partition.slots, partition.id, slot), sums));
+        }
+        let own = self.disk.engine().digest(partition.id).chunks;
+        let (mut unmatched, mut differing) = (u32::MAX, 0);
+        for ((slot, sums), (next, next_sums)) in members.iter().zip(members.iter().cycle().skip(1)) {
+            unmatched &= own.differing(sums);
+            differing |= slot.difference(sums, *next, next_sums).occupied();
+        }
+        Some(unmatched | differing)
+    }
+
+    /// Sends a piece to the members that need it, and returns whether it may be deleted here.
+    async fn release(&self, partition: &PoolPartition<'_>, id: PieceId, survey: &mut Survey<'_>, owners: &mut OwnerCache<'_>) -> Result<bool, EngineError> {
+        let (engine, piece, id) = (self.disk.engine(), id.piece(), ChunkId(id.to_bytes()));
+        let recipients = survey.recipients(piece);
+        if recipients.is_empty() && survey.may_release(piece) {
+            return Ok(true);
+        }
+        let Some(facts) = engine.chunk_facts(id).await? else {
+            return Ok(true);
+        };
+        // While a member holds a piece, its write may still be in progress. Garbage collection judges that.
+        if survey.held.is_empty() && owners.is_wanted(id, &facts.owner).await == Some(false) {
+            return Ok(true);
+        }
+        let (len, digest) = (facts.len_bytes, facts.digest);
+        for to in recipients {
+            let Some(data) = engine.chunk(id, 0..len).await? else {
+                return Ok(true);
+            };
+            let request = StoreChunkRequest {
+                to,
+                partition: partition.id,
+                epoch: partition.epoch,
+                chunk: ChunkRef { id, len, digest },
+                owner: facts.owner.clone(),
+            };
+            if let Ok((StoreChunkReply::Stored, _)) = self.call(partition, to, request, data).await {
+                survey.held.push((to, piece));
+            }
+        }
+        Ok(survey.may_release(piece))
+    }
+}

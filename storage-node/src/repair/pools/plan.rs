@@ -1,0 +1,170 @@
+//! Decides what a disk does about one chunk of a pool, from what the members hold of it. Pure.
+//!
+//! A disk writes and deletes only its own pieces, unless it has left the partition. It deletes none while the chunk may depend on it.
+
+use crate::replica::PoolSlot;
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::piece::{Piece, PieceId};
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::slots::{Held, Slot, Slots};
+
+/// A piece on a member.
+pub(super) type Source = (Replica, Piece);
+
+/// What the members of a partition hold of one chunk, all in the same epoch.
+pub(super) struct Survey<'a> {
+    pub(super) slots: &'a Slots,
+    pub(super) partition: PartitionId,
+    pub(super) chunk: PieceId,
+    /// Durable pieces that are not known to be damaged.
+    pub(super) held: Vec<Source>,
+    /// Members that did not answer.
+    pub(super) silent: Vec<Replica>,
+}
+
+/// What a member does next.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub(super) enum Step {
+    /// Make a piece from the same piece, from a whole copy, or from k distinct fragments.
+    Make { piece: Piece, from: Vec<Source> },
+    /// It holds what it should.
+    Done,
+    /// Too little is left on those that answered, but a silent member may have more.
+    Wait,
+    /// Too little is left. The remaining fragments stay, because a disk that is out may return.
+    Skip,
+}
+
+impl Survey<'_> {
+    /// The next step of a member.
+    pub(super) fn next_step(&self, own: Replica) -> Step {
+        let lacking = self.lacking().find(|(member, _)| *member == own);
+        let Some(piece) = lacking.map(|(_, piece)| piece).or_else(|| self.stand_in(own)) else {
+            return Step::Done;
+        };
+        match self.sources(piece, own) {
+            Some(from) => Step::Make { piece, from },
+            None if self.awaits_member() => Step::Wait,
+            None => Step::Skip,
+        }
+    }
+
+    /// How many more members the chunk can lose, whichever they are.
+    pub(super) fn redundancy(&self) -> usize {
+        let has_whole = |member| self.wholes().any(|(holder, _)| holder == member);
+        let elsewhere = self.fragments().into_iter().filter(|(holder, _)| !has_whole(*holder));
+        let fatal = self.wholes().count() + (elsewhere.count() + 1).saturating_sub(self.slots.code().k());
+        fatal.saturating_sub(1)
+    }
+
+    /// Whether every piece is in its slot, among the old members and the new. Only then may any other piece be trimmed.
+    pub(super) fn is_complete(&self) -> bool {
+        self.lacking().next().is_none()
+    }
+
+    /// The other members that have work to do: first those that lack their piece, then those that can trim.
+    pub(super) fn to_notify(&self, own: Replica) -> Vec<Replica> {
+        let has_work = |slot: &&Slot| {
+            let home = self.piece_for(slot);
+            if self.is_complete() {
+                self.held.iter().any(|(holder, piece)| *holder == slot.replica && Some(*piece) != home)
+            } else {
+                home.is_some_and(|piece| !self.held.contains(&(slot.replica, piece)))
+            }
+        };
+        let members = self.slots.all().filter(has_work).map(|slot| slot.replica);
+        members.filter(|member| *member != own && !self.silent.contains(member)).collect()
+    }
+
+    /// The members to which a former member sends a piece: those that lack it, or can make their own from it.
+    pub(super) fn recipients(&self, piece: Piece) -> Vec<Replica> {
+        let helped = self.lacking().filter(|(_, lacks)| *lacks == piece || piece == Piece::Whole);
+        let members = helped.map(|(member, _)| member);
+        members.filter(|it| !self.silent.contains(it) && !self.held.contains(&(*it, piece))).collect()
+    }
+
+    /// Whether a former member may delete a piece: the chunk is as safe as a new write, or is lost and a member keeps that piece.
+    pub(super) fn may_release(&self, piece: Piece) -> bool {
+        let is_kept = self.held.iter().any(|(_, held)| *held == piece);
+        self.is_stored() || is_kept && !self.is_readable() && !self.awaits_member()
+    }
+
+    /// Whether an old member has not answered, and is not given up.
+    pub(super) fn awaits_member(&self) -> bool {
+        self.slots.old().iter().any(|slot| slot.takes_part && self.silent.contains(&slot.replica))
+    }
+
+    /// The whole copy that a new member takes as well, if the chunk depends on whole copies: its predecessor's is about to go.
+    fn stand_in(&self, own: Replica) -> Option<Piece> {
+        let (_, piece) = self.wholes().next()?;
+        let is_new = self.slots.old().iter().all(|slot| slot.replica != own);
+        (is_new && !self.held.contains(&(own, piece)) && !self.is_stored()).then_some(piece)
+    }
+
+    /// The sources of a piece that take the least traffic.
+    fn sources(&self, piece: Piece, own: Replica) -> Option<Vec<Source>> {
+        let local = self.wholes().find(|(holder, _)| *holder == own);
+        let same = self.held.iter().copied().find(|(_, held)| *held == piece);
+        if let Some(source) = local.or(same).or_else(|| self.wholes().next()) {
+            return Some(vec![source]);
+        }
+        self.fragments().get(..self.slots.code().k()).map(<[_]>::to_vec)
+    }
+
+    /// The members that are not known to hold their piece, each with that piece.
+    fn lacking(&self) -> impl Iterator<Item = Source> {
+        let homes = self.slots.all().filter_map(|slot| Some((slot.replica, self.piece_for(slot)?)));
+        homes.filter(|home| !self.held.contains(home))
+    }
+
+    fn piece_for(&self, slot: &Slot) -> Option<Piece> {
+        pool_slot(self.slots, self.partition, slot).piece_of(self.chunk)
+    }
+
+    fn wholes(&self) -> impl Iterator<Item = Source> {
+        self.held.iter().copied().filter(|(_, piece)| !matches!(piece, Piece::Fragment(_)))
+    }
+
+    /// One holder for each index.
+    fn fragments(&self) -> Vec<Source> {
+        let mut fragments = self.held.clone();
+        fragments.retain(|(_, piece)| matches!(piece, Piece::Fragment(_)));
+        fragments.sort_by_key(|(_, piece)| *piece);
+        fragments.dedup_by_key(|(_, piece)| *piece);
+        fragments
+    }
+
+    fn is_readable(&self) -> bool {
+        self.wholes().next().is_some() || self.fragments().len() >= self.slots.code().k()
+    }
+
+    fn is_stored(&self) -> bool {
+        let held = self.held.iter().map(|(holder, piece)| match piece {
+            Piece::Fragment(index) => (*holder, Held::Fragment(*index)),
+            Piece::Whole | Piece::Small => (*holder, Held::Whole),
+        });
+        self.slots.is_stored(&held.collect::<Vec<_>>())
+    }
+}
+
+/// Whether a new member has seen every chunk that its move puts at risk. `listed` have listed their pieces, `silent` have not
+/// answered, and the other members' identities have ended.
+///
+/// A chunk may have only two whole copies. So a member that is about to leave must have answered, unless all others have.
+pub(super) fn has_heard_enough(slots: &Slots, listed: &[Replica], silent: &[Replica]) -> bool {
+    let heard = slots.old().iter().filter(|slot| listed.contains(&slot.replica)).count();
+    let mut pairs = slots.old().iter().zip(slots.wanted());
+    let awaits_leaver = pairs.any(|(old, new)| old.replica != new.replica && old.takes_part && silent.contains(&old.replica));
+    heard >= slots.sources_min() && (!awaits_leaver || heard + 1 == slots.old().len())
+}
+
+pub(super) fn pool_slot(slots: &Slots, partition: PartitionId, slot: &Slot) -> PoolSlot {
+    PoolSlot {
+        partition,
+        code: slots.code(),
+        index: slot.index,
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,134 @@
+//! Works off a disk's rebuild queue: ranks the chunks, rebuilds the most urgent, and trims what is no longer needed.
+
+use super::plan::Step;
+use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
+use crate::repair::owners::OwnerCache;
+use crate::replica::PoolSlot;
+use futures_util::future::join_all;
+use futures_util::stream::{self, StreamExt as _};
+use ringfort_jobs::report;
+use ringfort_ring::layout::Layout;
+use ringfort_ring::piece::PieceId;
+use ringfort_ring::quorum::Replica;
+use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkOwner;
+use ringfort_wire::message::NoteChunksRequest;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// Ranking moves no data, so it runs far ahead of rebuilding.
+const RANKED_PER_STEP: usize = 1_024;
+const RANKED_AT_ONCE: usize = 16;
+const REBUILT_PER_STEP: usize = 32;
+/// How long until a chunk that could not be rebuilt is tried again.
+const RETRY_AFTER: Duration = Duration::from_secs(10);
+
+/// This disk's place in a chunk's partition.
+struct Membership<'a> {
+    partition: PoolPartition<'a>,
+    own: Replica,
+    slot: PoolSlot,
+}
+
+impl Rebuilder<'_> {
+    /// Does a bounded part of the queued work, and returns whether there was any.
+    pub(crate) async fn run_queue(&self, layout: &Layout) -> bool {
+        report::progress(self.disk.rebuilds().len() as u64, None, "chunks waiting");
+        let unranked = self.disk.rebuilds().unranked(Instant::now(), RANKED_PER_STEP);
+        let has_ranked = !unranked.is_empty();
+        stream::iter(unranked).for_each_concurrent(RANKED_AT_ONCE, |chunk| self.rank(layout, chunk)).await;
+        let urgent = self.disk.rebuilds().most_urgent(REBUILT_PER_STEP);
+        let has_rebuilt = !urgent.is_empty();
+        let repairs = stream::iter(urgent).map(|chunk| async move { Some((chunk, self.repair(layout, chunk).await?)) });
+        let skipped: Vec<_> = repairs.buffer_unordered(REBUILT_AT_ONCE).collect().await;
+        let mut owners = OwnerCache::new(&self.joiner.coordinator, self.disk);
+        for (chunk, owner) in skipped.into_iter().flatten() {
+            // A failed write leaves too few fragments as well, and one in progress may have finished since the survey.
+            let id = ChunkId(chunk.to_bytes());
+            if owners.is_in_object(id, &owner).await == Some(true) && self.repair(layout, chunk).await.is_some() {
+                self.joiner.totals.lock().pools.unrecoverable += 1;
+                tracing::error!(chunk = %id, bucket = %owner.bucket, key = %owner.key, "a chunk has too few fragments to be rebuilt; they are kept");
+                report::error(format_args!("chunk {id} has too few fragments; `ringfort verify` names the objects"));
+            }
+        }
+        has_ranked || has_rebuilt
+    }
+
+    async fn rank(&self, layout: &Layout, chunk: PieceId) {
+        let Some(member) = self.membership_or_dequeue(layout, chunk) else {
+            return;
+        };
+        if !self.disk.lacks_piece(member.slot, chunk) {
+            return self.disk.rebuilds().rank(chunk, usize::MAX);
+        }
+        if !self.disk.has_room_for_copies() {
+            return self.retry(chunk, &RebuildError::NoRoom);
+        }
+        let survey = self.survey(&member.partition, chunk).await.survey;
+        if survey.next_step(member.own) == Step::Wait {
+            return self.retry(chunk, &RebuildError::Unavailable);
+        }
+        self.disk.rebuilds().rank(chunk, survey.redundancy());
+    }
+
+    /// Rebuilds and trims one chunk. Returns its owner if some fragments are left, but too few.
+    async fn repair(&self, layout: &Layout, chunk: PieceId) -> Option<ChunkOwner> {
+        let member = self.membership_or_dequeue(layout, chunk)?;
+        let mut inventory = self.survey(&member.partition, chunk).await;
+        let repaired = if inventory.survey.silent.contains(&member.own) {
+            Err(RebuildError::Unavailable)
+        } else {
+            self.restore_and_trim(&member, &mut inventory).await
+        };
+        match repaired {
+            Ok(()) => self.disk.rebuilds().remove(chunk),
+            Err(RebuildError::Unrecoverable) => {
+                self.disk.rebuilds().remove(chunk);
+                self.disk.give_up_on(chunk);
+                return inventory.described.into_values().next().map(|(_, owner)| owner);
+            }
+            Err(error) => self.retry(chunk, &error),
+        }
+        None
+    }
+
+    async fn restore_and_trim(&self, member: &Membership<'_>, inventory: &mut Inventory<'_>) -> Result<(), RebuildError> {
+        let (partition, own) = (&member.partition, member.own);
+        self.restore(partition, own, inventory).await?;
+        let survey = &inventory.survey;
+        if survey.is_complete() {
+            let trimmed = self.disk.trim(own, partition.epoch, member.slot, survey.chunk).await;
+            let trimmed = trimmed.map_err(|error| RebuildError::NotStored(error.to_string()))?;
+            self.joiner.totals.lock().pools.trimmed += trimmed;
+        }
+        if let Some((piece, owner)) = inventory.described.values().next() {
+            // A sweep makes up for a hint that gets lost.
+            let hints = survey.to_notify(own).into_iter().map(|to| {
+                let chunks = vec![(to, *piece, owner.clone())];
+                self.ask(partition, to, NoteChunksRequest { chunks })
+            });
+            join_all(hints).await;
+        }
+        Ok(())
+    }
+
+    /// `None` if this disk has nothing to do for a chunk any more, which then leaves the queue.
+    fn membership_or_dequeue<'l>(&self, layout: &'l Layout, chunk: PieceId) -> Option<Membership<'l>> {
+        let slot = self.disk.slot_for(chunk).filter(|slot| !self.disk.is_in_order(*slot, chunk));
+        let membership = slot.and_then(|slot| {
+            let partition = PoolPartition::of(layout, slot.partition)?;
+            let own = partition.members().into_iter().filter(|it| it.disk == self.disk.id()).max()?;
+            let slot = PoolSlot { index: partition.slots.index_of(own.disk)?, ..slot };
+            Some(Membership { partition, own, slot })
+        });
+        if membership.is_none() {
+            self.disk.rebuilds().remove(chunk);
+        }
+        membership
+    }
+
+    fn retry(&self, chunk: PieceId, error: &RebuildError) {
+        report::error(format_args!("cannot rebuild chunk {} yet: {error}", ChunkId(chunk.to_bytes())));
+        self.disk.rebuilds().retry_at(chunk, Instant::now() + RETRY_AFTER);
+    }
+}

@@ -1,0 +1,271 @@
+//! Surveys the members of a pool's partition, and makes the pieces that the plan asks of this disk.
+
+use super::plan::{Source, Step, Survey};
+use crate::repair::Joiner;
+use crate::replica::DiskReplica;
+use futures_util::future::join_all;
+use parking_lot::Mutex;
+use ringfort_erasure::{CodingError, Fragment, encode, rebuild};
+use ringfort_jobs::RateLimiter;
+use ringfort_ring::code::Code;
+use ringfort_ring::id::{DiskId, Epoch, PartitionId};
+use ringfort_ring::layout::Layout;
+use ringfort_ring::piece::{Piece, PieceId};
+use ringfort_ring::quorum::Replica;
+use ringfort_ring::slots::Slots;
+use ringfort_types::id::{ChunkId, Payload};
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::blocking::process_bytes;
+use ringfort_wire::error::{CallError, NodeErrorCode};
+use ringfort_wire::message::{Call, FetchChunkReply, FetchChunkRequest, FindPiecesReply, FindPiecesRequest};
+use ringfort_wire::seal::matches_digest;
+use ringfort_wire::transport::{Lane, call};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How many chunks one job of a disk rebuilds at the same time. Each holds up to two chunks' bytes.
+pub(super) const REBUILT_AT_ONCE: usize = 3;
+/// How long one request may take.
+const DEADLINE: Duration = Duration::from_secs(10);
+/// A silent disk is skipped for this many times as long as it was waited for.
+const BACKOFF_FACTOR: u32 = 3;
+
+/// What a node has repaired in pools since it started.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RebuildTotals {
+    /// Fragments computed from other fragments, or from a whole copy.
+    pub fragments: u64,
+    /// Bytes fetched to rebuild or copy pieces.
+    pub bytes_read: u64,
+    /// Whole copies and misplaced fragments that were deleted.
+    pub trimmed: u64,
+    /// How often an object's chunk had too few fragments to be rebuilt.
+    pub unrecoverable: u64,
+}
+
+/// A pool's partition in one layout.
+pub(super) struct PoolPartition<'a> {
+    pub(super) layout: &'a Layout,
+    pub(super) id: PartitionId,
+    pub(super) epoch: Epoch,
+    pub(super) slots: Slots,
+}
+
+impl<'a> PoolPartition<'a> {
+    pub(super) fn of(layout: &'a Layout, id: PartitionId) -> Option<Self> {
+        Some(Self {
+            layout,
+            id,
+            epoch: layout.row(id)?.epoch,
+            slots: layout.slots(id)?,
+        })
+    }
+
+    pub(super) fn members(&self) -> Vec<Replica> {
+        self.slots.all().map(|slot| slot.replica).collect()
+    }
+}
+
+/// A survey, with the lengths, digests and owner that fetching and storing need.
+pub(super) struct Inventory<'a> {
+    pub(super) survey: Survey<'a>,
+    pub(super) described: BTreeMap<Piece, (ChunkRef, ChunkOwner)>,
+}
+
+impl<'a> Inventory<'a> {
+    pub(super) fn new(partition: &'a PoolPartition<'_>, id: PieceId) -> Self {
+        Self {
+            survey: Survey {
+                slots: &partition.slots,
+                partition: partition.id,
+                chunk: id.chunk(),
+                held: Vec::new(),
+                silent: Vec::new(),
+            },
+            described: BTreeMap::new(),
+        }
+    }
+
+    pub(super) fn add(&mut self, holder: Replica, piece: (ChunkRef, ChunkOwner)) {
+        if let Some(id) = PieceId::parse(piece.0.id.0) {
+            self.survey.held.push((holder, id.piece()));
+            self.described.insert(id.piece(), piece);
+        }
+    }
+}
+
+/// Why a disk still lacks a piece.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+pub(super) enum RebuildError {
+    #[error("too few fragments are left")]
+    Unrecoverable,
+    #[error("too few of its holders answer")]
+    Unavailable,
+    #[error("this disk has no space for it")]
+    NoRoom,
+    #[error("{0}")]
+    NotStored(String),
+}
+
+enum FetchError {
+    Damaged,
+    /// No answer, or the piece has gone since the survey.
+    Unknown,
+}
+
+/// Repairs the pieces of one disk.
+pub(crate) struct Rebuilder<'a> {
+    pub(super) joiner: &'a Joiner,
+    pub(super) disk: &'a DiskReplica,
+    limiter: &'a RateLimiter,
+    /// Until when each silent disk is skipped. Otherwise every chunk would wait for it.
+    skipped: Mutex<BTreeMap<DiskId, Instant>>,
+}
+
+impl<'a> Rebuilder<'a> {
+    pub(crate) fn new(joiner: &'a Joiner, disk: &'a DiskReplica, limiter: &'a RateLimiter) -> Self {
+        Self {
+            joiner,
+            disk,
+            limiter,
+            skipped: Mutex::default(),
+        }
+    }
+
+    /// Asks all members what they hold of a chunk.
+    pub(super) async fn survey<'p>(&self, partition: &'p PoolPartition<'_>, chunk: PieceId) -> Inventory<'p> {
+        let (members, id) = (partition.members(), ChunkId(chunk.to_bytes()));
+        let replies = join_all(members.iter().map(|to| self.find_pieces(partition, *to, id))).await;
+        let mut inventory = Inventory::new(partition, chunk);
+        for (member, reply) in members.into_iter().zip(replies) {
+            match reply {
+                Some(FindPiecesReply::Held(pieces)) => pieces.into_iter().for_each(|piece| inventory.add(member, piece)),
+                Some(FindPiecesReply::Ended) => {}
+                Some(FindPiecesReply::Refused(_)) | None => inventory.survey.silent.push(member),
+            }
+        }
+        inventory
+    }
+
+    pub(super) async fn find_pieces(&self, partition: &PoolPartition<'_>, to: Replica, chunk: ChunkId) -> Option<FindPiecesReply> {
+        let request = FindPiecesRequest {
+            to,
+            partition: partition.id,
+            epoch: partition.epoch,
+            chunk,
+        };
+        self.ask(partition, to, request).await
+    }
+
+    /// Durably stores what this disk should hold of a chunk, and returns how many bytes that took.
+    pub(super) async fn restore(&self, partition: &PoolPartition<'_>, own: Replica, inventory: &mut Inventory<'_>) -> Result<u64, RebuildError> {
+        let (mut fetched, mut written) = (BTreeMap::new(), 0);
+        // Each round adds a piece of this disk, or rules out a source.
+        loop {
+            let (piece, from) = match inventory.survey.next_step(own) {
+                Step::Make { piece, from } => (piece, from),
+                Step::Done => return Ok(written),
+                Step::Wait => return Err(RebuildError::Unavailable),
+                Step::Skip => return Err(RebuildError::Unrecoverable),
+            };
+            if !self.disk.has_room_for_copies() {
+                return Err(RebuildError::NoRoom);
+            }
+            let Some(sources) = self.fetch_all(partition, inventory, &from, &mut fetched).await else {
+                continue;
+            };
+            let (code, first) = (partition.slots.code(), from[0].1);
+            let len = sources.iter().map(|(_, data)| data.len()).sum();
+            let made = process_bytes(len, move || make(code, piece, first, sources)).await;
+            let (made, data) = made.map_err(|error| {
+                tracing::error!(%error, chunk = %ChunkId(inventory.survey.chunk.to_bytes()), "cannot rebuild a fragment from intact pieces");
+                RebuildError::Unrecoverable
+            })?;
+            let owner = inventory.described[&first].1.clone();
+            let kept = self.disk.keep_copy(partition.id, partition.epoch, &made, &owner, data);
+            kept.await.map_err(RebuildError::NotStored)?;
+            self.joiner.totals.lock().pools.fragments += u64::from(piece != first);
+            written += u64::from(made.len);
+            inventory.add(own, (made, owner));
+        }
+    }
+
+    /// The bytes of all sources, of which `fetched` may have some. Removes those that fail from the survey.
+    async fn fetch_all(
+        &self,
+        partition: &PoolPartition<'_>,
+        inventory: &mut Inventory<'_>,
+        sources: &[Source],
+        fetched: &mut BTreeMap<Piece, Fragment>,
+    ) -> Option<Vec<Fragment>> {
+        let mut wanted = sources.to_vec();
+        wanted.retain(|(_, piece)| !fetched.contains_key(piece));
+        let Inventory { survey, described } = inventory;
+        let replies = join_all(wanted.iter().map(|(holder, piece)| self.fetch(partition, *holder, described[piece].0))).await;
+        for (source, reply) in wanted.into_iter().zip(replies) {
+            match reply {
+                Ok(fragment) => drop(fetched.insert(source.1, fragment)),
+                Err(FetchError::Damaged) => survey.held.retain(|held| *held != source),
+                Err(FetchError::Unknown) => {
+                    survey.held.retain(|held| *held != source);
+                    survey.silent.push(source.0);
+                }
+            }
+        }
+        sources.iter().map(|(_, piece)| fetched.get(piece).cloned()).collect()
+    }
+
+    async fn fetch(&self, partition: &PoolPartition<'_>, to: Replica, piece: ChunkRef) -> Result<Fragment, FetchError> {
+        self.limiter.take(piece.len as usize).await;
+        let request = FetchChunkRequest {
+            to,
+            partition: partition.id,
+            epoch: partition.epoch,
+            id: piece.id,
+            from: 0,
+            len: piece.len,
+        };
+        match self.call(partition, to, request, Payload::new()).await {
+            Ok((FetchChunkReply::Found, data)) => {
+                self.joiner.totals.lock().pools.bytes_read += data.len() as u64;
+                let intact = process_bytes(data.len(), move || matches_digest(&piece.digest, &data).then_some((piece, data)));
+                intact.await.ok_or(FetchError::Damaged)
+            }
+            Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => Err(FetchError::Damaged),
+            Ok(_) | Err(_) => Err(FetchError::Unknown),
+        }
+    }
+
+    /// A request without payloads; `None` if the member does not answer.
+    pub(super) async fn ask<C: Call>(&self, partition: &PoolPartition<'_>, to: Replica, request: C) -> Option<C::Reply> {
+        let reply = self.call(partition, to, request, Payload::new()).await;
+        reply.ok().map(|(reply, _)| reply)
+    }
+
+    pub(super) async fn call<C: Call>(&self, partition: &PoolPartition<'_>, to: Replica, request: C, payload: Payload) -> Result<(C::Reply, Payload), CallError> {
+        let began = Instant::now();
+        let is_skipped = self.skipped.lock().get(&to.disk).is_some_and(|until| *until > began);
+        let node = partition.layout.node_of(to.disk).filter(|_| !is_skipped);
+        let node = node.ok_or(CallError::TimedOut)?.id;
+        let reply = call(self.joiner.transport.as_ref(), node, Lane::Repair, request, payload, DEADLINE).await;
+        if let Err(error @ (CallError::TimedOut | CallError::Unreachable(_))) = &reply {
+            tracing::debug!(%error, disk = %to.disk, "a member of a pool does not answer");
+            let until = Instant::now() + began.elapsed() * BACKOFF_FACTOR;
+            self.skipped.lock().insert(to.disk, until);
+        }
+        reply
+    }
+}
+
+/// Makes a piece from the sources that the plan chose. `first` is what the first of them is.
+fn make(code: Code, piece: Piece, first: Piece, mut sources: Vec<Fragment>) -> Result<Fragment, CodingError> {
+    match piece {
+        Piece::Fragment(index) if first == Piece::Whole => {
+            let (chunk, data) = &sources[0];
+            Ok(encode(code, chunk, data)?.swap_remove(usize::from(index)))
+        }
+        Piece::Fragment(index) if first != piece => rebuild(code, index, &sources),
+        Piece::Fragment(_) | Piece::Whole | Piece::Small => Ok(sources.swap_remove(0)),
+    }
+}

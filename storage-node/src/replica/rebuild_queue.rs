@@ -1,0 +1,113 @@
+//! The chunks of pools that a disk has to rebuild or trim. Safe to lose: sweeps and scrubs find them again.
+//!
+//! A chunk first waits for a survey of the members. That ranks it, and those with the least redundancy are rebuilt first.
+
+use ringfort_ring::piece::PieceId;
+use std::collections::{BTreeMap, BTreeSet};
+use tokio::time::Instant;
+
+/// About 20 MB of entries.
+const QUEUED_MAX: usize = 100_000;
+
+/// The order of the variants is the order of the queue.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+enum Stage {
+    Unranked { due: Instant },
+    /// The least redundancy sorts last.
+    Ranked(std::cmp::Reverse<usize>),
+}
+
+#[derive(Default)]
+pub(crate) struct RebuildQueue {
+    stages: BTreeMap<PieceId, Stage>,
+    order: BTreeSet<(Stage, PieceId)>,
+    /// Pieces that the index names, but that do not read back.
+    damaged: BTreeSet<PieceId>,
+}
+
+impl RebuildQueue {
+    pub(crate) fn len(&self) -> usize {
+        self.stages.len()
+    }
+
+    /// Adds the chunk of a piece, unless it is queued already or the queue is full.
+    pub(crate) fn add(&mut self, id: PieceId, due: Instant) {
+        if self.len() < QUEUED_MAX && !self.stages.contains_key(&id.chunk()) {
+            self.retry_at(id.chunk(), due);
+        }
+    }
+
+    pub(crate) fn retry_at(&mut self, chunk: PieceId, due: Instant) {
+        self.set(chunk, Stage::Unranked { due });
+    }
+
+    pub(crate) fn rank(&mut self, chunk: PieceId, redundancy: usize) {
+        self.set(chunk, Stage::Ranked(std::cmp::Reverse(redundancy)));
+    }
+
+    pub(crate) fn remove(&mut self, chunk: PieceId) {
+        if let Some(stage) = self.stages.remove(&chunk) {
+            self.order.remove(&(stage, chunk));
+        }
+    }
+
+    /// The chunks that are due for a survey.
+    pub(crate) fn unranked(&self, now: Instant, limit: usize) -> Vec<PieceId> {
+        let due = self.order.iter().take_while(|(stage, _)| *stage <= Stage::Unranked { due: now });
+        due.take(limit).map(|(_, chunk)| *chunk).collect()
+    }
+
+    /// The ranked chunks with the least redundancy.
+    pub(crate) fn most_urgent(&self, limit: usize) -> Vec<PieceId> {
+        let ranked = self.order.iter().rev().take_while(|(stage, _)| matches!(stage, Stage::Ranked(_)));
+        ranked.take(limit).map(|(_, chunk)| *chunk).collect()
+    }
+
+    pub(super) fn add_damaged(&mut self, id: PieceId, due: Instant) {
+        if self.damaged.len() >= QUEUED_MAX {
+            self.damaged.pop_first();
+        }
+        self.damaged.insert(id);
+        self.add(id, due);
+    }
+
+    pub(super) fn is_damaged(&self, id: PieceId) -> bool {
+        self.damaged.contains(&id)
+    }
+
+    pub(super) fn clear_damage(&mut self, id: PieceId) {
+        self.damaged.remove(&id);
+    }
+
+    fn set(&mut self, chunk: PieceId, stage: Stage) {
+        self.remove(chunk);
+        self.stages.insert(chunk, stage);
+        self.order.insert((stage, chunk));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_ring::piece::Piece;
+    use std::time::Duration;
+
+    #[test]
+    fn the_chunks_with_the_least_redundancy_come_first() {
+        let [a, b, c, late] = [1, 2, 3, 4].map(|n| PieceId::new([n; 16], 0, Piece::Whole));
+        let (mut queue, now) = (RebuildQueue::default(), Instant::now());
+        queue.add(late, now + Duration::from_secs(1));
+        for chunk in [a, b, c] {
+            queue.add(chunk.fragment(1), now);
+        }
+        assert_eq!(queue.unranked(now, 9), [a, b, c]);
+        for (chunk, redundancy) in [(a, 1), (b, 0), (c, 2)] {
+            queue.rank(chunk, redundancy);
+        }
+        queue.add(b, now);
+        assert_eq!(queue.most_urgent(9), [b, a, c]);
+        assert_eq!(queue.unranked(now, 9), []);
+        queue.remove(b);
+        assert_eq!((queue.len(), queue.order.len()), (3, 3));
+    }
+}
