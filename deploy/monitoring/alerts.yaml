@@ -90,6 +90,13 @@ groups:
           summary: "Damage on disk {{ $labels.disk }} of {{ $labels.instance }} could not be repaired"
           description: No other replica has the data, or the node must restart to rebuild its index. `ringfort status` says which.
 
+      - alert: RingfortFragmentsLost
+        expr: increase(ringfort_rebuild_unrecoverable_total{job="ringfort"}[1h]) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} finds too few fragments to rebuild some chunks"
+          description: Bring back the nodes that are out. `ringfort verify --objects` names the objects that cannot be read.
+
       - alert: RingfortGarbageWaits
         expr: max(ringfort_gc_partitions_waiting{job="ringfort"}) > 0
         for: 2d

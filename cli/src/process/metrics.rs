@@ -63,6 +63,14 @@ const JOIN_CHUNKS: &str = "ringfort_join_chunks_total";
 const JOIN_BYTES: &str = "ringfort_join_bytes_total";
 /// Rows that no majority agreed on when they were to be copied, and that were settled.
 const JOIN_SETTLED: &str = "ringfort_join_rows_settled_total";
+/// Fragments that repairs have computed.
+const REBUILD_FRAGMENTS: &str = "ringfort_rebuild_fragments_total";
+/// Bytes that repairs in pools have fetched.
+const REBUILD_READ_BYTES: &str = "ringfort_rebuild_read_bytes_total";
+/// Surplus pieces that were deleted.
+const REBUILD_TRIMMED: &str = "ringfort_rebuild_trimmed_total";
+/// Attempts that found too few fragments of an object's chunk.
+const REBUILD_UNRECOVERABLE: &str = "ringfort_rebuild_unrecoverable_total";
 /// Passes over all that a node holds, for garbage.
 const GC_PASSES: &str = "ringfort_gc_passes_total";
 /// Deleted rows that are kept yet.
@@ -203,8 +211,16 @@ pub(crate) fn describe() {
         JOIN_SETTLED,
         "Rows with an undecided write, whose outcome was decided before copying."
     );
+    describe_rebuilds();
     describe_garbage();
     describe_gauge!(BUILD_INFO, "Always 1. Labels: `release`.");
+}
+
+fn describe_rebuilds() {
+    describe_counter!(REBUILD_FRAGMENTS, "Fragments rebuilt from other fragments, or from a whole copy.");
+    describe_counter!(REBUILD_READ_BYTES, Unit::Bytes, "Bytes fetched to rebuild or move fragments.");
+    describe_counter!(REBUILD_TRIMMED, "Whole copies and misplaced fragments, deleted once all fragments were in place.");
+    describe_counter!(REBUILD_UNRECOVERABLE, "Attempts that found too few fragments of an object's chunk. `ringfort verify` names the objects.");
 }
 
 fn describe_garbage() {
@@ -310,6 +326,10 @@ impl Metrics {
         counter!(JOIN_CHUNKS).absolute(sum(|it| it.chunks));
         counter!(JOIN_BYTES).absolute(sum(|it| it.bytes));
         counter!(JOIN_SETTLED).absolute(sum(|it| it.settled));
+        counter!(REBUILD_FRAGMENTS).absolute(sum(|it| it.pools.fragments));
+        counter!(REBUILD_READ_BYTES).absolute(sum(|it| it.pools.bytes_read));
+        counter!(REBUILD_TRIMMED).absolute(sum(|it| it.pools.trimmed));
+        counter!(REBUILD_UNRECOVERABLE).absolute(sum(|it| it.pools.unrecoverable));
     }
 
     /// Scrubs, a disk each.

@@ -109,7 +109,7 @@ impl DiskReplica {
     pub(super) fn note_stored(&self, id: ChunkId) {
         self.inner.missing.found(id);
         if let Some(id) = PieceId::parse(id.0) {
-            self.rebuilds().clear_damage(id);
+            self.rebuilds().note_stored(id);
         }
     }
 

@@ -2,7 +2,7 @@
 //!
 //! A chunk first waits for a survey of the members. That ranks it, and those with the least redundancy are rebuilt first.
 
-use ringfort_ring::piece::PieceId;
+use ringfort_ring::piece::{Piece, PieceId};
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
@@ -75,8 +75,11 @@ impl RebuildQueue {
         self.damaged.contains(&id)
     }
 
-    pub(super) fn clear_damage(&mut self, id: PieceId) {
+    pub(super) fn note_stored(&mut self, id: PieceId) {
         self.damaged.remove(&id);
+        if id.piece() != Piece::Whole {
+            self.remove(id.chunk());
+        }
     }
 
     fn set(&mut self, chunk: PieceId, stage: Stage) {
@@ -89,7 +92,6 @@ impl RebuildQueue {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_ring::piece::Piece;
     use std::time::Duration;
 
     #[test]

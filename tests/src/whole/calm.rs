@@ -14,6 +14,23 @@ pub fn on_cluster<F: Future<Output = ()>>(
     seed: u64,
     work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static,
 ) {
+    on_cluster_with(seed, Settings::calm(), work);
+}
+
+/// The same with that many nodes, of one disk each, and an erasure code such as `4+2`.
+///
+/// # Panics
+/// As [`on_cluster`].
+pub fn on_coded_cluster<F: Future<Output = ()>>(seed: u64, nodes: u8, code: &str, work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static) {
+    let settings = Settings {
+        nodes,
+        code: Some(code.parse().expect("a valid code")),
+        ..Settings::calm()
+    };
+    on_cluster_with(seed, settings, work);
+}
+
+fn on_cluster_with<F: Future<Output = ()>>(seed: u64, settings: Settings, work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static) {
     let running = move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()
@@ -23,7 +40,7 @@ pub fn on_cluster<F: Future<Output = ()>>(
         runtime.block_on(async {
             let folder = tempfile::tempdir_in(quick_folder()).expect("a folder can be made");
             let trace = Trace::new(false);
-            let cluster = Cluster::new(seed, &Settings::calm(), folder.path(), &trace, None);
+            let cluster = Cluster::new(seed, &settings, folder.path(), &trace, None);
             cluster.form().await.expect("nothing goes wrong");
             work(Arc::new(cluster)).await;
         });

@@ -17,6 +17,7 @@ use parking_lot::Mutex;
 use ringfort_catalog::NewKey;
 use ringfort_catalog::Role;
 use ringfort_ring::assign::first_layout;
+use ringfort_ring::code::Code;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
@@ -50,6 +51,7 @@ pub struct Cluster {
     pub lie: Option<Mutation>,
     partitions: u32,
     level: Level,
+    code: Option<Code>,
 }
 
 impl Cluster {
@@ -96,6 +98,7 @@ impl Cluster {
             lie,
             partitions: settings.partitions,
             level: settings.level,
+            code: settings.code,
             world,
         }
     }
@@ -128,6 +131,9 @@ impl Cluster {
         let layout = first_layout(&topology, self.partitions);
         let mut layout = layout.map_err(|error| error.to_string())?;
         layout.level = self.level;
+        if let Some(code) = self.code {
+            layout = layout.with_first_code(code).map_err(|error| error.to_string())?;
+        }
         for machine in &self.machines {
             let machine = machine.lock();
             let running = machine.running.as_ref().ok_or("a node does not run")?;

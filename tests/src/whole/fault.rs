@@ -55,6 +55,8 @@ pub enum Fault {
     HungDisk,
     /// The gateways' clocks are wrong by up to ten minutes, so briefly that requests outlast it.
     ClockSpike,
+    /// New bodies get another erasure code, or replicas.
+    Recoded,
 }
 
 impl Fault {
@@ -85,6 +87,7 @@ impl Fault {
         Self::TornRebuild,
         Self::HungDisk,
         Self::ClockSpike,
+        Self::Recoded,
     ];
 
     /// Those that strain the engine. Each is drawn by itself.
@@ -106,7 +109,7 @@ impl Fault {
     pub(super) fn is_drawn(self) -> bool {
         !matches!(
             self,
-            Self::Resized | Self::Reclassed | Self::ClocksFar | Self::ClockSpike | Self::FlippedBit
+            Self::Resized | Self::Reclassed | Self::ClocksFar | Self::ClockSpike | Self::FlippedBit | Self::Recoded
         ) && !Self::OF_THE_ENGINE.contains(&self)
     }
 

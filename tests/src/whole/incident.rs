@@ -46,7 +46,9 @@ impl<'a> Incident<'a> {
     /// Runs the theme's incident, if it has one, and waits until the cluster is at rest again.
     pub(super) async fn run(mut self, report: &mut Report) -> Result<(), String> {
         let (promise, outcome) = match self.settings.theme {
+            Theme::Codes if self.can_lose_two() => ("a recovery keeps every fragment", self.lose_two(report).await),
             Theme::Mixed
+            | Theme::Codes
             | Theme::OlderVersions
             | Theme::Clocks
             | Theme::WrongDate
@@ -59,6 +61,13 @@ impl<'a> Incident<'a> {
         };
         report.check(promise, outcome);
         await_rest(self.cluster, true).await
+    }
+
+    /// Whether every pool survives the loss of two nodes, and still fits afterwards.
+    fn can_lose_two(&self) -> bool {
+        let left = self.cluster.machines.len() - 2;
+        let layout = self.cluster.layout();
+        layout.is_some_and(|it| it.live_pools().all(|pool| pool.code.m() >= 2 && pool.code.width() <= left))
     }
 
     /// Uploads and downloads as many large objects at once as the usual tools do, and sometimes many small ones too.

@@ -17,7 +17,7 @@
 //! - [`operator`]: what people do about it;
 //! - [`mutation`]: lies that the checkers must see;
 //! - [`calm`]: a cluster on which nothing goes wrong but what a test does to it;
-//! - [`rest`]: what must hold when nothing goes wrong any more;
+//! - [`rest`]: what must hold when nothing goes wrong any more; [`pieces`]: the same for erasure codes;
 //! - `incident`: what some themes do then; `closing`: the checks that end every run;
 //! - [`run`](mod@run): one seed from its begin to its verdict;
 //! - [`many`]: many seeds, each in a process of its own.
@@ -41,6 +41,7 @@ pub mod mutation;
 pub mod network;
 pub mod node;
 pub mod operator;
+pub mod pieces;
 pub mod rest;
 mod rewrites;
 pub mod run;

@@ -4,6 +4,7 @@
 use super::cluster::Cluster;
 use super::network::short;
 use super::operator::look_after;
+use super::pieces;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Members};
 use ringfort_types::id::Payload;
@@ -118,6 +119,7 @@ pub(super) async fn look(cluster: &Cluster, is_compared: bool) -> Result<(), Str
     let layout = cluster.layout().ok_or("there is no layout")?;
     let services = services(cluster, &layout)?;
     look_at_control(cluster, &layout)?;
+    let has_late_garbage = cluster.has_late_garbage.load(Ordering::Relaxed);
     for (number, row) in (0..).zip(&layout.rows) {
         let Members::Stable(members) = &row.members else {
             return Err(format!("partition {number} moves"));
@@ -147,7 +149,7 @@ pub(super) async fn look(cluster: &Cluster, is_compared: bool) -> Result<(), Str
             let Some(mut digest) = digest else {
                 return Err(format!("{} does not vote in partition {number}", node.name));
             };
-            if cluster.has_late_garbage.load(Ordering::Relaxed) {
+            if has_late_garbage || layout.code_of(partition).is_some() {
                 digest.chunks.clear();
             }
             match &first {
@@ -166,6 +168,9 @@ pub(super) async fn look(cluster: &Cluster, is_compared: bool) -> Result<(), Str
                 }
             }
         }
+    }
+    if is_compared && !has_late_garbage && !layout.pools.is_empty() {
+        pieces::check(cluster, &layout)?;
     }
     Ok(())
 }

@@ -266,7 +266,7 @@ async fn use_it(
     let versions = Box::pin(workload::versions(&clients, settings, seed, stops.clone()));
     let contests = workload::contests(&clients, settings, seed, stops.clone());
     let rewriting =
-        (settings.theme == Theme::Rewrites).then(|| rewrites::run(cluster, stops.clone()));
+        matches!(settings.theme, Theme::Rewrites | Theme::Codes).then(|| rewrites::run(cluster, stops.clone()));
     let (happened, (), beside, joins, versions, contests, rewritten) = tokio::join!(
         going_wrong,
         register.run(stops),

@@ -11,6 +11,7 @@ use crate::random::{Random, mix};
 use ringfort_control::conductor::ConductorSettings;
 use ringfort_coordinator::CoordinatorOptions;
 use ringfort_engine::EngineOptions;
+use ringfort_ring::code::Code;
 use ringfort_ring::level::Level;
 use ringfort_ring::liveness::LivenessSettings;
 use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
@@ -79,6 +80,8 @@ pub struct Settings {
     pub limits: Limits,
     /// The feature level.
     pub level: Level,
+    /// The erasure code with which the cluster starts.
+    pub code: Option<Code>,
     /// Partitions.
     pub partitions: u32,
     /// Storage nodes, each with one disk.
@@ -124,6 +127,7 @@ impl Settings {
             limits: Limits::usual(),
             partitions: PARTITIONS,
             level: Level::NEWEST,
+            code: None,
             nodes: 3,
             gateways: 2,
             clients: 1,

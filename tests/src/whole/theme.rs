@@ -30,6 +30,8 @@ pub enum Theme {
     Recovery,
     /// Versions are encrypted and rewrapped while clients label and delete them, garbage is collected, and processes crash.
     Rewrites,
+    /// Bodies are erasure coded and rewritten, while codes change, partitions move, nodes crash, and disks rot or are wiped.
+    Codes,
 }
 
 impl Theme {
@@ -41,7 +43,7 @@ impl Theme {
         Self::BusyKeys,
         Self::Mixed,
         Self::WrongDate,
-        Self::Mixed,
+        Self::Codes,
         Self::HungDisks,
         Self::NineNodes,
         Self::Recovery,
@@ -171,10 +173,33 @@ impl Theme {
                     ..light
                 }
             }
+            Self::Codes => with_code(light, random),
             Self::Recovery => Settings {
                 faults: with_another(&[Fault::Storm]),
                 ..light
             },
         }
+    }
+}
+
+fn with_code(light: Settings, random: &mut Random) -> Settings {
+    use Fault::{Blackout, EmptyDisk, FailedSync, FullDisk, GatewayKilled, Isolated, PowerLoss, Recoded, Reweighed, Rot, SlowDisk, Storm, TornWrite};
+    let (code, nodes) = random.pick(&[("2+1", 3), ("2+1", 4), ("2+1", 5), ("2+2", 6), ("4+2", 6), ("4+2", 8)]);
+    let faults = vec![
+        random.pick(&[PowerLoss, Isolated]),
+        random.pick(&[EmptyDisk, EmptyDisk, Rot, Rot, FailedSync]),
+        random.pick(&[Reweighed, Reweighed, Recoded]),
+        random.pick(&[Blackout, FullDisk, GatewayKilled, Recoded, SlowDisk, Storm, TornWrite]),
+    ];
+    Settings {
+        code: code.parse().ok(),
+        nodes,
+        faults,
+        keys: 12,
+        pause_ms: 100,
+        contested_keys: 0,
+        calm_ms: 1_500,
+        lasts: Duration::from_millis(random.between(6_000, 14_000)),
+        ..light
     }
 }

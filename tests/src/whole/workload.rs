@@ -82,7 +82,11 @@ pub(super) fn workload(settings: &Settings, seed: u64) -> Workload {
         seed: mix(seed ^ 3),
         mix: settings.mix,
         // Inline, in one chunk, in several.
-        sizes: Sizes(vec![(6, 100), (3, 800), (3, 2_500), (2, 9_000)]),
+        sizes: Sizes(if settings.code.is_some() {
+            vec![(1, 100), (3, 1_500), (3, 2_500), (4, 9_000)]
+        } else {
+            vec![(6, 100), (3, 800), (3, 2_500), (2, 9_000)]
+        }),
         pause: Duration::from_millis(settings.pause_ms),
         class: settings.faults.contains(&Fault::Reclassed).then_some(CLASS),
         ..Workload::default()

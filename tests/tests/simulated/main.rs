@@ -9,6 +9,7 @@ mod lost_answers;
 mod model;
 mod older_versions;
 mod policies;
+mod rebuilds;
 mod requests;
 mod rewrites;
 mod simulation;

@@ -29,6 +29,7 @@ const SECTIONS: &[(&[&str], &str)] = &[
         &["join_"],
         "Moves\n\nWhat a node has copied for partitions that the layout newly assigned to it.",
     ),
+    (&["rebuild_"], "Repair of fragments"),
     (&["sweep"], "Sweeps"),
     (&["gc_"], "Garbage collection"),
     (
