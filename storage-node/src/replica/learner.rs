@@ -411,6 +411,10 @@ impl DiskReplica {
         for number in 0..layout.partition_count() {
             let partition = PartitionId(number);
             let Some(row) = layout.row(partition) else {
+                // Its pool has been dropped, but a disk that was out or had just left may still hold garbage of it.
+                if !self.inner.engine.digest(partition).chunks.is_empty() {
+                    left.push((partition, self.inner.engine.partition(partition)));
+                }
                 continue;
             };
             // This runs on idle disks too, so the cheapest tests come first.

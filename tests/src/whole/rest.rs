@@ -120,7 +120,11 @@ pub(super) async fn look(cluster: &Cluster, is_compared: bool) -> Result<(), Str
     let services = services(cluster, &layout)?;
     look_at_control(cluster, &layout)?;
     let has_late_garbage = cluster.has_late_garbage.load(Ordering::Relaxed);
-    for (number, row) in (0..).zip(&layout.rows) {
+    for number in 0..layout.partition_count() {
+        // A dropped pool has no rows.
+        let Some(row) = layout.row(PartitionId(number)) else {
+            continue;
+        };
         let Members::Stable(members) = &row.members else {
             return Err(format!("partition {number} moves"));
         };

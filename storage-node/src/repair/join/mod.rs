@@ -149,7 +149,7 @@ impl Joiner {
         let mut has_copied = false;
         let copy = async {
             for group in groups {
-                has_copied |= self.copy(disk, layout, group, is_repair).await;
+                has_copied |= self.copy_group(disk, layout, group, is_repair).await;
             }
             // The receiver is awaited in the same `join!`.
             let _ = finish.send(());
@@ -163,7 +163,7 @@ impl Joiner {
     }
 
     /// Copies partitions that are all coded or all replicated, and returns whether any is now complete.
-    async fn copy(&self, disk: &DiskReplica, layout: &Layout, some: Vec<Learning>, is_repair: bool) -> bool {
+    async fn copy_group(&self, disk: &DiskReplica, layout: &Layout, some: Vec<Learning>, is_repair: bool) -> bool {
         let limiter = if is_repair {
             &self.repair
         } else {

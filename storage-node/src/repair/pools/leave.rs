@@ -19,7 +19,8 @@ impl Rebuilder<'_> {
     /// Whether this disk may delete everything that it holds of a partition.
     pub(crate) async fn hand_over(&self, layout: &Layout, id: PartitionId) -> Result<bool, EngineError> {
         let Some(partition) = PoolPartition::of(layout, id) else {
-            return Ok(false);
+            // The pool has been dropped.
+            return Ok(true);
         };
         let doubtful = self.doubtful_leaves(&partition).await.unwrap_or(u32::MAX);
         let doubtful = LeafMasks::from([(id, doubtful)]);

@@ -13,7 +13,7 @@ use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-/// The only partition of the pool.
+/// The first partition of the pool.
 const PARTITION: PartitionId = PartitionId(1);
 const SPARE_DISKS: u8 = 2;
 
