@@ -217,10 +217,23 @@ pub(crate) fn describe() {
 }
 
 fn describe_rebuilds() {
-    describe_counter!(REBUILD_FRAGMENTS, "Fragments rebuilt from other fragments, or from a whole copy.");
-    describe_counter!(REBUILD_READ_BYTES, Unit::Bytes, "Bytes fetched to rebuild or move fragments.");
-    describe_counter!(REBUILD_TRIMMED, "Whole copies and misplaced fragments, deleted once all fragments were in place.");
-    describe_counter!(REBUILD_UNRECOVERABLE, "Attempts that found too few fragments of an object's chunk. `ringfort verify` names the objects.");
+    describe_counter!(
+        REBUILD_FRAGMENTS,
+        "Fragments rebuilt from other fragments, or from a whole copy."
+    );
+    describe_counter!(
+        REBUILD_READ_BYTES,
+        Unit::Bytes,
+        "Bytes fetched to rebuild or move fragments."
+    );
+    describe_counter!(
+        REBUILD_TRIMMED,
+        "Whole copies and misplaced fragments, deleted once all fragments were in place."
+    );
+    describe_counter!(
+        REBUILD_UNRECOVERABLE,
+        "Attempts that found too few fragments of an object's chunk. `ringfort verify` names the objects."
+    );
 }
 
 fn describe_garbage() {

@@ -8,8 +8,8 @@ use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use crate::claim::claim_disk;
 use crate::repair::{
-    Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, Rebuilder, Scrubber,
-    SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, sweep_disk,
+    Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, Rebuilder,
+    Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
 use futures_util::future::BoxFuture;

@@ -66,8 +66,11 @@ impl Leaver {
             return Ok((0, 0));
         }
         let partitions = due.iter().map(|(partition, _)| *partition);
-        let (coded, replicated): (Vec<_>, Vec<_>) = partitions.partition(|it| layout.code_of(*it).is_some());
-        let mut lacking = Homes::new(joiner, disk, layout).lacking(&replicated).await?;
+        let (coded, replicated): (Vec<_>, Vec<_>) =
+            partitions.partition(|it| layout.code_of(*it).is_some());
+        let mut lacking = Homes::new(joiner, disk, layout)
+            .lacking(&replicated)
+            .await?;
         let rebuilder = Rebuilder::new(joiner, disk, &joiner.repair);
         for partition in coded {
             if !rebuilder.hand_over(layout, partition).await? {

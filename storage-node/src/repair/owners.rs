@@ -32,7 +32,11 @@ impl<'a> OwnerCache<'a> {
     }
 
     /// Whether an object names a chunk; `None` if that cannot be determined now.
-    pub(super) async fn is_in_object(&mut self, chunk: ChunkId, owner: &ChunkOwner) -> Option<bool> {
+    pub(super) async fn is_in_object(
+        &mut self,
+        chunk: ChunkId,
+        owner: &ChunkOwner,
+    ) -> Option<bool> {
         let owned = self.owned(owner).await?;
         Some(*owned != Owned::OpenUpload && is_spared(owned, chunk))
     }

@@ -180,8 +180,15 @@ impl Excess {
     }
 
     /// The same for two members of a pool's partition, which hold different pieces.
-    fn in_pool((my_slot, their_slot): (PoolSlot, PoolSlot), mine: &PartitionDigest, theirs: &PartitionDigest) -> Option<Self> {
-        let (mine, theirs) = (Leaves::from_sums(&mine.chunks)?, Leaves::from_sums(&theirs.chunks)?);
+    fn in_pool(
+        (my_slot, their_slot): (PoolSlot, PoolSlot),
+        mine: &PartitionDigest,
+        theirs: &PartitionDigest,
+    ) -> Option<Self> {
+        let (mine, theirs) = (
+            Leaves::from_sums(&mine.chunks)?,
+            Leaves::from_sums(&theirs.chunks)?,
+        );
         Some(Self {
             rows: Leaves::default(),
             chunks: my_slot.difference(&mine, their_slot, &theirs),
@@ -224,7 +231,9 @@ pub(crate) async fn sweep_disk(
         let mut differing = sweeper
             .second_look(disk, node, unequal, scope, &mut report)
             .await;
-        sweeper.postpone_trims(layout, &mut differing, &mut is_up).await;
+        sweeper
+            .postpone_trims(layout, &mut differing, &mut is_up)
+            .await;
         for some in differing.chunks(LEAF_SETS_MAX) {
             if let Err(error) = sweeper
                 .mend_rows(disk, node, some, scope, &mut report)

@@ -283,7 +283,10 @@ impl Members {
     /// This disk's slot, if the partition belongs to a pool and the disk keeps its chunks.
     pub(super) fn slot_in(&self, partition: PartitionId) -> Option<PoolSlot> {
         let seats = self.seats.read();
-        seats.get(&partition).filter(|seat| seat.standing != Standing::New)?.slot
+        seats
+            .get(&partition)
+            .filter(|seat| seat.standing != Standing::New)?
+            .slot
     }
 
     pub(super) fn adoptions(&self) -> watch::Receiver<u64> {

@@ -14,7 +14,10 @@ use tokio::time::Instant;
 
 impl DiskReplica {
     /// Describes the durable pieces of a chunk.
-    pub(crate) async fn find_pieces(&self, request: FindPiecesRequest) -> Result<FindPiecesReply, NodeError> {
+    pub(crate) async fn find_pieces(
+        &self,
+        request: FindPiecesRequest,
+    ) -> Result<FindPiecesReply, NodeError> {
         let (engine, joined) = (self.engine(), request.to.joined);
         let is_replaced = engine.partition(request.partition).joined > joined;
         if is_replaced || engine.lost_up_to(request.partition) >= Some(joined) {
@@ -52,20 +55,30 @@ impl DiskReplica {
 
     /// Whether the piece of a chunk that belongs on this disk is missing or damaged.
     pub(crate) fn lacks_piece(&self, slot: PoolSlot, chunk: PieceId) -> bool {
-        let own = slot.piece_of(chunk).map(|piece| ChunkId(chunk.with(piece).to_bytes()));
+        let own = slot
+            .piece_of(chunk)
+            .map(|piece| ChunkId(chunk.with(piece).to_bytes()));
         own.is_some_and(|id| !self.has_chunk(id) || self.is_damaged(id))
     }
 
     /// Whether this disk holds exactly what it should of a chunk. A failed lookup counts as no.
     pub(crate) fn is_in_order(&self, slot: PoolSlot, chunk: PieceId) -> bool {
-        let own = slot.piece_of(chunk).map(|piece| ChunkId(chunk.with(piece).to_bytes()));
+        let own = slot
+            .piece_of(chunk)
+            .map(|piece| ChunkId(chunk.with(piece).to_bytes()));
         let held = self.engine().pieces_of(ChunkId(chunk.to_bytes()));
         held.is_ok_and(|held| held == own.as_slice()) && !own.is_some_and(|id| self.is_damaged(id))
     }
 
     /// Deletes the pieces of a chunk that do not belong on this disk, and returns how many. The caller has seen every piece in its
     /// slot, in that epoch.
-    pub(crate) async fn trim(&self, own: Replica, epoch: Epoch, slot: PoolSlot, chunk: PieceId) -> Result<u64, EngineError> {
+    pub(crate) async fn trim(
+        &self,
+        own: Replica,
+        epoch: Epoch,
+        slot: PoolSlot,
+        chunk: PieceId,
+    ) -> Result<u64, EngineError> {
         let mut surplus = self.engine().pieces_of(ChunkId(chunk.to_bytes()))?;
         surplus.retain(|id| PieceId::parse(id.0).is_some_and(|id| !slot.is_home_of(id)));
         let commits: Vec<_> = {

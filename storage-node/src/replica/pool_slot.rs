@@ -3,7 +3,9 @@
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::merkle::{FRAGMENT_LEAVES, LEAVES, Leaves, SMALL_LEAVES, Term, chunk_term, fragment_factor};
+use ringfort_ring::merkle::{
+    FRAGMENT_LEAVES, LEAVES, Leaves, SMALL_LEAVES, Term, chunk_term, fragment_factor,
+};
 use ringfort_ring::piece::{Piece, PieceId, slots_of_leaf};
 
 /// A slot of a pool's partition.
@@ -29,7 +31,9 @@ impl PoolSlot {
     pub(crate) fn piece_of(self, chunk: PieceId) -> Option<Piece> {
         match chunk.piece() {
             Piece::Fragment(_) | Piece::Whole => Some(Piece::Fragment(self.index)),
-            Piece::Small => self.keeps(chunk_term(chunk.to_bytes()).leaf).then_some(Piece::Small),
+            Piece::Small => self
+                .keeps(chunk_term(chunk.to_bytes()).leaf)
+                .then_some(Piece::Small),
         }
     }
 
@@ -40,7 +44,10 @@ impl PoolSlot {
 
     /// The leaves in which nothing belongs in this slot: bit n for leaf n.
     pub(crate) fn surplus_leaves(self) -> u32 {
-        (0..LEAVES).filter(|leaf| !self.keeps(*leaf)).map(|leaf| 1_u32 << leaf).sum()
+        (0..LEAVES)
+            .filter(|leaf| !self.keeps(*leaf))
+            .map(|leaf| 1_u32 << leaf)
+            .sum()
     }
 
     /// Compares this slot's sums with another's. A leaf is zero if both hold their own pieces of the same chunks, and this one holds
@@ -87,8 +94,12 @@ mod tests {
     /// Whether any member of a healthy partition sees a difference from the next one, after `change` to the member in `changed`.
     fn is_noticed(changed: u8, change: impl Fn(&mut Vec<PieceId>)) -> bool {
         let sums = |slot: PoolSlot| {
-            let chunks = (0..80).map(|n| PieceId::new([n; 16], 0, [Piece::Whole, Piece::Small][usize::from(n % 2)]));
-            let mut held: Vec<_> = chunks.filter_map(|it| Some(it.with(slot.piece_of(it)?))).collect();
+            let chunks = (0..80).map(|n| {
+                PieceId::new([n; 16], 0, [Piece::Whole, Piece::Small][usize::from(n % 2)])
+            });
+            let mut held: Vec<_> = chunks
+                .filter_map(|it| Some(it.with(slot.piece_of(it)?)))
+                .collect();
             if slot.index == changed {
                 change(&mut held);
             }

@@ -12,7 +12,9 @@ const QUEUED_MAX: usize = 100_000;
 /// The order of the variants is the order of the queue.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 enum Stage {
-    Unranked { due: Instant },
+    Unranked {
+        due: Instant,
+    },
     /// The least redundancy sorts last.
     Ranked(std::cmp::Reverse<usize>),
 }
@@ -53,13 +55,20 @@ impl RebuildQueue {
 
     /// The chunks that are due for a survey.
     pub(crate) fn unranked(&self, now: Instant, limit: usize) -> Vec<PieceId> {
-        let due = self.order.iter().take_while(|(stage, _)| *stage <= Stage::Unranked { due: now });
+        let due = self
+            .order
+            .iter()
+            .take_while(|(stage, _)| *stage <= Stage::Unranked { due: now });
         due.take(limit).map(|(_, chunk)| *chunk).collect()
     }
 
     /// The ranked chunks with the least redundancy.
     pub(crate) fn most_urgent(&self, limit: usize) -> Vec<PieceId> {
-        let ranked = self.order.iter().rev().take_while(|(stage, _)| matches!(stage, Stage::Ranked(_)));
+        let ranked = self
+            .order
+            .iter()
+            .rev()
+            .take_while(|(stage, _)| matches!(stage, Stage::Ranked(_)));
         ranked.take(limit).map(|(_, chunk)| *chunk).collect()
     }
 

@@ -253,7 +253,9 @@ fn is_read_here(node: &Node, writer: &Peer, request: &StoreChunkRequest) -> bool
     if let Some(id) = PieceId::parse(request.chunk.id.0)
         && let Piece::Fragment(index) = id.piece()
     {
-        let code = node.layout().and_then(|layout| layout.code_of(request.partition));
+        let code = node
+            .layout()
+            .and_then(|layout| layout.code_of(request.partition));
         return code.is_some_and(|code| usize::from(index) < code.k());
     }
     let is_in_process = *writer == Peer::Node(node.id());

@@ -21,7 +21,12 @@ pub fn on_cluster<F: Future<Output = ()>>(
 ///
 /// # Panics
 /// As [`on_cluster`].
-pub fn on_coded_cluster<F: Future<Output = ()>>(seed: u64, nodes: u8, code: &str, work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static) {
+pub fn on_coded_cluster<F: Future<Output = ()>>(
+    seed: u64,
+    nodes: u8,
+    code: &str,
+    work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static,
+) {
     let settings = Settings {
         nodes,
         code: Some(code.parse().expect("a valid code")),
@@ -30,7 +35,11 @@ pub fn on_coded_cluster<F: Future<Output = ()>>(seed: u64, nodes: u8, code: &str
     on_cluster_with(seed, settings, work);
 }
 
-fn on_cluster_with<F: Future<Output = ()>>(seed: u64, settings: Settings, work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static) {
+fn on_cluster_with<F: Future<Output = ()>>(
+    seed: u64,
+    settings: Settings,
+    work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static,
+) {
     let running = move || {
         let runtime = tokio::runtime::Builder::new_current_thread()
             .enable_time()

@@ -132,7 +132,9 @@ impl Cluster {
         let mut layout = layout.map_err(|error| error.to_string())?;
         layout.level = self.level;
         if let Some(code) = self.code {
-            layout = layout.with_first_code(code).map_err(|error| error.to_string())?;
+            layout = layout
+                .with_first_code(code)
+                .map_err(|error| error.to_string())?;
         }
         for machine in &self.machines {
             let machine = machine.lock();

@@ -109,7 +109,12 @@ impl Fault {
     pub(super) fn is_drawn(self) -> bool {
         !matches!(
             self,
-            Self::Resized | Self::Reclassed | Self::ClocksFar | Self::ClockSpike | Self::FlippedBit | Self::Recoded
+            Self::Resized
+                | Self::Reclassed
+                | Self::ClocksFar
+                | Self::ClockSpike
+                | Self::FlippedBit
+                | Self::Recoded
         ) && !Self::OF_THE_ENGINE.contains(&self)
     }
 

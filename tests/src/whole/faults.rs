@@ -286,8 +286,16 @@ impl<'a> Faults<'a> {
             }
             Fault::Reclassed => self.redefine_class(node),
             Fault::Recoded => {
-                let code = self.random.pick(&["none", "2+1", "2+2", "3+1", "4+2"]).parse().ok();
-                self.change(LayoutChange::SetCode { class: None, code, zones: Vec::new() });
+                let code = self
+                    .random
+                    .pick(&["none", "2+1", "2+2", "3+1", "4+2"])
+                    .parse()
+                    .ok();
+                self.change(LayoutChange::SetCode {
+                    class: None,
+                    code,
+                    zones: Vec::new(),
+                });
             }
         }
     }

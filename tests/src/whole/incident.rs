@@ -46,7 +46,10 @@ impl<'a> Incident<'a> {
     /// Runs the theme's incident, if it has one, and waits until the cluster is at rest again.
     pub(super) async fn run(mut self, report: &mut Report) -> Result<(), String> {
         let (promise, outcome) = match self.settings.theme {
-            Theme::Codes if self.can_lose_two() => ("a recovery keeps every fragment", self.lose_two(report).await),
+            Theme::Codes if self.can_lose_two() => (
+                "a recovery keeps every fragment",
+                self.lose_two(report).await,
+            ),
             Theme::Mixed
             | Theme::Codes
             | Theme::OlderVersions
@@ -67,7 +70,10 @@ impl<'a> Incident<'a> {
     fn can_lose_two(&self) -> bool {
         let left = self.cluster.machines.len() - 2;
         let layout = self.cluster.layout();
-        layout.is_some_and(|it| it.live_pools().all(|pool| pool.code.m() >= 2 && pool.code.width() <= left))
+        layout.is_some_and(|it| {
+            it.live_pools()
+                .all(|pool| pool.code.m() >= 2 && pool.code.width() <= left)
+        })
     }
 
     /// Uploads and downloads as many large objects at once as the usual tools do, and sometimes many small ones too.

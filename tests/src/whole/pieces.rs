@@ -18,10 +18,18 @@ pub type Pieces = BTreeSet<(DiskId, Piece)>;
 pub fn stored(cluster: &Cluster) -> BTreeMap<PieceId, Pieces> {
     let mut chunks = BTreeMap::<_, Pieces>::new();
     for machine in &cluster.machines {
-        for engine in machine.lock().running.iter().flat_map(|it| it.node.engines()) {
+        for engine in machine
+            .lock()
+            .running
+            .iter()
+            .flat_map(|it| it.node.engines())
+        {
             let ids = engine.scan_chunks(None, CHUNKS_MAX).unwrap_or_default();
             for id in ids.into_iter().filter_map(|(id, _)| PieceId::parse(id.0)) {
-                chunks.entry(id.chunk()).or_default().insert((engine.disk_id(), id.piece()));
+                chunks
+                    .entry(id.chunk())
+                    .or_default()
+                    .insert((engine.disk_id(), id.piece()));
             }
         }
     }
@@ -41,14 +49,25 @@ pub(super) fn check(cluster: &Cluster, layout: &Layout) -> Result<(), String> {
         let (k, m) = <(u8, u8)>::from(slots.code());
         let disk = |index: u8| slots.wanted()[usize::from(index)].replica.disk;
         let wanted: Pieces = if chunk.piece() == Piece::Small {
-            chunk.small_slots(partition, k + m, m).map(|index| (disk(index), Piece::Small)).collect()
+            chunk
+                .small_slots(partition, k + m, m)
+                .map(|index| (disk(index), Piece::Small))
+                .collect()
         } else {
-            (0..k + m).map(|index| (disk(index), Piece::Fragment(index))).collect()
+            (0..k + m)
+                .map(|index| (disk(index), Piece::Fragment(index)))
+                .collect()
         };
         let distinct: BTreeSet<_> = pieces.iter().map(|(_, piece)| *piece).collect();
         if pieces != wanted && (distinct.contains(&chunk.piece()) || distinct.len() >= k.into()) {
-            let held: Vec<_> = pieces.iter().map(|(disk, piece)| (slots.index_of(*disk), piece)).collect();
-            return Err(format!("partition {partition} holds {held:?} of chunk {}", ChunkId(chunk.to_bytes())));
+            let held: Vec<_> = pieces
+                .iter()
+                .map(|(disk, piece)| (slots.index_of(*disk), piece))
+                .collect();
+            return Err(format!(
+                "partition {partition} holds {held:?} of chunk {}",
+                ChunkId(chunk.to_bytes())
+            ));
         }
     }
     Ok(())

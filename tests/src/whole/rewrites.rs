@@ -47,7 +47,7 @@ pub(super) async fn run(cluster: &Cluster, stop: watch::Receiver<bool>) -> u64 {
 }
 
 async fn rewrite_some(catalog: &Catalog, random: &mut Random, rewritten: &mut u64) -> Option<()> {
-    use RewriteAction::{Encrypt, Reencrypt, Rewrap};
+    use RewriteAction::{Encrypt, Reencrypt, Relocate, Rewrap};
     if random.chance(30) {
         catalog
             .kms()
@@ -86,7 +86,10 @@ async fn rewrite_some(catalog: &Catalog, random: &mut Random, rewritten: &mut u6
             VersionId::of(*version, None),
         );
         let object = objects.object(&System, &bucket, &key);
-        let rewrite = object.rewrite(&id, random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt]));
+        let rewrite = object.rewrite(
+            &id,
+            random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt, Relocate]),
+        );
         // Some stop halfway, as when a lease is lost.
         let limit_ms = if random.chance(200) {
             random.between(1, 100)

@@ -183,13 +183,31 @@ impl Theme {
 }
 
 fn with_code(light: Settings, random: &mut Random) -> Settings {
-    use Fault::{Blackout, EmptyDisk, FailedSync, FullDisk, GatewayKilled, Isolated, PowerLoss, Recoded, Reweighed, Rot, SlowDisk, Storm, TornWrite};
-    let (code, nodes) = random.pick(&[("2+1", 3), ("2+1", 4), ("2+1", 5), ("2+2", 6), ("4+2", 6), ("4+2", 8)]);
+    use Fault::{
+        Blackout, EmptyDisk, FailedSync, FullDisk, GatewayKilled, Isolated, PowerLoss, Recoded,
+        Reweighed, Rot, SlowDisk, Storm, TornWrite,
+    };
+    let (code, nodes) = random.pick(&[
+        ("2+1", 3),
+        ("2+1", 4),
+        ("2+1", 5),
+        ("2+2", 6),
+        ("4+2", 6),
+        ("4+2", 8),
+    ]);
     let faults = vec![
         random.pick(&[PowerLoss, Isolated]),
         random.pick(&[EmptyDisk, EmptyDisk, Rot, Rot, FailedSync]),
         random.pick(&[Reweighed, Reweighed, Recoded]),
-        random.pick(&[Blackout, FullDisk, GatewayKilled, Recoded, SlowDisk, Storm, TornWrite]),
+        random.pick(&[
+            Blackout,
+            FullDisk,
+            GatewayKilled,
+            Recoded,
+            SlowDisk,
+            Storm,
+            TornWrite,
+        ]),
     ];
     Settings {
         code: code.parse().ok(),

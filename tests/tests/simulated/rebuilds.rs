@@ -50,7 +50,10 @@ impl Store {
         for _ in 0..count {
             let path = format!("/coded/{}", self.objects.len());
             let body = body::of(&body::id(&path, OBJECT_BYTES)).unwrap();
-            let put = Request { body: body.clone(), ..Request::new(Method::PUT, &path) };
+            let put = Request {
+                body: body.clone(),
+                ..Request::new(Method::PUT, &path)
+            };
             self.client.demand(0, put).await.unwrap();
             self.objects.push((path, body));
         }
@@ -79,25 +82,44 @@ impl Store {
     }
 
     fn nodes(&self) -> impl Iterator<Item = Arc<Node>> {
-        self.cluster.machines.iter().filter_map(|it| Some(Arc::clone(&it.lock().running.as_ref()?.node)))
+        self.cluster
+            .machines
+            .iter()
+            .filter_map(|it| Some(Arc::clone(&it.lock().running.as_ref()?.node)))
     }
 
     fn engine(&self, machine: usize) -> Engine {
-        self.cluster.machines[machine].lock().running.as_ref().unwrap().node.engines().remove(0)
+        self.cluster.machines[machine]
+            .lock()
+            .running
+            .as_ref()
+            .unwrap()
+            .node
+            .engines()
+            .remove(0)
     }
 
     fn count(&self, piece: Piece) -> usize {
-        stored(&self.cluster).values().flatten().filter(|(_, held)| *held == piece).count()
+        stored(&self.cluster)
+            .values()
+            .flatten()
+            .filter(|(_, held)| *held == piece)
+            .count()
     }
 
     fn coded_chunk(&self) -> PieceId {
-        stored(&self.cluster).into_keys().find(|it| it.piece() == Piece::Whole).unwrap()
+        stored(&self.cluster)
+            .into_keys()
+            .find(|it| it.piece() == Piece::Whole)
+            .unwrap()
     }
 
     /// The machine that holds a piece.
     fn holder(&self, id: PieceId) -> usize {
         let mut machines = 0..self.cluster.machines.len();
-        machines.find(|at| self.engine(*at).has_chunk(ChunkId(id.to_bytes())).unwrap()).unwrap()
+        machines
+            .find(|at| self.engine(*at).has_chunk(ChunkId(id.to_bytes())).unwrap())
+            .unwrap()
     }
 
     /// Deletes a piece behind its node's back, and returns the record that stores it again.
@@ -106,15 +128,32 @@ impl Store {
         let facts = engine.chunk_facts(id).await.unwrap().unwrap();
         let data = engine.chunk(id, 0..facts.len_bytes).await.unwrap().unwrap();
         engine.submit(Mutation::DeleteChunk { id }).await.unwrap();
-        Mutation::Chunk { id, partition: facts.partition, epoch: facts.epoch, owner: facts.owner, digest: facts.digest, data }
+        Mutation::Chunk {
+            id,
+            partition: facts.partition,
+            epoch: facts.epoch,
+            owner: facts.owner,
+            digest: facts.digest,
+            data,
+        }
     }
 
     async fn rot(&self, id: PieceId) {
         let machine = self.holder(id);
-        let start = self.engine(machine).chunk(ChunkId(id.to_bytes()), 0..32).await.unwrap().unwrap();
+        let start = self
+            .engine(machine)
+            .chunk(ChunkId(id.to_bytes()), 0..32)
+            .await
+            .unwrap()
+            .unwrap();
         let platter = self.cluster.machines[machine].lock().disk.platter.clone();
         for name in platter.list().unwrap() {
-            if let Some(at) = platter.bytes(&name).unwrap().windows(32).position(|it| *it == *start) {
+            if let Some(at) = platter
+                .bytes(&name)
+                .unwrap()
+                .windows(32)
+                .position(|it| *it == *start)
+            {
                 platter.flip_bit(&name, at as u64, 0);
             }
         }
@@ -130,13 +169,22 @@ impl Store {
     /// Waits until the machine has left its partitions and deleted their data.
     async fn drain(&self, machine: usize) -> DiskId {
         let disk = self.engine(machine).disk_id();
-        self.cluster.operator.change(LayoutChange::SetWeight { disk, bytes: 0 }).await.unwrap();
-        self.until("the disk is empty", |it| it.engine(machine).stats().chunks == 0).await;
+        self.cluster
+            .operator
+            .change(LayoutChange::SetWeight { disk, bytes: 0 })
+            .await
+            .unwrap();
+        self.until("the disk is empty", |it| {
+            it.engine(machine).stats().chunks == 0
+        })
+        .await;
         disk
     }
 
     fn rebuilt(&self) -> u64 {
-        self.nodes().map(|node| node.join_totals().pools.fragments).sum()
+        self.nodes()
+            .map(|node| node.join_totals().pools.fragments)
+            .sum()
     }
 }
 
@@ -154,7 +202,10 @@ fn whole_copies_stay_until_every_fragment_is_stored() {
         cluster.machines[2].lock().start().unwrap();
         store.wipe(1);
         await_rest(&cluster, true).await.unwrap();
-        assert_eq!((store.count(Piece::Whole), store.count(Piece::Fragment(2))), (0, 8));
+        assert_eq!(
+            (store.count(Piece::Whole), store.count(Piece::Fragment(2))),
+            (0, 8)
+        );
         cluster.machines[0].lock().crash(true);
         store.read_all().await;
     });
@@ -166,12 +217,21 @@ fn sweeps_find_fragments_in_the_wrong_slots_and_nothing_once_all_is_well() {
         let store = Store::new(&cluster, 8).await;
         let (before, chunk) = (stored(&cluster), store.coded_chunk());
         let [first, last] = [0, 2].map(|index| store.engine(store.holder(chunk.fragment(index))));
-        last.submit(store.remove(chunk.fragment(0)).await).await.unwrap();
-        first.submit(store.remove(chunk.fragment(2)).await).await.unwrap();
+        last.submit(store.remove(chunk.fragment(0)).await)
+            .await
+            .unwrap();
+        first
+            .submit(store.remove(chunk.fragment(2)).await)
+            .await
+            .unwrap();
         store.rest().await;
         assert_eq!(stored(&cluster), before);
-        let is_quiet = |node: Arc<Node>| node.sweep_totals().last.compared > 0 && node.sweep_totals().last.differing == 0;
-        store.until("sweeps find nothing", |it| it.nodes().all(is_quiet)).await;
+        let is_quiet = |node: Arc<Node>| {
+            node.sweep_totals().last.compared > 0 && node.sweep_totals().last.differing == 0
+        };
+        store
+            .until("sweeps find nothing", |it| it.nodes().all(is_quiet))
+            .await;
     });
 }
 
@@ -197,9 +257,14 @@ fn a_drain_and_a_growth_copy_fragments_without_decoding() {
     on_coded_cluster(4, 4, "2+1", async |cluster| {
         let mut store = Store::new(&cluster, 8).await;
         let disk = store.drain(3).await;
-        let weigh = LayoutChange::SetWeight { disk, bytes: 1 << 30 };
+        let weigh = LayoutChange::SetWeight {
+            disk,
+            bytes: 1 << 30,
+        };
         cluster.operator.change(weigh).await.unwrap();
-        store.until("the disk fills again", |it| it.engine(3).stats().chunks > 0).await;
+        store
+            .until("the disk fills again", |it| it.engine(3).stats().chunks > 0)
+            .await;
         store.rest().await;
         assert_eq!(store.rebuilt(), 0);
         cluster.machines[0].lock().crash(true);
@@ -213,15 +278,25 @@ fn a_chunk_with_too_few_fragments_is_reported_and_kept_and_blocks_no_move() {
         let mut store = Store::new(&cluster, 2).await;
         let chunk = store.coded_chunk();
         let [first, _, last] = [0, 1, 2].map(|index| store.holder(chunk.fragment(index)));
-        let (saved, _) = tokio::join!(store.remove(chunk.fragment(0)), store.remove(chunk.fragment(1)));
+        let (saved, _) = tokio::join!(
+            store.remove(chunk.fragment(0)),
+            store.remove(chunk.fragment(1))
+        );
         tokio::join!(store.drain(first), store.drain(last));
-        let is_reported = |it: &Store| it.nodes().any(|node| node.join_totals().pools.unrecoverable > 0);
+        let is_reported = |it: &Store| {
+            it.nodes()
+                .any(|node| node.join_totals().pools.unrecoverable > 0)
+        };
         store.until("the loss is reported", is_reported).await;
         // A former member returns with the fragment, and hands it over.
         store.engine(first).submit(saved).await.unwrap();
         cluster.machines[first].lock().crash(false);
         cluster.machines[first].lock().start().unwrap();
-        store.until("the chunk is rebuilt", |it| it.count(Piece::Fragment(1)) == 4).await;
+        store
+            .until("the chunk is rebuilt", |it| {
+                it.count(Piece::Fragment(1)) == 4
+            })
+            .await;
         store.read_all().await;
     });
 }
@@ -232,7 +307,9 @@ fn a_full_disk_gets_its_fragments_once_it_has_room() {
         let mut store = Store::new(&cluster, 1).await;
         let platter = cluster.machines[2].lock().disk.platter.clone();
         platter.set_capacity(Some(platter.used_bytes() + 100_000));
-        store.until("the disk is full", |it| !it.engine(2).has_room_for_copies()).await;
+        store
+            .until("the disk is full", |it| !it.engine(2).has_room_for_copies())
+            .await;
         store.put(2).await;
         sleep(Duration::from_secs(20)).await;
         assert_eq!(store.count(Piece::Whole), 2 * 4);
@@ -248,16 +325,26 @@ fn collection_keeps_the_fragments_of_objects_and_takes_the_rest() {
         let mut store = Store::new(&cluster, 2).await;
         let (path, _) = store.objects.pop().unwrap();
         cluster.machines[2].lock().crash(true);
-        store.client.insist(Request::new(Method::DELETE, &path)).await.unwrap();
+        store
+            .client
+            .insist(Request::new(Method::DELETE, &path))
+            .await
+            .unwrap();
         for gateway in &cluster.gateways.0 {
             gateway.lock().crash();
             gateway.lock().start();
         }
         cluster.machines[2].lock().start().unwrap();
-        store.until("the orphans are gone", |it| stored(&it.cluster).len() <= 3).await;
+        store
+            .until("the orphans are gone", |it| stored(&it.cluster).len() <= 3)
+            .await;
         sleep(Duration::from_secs(20)).await;
         store.read_all().await;
-        assert!(store.nodes().all(|node| node.join_totals().pools.unrecoverable == 0));
+        assert!(
+            store
+                .nodes()
+                .all(|node| node.join_totals().pools.unrecoverable == 0)
+        );
     });
 }
 
@@ -270,8 +357,19 @@ fn a_recovery_rebuilds_from_k_survivors_that_are_no_majority() {
             machine.lock().crash(true);
             wanted.nodes.extend([machine.lock().id]);
         }
-        assert!(stored(&cluster).iter().any(|(chunk, left)| chunk.piece() == Piece::Whole && left.len() == 2));
-        let recoverer = Arc::clone(&cluster.machines[2].lock().running.as_ref().unwrap().recoverer);
+        assert!(
+            stored(&cluster)
+                .iter()
+                .any(|(chunk, left)| chunk.piece() == Piece::Whole && left.len() == 2)
+        );
+        let recoverer = Arc::clone(
+            &cluster.machines[2]
+                .lock()
+                .running
+                .as_ref()
+                .unwrap()
+                .recoverer,
+        );
         recoverer.carry_out(&wanted).await.unwrap();
         let is_rebuilt = |it: &Store| (0..4).all(|index| it.count(Piece::Fragment(index)) == 16);
         store.until("every fragment is rebuilt", is_rebuilt).await;

@@ -17,8 +17,8 @@ mod tests;
 mod tombstones;
 mod undated;
 
-pub(super) use rules::is_spared;
 pub(crate) use pass::{Collector, Memory, collect_disk};
+pub(super) use rules::is_spared;
 
 use std::time::Duration;
 

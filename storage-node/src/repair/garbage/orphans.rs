@@ -231,7 +231,10 @@ impl Pass<'_> {
 
     /// How many pieces like this one make up its chunk.
     fn pieces_per_chunk(&self, id: ChunkId) -> u64 {
-        let pool = self.layout.pool_of_chunk(id.0).filter(|_| chunk_of(id.0) != id.0);
+        let pool = self
+            .layout
+            .pool_of_chunk(id.0)
+            .filter(|_| chunk_of(id.0) != id.0);
         pool.map_or(1, |pool| pool.code.k() as u64)
     }
 
@@ -245,7 +248,8 @@ impl Pass<'_> {
         for chunk in &chunks {
             self.memory.condemn(chunk.id, until);
             self.report.chunks_deleted += 1;
-            self.report.chunk_bytes_deleted += u64::from(chunk.len) * self.pieces_per_chunk(chunk.id);
+            self.report.chunk_bytes_deleted +=
+                u64::from(chunk.len) * self.pieces_per_chunk(chunk.id);
         }
         self.collector.coordinator.delete_chunks(chunks, grace);
     }

@@ -143,7 +143,10 @@ impl Joiner {
         };
         some.sort_by_cached_key(urgency);
         some.truncate(BATCH);
-        let groups: Vec<_> = some.chunk_by(|a, b| urgency(a) == urgency(b)).map(<[_]>::to_vec).collect();
+        let groups: Vec<_> = some
+            .chunk_by(|a, b| urgency(a) == urgency(b))
+            .map(<[_]>::to_vec)
+            .collect();
         let copying = some.iter().map(|one| one.partition).collect();
         let (finish, finished) = oneshot::channel();
         let mut has_copied = false;
@@ -163,27 +166,35 @@ impl Joiner {
     }
 
     /// Copies partitions that are all coded or all replicated, and returns whether any is now complete.
-    async fn copy_group(&self, disk: &DiskReplica, layout: &Layout, some: Vec<Learning>, is_repair: bool) -> bool {
+    async fn copy_group(
+        &self,
+        disk: &DiskReplica,
+        layout: &Layout,
+        some: Vec<Learning>,
+        is_repair: bool,
+    ) -> bool {
         let limiter = if is_repair {
             &self.repair
         } else {
             &self.balance
         };
-        let is_coded = some.iter().any(|one| layout.code_of(one.partition).is_some());
+        let is_coded = some
+            .iter()
+            .any(|one| layout.code_of(one.partition).is_some());
         let count = some.len();
         let mut batch = Batch::new(layout, disk, some, limiter);
-            if is_coded {
-                let rebuilder = Rebuilder::new(self, disk, limiter);
-                for one in batch.learning.values() {
-                    if let Err(why) = Box::pin(rebuilder.join(layout, one)).await {
-                        batch.failed.insert(one.partition, why);
-                    }
+        if is_coded {
+            let rebuilder = Rebuilder::new(self, disk, limiter);
+            for one in batch.learning.values() {
+                if let Err(why) = Box::pin(rebuilder.join(layout, one)).await {
+                    batch.failed.insert(one.partition, why);
                 }
-            } else {
-                self.adopt_as_stayer(layout, &mut batch).await;
-                self.copy_rows(&mut batch).await;
-                self.copy_chunks(&mut batch).await;
             }
+        } else {
+            self.adopt_as_stayer(layout, &mut batch).await;
+            self.copy_rows(&mut batch).await;
+            self.copy_chunks(&mut batch).await;
+        }
         let done: Vec<_> = batch.under_way().cloned().collect();
         if let Some((partition, why)) = batch.failed.first_key_value() {
             report::error(format_args!("partition {partition}: {why}"));
@@ -329,7 +340,11 @@ impl<'a> Batch<'a> {
 /// Whether a move restores a lost replica: an old member is out, or the disk returns empty to its own partition. A move away from
 /// a sole replica that is out restores nothing and may never finish, so it must not take priority.
 fn is_repair(layout: &Layout, learning: &Learning) -> bool {
-    learning.old.len() > 1 && learning.old.iter().any(|old| is_lost(layout, learning, old))
+    learning.old.len() > 1
+        && learning
+            .old
+            .iter()
+            .any(|old| is_lost(layout, learning, old))
 }
 
 fn is_lost(layout: &Layout, learning: &Learning, old: &Replica) -> bool {

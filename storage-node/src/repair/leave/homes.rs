@@ -5,8 +5,8 @@
 //! chunk that is still needed is sent to every member that lacks it.
 
 use crate::repair::join::Joiner;
-use crate::replica::DiskReplica;
 use crate::repair::owners::OwnerCache;
+use crate::replica::DiskReplica;
 use ringfort_engine::EngineError;
 use ringfort_engine::compare::LeafMasks;
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId};

@@ -39,7 +39,8 @@ impl Rebuilder<'_> {
     /// # Errors
     /// Why the move must not end yet. Whatever can be rebuilt is rebuilt even so.
     pub(crate) async fn join(&self, layout: &Layout, learning: &Learning) -> Result<(), String> {
-        let partition = PoolPartition::of(layout, learning.partition).ok_or("it belongs to no pool")?;
+        let partition =
+            PoolPartition::of(layout, learning.partition).ok_or("it belongs to no pool")?;
         let listing = |member| Listing {
             member,
             pieces: Vec::new(),
@@ -48,14 +49,23 @@ impl Rebuilder<'_> {
         let mut listings: Vec<_> = partition.members().into_iter().map(listing).collect();
         let mut outcome = Ok(());
         while let Some(reached) = listed_by_all(&listings) {
-            join_all(listings.iter_mut().map(|it| self.list_more(&partition, it, reached))).await;
-            let listed = members_in(&listings, |it| matches!(it, ListingState::Open(_) | ListingState::Finished));
+            join_all(
+                listings
+                    .iter_mut()
+                    .map(|it| self.list_more(&partition, it, reached)),
+            )
+            .await;
+            let listed = members_in(&listings, |it| {
+                matches!(it, ListingState::Open(_) | ListingState::Finished)
+            });
             let silent = members_in(&listings, |it| it == ListingState::Silent);
             if !listed.contains(&learning.own) {
                 return Err("the layout has changed".to_owned());
             }
             if !has_heard_enough(&partition.slots, &listed, &silent) {
-                outcome = outcome.and(Err("too few of its members listed their fragments".to_owned()));
+                outcome = outcome.and(Err(
+                    "too few of its members listed their fragments".to_owned()
+                ));
             }
             let mut chunks = take_listed(&partition, &mut listings);
             chunks.sort_by_cached_key(|it| it.survey.redundancy());
@@ -75,7 +85,12 @@ impl Rebuilder<'_> {
     }
 
     /// Fetches a member's next page, unless it is a page ahead of the slowest listing, which has `reached` that id.
-    async fn list_more(&self, partition: &PoolPartition<'_>, listing: &mut Listing, reached: ChunkId) {
+    async fn list_more(
+        &self,
+        partition: &PoolPartition<'_>,
+        listing: &mut Listing,
+        reached: ChunkId,
+    ) {
         let (ListingState::Open(after), to) = (listing.state, listing.member) else {
             return;
         };
@@ -88,11 +103,17 @@ impl Rebuilder<'_> {
             epoch: partition.epoch,
             leaves: u32::MAX,
         }];
-        let request = ScanChunksRequest { wanted, after: Some(after), limit: PAGE };
+        let request = ScanChunksRequest {
+            wanted,
+            after: Some(after),
+            limit: PAGE,
+        };
         listing.state = match self.ask(partition, to, request).await {
             Some(reply) if reply.refused.is_empty() => {
                 listing.pieces.extend(reply.chunks);
-                reply.examined.map_or(ListingState::Finished, ListingState::Open)
+                reply
+                    .examined
+                    .map_or(ListingState::Finished, ListingState::Open)
             }
             // A scan does not say why it was refused.
             Some(_) => match self.find_pieces(partition, to, ChunkId::default()).await {
@@ -104,10 +125,18 @@ impl Rebuilder<'_> {
     }
 
     /// Stores what this disk should hold of one chunk, or leaves the chunk out if it cannot be rebuilt.
-    async fn take(&self, partition: &PoolPartition<'_>, own: Replica, mut listed: Inventory<'_>) -> Result<(), String> {
+    async fn take(
+        &self,
+        partition: &PoolPartition<'_>,
+        own: Replica,
+        mut listed: Inventory<'_>,
+    ) -> Result<(), String> {
         let chunk = listed.survey.chunk;
         let mut restored = Box::pin(self.restore(partition, own, &mut listed)).await;
-        if matches!(restored, Err(RebuildError::Unavailable | RebuildError::Unrecoverable)) {
+        if matches!(
+            restored,
+            Err(RebuildError::Unavailable | RebuildError::Unrecoverable)
+        ) {
             // The listings may be minutes old, so only a fresh survey gives the verdict.
             let mut fresh = self.survey(partition, chunk).await;
             restored = Box::pin(self.restore(partition, own, &mut fresh)).await;
@@ -136,18 +165,29 @@ fn listed_by_all(listings: &[Listing]) -> Option<ChunkId> {
 }
 
 fn members_in(listings: &[Listing], state: fn(ListingState) -> bool) -> Vec<Replica> {
-    listings.iter().filter(|it| state(it.state)).map(|it| it.member).collect()
+    listings
+        .iter()
+        .filter(|it| state(it.state))
+        .map(|it| it.member)
+        .collect()
 }
 
 /// Takes the chunks that all listings have passed. A chunk's own id sorts after those of its fragments.
-fn take_listed<'p>(partition: &'p PoolPartition<'_>, listings: &mut [Listing]) -> Vec<Inventory<'p>> {
+fn take_listed<'p>(
+    partition: &'p PoolPartition<'_>,
+    listings: &mut [Listing],
+) -> Vec<Inventory<'p>> {
     let reached = listed_by_all(listings);
     let mut chunks = BTreeMap::new();
     for listing in listings {
-        let passed = listing.pieces.partition_point(|(piece, _)| reached.is_none_or(|id| chunk_of(piece.id.0) <= id.0));
+        let passed = listing
+            .pieces
+            .partition_point(|(piece, _)| reached.is_none_or(|id| chunk_of(piece.id.0) <= id.0));
         for piece in listing.pieces.drain(..passed) {
             if let Some(id) = PieceId::parse(piece.0.id.0) {
-                let inventory = chunks.entry(id.chunk()).or_insert_with(|| Inventory::new(partition, id));
+                let inventory = chunks
+                    .entry(id.chunk())
+                    .or_insert_with(|| Inventory::new(partition, id));
                 inventory.add(listing.member, piece);
             }
         }

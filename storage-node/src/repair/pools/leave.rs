@@ -17,7 +17,11 @@ use ringfort_wire::message::{DigestsRequest, StoreChunkReply, StoreChunkRequest}
 
 impl Rebuilder<'_> {
     /// Whether this disk may delete everything that it holds of a partition.
-    pub(crate) async fn hand_over(&self, layout: &Layout, id: PartitionId) -> Result<bool, EngineError> {
+    pub(crate) async fn hand_over(
+        &self,
+        layout: &Layout,
+        id: PartitionId,
+    ) -> Result<bool, EngineError> {
         let Some(partition) = PoolPartition::of(layout, id) else {
             // The pool has been dropped.
             return Ok(true);
@@ -54,13 +58,16 @@ impl Rebuilder<'_> {
         let mut members = Vec::new();
         for slot in partition.slots.wanted() {
             let replicas = vec![(slot.replica, partition.id, partition.epoch)];
-            let mut reply = self.ask(partition, slot.replica, DigestsRequest { replicas }).await?;
+            let mut reply = self
+                .ask(partition, slot.replica, DigestsRequest { replicas })
+                .await?;
             let sums = Leaves::from_sums(&reply.digests.pop()??.chunks)?;
             members.push((pool_slot(&partition.slots, partition.id, slot), sums));
         }
         let own = self.disk.engine().digest(partition.id).chunks;
         let (mut unmatched, mut differing) = (u32::MAX, 0);
-        for ((slot, sums), (next, next_sums)) in members.iter().zip(members.iter().cycle().skip(1)) {
+        for ((slot, sums), (next, next_sums)) in members.iter().zip(members.iter().cycle().skip(1))
+        {
             unmatched &= own.differing(sums);
             differing |= slot.difference(sums, *next, next_sums).occupied();
         }
@@ -68,7 +75,13 @@ impl Rebuilder<'_> {
     }
 
     /// Sends a piece to the members that need it, and returns whether it may be deleted here.
-    async fn release(&self, partition: &PoolPartition<'_>, id: PieceId, survey: &mut Survey<'_>, owners: &mut OwnerCache<'_>) -> Result<bool, EngineError> {
+    async fn release(
+        &self,
+        partition: &PoolPartition<'_>,
+        id: PieceId,
+        survey: &mut Survey<'_>,
+        owners: &mut OwnerCache<'_>,
+    ) -> Result<bool, EngineError> {
         let (engine, piece, id) = (self.disk.engine(), id.piece(), ChunkId(id.to_bytes()));
         let recipients = survey.recipients(piece);
         if recipients.is_empty() && survey.may_release(piece) {
@@ -93,7 +106,8 @@ impl Rebuilder<'_> {
                 chunk: ChunkRef { id, len, digest },
                 owner: facts.owner.clone(),
             };
-            if let Ok((StoreChunkReply::Stored, _)) = self.call(partition, to, request, data).await {
+            if let Ok((StoreChunkReply::Stored, _)) = self.call(partition, to, request, data).await
+            {
                 survey.held.push((to, piece));
             }
         }

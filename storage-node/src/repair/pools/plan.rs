@@ -39,7 +39,10 @@ impl Survey<'_> {
     /// The next step of a member.
     pub(super) fn next_step(&self, own: Replica) -> Step {
         let lacking = self.lacking().find(|(member, _)| *member == own);
-        let Some(piece) = lacking.map(|(_, piece)| piece).or_else(|| self.stand_in(own)) else {
+        let Some(piece) = lacking
+            .map(|(_, piece)| piece)
+            .or_else(|| self.stand_in(own))
+        else {
             return Step::Done;
         };
         match self.sources(piece, own) {
@@ -52,8 +55,12 @@ impl Survey<'_> {
     /// How many more members the chunk can lose, whichever they are.
     pub(super) fn redundancy(&self) -> usize {
         let has_whole = |member| self.wholes().any(|(holder, _)| holder == member);
-        let elsewhere = self.fragments().into_iter().filter(|(holder, _)| !has_whole(*holder));
-        let fatal = self.wholes().count() + (elsewhere.count() + 1).saturating_sub(self.slots.code().k());
+        let elsewhere = self
+            .fragments()
+            .into_iter()
+            .filter(|(holder, _)| !has_whole(*holder));
+        let fatal =
+            self.wholes().count() + (elsewhere.count() + 1).saturating_sub(self.slots.code().k());
         fatal.saturating_sub(1)
     }
 
@@ -67,20 +74,28 @@ impl Survey<'_> {
         let has_work = |slot: &&Slot| {
             let home = self.piece_for(slot);
             if self.is_complete() {
-                self.held.iter().any(|(holder, piece)| *holder == slot.replica && Some(*piece) != home)
+                self.held
+                    .iter()
+                    .any(|(holder, piece)| *holder == slot.replica && Some(*piece) != home)
             } else {
                 home.is_some_and(|piece| !self.held.contains(&(slot.replica, piece)))
             }
         };
         let members = self.slots.all().filter(has_work).map(|slot| slot.replica);
-        members.filter(|member| *member != own && !self.silent.contains(member)).collect()
+        members
+            .filter(|member| *member != own && !self.silent.contains(member))
+            .collect()
     }
 
     /// The members to which a former member sends a piece: those that lack it, or can make their own from it.
     pub(super) fn recipients(&self, piece: Piece) -> Vec<Replica> {
-        let helped = self.lacking().filter(|(_, lacks)| *lacks == piece || piece == Piece::Whole);
+        let helped = self
+            .lacking()
+            .filter(|(_, lacks)| *lacks == piece || piece == Piece::Whole);
         let members = helped.map(|(member, _)| member);
-        members.filter(|it| !self.silent.contains(it) && !self.held.contains(&(*it, piece))).collect()
+        members
+            .filter(|it| !self.silent.contains(it) && !self.held.contains(&(*it, piece)))
+            .collect()
     }
 
     /// Whether a former member may delete a piece: the chunk is as safe as a new write, or is lost and a member keeps that piece.
@@ -91,7 +106,10 @@ impl Survey<'_> {
 
     /// Whether an old member has not answered, and is not given up.
     pub(super) fn awaits_member(&self) -> bool {
-        self.slots.old().iter().any(|slot| slot.takes_part && self.silent.contains(&slot.replica))
+        self.slots
+            .old()
+            .iter()
+            .any(|slot| slot.takes_part && self.silent.contains(&slot.replica))
     }
 
     /// The whole copy that a new member takes as well, if the chunk depends on whole copies: its predecessor's is about to go.
@@ -108,12 +126,17 @@ impl Survey<'_> {
         if let Some(source) = local.or(same).or_else(|| self.wholes().next()) {
             return Some(vec![source]);
         }
-        self.fragments().get(..self.slots.code().k()).map(<[_]>::to_vec)
+        self.fragments()
+            .get(..self.slots.code().k())
+            .map(<[_]>::to_vec)
     }
 
     /// The members that are not known to hold their piece, each with that piece.
     fn lacking(&self) -> impl Iterator<Item = Source> {
-        let homes = self.slots.all().filter_map(|slot| Some((slot.replica, self.piece_for(slot)?)));
+        let homes = self
+            .slots
+            .all()
+            .filter_map(|slot| Some((slot.replica, self.piece_for(slot)?)));
         homes.filter(|home| !self.held.contains(home))
     }
 
@@ -122,7 +145,10 @@ impl Survey<'_> {
     }
 
     fn wholes(&self) -> impl Iterator<Item = Source> {
-        self.held.iter().copied().filter(|(_, piece)| !matches!(piece, Piece::Fragment(_)))
+        self.held
+            .iter()
+            .copied()
+            .filter(|(_, piece)| !matches!(piece, Piece::Fragment(_)))
     }
 
     /// One holder for each index.
@@ -152,9 +178,15 @@ impl Survey<'_> {
 ///
 /// A chunk may have only two whole copies. So a member that is about to leave must have answered, unless all others have.
 pub(super) fn has_heard_enough(slots: &Slots, listed: &[Replica], silent: &[Replica]) -> bool {
-    let heard = slots.old().iter().filter(|slot| listed.contains(&slot.replica)).count();
+    let heard = slots
+        .old()
+        .iter()
+        .filter(|slot| listed.contains(&slot.replica))
+        .count();
     let mut pairs = slots.old().iter().zip(slots.wanted());
-    let awaits_leaver = pairs.any(|(old, new)| old.replica != new.replica && old.takes_part && silent.contains(&old.replica));
+    let awaits_leaver = pairs.any(|(old, new)| {
+        old.replica != new.replica && old.takes_part && silent.contains(&old.replica)
+    });
     heard >= slots.sources_min() && (!awaits_leaver || heard + 1 == slots.old().len())
 }
 

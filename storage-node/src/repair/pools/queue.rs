@@ -34,21 +34,31 @@ impl Rebuilder<'_> {
     /// Does a bounded part of the queued work, and returns whether there was any.
     pub(crate) async fn run_queue(&self, layout: &Layout) -> bool {
         report::progress(self.disk.rebuilds().len() as u64, None, "chunks waiting");
-        let unranked = self.disk.rebuilds().unranked(Instant::now(), RANKED_PER_STEP);
+        let unranked = self
+            .disk
+            .rebuilds()
+            .unranked(Instant::now(), RANKED_PER_STEP);
         let has_ranked = !unranked.is_empty();
-        stream::iter(unranked).for_each_concurrent(RANKED_AT_ONCE, |chunk| self.rank(layout, chunk)).await;
+        stream::iter(unranked)
+            .for_each_concurrent(RANKED_AT_ONCE, |chunk| self.rank(layout, chunk))
+            .await;
         let urgent = self.disk.rebuilds().most_urgent(REBUILT_PER_STEP);
         let has_rebuilt = !urgent.is_empty();
-        let repairs = stream::iter(urgent).map(|chunk| async move { Some((chunk, self.repair(layout, chunk).await?)) });
+        let repairs = stream::iter(urgent)
+            .map(|chunk| async move { Some((chunk, self.repair(layout, chunk).await?)) });
         let skipped: Vec<_> = repairs.buffer_unordered(REBUILT_AT_ONCE).collect().await;
         let mut owners = OwnerCache::new(&self.joiner.coordinator, self.disk);
         for (chunk, owner) in skipped.into_iter().flatten() {
             // A failed write leaves too few fragments as well, and one in progress may have finished since the survey.
             let id = ChunkId(chunk.to_bytes());
-            if owners.is_in_object(id, &owner).await == Some(true) && self.repair(layout, chunk).await.is_some() {
+            if owners.is_in_object(id, &owner).await == Some(true)
+                && self.repair(layout, chunk).await.is_some()
+            {
                 self.joiner.totals.lock().pools.unrecoverable += 1;
                 tracing::error!(chunk = %id, bucket = %owner.bucket, key = %owner.key, "a chunk has too few fragments to be rebuilt; they are kept");
-                report::error(format_args!("chunk {id} has too few fragments; `ringfort verify` names the objects"));
+                report::error(format_args!(
+                    "chunk {id} has too few fragments; `ringfort verify` names the objects"
+                ));
             }
         }
         has_ranked || has_rebuilt
@@ -85,19 +95,30 @@ impl Rebuilder<'_> {
             Err(RebuildError::Unrecoverable) => {
                 self.disk.rebuilds().remove(chunk);
                 self.disk.give_up_on(chunk);
-                return inventory.described.into_values().next().map(|(_, owner)| owner);
+                return inventory
+                    .described
+                    .into_values()
+                    .next()
+                    .map(|(_, owner)| owner);
             }
             Err(error) => self.retry(chunk, &error),
         }
         None
     }
 
-    async fn restore_and_trim(&self, member: &Membership<'_>, inventory: &mut Inventory<'_>) -> Result<(), RebuildError> {
+    async fn restore_and_trim(
+        &self,
+        member: &Membership<'_>,
+        inventory: &mut Inventory<'_>,
+    ) -> Result<(), RebuildError> {
         let (partition, own) = (&member.partition, member.own);
         self.restore(partition, own, inventory).await?;
         let survey = &inventory.survey;
         if survey.is_complete() {
-            let trimmed = self.disk.trim(own, partition.epoch, member.slot, survey.chunk).await;
+            let trimmed = self
+                .disk
+                .trim(own, partition.epoch, member.slot, survey.chunk)
+                .await;
             let trimmed = trimmed.map_err(|error| RebuildError::NotStored(error.to_string()))?;
             self.joiner.totals.lock().pools.trimmed += trimmed;
         }
@@ -113,13 +134,31 @@ impl Rebuilder<'_> {
     }
 
     /// `None` if this disk has nothing to do for a chunk any more, which then leaves the queue.
-    fn membership_or_dequeue<'l>(&self, layout: &'l Layout, chunk: PieceId) -> Option<Membership<'l>> {
-        let slot = self.disk.slot_for(chunk).filter(|slot| !self.disk.is_in_order(*slot, chunk));
+    fn membership_or_dequeue<'l>(
+        &self,
+        layout: &'l Layout,
+        chunk: PieceId,
+    ) -> Option<Membership<'l>> {
+        let slot = self
+            .disk
+            .slot_for(chunk)
+            .filter(|slot| !self.disk.is_in_order(*slot, chunk));
         let membership = slot.and_then(|slot| {
             let partition = PoolPartition::of(layout, slot.partition)?;
-            let own = partition.members().into_iter().filter(|it| it.disk == self.disk.id()).max()?;
-            let slot = PoolSlot { index: partition.slots.index_of(own.disk)?, ..slot };
-            Some(Membership { partition, own, slot })
+            let own = partition
+                .members()
+                .into_iter()
+                .filter(|it| it.disk == self.disk.id())
+                .max()?;
+            let slot = PoolSlot {
+                index: partition.slots.index_of(own.disk)?,
+                ..slot
+            };
+            Some(Membership {
+                partition,
+                own,
+                slot,
+            })
         });
         if membership.is_none() {
             self.disk.rebuilds().remove(chunk);
@@ -128,7 +167,12 @@ impl Rebuilder<'_> {
     }
 
     fn retry(&self, chunk: PieceId, error: &RebuildError) {
-        report::error(format_args!("cannot rebuild chunk {} yet: {error}", ChunkId(chunk.to_bytes())));
-        self.disk.rebuilds().retry_at(chunk, Instant::now() + RETRY_AFTER);
+        report::error(format_args!(
+            "cannot rebuild chunk {} yet: {error}",
+            ChunkId(chunk.to_bytes())
+        ));
+        self.disk
+            .rebuilds()
+            .retry_at(chunk, Instant::now() + RETRY_AFTER);
     }
 }

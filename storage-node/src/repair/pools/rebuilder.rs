@@ -17,7 +17,9 @@ use ringfort_types::id::{ChunkId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::message::{Call, FetchChunkReply, FetchChunkRequest, FindPiecesReply, FindPiecesRequest};
+use ringfort_wire::message::{
+    Call, FetchChunkReply, FetchChunkRequest, FindPiecesReply, FindPiecesRequest,
+};
 use ringfort_wire::seal::matches_digest;
 use ringfort_wire::transport::{Lane, call};
 use std::collections::BTreeMap;
@@ -134,13 +136,24 @@ impl<'a> Rebuilder<'a> {
     }
 
     /// Asks all members what they hold of a chunk.
-    pub(super) async fn survey<'p>(&self, partition: &'p PoolPartition<'_>, chunk: PieceId) -> Inventory<'p> {
+    pub(super) async fn survey<'p>(
+        &self,
+        partition: &'p PoolPartition<'_>,
+        chunk: PieceId,
+    ) -> Inventory<'p> {
         let (members, id) = (partition.members(), ChunkId(chunk.to_bytes()));
-        let replies = join_all(members.iter().map(|to| self.find_pieces(partition, *to, id))).await;
+        let replies = join_all(
+            members
+                .iter()
+                .map(|to| self.find_pieces(partition, *to, id)),
+        )
+        .await;
         let mut inventory = Inventory::new(partition, chunk);
         for (member, reply) in members.into_iter().zip(replies) {
             match reply {
-                Some(FindPiecesReply::Held(pieces)) => pieces.into_iter().for_each(|piece| inventory.add(member, piece)),
+                Some(FindPiecesReply::Held(pieces)) => pieces
+                    .into_iter()
+                    .for_each(|piece| inventory.add(member, piece)),
                 Some(FindPiecesReply::Ended) => {}
                 Some(FindPiecesReply::Refused(_)) | None => inventory.survey.silent.push(member),
             }
@@ -148,7 +161,12 @@ impl<'a> Rebuilder<'a> {
         inventory
     }
 
-    pub(super) async fn find_pieces(&self, partition: &PoolPartition<'_>, to: Replica, chunk: ChunkId) -> Option<FindPiecesReply> {
+    pub(super) async fn find_pieces(
+        &self,
+        partition: &PoolPartition<'_>,
+        to: Replica,
+        chunk: ChunkId,
+    ) -> Option<FindPiecesReply> {
         let request = FindPiecesRequest {
             to,
             partition: partition.id,
@@ -159,7 +177,12 @@ impl<'a> Rebuilder<'a> {
     }
 
     /// Durably stores what this disk should hold of a chunk, and returns how many bytes that took.
-    pub(super) async fn restore(&self, partition: &PoolPartition<'_>, own: Replica, inventory: &mut Inventory<'_>) -> Result<u64, RebuildError> {
+    pub(super) async fn restore(
+        &self,
+        partition: &PoolPartition<'_>,
+        own: Replica,
+        inventory: &mut Inventory<'_>,
+    ) -> Result<u64, RebuildError> {
         let (mut fetched, mut written) = (BTreeMap::new(), 0);
         // Each round adds a piece of this disk, or rules out a source.
         loop {
@@ -172,7 +195,10 @@ impl<'a> Rebuilder<'a> {
             if !self.disk.has_room_for_copies() {
                 return Err(RebuildError::NoRoom);
             }
-            let Some(sources) = self.fetch_all(partition, inventory, &from, &mut fetched).await else {
+            let Some(sources) = self
+                .fetch_all(partition, inventory, &from, &mut fetched)
+                .await
+            else {
                 continue;
             };
             let (code, first) = (partition.slots.code(), from[0].1);
@@ -183,7 +209,9 @@ impl<'a> Rebuilder<'a> {
                 RebuildError::Unrecoverable
             })?;
             let owner = inventory.described[&first].1.clone();
-            let kept = self.disk.keep_copy(partition.id, partition.epoch, &made, &owner, data);
+            let kept = self
+                .disk
+                .keep_copy(partition.id, partition.epoch, &made, &owner, data);
             kept.await.map_err(RebuildError::NotStored)?;
             self.joiner.totals.lock().pools.fragments += u64::from(piece != first);
             written += u64::from(made.len);
@@ -202,7 +230,12 @@ impl<'a> Rebuilder<'a> {
         let mut wanted = sources.to_vec();
         wanted.retain(|(_, piece)| !fetched.contains_key(piece));
         let Inventory { survey, described } = inventory;
-        let replies = join_all(wanted.iter().map(|(holder, piece)| self.fetch(partition, *holder, described[piece].0))).await;
+        let replies = join_all(
+            wanted
+                .iter()
+                .map(|(holder, piece)| self.fetch(partition, *holder, described[piece].0)),
+        )
+        .await;
         for (source, reply) in wanted.into_iter().zip(replies) {
             match reply {
                 Ok(fragment) => drop(fetched.insert(source.1, fragment)),
@@ -213,10 +246,18 @@ impl<'a> Rebuilder<'a> {
                 }
             }
         }
-        sources.iter().map(|(_, piece)| fetched.get(piece).cloned()).collect()
+        sources
+            .iter()
+            .map(|(_, piece)| fetched.get(piece).cloned())
+            .collect()
     }
 
-    async fn fetch(&self, partition: &PoolPartition<'_>, to: Replica, piece: ChunkRef) -> Result<Fragment, FetchError> {
+    async fn fetch(
+        &self,
+        partition: &PoolPartition<'_>,
+        to: Replica,
+        piece: ChunkRef,
+    ) -> Result<Fragment, FetchError> {
         self.limiter.take(piece.len as usize).await;
         let request = FetchChunkRequest {
             to,
@@ -229,26 +270,53 @@ impl<'a> Rebuilder<'a> {
         match self.call(partition, to, request, Payload::new()).await {
             Ok((FetchChunkReply::Found, data)) => {
                 self.joiner.totals.lock().pools.bytes_read += data.len() as u64;
-                let intact = process_bytes(data.len(), move || matches_digest(&piece.digest, &data).then_some((piece, data)));
+                let intact = process_bytes(data.len(), move || {
+                    matches_digest(&piece.digest, &data).then_some((piece, data))
+                });
                 intact.await.ok_or(FetchError::Damaged)
             }
-            Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => Err(FetchError::Damaged),
+            Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {
+                Err(FetchError::Damaged)
+            }
             Ok(_) | Err(_) => Err(FetchError::Unknown),
         }
     }
 
     /// A request without payloads; `None` if the member does not answer.
-    pub(super) async fn ask<C: Call>(&self, partition: &PoolPartition<'_>, to: Replica, request: C) -> Option<C::Reply> {
+    pub(super) async fn ask<C: Call>(
+        &self,
+        partition: &PoolPartition<'_>,
+        to: Replica,
+        request: C,
+    ) -> Option<C::Reply> {
         let reply = self.call(partition, to, request, Payload::new()).await;
         reply.ok().map(|(reply, _)| reply)
     }
 
-    pub(super) async fn call<C: Call>(&self, partition: &PoolPartition<'_>, to: Replica, request: C, payload: Payload) -> Result<(C::Reply, Payload), CallError> {
+    pub(super) async fn call<C: Call>(
+        &self,
+        partition: &PoolPartition<'_>,
+        to: Replica,
+        request: C,
+        payload: Payload,
+    ) -> Result<(C::Reply, Payload), CallError> {
         let began = Instant::now();
-        let is_skipped = self.skipped.lock().get(&to.disk).is_some_and(|until| *until > began);
+        let is_skipped = self
+            .skipped
+            .lock()
+            .get(&to.disk)
+            .is_some_and(|until| *until > began);
         let node = partition.layout.node_of(to.disk).filter(|_| !is_skipped);
         let node = node.ok_or(CallError::TimedOut)?.id;
-        let reply = call(self.joiner.transport.as_ref(), node, Lane::Repair, request, payload, DEADLINE).await;
+        let reply = call(
+            self.joiner.transport.as_ref(),
+            node,
+            Lane::Repair,
+            request,
+            payload,
+            DEADLINE,
+        )
+        .await;
         if let Err(error @ (CallError::TimedOut | CallError::Unreachable(_))) = &reply {
             tracing::debug!(%error, disk = %to.disk, "a member of a pool does not answer");
             let until = Instant::now() + began.elapsed() * BACKOFF_FACTOR;
@@ -259,7 +327,12 @@ impl<'a> Rebuilder<'a> {
 }
 
 /// Makes a piece from the sources that the plan chose. `first` is what the first of them is.
-fn make(code: Code, piece: Piece, first: Piece, mut sources: Vec<Fragment>) -> Result<Fragment, CodingError> {
+fn make(
+    code: Code,
+    piece: Piece,
+    first: Piece,
+    mut sources: Vec<Fragment>,
+) -> Result<Fragment, CodingError> {
     match piece {
         Piece::Fragment(index) if first == Piece::Whole => {
             let (chunk, data) = &sources[0];

@@ -2,16 +2,16 @@
 
 use super::{Differing, PIECE, Pair, SweepReport, Sweeper, leaf_sets};
 use crate::repair::diff::{Diff, Difference};
-use crate::replica::DiskReplica;
 use crate::repair::owners::OwnerCache;
+use crate::replica::DiskReplica;
+use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::piece::PieceId;
-use ringfort_ring::id::{DiskId, NodeId, PartitionId};
+use ringfort_ring::quorum::Replica;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{ChangeCountsRequest, NoteChunksRequest, ScanChunksRequest};
-use ringfort_ring::quorum::Replica;
 use std::collections::hash_map::{Entry, HashMap};
 
 impl Sweeper {
@@ -53,10 +53,16 @@ impl Sweeper {
             }
             let (mut entries, mut lacking) = (Vec::new(), Vec::new());
             for (chunk, owner) in reply.chunks {
-                let pair = disk.partition_of_chunk(chunk.id).and_then(|it| pairs.get(&it));
+                let pair = disk
+                    .partition_of_chunk(chunk.id)
+                    .and_then(|it| pairs.get(&it));
                 match classify(chunk.id, pair, is_mine) {
                     Listed::Shared(id) => entries.push((id, (chunk, owner))),
-                    Listed::Surplus => lacking.push(Lacking { chunk, owner, is_here: false }),
+                    Listed::Surplus => lacking.push(Lacking {
+                        chunk,
+                        owner,
+                        is_here: false,
+                    }),
                     Listed::Unrelated => {}
                 }
             }
@@ -76,15 +82,29 @@ impl Sweeper {
     }
 
     /// Leaves out the surplus pieces of partitions in which a member is down. Nothing can be trimmed there, and every write adds one.
-    pub(super) async fn postpone_trims(&self, layout: &Layout, differing: &mut [Differing], is_up: &mut HashMap<DiskId, bool>) {
+    pub(super) async fn postpone_trims(
+        &self,
+        layout: &Layout,
+        differing: &mut [Differing],
+        is_up: &mut HashMap<DiskId, bool>,
+    ) {
         for one in differing {
             let surplus = one.pair.slots.map_or(0, |(mine, _)| mine.surplus_leaves());
-            let Some(rule) = layout.rule(one.pair.partition).filter(|_| one.chunks & surplus != 0) else {
+            let Some(rule) = layout
+                .rule(one.pair.partition)
+                .filter(|_| one.chunks & surplus != 0)
+            else {
                 continue;
             };
             for Replica { disk, .. } in rule.members() {
-                if let (Entry::Vacant(entry), Some(node)) = (is_up.entry(disk), layout.node_of(disk)) {
-                    entry.insert(self.ask(node.id, ChangeCountsRequest { disk }).await.is_ok());
+                if let (Entry::Vacant(entry), Some(node)) =
+                    (is_up.entry(disk), layout.node_of(disk))
+                {
+                    entry.insert(
+                        self.ask(node.id, ChangeCountsRequest { disk })
+                            .await
+                            .is_ok(),
+                    );
                 }
                 if is_up.get(&disk) != Some(&true) {
                     one.chunks &= !surplus;
@@ -135,7 +155,11 @@ impl Lacking {
         let is_here = difference.mine.is_some();
         // If both sides have it, the same id means the same chunk, whatever a damaged record says.
         let (chunk, owner) = difference.mine.xor(difference.theirs)?;
-        Some(Self { chunk, owner, is_here })
+        Some(Self {
+            chunk,
+            owner,
+            is_here,
+        })
     }
 }
 
@@ -150,10 +174,15 @@ enum Listed {
 }
 
 fn classify(id: ChunkId, pair: Option<&Pair>, is_mine: bool) -> Listed {
-    let Some((piece, (mine, theirs))) = PieceId::parse(id.0).zip(pair.and_then(|it| it.slots)) else {
+    let Some((piece, (mine, theirs))) = PieceId::parse(id.0).zip(pair.and_then(|it| it.slots))
+    else {
         return Listed::Shared(id);
     };
-    let (holder, other) = if is_mine { (mine, theirs) } else { (theirs, mine) };
+    let (holder, other) = if is_mine {
+        (mine, theirs)
+    } else {
+        (theirs, mine)
+    };
     if holder.is_home_of(piece) && other.piece_of(piece).is_some() {
         Listed::Shared(ChunkId(piece.chunk().to_bytes()))
     } else if is_mine && !holder.is_home_of(piece) {
@@ -164,7 +193,11 @@ fn classify(id: ChunkId, pair: Option<&Pair>, is_mine: bool) -> Listed {
 }
 
 /// Those that their owners still refer to.
-async fn still_named(lacking: Vec<Lacking>, owners: &mut OwnerCache<'_>, report: &mut SweepReport) -> Vec<Lacking> {
+async fn still_named(
+    lacking: Vec<Lacking>,
+    owners: &mut OwnerCache<'_>,
+    report: &mut SweepReport,
+) -> Vec<Lacking> {
     let mut named = Vec::new();
     for one in lacking {
         match owners.is_wanted(one.chunk.id, &one.owner).await {

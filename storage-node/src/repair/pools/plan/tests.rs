@@ -25,7 +25,10 @@ static LAYOUTS: LazyLock<[Layout; 3]> = LazyLock::new(|| {
             name: format!("n{n}"),
             address: format!("n{n}:1"),
             zone: String::new(),
-            disks: vec![DiskSpec { id: DiskId::from_u128(n.into()), capacity_bytes: 1 << 30 }],
+            disks: vec![DiskSpec {
+                id: DiskId::from_u128(n.into()),
+                capacity_bytes: 1 << 30,
+            }],
         };
         let nodes: Vec<_> = (1..=k + m + SPARE_DISKS).map(node).collect();
         let topology = Topology {
@@ -62,7 +65,12 @@ impl Model {
                 pieces.insert((slot.replica.disk, chunk.piece()));
             }
         }
-        Self { layout, chunk, pieces, ended: Vec::new() }
+        Self {
+            layout,
+            chunk,
+            pieces,
+            ended: Vec::new(),
+        }
     }
 
     fn slots(&self) -> Slots {
@@ -70,22 +78,42 @@ impl Model {
     }
 
     fn on(&self, disk: DiskId) -> Vec<Piece> {
-        self.pieces.iter().filter(|it| it.0 == disk).map(|it| it.1).collect()
+        self.pieces
+            .iter()
+            .filter(|it| it.0 == disk)
+            .map(|it| it.1)
+            .collect()
     }
 
     fn survey<'a>(&self, slots: &'a Slots, asker: DiskId, down: DiskSet) -> Survey<'a> {
-        let members = slots.all().map(|slot| slot.replica).filter(|it| !self.ended.contains(it));
-        let is_down = |it: &Replica| it.disk != asker && down >> self.layout.disk(it.disk).unwrap().0 & 1 == 1;
+        let members = slots
+            .all()
+            .map(|slot| slot.replica)
+            .filter(|it| !self.ended.contains(it));
+        let is_down = |it: &Replica| {
+            it.disk != asker && down >> self.layout.disk(it.disk).unwrap().0 & 1 == 1
+        };
         let (silent, up): (Vec<_>, Vec<_>) = members.partition(is_down);
-        let held = up.into_iter().flat_map(|it| self.on(it.disk).into_iter().map(move |piece| (it, piece)));
-        Survey { slots, partition: PARTITION, chunk: self.chunk, held: held.collect(), silent }
+        let held = up
+            .into_iter()
+            .flat_map(|it| self.on(it.disk).into_iter().map(move |piece| (it, piece)));
+        Survey {
+            slots,
+            partition: PARTITION,
+            chunk: self.chunk,
+            held: held.collect(),
+            silent,
+        }
     }
 
     /// Returns the step at which it stopped.
     fn restore(&mut self, survey: &mut Survey<'_>, own: Replica) -> Step {
         while let Step::Make { piece, from } = survey.next_step(own) {
             let sources: BTreeSet<_> = from.iter().map(|(_, source)| *source).collect();
-            assert!(sources.contains(&piece) || self.suffice(&sources), "{piece:?} from {from:?}");
+            assert!(
+                sources.contains(&piece) || self.suffice(&sources),
+                "{piece:?} from {from:?}"
+            );
             self.pieces.insert((own.disk, piece));
             survey.held.push((own, piece));
         }
@@ -94,15 +122,26 @@ impl Model {
 
     /// A disk does what the queue of a member, or the handover of a former one, would do.
     fn work(&mut self, disk: usize, down: DiskSet) {
-        let (slots, disk) = (self.slots(), self.layout.disks[disk % self.layout.disks.len()].id);
+        let (slots, disk) = (
+            self.slots(),
+            self.layout.disks[disk % self.layout.disks.len()].id,
+        );
         let mut survey = self.survey(&slots, disk, down);
-        if let Some(own) = slots.all().find(|it| it.replica.disk == disk && !self.ended.contains(&it.replica)) {
+        if let Some(own) = slots
+            .all()
+            .find(|it| it.replica.disk == disk && !self.ended.contains(&it.replica))
+        {
             if self.restore(&mut survey, own.replica) == Step::Done && survey.is_complete() {
-                self.pieces.retain(|it| it.0 != disk || Some(it.1) == survey.piece_for(own));
+                self.pieces
+                    .retain(|it| it.0 != disk || Some(it.1) == survey.piece_for(own));
             }
         } else if !slots.is_joint() && slots.index_of(disk).is_none() {
             for piece in self.on(disk) {
-                for to in survey.recipients(piece).into_iter().filter(|it| !self.ended.contains(it)) {
+                for to in survey
+                    .recipients(piece)
+                    .into_iter()
+                    .filter(|it| !self.ended.contains(it))
+                {
                     self.pieces.insert((to.disk, piece));
                     survey.held.push((to, piece));
                 }
@@ -119,13 +158,21 @@ impl Model {
         let (mut new, index) = (old.clone(), index % old.len());
         self.layout.version += 1;
         let mut free = (0..).filter(|disk| old.iter().all(|it| it.disk != *disk));
-        new[index] = Member { disk: free.nth(usize::from(down & 1)).unwrap(), joined: Epoch(self.layout.version) };
-        self.layout.rows[1].members = Members::Joint { old: old.clone(), new: new.clone() };
+        new[index] = Member {
+            disk: free.nth(usize::from(down & 1)).unwrap(),
+            joined: Epoch(self.layout.version),
+        };
+        self.layout.rows[1].members = Members::Joint {
+            old: old.clone(),
+            new: new.clone(),
+        };
         let slots = self.slots();
         let own = slots.wanted()[index].replica;
         let mut survey = self.survey(&slots, own.disk, down);
         let members = slots.all().map(|slot| slot.replica);
-        let listed: Vec<_> = members.filter(|it| !survey.silent.contains(it) && !self.ended.contains(it)).collect();
+        let listed: Vec<_> = members
+            .filter(|it| !survey.silent.contains(it) && !self.ended.contains(it))
+            .collect();
         let has_taken = survey.held.is_empty() || self.restore(&mut survey, own) != Step::Wait;
         let has_synced = has_taken && has_heard_enough(&slots, &listed, &survey.silent);
         self.layout.rows[1].members = Members::Stable(if has_synced { new } else { old });
@@ -143,7 +190,8 @@ impl Model {
     }
 
     fn suffice(&self, pieces: &BTreeSet<Piece>) -> bool {
-        pieces.contains(&self.chunk.piece()) || pieces.len() >= self.layout.code_of(PARTITION).unwrap().k()
+        pieces.contains(&self.chunk.piece())
+            || pieces.len() >= self.layout.code_of(PARTITION).unwrap().k()
     }
 
     /// Whether a reader, who looks for a fragment only in its slot, can do without any one member.
@@ -151,8 +199,16 @@ impl Model {
         let slots = self.slots();
         slots.all().all(|lost| {
             let others = slots.all().filter(|slot| *slot != lost);
-            let sought = others.flat_map(|it| [Piece::Fragment(it.index), self.chunk.piece()].map(|piece| (it.replica.disk, piece)));
-            self.suffice(&sought.filter(|it| self.pieces.contains(it)).map(|it| it.1).collect())
+            let sought = others.flat_map(|it| {
+                [Piece::Fragment(it.index), self.chunk.piece()]
+                    .map(|piece| (it.replica.disk, piece))
+            });
+            self.suffice(
+                &sought
+                    .filter(|it| self.pieces.contains(it))
+                    .map(|it| it.1)
+                    .collect(),
+            )
         })
     }
 
@@ -217,7 +273,10 @@ proptest! {
 
 /// The disks in the given slots.
 fn disks(model: &Model, slots: &[usize]) -> DiskSet {
-    slots.iter().map(|at| 1_u16 << model.layout.rows[1].wanted()[*at].disk).sum()
+    slots
+        .iter()
+        .map(|at| 1_u16 << model.layout.rows[1].wanted()[*at].disk)
+        .sum()
 }
 
 #[test]
@@ -240,7 +299,9 @@ fn a_former_member_keeps_its_fragment_until_the_members_can_do_without() {
     let former = usize::from(model.layout.rows[1].wanted()[0].disk);
     assert!(model.replace(0, 0));
     let slots = model.slots();
-    model.pieces.retain(|it| slots.index_of(it.0).is_none_or(|index| index == 2));
+    model
+        .pieces
+        .retain(|it| slots.index_of(it.0).is_none_or(|index| index == 2));
     model.work(former, disks(&model, &[0]));
     model.settle();
     assert!(model.survives_a_loss());
@@ -248,8 +309,20 @@ fn a_former_member_keeps_its_fragment_until_the_members_can_do_without() {
 
 #[test]
 fn redundancy_counts_the_worst_losses() {
-    for (fragments, wholes, expected) in [(0b11_1111, 0, 2), (0b1_1111, 0, 1), (0b1111, 0, 0), (0b11, 0b11, 1), (0b1111, 0b1, 0), (0b1111, 0b1_0000, 1)] {
+    for (fragments, wholes, expected) in [
+        (0b11_1111, 0, 2),
+        (0b1_1111, 0, 1),
+        (0b1111, 0, 0),
+        (0b11, 0b11, 1),
+        (0b1111, 0b1, 0),
+        (0b1111, 0b1_0000, 1),
+    ] {
         let model = Model::new(1, coded(), fragments, wholes);
-        assert_eq!(model.survey(&model.slots(), DiskId::from_u128(0), 0).redundancy(), expected);
+        assert_eq!(
+            model
+                .survey(&model.slots(), DiskId::from_u128(0), 0)
+                .redundancy(),
+            expected
+        );
     }
 }
