@@ -9,6 +9,9 @@ mod export;
 mod identities;
 mod omission;
 mod policy;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests;
 
 pub use bucket::{BucketDocuments, BucketPlan, Dialect, SUBRESOURCES};
 pub use export::{

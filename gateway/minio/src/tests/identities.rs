@@ -1,0 +1,111 @@
+use super::policies::statement;
+use super::{bucket, iam_files, pack, skipped, with_request};
+use crate::{IamExport, IamReport, IamTarget, apply_identities, plan_identities};
+use ringfort_access::authorization::identity::{IdentityDecision, ask};
+use ringfort_catalog::testing::OneNode;
+use ringfort_catalog::{Catalog, IdentityKind};
+use serde_json::{Value, json};
+
+fn source() -> Value {
+    let user = |status| json!({"secretKey": "a sécret 123", "status": status});
+    let policy = |written| json!({"Version": "2012-10-17", "Statement": [statement(written)]});
+    let service = |parent| json!({"parent": parent, "secretKey": "secret123", "status": "on", "expiration": "1970-01-01T00:00:00Z"});
+    let all = json!({"policy": "all,deleted"});
+    let mut tables = json!({
+        "policies": {"all": policy("Allow s3:* *"), "keep": policy("Deny s3:DeleteObject *"), "put": policy("Allow s3:PutObject *")},
+        "users": {"ann@example.com": user("enabled"), "Bob": user("enabled"), "bob": user("enabled"), "off": user("disabled")},
+        "groups": {"the staff": {"status": "enabled", "members": ["ann@example.com"]}, "old": {"status": "disabled", "members": ["Bob"]}},
+        "user_mappings": {"ann@example.com": all, "Bob": all, "bob": {"policy": "put"}, "off": all},
+        "group_mappings": {"the staff": {"policy": "keep"}},
+        "svcaccts": {
+            "reader": service("ann@example.com"), "of-off": service("off"), "of-root": service("admin"),
+            "expired": service("admin"), "empty": service("admin"), "orphan": service("former-admin"),
+        },
+    });
+    tables["svcaccts"]["reader"]["sessionPolicy"] = policy("Allow s3:GetObject *");
+    tables["svcaccts"]["empty"]["sessionPolicy"] = json!({"Version": "2012-10-17", "Statement": null});
+    tables["svcaccts"]["expired"]["expiration"] = json!("2020-01-01T00:00:00+02:00");
+    tables
+}
+
+async fn import(catalog: &Catalog, origin: &str, tables: &Value) -> IamReport {
+    let export = IamExport::read(&pack(&iam_files("iam-assets/", tables))).unwrap();
+    let target = IamTarget { account: "root", origin, source_key: "admin", buckets: &["new".to_owned()] };
+    let planned = plan_identities(catalog, &export, &target).await.unwrap();
+    assert_eq!(apply_identities(catalog, &export, &target).await.unwrap(), planned);
+    planned
+}
+
+async fn decide(catalog: &Catalog, id: &str, request: &str) -> Option<IdentityDecision> {
+    let key = catalog.access_key(id).await.unwrap()?;
+    Some(with_request(request, |request| ask(&key, request)))
+}
+
+async fn allowed(catalog: &Catalog, request: &str) -> Vec<String> {
+    let mut ids = Vec::new();
+    for key in catalog.list_keys().await.unwrap() {
+        if let Some(IdentityDecision::Allowed(_)) = decide(catalog, &key.id, request).await {
+            ids.push(key.id);
+        }
+    }
+    ids
+}
+
+#[tokio::test(start_paused = true)]
+async fn keys_keep_their_secrets_and_gain_no_right() {
+    let catalog = OneNode::default().catalog();
+    bucket(&catalog, "old").await;
+    bucket(&catalog, "new").await;
+    let report = import(&catalog, "one", &source()).await;
+    assert_eq!(skipped(&report.omissions), ["service account orphan"]);
+    assert_eq!([report.users, report.groups, report.service_accounts, report.policies], [4, 2, 5, 3]);
+    assert_eq!(catalog.access_key("bob").await.unwrap().unwrap().secret, "a sécret 123");
+    assert_eq!(allowed(&catalog, "GetObject new/k").await, ["ann@example.com", "of-root", "reader"]);
+    assert_eq!(allowed(&catalog, "PutObject new/k").await, ["ann@example.com", "bob", "of-root"]);
+    assert_eq!(allowed(&catalog, "DeleteObjectVersion new/k").await, ["of-root"]);
+    assert!(allowed(&catalog, "GetObject old/k").await.is_empty());
+    assert!(matches!(decide(&catalog, "bob", "AbortMultipartUpload new/k").await, Some(IdentityDecision::Denied(_))));
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_attempt_follows_the_source() {
+    let (catalog, mut tables) = (OneNode::default().catalog(), source());
+    let report = import(&catalog, "one", &tables).await;
+    let users = catalog.identities("root", IdentityKind::User).await.unwrap();
+    assert_eq!(import(&catalog, "one", &tables).await, report);
+    assert_eq!(catalog.identities("root", IdentityKind::User).await.unwrap(), users);
+
+    for (table, name) in [("users", "Bob"), ("svcaccts", "of-root"), ("policies", "keep")] {
+        tables[table].as_object_mut().unwrap().remove(name);
+    }
+    tables["users"]["off"] = json!({"secretKey": "another secret", "status": "enabled"});
+    tables["policies"]["put"] = tables["policies"]["all"].clone();
+    import(&catalog, "one", &tables).await;
+    assert_eq!(allowed(&catalog, "DeleteObject new/k").await, ["ann@example.com", "bob", "of-off", "off"]);
+    assert_eq!(catalog.access_key("off").await.unwrap().unwrap().secret, "another secret");
+}
+
+#[tokio::test(start_paused = true)]
+async fn existing_identities_are_neither_changed_nor_linked_to() {
+    let (catalog, mut tables) = (OneNode::default().catalog(), source());
+    import(&catalog, "one", &tables).await;
+    let user = json!({"secretKey": "another secret", "status": "enabled"});
+    tables["users"] = json!({"ann@example.com": user, "eve": user, "reader": user});
+    tables["user_mappings"] = json!({"eve": {"policy": "all"}});
+    tables["policies"]["all"] = tables["policies"]["put"].clone();
+    let report = import(&catalog, "two", &tables).await;
+    for item in ["user ann@example.com", "the key of user reader", "service account of-root", "group old", "policy keep"] {
+        assert!(skipped(&report.omissions).contains(&item), "{item}");
+    }
+    assert_eq!(allowed(&catalog, "GetObject new/k").await, ["ann@example.com", "of-root", "reader"]);
+    assert!(allowed(&catalog, "PutObject new/k").await.contains(&"eve".to_owned()));
+    assert_eq!(catalog.access_key("reader").await.unwrap().unwrap().secret, "secret123");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_user_whose_rights_depend_on_its_name_is_not_renamed() {
+    let (catalog, mut tables) = (OneNode::default().catalog(), source());
+    tables["policies"]["put"]["Statement"] = statement("Allow s3:* !new/${aws:username}/*");
+    assert!(skipped(&import(&catalog, "one", &tables).await.omissions).contains(&"user bob"));
+    assert!(catalog.access_key("bob").await.unwrap().is_none());
+}

@@ -1,0 +1,132 @@
+use super::with_request;
+use crate::policy::{Holder, Translation};
+use ringfort_policy::{Policy, Verdict};
+use serde_json::{Value, json};
+
+/// `EFFECT ACTION,… RESOURCE,…`; a `!` negates a list.
+pub(super) fn statement(written: &str) -> Value {
+    let words: Vec<_> = written.split(' ').collect();
+    let mut statement = json!({"Effect": words[0]});
+    for (element, list, prefix) in [("Action", words[1], ""), ("Resource", words[2], "arn:aws:s3:::")] {
+        let not = if list.starts_with('!') { "Not" } else { "" };
+        statement[format!("{not}{element}")] = list.trim_start_matches('!').split(',').map(|it| format!("{prefix}{it}")).collect();
+    }
+    statement
+}
+
+fn when(written: &str, operator: &str, key: &str, value: &str) -> Value {
+    let mut statement = statement(written);
+    statement["Condition"] = json!({operator: {key: [value]}});
+    statement
+}
+
+/// Each request begins with `+` if it is allowed, or `-`. A lone `Deny` limits `s3:*`. Returns the number of omissions.
+#[track_caller]
+fn check_as(holder: Holder, tested: Value, requests: &str) -> usize {
+    let mut statements = Vec::from_iter((tested["Effect"] == "Deny").then(|| statement("Allow s3:* *")));
+    statements.push(tested);
+    let mut omissions = Vec::new();
+    let text = Translation::new(&json!({"Statement": statements}), holder, "p", &mut omissions).document();
+    let policy = Policy::parse_of_identity(&text).unwrap();
+    assert!(policy.diagnostics.warnings.is_empty(), "{text}");
+    for request in requests.split(", ") {
+        let verdict = with_request(&request[1..], |request| policy.judge(request));
+        assert_eq!(matches!(verdict, Verdict::Allowed(..)), request.starts_with('+'), "{request}: {text}");
+    }
+    omissions.len()
+}
+
+#[track_caller]
+fn check(tested: Value, requests: &str) -> usize {
+    check_as(Holder::Identity, tested, requests)
+}
+
+#[test]
+fn actions_cover_the_requests_that_minio_checks_them_for() {
+    #[rustfmt::skip]
+    let cases = [
+        ("Deny s3:GetObject,s3:DeleteObject b/*", "-GetObjectVersion b/k, -DeleteObjectVersion b/k, +PutObject b/k"),
+        ("Deny s3:DeleteObjectVersion b/*", "-DeleteObjectVersion b/k, +DeleteObject b/k"),
+        ("Allow s3:DeleteObjectVersion,s3:GetObjectVersionTagging b/*", "-DeleteObjectVersion b/k, -GetObjectVersionTagging b/k"),
+        ("Deny s3:GetObjectVersion b/*", "-GetObject b/k"),
+        ("Allow s3:GetObjectVersion* b/*", "-GetObjectVersion b/k"),
+        ("Allow !s3:DeleteObject b/*", "-DeleteObjectVersion b/k, +GetObjectVersion b/k"),
+        ("Deny !s3:GetObject b/*", "+GetObjectVersion b/k, -PutObject b/k, -ListBucket b"),
+        ("Allow s3:PutObject* b/*", "+PutObjectTagging b/k, -PutObjectAcl b/k"),
+        ("Deny s3:PutBucketPolicy b", "-PutBucketAcl b, -PutObjectAcl b/k, -PutBucketWebsite b, +PutObject b/k"),
+        ("Allow s3:ListBucket b", "+ListBucketVersions b"),
+        ("Allow s3:PutObject b/*", "+PutObjectTagging b/k s3:ObjectCreationOperation=true, -PutObjectTagging b/k"),
+        ("Deny * b/*", "-GetObject other/k"),
+    ];
+    for (written, requests) in cases {
+        assert_eq!(check(statement(written), requests), 0, "{written}");
+    }
+    assert_eq!(check(json!({"Effect": "Allow", "Action": "admin:*"}), "-GetObject b/k"), 1);
+}
+
+#[test]
+fn resources_match_buckets_as_in_minio() {
+    #[rustfmt::skip]
+    let cases = [
+        ("Deny s3:ListBucket b/*", "-ListBucket b, +ListBucket bb"),
+        ("Allow s3:* b/*", "+ListBucket b, +GetObjectAcl b/k, -ListAllMyBuckets *"),
+        ("Allow s3:* b", "+ListBucket b, -GetObject b/k"),
+        ("Allow s3:* b/home/*", "+GetObject b/home/k, -ListBucket b, -PutObjectAcl b/home/k"),
+        ("Allow s3:* *-logs/*", "+ListBucket a-logs, -GetObject b/a-logs, -GetObjectAcl b/a-logs/k"),
+        ("Allow s3:* *-logs", "-ListBucket a-logs"),
+        ("Allow s3:* !b/*", "-DeleteBucket b, +DeleteBucket c"),
+        ("Deny s3:* !b/home/*", "-ListBucket b, +GetObject b/home/k"),
+        ("Deny s3:GetObject b/k", "-GetObject b/k/"),
+        ("Deny s3:GetObject b/${aws:userid}/*", "-GetObject b/ann/k aws:username=ann, +GetObject b/bob/k aws:username=ann"),
+    ];
+    for (written, requests) in cases {
+        assert_eq!(check(statement(written), requests), 0, "{written}");
+    }
+}
+
+#[test]
+fn conditions_treat_absent_keys_as_minio_does() {
+    #[rustfmt::skip]
+    let cases = [
+        ("Deny", "StringLike", "aws:Referer", "*", "-PutObject b/k"),
+        ("Deny", "StringEquals", "s3:versionid", "", "-GetObject b/k, +GetObjectVersion b/k s3:versionid=1"),
+        ("Allow", "StringNotEquals", "aws:Referer", "", "-PutObject b/k, +PutObject b/k aws:Referer=x"),
+        ("Allow", "Null", "aws:Referer", "true", "-PutObject b/k"),
+        ("Deny", "Null", "s3:prefix", "true", "-ListBucket b, +ListBucket b s3:prefix=a"),
+        ("Allow", "NumericNotEquals", "s3:max-keys", "5", "-ListBucket b, +ListBucket b s3:max-keys=6"),
+        ("Allow", "ForAllValues:StringNotEquals", "s3:prefix", "a", "-ListBucket b, +ListBucket b s3:prefix=c"),
+        ("Deny", "StringEquals", "aws:userid", "ann", "-GetObject b/k aws:username=ann, +GetObject b/k aws:username=bob"),
+        ("Deny", "NumericGreaterThan", "s3:signatureAge", "9", "-GetObject b/k s3:signatureAge=10, +GetObject b/k s3:signatureAge=1"),
+    ];
+    for (effect, operator, key, value, requests) in cases {
+        assert_eq!(check(when(&format!("{effect} s3:* *"), operator, key, value), requests), 0, "{key}");
+    }
+    let tags = when("Allow s3:PutObject *", "ForAnyValue:StringNotEquals", "s3:RequestObjectTagKeys", "a");
+    check(tags, "+PutObject b/k, -PutObject b/k s3:RequestObjectTagKeys=a s3:RequestObjectTagKeys=c");
+}
+
+#[test]
+fn what_has_no_translation_allows_less_and_is_named() {
+    let tagged = "+GetObject b/k s3:ExistingObjectTag/a=1, -DeleteObject b/k s3:ExistingObjectTag/a=1";
+    #[rustfmt::skip]
+    let cases = [
+        (when("Allow s3:* *", "StringNotEquals", "aws:groups", "guests"), "-GetObject b/k"),
+        (when("Deny s3:* b/*", "StringEquals", "aws:principaltype", "AssumedRole"), "-GetObject b/k, +GetObject c/k"),
+        (when("Allow s3:* *", "NumericLessThan", "s3:signatureAge", "9"), "-GetObject b/k s3:signatureAge=1"),
+        (when("Allow s3:* *", "StringEquals", "s3:ExistingObjectTag/a", "1"), tagged),
+        (when("Deny s3:PutObject b/*", "Resembles", "s3:prefix", "a"), "-GetObject c/k"),
+        (statement("Allow s3:* b/${jwt:sub}/*,c/*"), "-GetObject b/ann/k jwt:sub=ann, +GetObject c/k"),
+        (statement("Deny s3:* b/${aws:groups}/*"), "-GetObject b/staff/k, +GetObject c/k"),
+    ];
+    for (tested, requests) in cases {
+        assert_eq!(check(tested, requests), 1, "{requests}");
+    }
+}
+
+#[test]
+fn a_service_account_lists_versions_only_by_an_action_that_its_parent_has() {
+    let policy = json!({"Statement": statement("Allow s3:ListBucket b")});
+    let holder = Holder::ServiceAccount(Translation::new(&policy, Holder::Identity, "p", &mut Vec::new()).listings);
+    check_as(holder, statement("Allow s3:ListBucketVersions b"), "-ListBucketVersions b");
+    check_as(holder, statement("Allow s3:ListBucket b"), "+ListBucketVersions b");
+}
