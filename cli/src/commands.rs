@@ -22,6 +22,7 @@ mod policy;
 mod poller;
 mod quota;
 mod rate_limit;
+mod ready;
 mod rebuild;
 mod recover;
 mod reference;
@@ -34,6 +35,7 @@ mod verify;
 
 use crate::failure::Failure;
 use crate::logging;
+use crate::process::minio_variables::MinioVariables;
 use crate::process::{gateway, server};
 use clap::{CommandFactory, Parser, Subcommand};
 use std::process::ExitCode;
@@ -64,6 +66,8 @@ pub(crate) enum Command {
     Config(config::ConfigCommand),
     /// Show nodes, disks and replication
     Status(status::StatusArgs),
+    /// Exit with 0 if the process on this machine is ready for requests
+    Ready(ready::ReadyArgs),
     /// Show what is wrong with the cluster, and what to do
     Doctor(doctor::DoctorArgs),
     /// Show the background jobs of all processes, with their progress and last errors
@@ -132,6 +136,9 @@ pub(crate) enum Command {
 
 /// Runs a command to its end.
 pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
+    if matches!(command, Command::Node(_) | Command::Gateway(_)) {
+        MinioVariables::of_process().warn_of_unused();
+    }
     match command {
         Command::Server(args) => Box::pin(server::run(args)).await,
         Command::Node(command) => Box::pin(node::run(command)).await,
@@ -139,6 +146,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Cluster(command) => cluster::run(command).await,
         Command::Config(command) => config::run(command).await,
         Command::Status(args) => status::run(args).await,
+        Command::Ready(args) => ready::run(args).await,
         Command::Doctor(args) => doctor::run(args).await,
         Command::Jobs(args) => jobs::run(args).await,
         Command::Repair(args) => repair::run(args).await,

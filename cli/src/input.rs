@@ -3,4 +3,6 @@
 
 pub(crate) mod command_line;
 pub(crate) mod paths;
+pub(crate) mod ranges;
+pub(crate) mod stand_in;
 pub(crate) mod text;

@@ -24,7 +24,14 @@ use std::process::ExitCode;
 static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
-    let (words, variables) = (std::env::args_os().collect(), std::env::vars_os().collect());
+    let words = match input::stand_in::translate(std::env::args_os().collect()) {
+        Ok(words) => words,
+        Err(why) => {
+            anstream::eprintln!("ringfort: {why}");
+            return ExitCode::from(failure::USAGE);
+        }
+    };
+    let variables = std::env::vars_os().collect();
     let (cli, notes) = input::command_line::parse(&Cli::command(), words, &variables)
         .and_then(|(matches, notes)| Ok((Cli::from_arg_matches(&matches)?, notes)))
         .unwrap_or_else(|error| error.exit());

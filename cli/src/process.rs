@@ -14,6 +14,7 @@ pub(crate) mod kms;
 mod listen;
 pub(crate) mod member;
 pub(crate) mod metrics;
+pub(crate) mod minio_variables;
 pub(crate) mod node;
 mod oidc;
 mod recovery;

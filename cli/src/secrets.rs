@@ -120,14 +120,7 @@ pub(crate) fn read_secret(path: &Path) -> Result<String, Failure> {
 }
 
 fn check_access_key(name: &str, key: &str) -> Result<(), Failure> {
-    // `/` ends the access key in a credential scope.
-    let is_good = |c: u8| c.is_ascii_alphanumeric() || b"-_.".contains(&c);
-    if (3..=128).contains(&key.len()) && key.bytes().all(is_good) {
-        return Ok(());
-    }
-    Err(Failure::usage(format!(
-        "{name}: an access key must have 3 to 128 characters: A-Z, a-z, 0-9, `-`, `_` and `.`"
-    )))
+    ringfort_catalog::check_key_id(key).map_err(|why| Failure::usage(format!("{name}: {why}")))
 }
 
 fn check_secret_key(name: &str, key: &str) -> Result<(), Failure> {

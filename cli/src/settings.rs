@@ -5,7 +5,7 @@
 //! unknown key in a file is rejected: a setting that has no effect is worse than none.
 
 use crate::failure::Failure;
-use crate::input::{paths, text};
+use crate::input::{paths, ranges, text};
 use ringfort_control::token::without_tokens;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
@@ -170,13 +170,26 @@ pub(crate) fn read_folders<'de, D: Deserializer<'de>>(
     })
 }
 
-/// The folders of a list that was split at commas. If the whole text is a folder that exists, it is meant.
+/// One name or a list of them in a settings file.
+pub(crate) fn read_names<'de, D: Deserializer<'de>>(
+    deserializer: D,
+) -> Result<Vec<String>, D::Error> {
+    match Value::deserialize(deserializer)? {
+        Value::String(name) => Ok(vec![name]),
+        list => serde_json::from_value(list).map_err(serde::de::Error::custom),
+    }
+}
+
+/// The folders of a list that was split at commas, with ranges expanded. If the whole text is a folder that exists, it is meant.
 pub(crate) fn whole_folders(listed: &[PathBuf]) -> Vec<PathBuf> {
     let names: Vec<&OsStr> = listed.iter().map(|folder| folder.as_os_str()).collect();
     let whole = PathBuf::from(names.join(OsStr::new(",")));
     match listed.len() > 1 && crate::probe::one(&whole, Path::is_dir) == Some(true) {
         true => vec![whole],
-        false => listed.to_vec(),
+        false => listed
+            .iter()
+            .flat_map(|folder| ranges::expand(folder))
+            .collect(),
     }
 }
 

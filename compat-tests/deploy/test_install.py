@@ -169,6 +169,15 @@ def test_container(machine, next_release):
         client(machine, "get", keys)
 
 
+def test_container_with_minios_command(machine):
+    needs("crun")
+    machine.run(blocks("Containers")[0].splitlines()[0])
+    machine.run(f"docker run -d --name ringfort -v data:/export ringfort:{VERSION} minio server export --console-address :9001")
+    machine.wait_for("docker exec ringfort mc ready local", "a healthy container")
+    machine.run("docker exec ringfort /bin/sh -c 'curl -f http://localhost:9000/minio/health/live || exit 1'")
+    machine.run("docker exec ringfort ringfort status\ndocker cp ringfort:/export/root-key.json /tmp")
+
+
 def test_proxy_and_copies_off_site(machine):
     """A server with HAProxy in front, and a second one that gets copies."""
     needs("haproxy", "openssl", "rclone")

@@ -22,6 +22,10 @@ EPOCH = int(os.environ["SOURCE_DATE_EPOCH"])
 MACHINES = {"amd64": 62, "arm64": 183}
 PASSWD = f"root:x:0:0::/:/sbin/nologin\nringfort:x:{USER}:{USER}::/data:/sbin/nologin\n"
 GROUP = f"root:x:0:\nringfort:x:{USER}:\n"
+# What MinIO's compose files run: see cli/src/input/stand_in.rs.
+STAND_INS = ["bash", "curl", "docker-entrypoint.sh", "mc", "minio", "sh", "timeout"]
+# Where they mount volumes. A new volume gets the owner of the image's folder, or else root.
+MINIO_FOLDERS = ["export", "minio_data", "mnt/data", *(f"data{number}" for number in range(1, 17))]
 
 
 def add(archive, name, content=None, mode=0o644, owner=0):
@@ -34,6 +38,12 @@ def add(archive, name, content=None, mode=0o644, owner=0):
     else:
         entry.size = len(content)
         archive.addfile(entry, io.BytesIO(content))
+
+
+def link(archive: tarfile.TarFile, name: str, target: str) -> None:
+    entry = tarfile.TarInfo(name)
+    entry.mtime, entry.mode, entry.type, entry.linkname = EPOCH, 0o777, tarfile.SYMTYPE, target
+    archive.addfile(entry)
 
 
 def is_dynamic(binary):
@@ -65,6 +75,12 @@ def layer(binary):
         add(archive, "usr", mode=0o755)
         add(archive, "usr/bin", mode=0o755)
         add(archive, "usr/bin/ringfort", binary, mode=0o755)
+        link(archive, "bin", "usr/bin")
+        for name in STAND_INS:
+            link(archive, f"usr/bin/{name}", "ringfort")
+        add(archive, "mnt", mode=0o755)
+        for name in MINIO_FOLDERS:
+            add(archive, name, mode=0o700, owner=USER)
     return out.getvalue()
 
 

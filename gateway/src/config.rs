@@ -14,6 +14,8 @@ use std::time::Duration;
 pub struct GatewayConfig {
     /// The region that signatures must name, and that buckets are in.
     pub region: String,
+    /// Whether signatures and new buckets may name any other region, too.
+    pub allow_any_region: bool,
     /// Domains under which `<bucket>.<domain>` names a bucket. Empty: only path style.
     pub base_domains: Vec<String>,
     /// Whether it serves websites instead of S3. The domains above are then website domains.
@@ -68,6 +70,7 @@ impl Default for GatewayConfig {
     fn default() -> Self {
         Self {
             region: "us-east-1".to_owned(),
+            allow_any_region: false,
             base_domains: Vec::new(),
             is_website: false,
             allow_signature_v2: false,

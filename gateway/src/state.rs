@@ -36,6 +36,9 @@ impl Gateway {
         crate::metrics::describe();
         let id = coordinator.environment().random_id();
         let mut verifier = Verifier::new(config.region.clone());
+        if config.allow_any_region {
+            verifier = verifier.allowing_any_region();
+        }
         if config.allow_signature_v2 {
             verifier = verifier.allowing_version_2(config.base_domains.clone());
         }

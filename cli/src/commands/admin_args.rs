@@ -4,6 +4,7 @@ use crate::failure::Failure;
 use crate::input::text;
 use crate::process::admin_endpoint::AdminEndpoint;
 use crate::process::admin_token;
+use crate::process::server::DEFAULT_DATA;
 use crate::process::tls;
 use crate::secrets;
 use crate::settings::whole_folders;
@@ -14,8 +15,6 @@ use ringfort_tls::Trust;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-/// Where `ringfort server` keeps everything, if it was started here.
-const DEFAULT_DATA: &str = "ringfort-data";
 /// The default admin port of a server or a gateway.
 const DEFAULT_ENDPOINT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9001);
 

@@ -187,7 +187,8 @@ fn clean(arg: &Arg, written: &OsStr, warnings: &mut Vec<String>) -> Result<OsStr
     Ok(value.into())
 }
 
-fn boolean(text: &str) -> &str {
+/// `true` or `false` for their usual spellings; otherwise the text itself.
+pub(crate) fn boolean(text: &str) -> &str {
     match text.to_ascii_lowercase().as_str() {
         "true" | "t" | "yes" | "y" | "on" | "enabled" | "1" => "true",
         "false" | "f" | "no" | "n" | "off" | "disabled" | "0" => "false",

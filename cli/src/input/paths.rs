@@ -49,7 +49,8 @@ fn wins(written: &str, meant: &str, warnings: &mut Vec<String>) -> bool {
     wins
 }
 
-fn is_in_use(path: &str) -> bool {
+/// Whether the path holds data.
+pub(crate) fn is_in_use(path: &str) -> bool {
     let path = Path::new(path);
     match file::names_in(path) {
         // A start that was refused leaves only its lock.

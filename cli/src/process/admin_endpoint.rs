@@ -48,10 +48,15 @@ impl AdminEndpoint {
         })
     }
 
+    /// What the folder's process has last recorded.
+    pub(crate) fn recorded(data: &Path) -> Result<Option<Self>, Failure> {
+        folder::read_json(&data.join(FILE))
+    }
+
     /// The endpoint of the folder's process. `None` if it has recorded none, or if only `fallback` answers: the folder of a
     /// stopped process, or a copy, can still supply the token for another process.
     pub(crate) fn of_folder(data: &Path, fallback: SocketAddr) -> Option<Self> {
-        let recorded = folder::read_json::<Self>(&data.join(FILE))
+        let recorded = Self::recorded(data)
             .inspect_err(|error| tracing::debug!(%error, "using the default admin endpoint"))
             .ok()??;
         let answers = |address| TcpStream::connect_timeout(&address, CONNECT_TIMEOUT).is_ok();

@@ -25,6 +25,7 @@ impl GatewayFlags {
         let ownership = self.default_object_ownership.as_deref();
         Ok(GatewayConfig {
             region: self.region.as_ref().unwrap_or(&defaults.region).clone(),
+            allow_any_region: self.allow_any_region.unwrap_or_default(),
             base_domains: self.base_domain.clone(),
             allow_signature_v2: self.allow_signature_v2.unwrap_or_default(),
             allow_sse_c_over_http: self.allow_sse_c_over_http.unwrap_or_default(),

@@ -51,6 +51,11 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_REGION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
             #[serde(skip_serializing_if = "Option::is_none")]
             region: Option<String>,
+            /// Also accept signatures and new buckets that name another region
+            #[arg(long, env = "RINGFORT_ALLOW_ANY_REGION")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            allow_any_region: Option<bool>,
             /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable)
             #[arg(long, env = "RINGFORT_BASE_DOMAIN", value_delimiter = ',')]
             #[serde(skip_serializing_if = "Vec::is_empty")]

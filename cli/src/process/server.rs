@@ -8,6 +8,7 @@ mod folders;
 mod home;
 mod keys;
 mod manifest;
+mod minio;
 mod network;
 mod nodes;
 mod settings;
@@ -17,6 +18,7 @@ mod welcome;
 
 use crate::failure::Failure;
 use crate::folder::{self, RootKey};
+use crate::input::ranges;
 use crate::process::admin_api;
 use crate::process::admin_endpoint;
 use crate::process::admin_token;
@@ -27,12 +29,14 @@ use crate::process::join_tokens;
 use crate::process::kms;
 use crate::process::listen::{self, AdminListener, ReadinessCheck};
 use crate::process::metrics::{self, Metrics};
+use crate::process::minio_variables::MinioVariables;
 use crate::process::recovery::NodeRecovery;
 use crate::process::removed;
 use crate::process::s3::{S3Listeners, gateway_ready};
 use crate::process::storage::StorageSettings;
 use crate::process::tls::Tls;
 use crate::settings::{are_right, folder as settings_folder, layered, read_file, whole_folders};
+use first_bucket::FirstBucket;
 use home::Home;
 pub(crate) use home::{all_homes, for_commands as folder_for_commands};
 use keys::first_access_key;
@@ -42,7 +46,6 @@ use ringfort_admin_server::Recover;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::JobRunner;
-use ringfort_s3::names::BucketName;
 use ringfort_storage_node::assembly::{Assembly, Options};
 use ringfort_storage_node::node::Node;
 use ringfort_wire::environment::Environment;
@@ -59,16 +62,21 @@ use tokio::sync::watch;
 use tokio::time::timeout;
 use welcome::{Endpoint, StartupSummary, print_welcome};
 
+/// The data folder if none is given.
+pub(crate) const DEFAULT_DATA: &str = "ringfort-data";
 /// How long a start waits until the layout has the node's address.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(1);
 
 /// Runs until a signal.
 pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let is_check = flags.check;
-    let args = match &flags.config {
+    let minio = flags.minio.clone();
+    let mut args = match &flags.config {
         Some(path) => layered(&[&flags, &read_file(path)?])?,
         None => flags,
     };
+    let mut variables = MinioVariables::of_process();
+    let is_minio = minio.apply(&mut args, &mut variables)?;
     let storage = StorageSettings::from(&args);
     storage.check()?;
     let drain_options = storage.drain();
@@ -79,14 +87,18 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let tls = gateway_flags.tls()?;
     let mut folders = whole_folders(&args.data);
     if folders.is_empty() {
-        folders.push(PathBuf::from("ringfort-data"));
+        folders.push(PathBuf::from(DEFAULT_DATA));
     }
     for folder in &folders {
-        settings_folder(folder)?;
+        ranges::check(settings_folder(folder)?).map_err(Failure::usage)?;
     }
     let mut home = Home::find(&folders, is_check)?;
     let data = home.path().to_owned();
-    let bucket = args.bucket.as_deref().map(parse_bucket).transpose()?;
+    let buckets: Vec<_> = args
+        .bucket
+        .iter()
+        .map(|it| FirstBucket::parse(it))
+        .collect::<Result<_, _>>()?;
     let listen = args
         .listen
         .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9000)));
@@ -103,7 +115,11 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         if manifest::check(home.folders(), &args)? && data == folders[0] {
             store::check(&folders, &args)?;
         }
-        keys::check(&data)?;
+        keys::check(
+            &data,
+            keys::given(&data, &mut variables, is_minio)?.as_ref(),
+        )?;
+        variables.warn_of_unused();
         admin_token::check(&data)?;
         return Ok(are_right());
     }
@@ -117,7 +133,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let made = manifest::load_or_create(home.folders(), &args, &environment)?;
     // With an external master key, secrets from the environment stay off the disks.
     let is_external = config.kms.is_external();
-    let key = first_access_key(&data, is_external, &environment)?;
+    let given = keys::given(&data, &mut variables, is_minio)?;
+    variables.warn_of_unused();
+    let key = first_access_key(&data, given, is_external, &environment)?;
     let admin_token = match admin_token::chosen_for_new_folder(&data)? {
         Some(given) if is_external => given,
         _ => admin_token::read_or_create(&data, &environment)?,
@@ -137,6 +155,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     .await?;
     let admin_listener = listen::bind("--admin-listen", admin_listen).await?;
     admin_endpoint::record(&data, &admin_listener, tls.as_ref());
+    if is_minio {
+        minio::record_folders(&folders);
+    }
     admin.advertise(&s3);
     let endpoint = Endpoint::new(
         s3.address(),
@@ -306,9 +327,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         }
     }
     prepared.send_replace(true);
-    if let Some(bucket) = bucket {
+    if !buckets.is_empty() {
         tokio::select! {
-            () = first_bucket::create(&gateway, bucket, &all_stops) => {}
+            () = first_bucket::create(&gateway, buckets, &all_stops) => {}
             name = signals.next() => {
                 tracing::info!(signal = name, "stopped while starting");
                 return Ok(ExitCode::SUCCESS);
@@ -348,11 +369,6 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     let code = drain(signals, drain_options, finish).await;
     drop(lock);
     Ok(code)
-}
-
-fn parse_bucket(name: &str) -> Result<BucketName, Failure> {
-    BucketName::parse(name)
-        .map_err(|_| Failure::usage(format!("--bucket {name}: S3 does not allow this name")))
 }
 
 /// The same, once the first key is made and S3 is served.

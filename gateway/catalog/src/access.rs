@@ -4,12 +4,12 @@
 use super::Catalog;
 use super::bucket_register::{raising, register_name};
 use super::buckets::{Bucket, CreateOutcome};
-use super::sharing::Sharing;
-use ringfort_s3::names::BucketName;
 use super::error::CatalogError;
 use super::identities::{Identity, bindings};
 use super::record::{BucketRecord, RecordError};
+use super::sharing::Sharing;
 use ringfort_policy::Policy;
+use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
 
 /// The policy of a bucket.
@@ -59,11 +59,23 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::create_bucket`]; `Invalid` if the cluster's feature level is too low.
-    pub async fn create_bucket_with_policy(&self, name: &BucketName, owner: &str, sharing: &Sharing, policy: Option<&BucketPolicy>) -> Result<CreateOutcome, CatalogError> {
+    pub async fn create_bucket_with_policy(
+        &self,
+        name: &BucketName,
+        owner: &str,
+        sharing: &Sharing,
+        policy: Option<&BucketPolicy>,
+    ) -> Result<CreateOutcome, CatalogError> {
         if policy.is_some() && !self.supports(ExtensionTag::BUCKET_POLICY) {
-            return Err(CatalogError::Invalid("bucket policies need a higher feature level: see `ringfort layout apply --level`".to_owned()));
+            return Err(CatalogError::Invalid(
+                "bucket policies need a higher feature level: see `ringfort layout apply --level`"
+                    .to_owned(),
+            ));
         }
-        self.insert_bucket(name, owner, |record| record.with_sharing(sharing).with_policy(policy)).await
+        self.insert_bucket(name, owner, |record| {
+            record.with_sharing(sharing).with_policy(policy)
+        })
+        .await
     }
 
     /// Replaces a bucket's policy with one that has already been validated; `None` removes it.

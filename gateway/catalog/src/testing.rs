@@ -22,8 +22,8 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{CallError, NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptReply, After, DiskUsage, FetchKeysReply, KeyringEntry, ListEntry, ListReply, ListRequest,
-    ObjectSummary, PingReply, PrepareReply, RaiseReply, ReadReply, Request, Response, StoreKeysReply, Usage,
-    UsageReply, UsageRequest,
+    ObjectSummary, PingReply, PrepareReply, RaiseReply, ReadReply, Request, Response,
+    StoreKeysReply, Usage, UsageReply, UsageRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Lane, Transport};
 use std::collections::BTreeMap;
@@ -205,7 +205,9 @@ impl OneNode {
                 is_durable: true,
                 shares_device: false,
             })),
-            Request::Raise(request) => plain(Response::Raise(RaiseReply { refusals: request.shards.iter().map(|_| None).collect() })),
+            Request::Raise(request) => plain(Response::Raise(RaiseReply {
+                refusals: request.shards.iter().map(|_| None).collect(),
+            })),
             Request::Usage(request) => plain(Response::Usage(usage(&request))),
             Request::Ping(_) => plain(Response::Ping(PingReply {
                 clock_ms: now_ms,

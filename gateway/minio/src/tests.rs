@@ -17,15 +17,26 @@ use zip::write::SimpleFileOptions;
 fn pack(files: &[(String, String)]) -> Vec<u8> {
     let mut archive = zip::ZipWriter::new(Cursor::new(Vec::new()));
     for (name, content) in files {
-        archive.start_file(name.as_str(), SimpleFileOptions::default()).unwrap();
+        archive
+            .start_file(name.as_str(), SimpleFileOptions::default())
+            .unwrap();
         archive.write_all(content.as_bytes()).unwrap();
     }
     archive.finish().unwrap().into_inner()
 }
 
 fn iam_files(folder: &str, tables: &Value) -> Vec<(String, String)> {
-    let names = ["policies", "users", "groups", "svcaccts", "user_mappings", "group_mappings"];
-    names.map(|name| (format!("{folder}{name}.json"), tables[name].to_string())).to_vec()
+    let names = [
+        "policies",
+        "users",
+        "groups",
+        "svcaccts",
+        "user_mappings",
+        "group_mappings",
+    ];
+    names
+        .map(|name| (format!("{folder}{name}.json"), tables[name].to_string()))
+        .to_vec()
 }
 
 /// Decides a request that is written as `ACTION RESOURCE KEY=VALUE…`.
@@ -35,17 +46,35 @@ fn with_request<T>(written: &str, decide: impl FnOnce(&Request<'_>) -> T) -> T {
     for (key, value) in words.iter().filter_map(|word| word.split_once('=')) {
         context.add(key, value);
     }
-    let (action, resource) = (format!("s3:{}", words[0]), format!("arn:aws:s3:::{}", words[1]));
-    decide(&Request { caller: None, action: &action, resource: &resource, context: &context })
+    let (action, resource) = (
+        format!("s3:{}", words[0]),
+        format!("arn:aws:s3:::{}", words[1]),
+    );
+    decide(&Request {
+        caller: None,
+        action: &action,
+        resource: &resource,
+        context: &context,
+    })
 }
 
 /// The bucket as it is now; created if it is missing.
 async fn bucket(catalog: &Catalog, name: &str) -> Arc<Bucket> {
-    let (name, sharing) = (BucketName::parse(name).unwrap(), Sharing::new(Default::default(), "root"));
-    catalog.create_bucket_with_policy(&name, "root", &sharing, None).await.unwrap();
+    let (name, sharing) = (
+        BucketName::parse(name).unwrap(),
+        Sharing::new(Default::default(), "root"),
+    );
+    catalog
+        .create_bucket_with_policy(&name, "root", &sharing, None)
+        .await
+        .unwrap();
     catalog.bucket_fresh(&name).await.unwrap().unwrap()
 }
 
 fn skipped(omissions: &[Omission]) -> Vec<&str> {
-    omissions.iter().filter(|it| !it.is_note).map(|it| it.item.as_str()).collect()
+    omissions
+        .iter()
+        .filter(|it| !it.is_note)
+        .map(|it| it.item.as_str())
+        .collect()
 }

@@ -92,7 +92,9 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
             Some(host) => host.explain(error),
             None => error,
         })?;
-    check_location(asked.location.as_deref(), region)?;
+    if !request.gateway.config().allow_any_region {
+        check_location(asked.location.as_deref(), region)?;
+    }
     request.require_tags(&asked.bucket_tags)?;
     let catalog = request.gateway.catalog();
     let sharing = request.new_sharing().await?;

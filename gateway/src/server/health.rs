@@ -1,29 +1,54 @@
-//! `/health/live` and `/health/ready`, for load balancers: answered without credentials, before routing.
+//! `/health/live`, `/health/ready` and MinIO's `/minio/health/…`, for load balancers: answered without credentials, before routing.
 //!
 //! Ready means: this gateway can serve as much as any other, and no shutdown has begun.
 
+use super::browser::named_bucket;
 use crate::exchange::ResponseBody;
 use crate::state::Gateway;
-use http::{HeaderMap, Method, StatusCode};
+use http::request::Parts;
+use http::{Method, StatusCode};
 
 /// The answer to a health check; `None` for all other requests, including website visits. A request with credentials or a query
-/// is an S3 request: a bucket may be called `health`.
-pub(super) fn health(
-    gateway: &Gateway,
-    method: &Method,
-    uri: &http::Uri,
-    headers: &HeaderMap,
-) -> Option<(StatusCode, ResponseBody)> {
-    if ![Method::GET, Method::HEAD].contains(method)
-        || uri.query().is_some()
+/// is an S3 request: a bucket may be called `health` or `minio`.
+pub(super) fn health(gateway: &Gateway, parts: &Parts) -> Option<(StatusCode, ResponseBody)> {
+    if ![Method::GET, Method::HEAD].contains(&parts.method)
         || gateway.config().is_website
-        || headers.contains_key(http::header::AUTHORIZATION)
+        || parts.headers.contains_key(http::header::AUTHORIZATION)
     {
         return None;
     }
-    match uri.path() {
-        "/health/live" => Some((StatusCode::OK, text("alive"))),
-        "/health/ready" => Some(ready(gateway)),
+    match (parts.uri.path(), parts.uri.query()) {
+        ("/health/live", None) => Some((StatusCode::OK, text("alive"))),
+        ("/health/ready", None) => Some(ready(gateway)),
+        (path, _) => minio_health(gateway, parts, path.strip_prefix("/minio/health/")?),
+    }
+}
+
+fn minio_health(
+    gateway: &Gateway,
+    parts: &Parts,
+    check: &str,
+) -> Option<(StatusCode, ResponseBody)> {
+    // On a bucket's own host, the whole path is a key.
+    if matches!(named_bucket(parts, gateway), Ok(Some(bucket)) if bucket.as_str() != "minio") {
+        return None;
+    }
+    match (check, parts.uri.query().unwrap_or_default()) {
+        ("live", "") => Some((StatusCode::OK, text("alive"))),
+        ("ready", "") => Some(ready(gateway)),
+        ("cluster" | "cluster/read", "" | "maintenance=false") => {
+            let readiness = gateway.coordinator().readiness();
+            Some(if readiness.is_ready {
+                ready(gateway)
+            } else {
+                (StatusCode::SERVICE_UNAVAILABLE, text(&readiness.reason))
+            })
+        }
+        // A 200 would promise that this machine can stop without an outage.
+        ("cluster" | "cluster/read", "maintenance=true") => Some((
+            StatusCode::PRECONDITION_FAILED,
+            text("check `ringfort status` before you stop a node"),
+        )),
         _ => None,
     }
 }

@@ -13,6 +13,7 @@ mod interim;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod keep_alive_tests;
+mod minio;
 mod outgoing;
 mod query;
 mod request;

@@ -9,7 +9,7 @@ use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::health::health;
 use super::outgoing::{OutgoingBody, RequestGuards};
-use super::{query, website};
+use super::{minio, query, website};
 use crate::exchange::{BodyProgress, RequestBody, Response, ResponseBody, catch_panic};
 use crate::metrics::{self, InFlight};
 use crate::ops;
@@ -121,8 +121,7 @@ async fn respond(
     let handled = if is_refusal(&parts, &connection) {
         audit.operation = "Refused";
         Err(connection.take_refusal())
-    } else if let Some((status, body)) = health(&gateway, &parts.method, &parts.uri, &parts.headers)
-    {
+    } else if let Some((status, body)) = health(&gateway, &parts) {
         audit.operation = "Health";
         Ok(plain(status, body))
     } else if let Some(error) = odd_origin {
@@ -233,6 +232,10 @@ async fn handle(
     }
     if gateway.config().is_website {
         return Ok(Box::pin(website::visit(gateway, permit, parts, audit)).await);
+    }
+    if let Some(answer) = minio::refuse_admin_call(&parts) {
+        audit.code = ErrorCode::NotImplemented.as_str();
+        return Ok(answer);
     }
     if let Some(service) = query::service_of(&parts, &gateway.config().base_domains) {
         // Boxed: this future holds all the state of a query API call.

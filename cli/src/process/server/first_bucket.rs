@@ -1,31 +1,75 @@
-//! The bucket of `--bucket`: created before S3 opens, or as soon as there is a quorum.
+//! The buckets of `--bucket`: created before S3 opens, or as soon as there is a quorum.
 
+use crate::failure::Failure;
 use crate::process::first_key::ROOT_ACCOUNT;
-use ringfort_catalog::{CreateOutcome, Sharing};
+use ringfort_catalog::{BucketPolicy, CreateOutcome, Sharing};
 use ringfort_gateway::Gateway;
+use ringfort_policy::Policy;
 use ringfort_s3::names::BucketName;
-use ringfort_types::labels::Tags;
+use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{sleep, timeout};
 
-/// How long a start waits for it. After a crash, disks refuse new ballots for a moment.
+/// How long a start waits for them. After a crash, disks refuse new ballots for a moment.
 const CREATED_WITHIN: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
-/// Returns when the bucket exists, or when that takes long: then it continues in the background until `stops` turns true.
+/// A bucket to create.
+pub(super) struct FirstBucket {
+    name: BucketName,
+    policy: Option<BucketPolicy>,
+}
+
+impl FirstBucket {
+    /// Reads `NAME`, or `NAME:ACCESS` with a word of `mc anonymous set`.
+    pub(super) fn parse(written: &str) -> Result<Self, Failure> {
+        const READ: &[&str] = &["s3:GetObject", "s3:ListBucket"];
+        const WRITE: &[&str] = &["s3:PutObject", "s3:DeleteObject"];
+        let refusal = |why: &str| Failure::usage(format!("--bucket {written}: {why}"));
+        let (name, access) = written.split_once(':').unwrap_or((written, "none"));
+        let name = BucketName::parse(name).map_err(|_| refusal("S3 does not allow this name"))?;
+        let mut actions = match access {
+            "none" | "private" => return Ok(Self { name, policy: None }),
+            "download" => READ.to_vec(),
+            "upload" => WRITE.to_vec(),
+            "public" => [READ, WRITE].concat(),
+            _ => {
+                return Err(refusal(
+                    "after the colon, write none, download, upload or public",
+                ));
+            }
+        };
+        actions.push("s3:GetBucketLocation");
+        let statement = json!({"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": [name.arn(), name.arn() + "/*"]});
+        let text = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+        let rules = Policy::parse(&text, name.as_str()).map_err(Failure::failed)?;
+        Ok(Self {
+            name,
+            policy: Some(BucketPolicy { text, rules }),
+        })
+    }
+}
+
+/// Returns when the buckets exist, or when that takes long: then it continues in the background until `stops` turns true.
 pub(super) async fn create(
     gateway: &Arc<Gateway>,
-    name: BucketName,
+    buckets: Vec<FirstBucket>,
     stops: &watch::Receiver<bool>,
 ) {
     let (gateway, mut stops) = (Arc::clone(gateway), stops.clone());
-    let bucket = name.as_str().to_owned();
+    let bucket = buckets
+        .iter()
+        .map(|it| it.name.as_str())
+        .collect::<Vec<_>>()
+        .join(",");
     let mut creating = tokio::spawn(async move {
-        tokio::select! {
-            () = create_once_possible(&gateway, &name) => {}
-            _ = stops.wait_for(|ends| *ends) => {}
+        for bucket in &buckets {
+            tokio::select! {
+                () = create_once_possible(&gateway, bucket) => {}
+                _ = stops.wait_for(|ends| *ends) => return,
+            }
         }
     });
     match timeout(CREATED_WITHIN, &mut creating).await {
@@ -38,7 +82,7 @@ pub(super) async fn create(
     }
 }
 
-async fn create_once_possible(gateway: &Gateway, name: &BucketName) {
+async fn create_once_possible(gateway: &Gateway, FirstBucket { name, policy }: &FirstBucket) {
     let ownership = gateway.config().default_object_ownership;
     let sharing = Sharing::new(ownership, ROOT_ACCOUNT);
     let bucket = name.as_str();
@@ -46,7 +90,7 @@ async fn create_once_possible(gateway: &Gateway, name: &BucketName) {
     loop {
         let catalog = gateway.catalog();
         match catalog
-            .create_bucket(name, ROOT_ACCOUNT, &Tags::new(), None, &sharing)
+            .create_bucket_with_policy(name, ROOT_ACCOUNT, &sharing, policy.as_ref())
             .await
         {
             Ok(CreateOutcome::New(_)) => {

@@ -193,10 +193,14 @@ pub(crate) fn for_commands(named: &[PathBuf]) -> Option<PathBuf> {
         let mut places = [folder.to_owned(), folder.join(FOLDER)].into_iter();
         places.find(|it| remembered_path(it).exists() || folder::admin_token_path(it).exists())
     };
-    let found = named
-        .iter()
-        .find_map(|it| probe::one(it, own_or_copy).flatten());
-    found.or_else(|| named.first().cloned())
+    let find = |folders: &[PathBuf]| {
+        folders
+            .iter()
+            .find_map(|it| probe::one(it, own_or_copy).flatten())
+    };
+    find(named)
+        .or_else(|| find(&probe::one(named.first()?, super::minio::recorded_folders)?))
+        .or_else(|| named.first().cloned())
 }
 
 /// All folders from which the server of these `--data` folders may run, the first one first. Those that are away are returned

@@ -4,18 +4,61 @@ use crate::failure::Failure;
 use crate::folder::{self, RootKey};
 use crate::input::text::unquote;
 use crate::process::first_key;
+use crate::process::minio_variables::MinioVariables;
 use crate::secrets::{self, GivenKeys};
 use ringfort_wire::environment::Environment;
 use std::path::Path;
+
+/// The key that the environment gives: in Ringfort's variables, else in MinIO's, else in those of AWS.
+///
+/// Unless the command line `is_minio`'s, an existing store ignores another key in MinIO's variables, which may be meant for a MinIO.
+pub(super) fn given(
+    data: &Path,
+    variables: &mut MinioVariables,
+    is_minio: bool,
+) -> Result<Option<GivenKeys>, Failure> {
+    let other = secrets::root_keys(&secrets::environment)?;
+    if other.as_ref().is_some_and(|keys| keys.is_ours) {
+        return Ok(other);
+    }
+    let mut remaining = variables.clone();
+    let of_minio = remaining.take_root_key();
+    let kept = folder::root_key(data)?;
+    let is_kept = |given: &GivenKeys| {
+        kept.as_ref()
+            .is_none_or(|it| it.access_key == given.access_key && it.secret_key == given.secret_key)
+    };
+    let is_new = kept.is_none() && !first_key::is_made(data)?;
+    match of_minio {
+        Ok(Some(given)) if is_kept(&given) => {
+            *variables = remaining;
+            Ok(Some(given))
+        }
+        Ok(Some(_)) if is_minio => Err(Failure::usage(
+            "MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are not the first access key of this folder: unset them, and change keys with \
+             `ringfort key`",
+        )),
+        Err(failure) if is_minio || is_new => Err(failure),
+        _ => {
+            if is_minio && is_new && other.is_none() {
+                tracing::warn!(
+                    "there is no default key minioadmin, so one is generated: to choose it, start an empty folder with MINIO_ROOT_USER \
+                     and MINIO_ROOT_PASSWORD"
+                );
+            }
+            Ok(other)
+        }
+    }
+}
 
 /// The first access key: from the folder, else from the environment, else drawn. It is stored in the folder, unless it
 /// was given and the master key `is_external`. `None` if the operator has taken the file away.
 pub(super) fn first_access_key(
     data: &Path,
+    given: Option<GivenKeys>,
     is_external: bool,
     environment: &Environment,
 ) -> Result<Option<RootKey>, Failure> {
-    let given = secrets::root_keys(&secrets::environment)?;
     if let Some(kept) = folder::root_key(data)? {
         agree(&kept, given.as_ref())?;
         return Ok(Some(kept));
@@ -34,10 +77,9 @@ pub(super) fn first_access_key(
 }
 
 /// Whether the keys of the environment are ones that a start would take.
-pub(super) fn check(data: &Path) -> Result<(), Failure> {
-    let given = secrets::root_keys(&secrets::environment)?;
+pub(super) fn check(data: &Path, given: Option<&GivenKeys>) -> Result<(), Failure> {
     let kept = folder::root_key(data)?;
-    kept.map_or(Ok(()), |kept| agree(&kept, given.as_ref()))
+    kept.map_or(Ok(()), |kept| agree(&kept, given))
 }
 
 /// Keys given again must be those of the first start: silently accepting others would lock somebody out, or in.

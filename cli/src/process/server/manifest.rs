@@ -141,8 +141,8 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<FolderState, Failure> 
     // A user who swaps the image and keeps the volume would otherwise get an empty store, and think the objects are lost.
     if let Some(folder) = folders.iter().find(|it| it.join(".minio.sys").exists()) {
         return Err(Failure::usage(format!(
-            "{} contains MinIO's data, which Ringfort cannot read: choose another --data folder, then copy the objects with an S3 \
-             client such as rclone",
+            "{} contains MinIO's data, which Ringfort cannot read: choose another --data folder, then copy everything from the \
+             running MinIO with `ringfort import`",
             folder.display()
         )));
     }

@@ -1,8 +1,9 @@
 //! How the all-in-one server is run.
 
+use super::minio::MinioArgs;
 use crate::process::gateway_settings::with_gateway_settings;
 use crate::process::storage::with_storage_settings;
-use crate::settings::{listen_at, read_folders, read_listen_at};
+use crate::settings::{listen_at, read_folders, read_listen_at, read_names};
 use clap::Args;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -53,8 +54,13 @@ with_gateway_settings! { with_storage_settings! {
         /// Number of partitions; fixed at the first start [default: 256]
         #[arg(long, env = "RINGFORT_PARTITIONS")]
         pub(super) partitions: Option<u32>,
-        /// A bucket to create, if it does not exist
-        #[arg(long, env = "RINGFORT_BUCKET")]
-        pub(super) bucket: Option<String>,
+        /// A bucket to create, if it does not exist (repeatable). NAME:download, NAME:upload and NAME:public let everybody
+        /// read, write or do both
+        #[arg(long, env = "RINGFORT_BUCKET", value_delimiter = ',')]
+        #[serde(deserialize_with = "read_names")]
+        pub(super) bucket: Vec<String>,
+        #[command(flatten)]
+        #[serde(skip)]
+        pub(super) minio: MinioArgs,
     }
 }}

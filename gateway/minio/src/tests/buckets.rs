@@ -8,10 +8,19 @@ use ringfort_s3::versioning::Versioning;
 use serde_json::json;
 use std::sync::Arc;
 
-async fn import(catalog: &Catalog, dialect: Dialect, documents: &[(&str, &str)]) -> (BucketPlan, Arc<Bucket>) {
-    let documents = documents.iter().map(|(name, text)| ((*name).to_owned(), text.as_bytes().to_vec())).collect();
+async fn import(
+    catalog: &Catalog,
+    dialect: Dialect,
+    documents: &[(&str, &str)],
+) -> (BucketPlan, Arc<Bucket>) {
+    let documents = documents
+        .iter()
+        .map(|(name, text)| ((*name).to_owned(), text.as_bytes().to_vec()))
+        .collect();
     let before = bucket(catalog, "one").await;
-    let plan = BucketPlan::new(catalog, &before.name, "root", dialect, &documents).await.unwrap();
+    let plan = BucketPlan::new(catalog, &before.name, "root", dialect, &documents)
+        .await
+        .unwrap();
     plan.finish(catalog, &before).await.unwrap();
     (plan, bucket(catalog, "one").await)
 }
@@ -27,30 +36,89 @@ fn policy(statements: &[(&str, &str)]) -> String {
 
 #[tokio::test(start_paused = true)]
 async fn minios_bucket_policy_applies_to_anonymous_requests_only() {
-    let text = policy(&[("*", "Allow s3:* one/*"), ("*", "Deny s3:GetObject,s3:ListBucket one/secret*"), ("ann", "Allow s3:* one")]);
-    let (_, bucket) = import(&OneNode::default().catalog(), Dialect::Minio, &[("policy", &text)]).await;
-    let judge = |request| with_request(request, |request| bucket.policy.as_ref().unwrap().rules.judge(request));
-    assert!(matches!(judge("GetObject one/k aws:PrincipalType=Anonymous"), Verdict::Allowed(..)));
-    assert!(matches!(judge("GetObjectVersion one/secret aws:PrincipalType=Anonymous"), Verdict::Denied(_)));
-    assert_eq!(judge("ListBucket one aws:PrincipalType=Anonymous"), Verdict::Silent);
-    assert_eq!(judge("GetObject one/k aws:PrincipalType=User"), Verdict::Silent);
+    let text = policy(&[
+        ("*", "Allow s3:* one/*"),
+        ("*", "Deny s3:GetObject,s3:ListBucket one/secret*"),
+        ("ann", "Allow s3:* one"),
+    ]);
+    let (_, bucket) = import(
+        &OneNode::default().catalog(),
+        Dialect::Minio,
+        &[("policy", &text)],
+    )
+    .await;
+    let judge = |request| {
+        with_request(request, |request| {
+            bucket.policy.as_ref().unwrap().rules.judge(request)
+        })
+    };
+    assert!(matches!(
+        judge("GetObject one/k aws:PrincipalType=Anonymous"),
+        Verdict::Allowed(..)
+    ));
+    assert!(matches!(
+        judge("GetObjectVersion one/secret aws:PrincipalType=Anonymous"),
+        Verdict::Denied(_)
+    ));
+    assert_eq!(
+        judge("ListBucket one aws:PrincipalType=Anonymous"),
+        Verdict::Silent
+    );
+    assert_eq!(
+        judge("GetObject one/k aws:PrincipalType=User"),
+        Verdict::Silent
+    );
 }
 
 #[tokio::test(start_paused = true)]
 async fn grants_to_the_sources_identities_stay_behind() {
-    let (catalog, public) = (OneNode::default().catalog(), ("*", "Allow s3:GetObject one/*"));
-    for (other, kept) in [(public, 2), (("123456789012", "Allow s3:* one/*"), 1), (("123456789012", "Deny s3:* one/*"), 0)] {
-        let (plan, bucket) = import(&catalog, Dialect::S3, &[("policy", &policy(&[public, other]))]).await;
-        assert_eq!(bucket.policy.as_ref().map_or(0, |it| it.rules.statements.len()), kept);
+    let (catalog, public) = (
+        OneNode::default().catalog(),
+        ("*", "Allow s3:GetObject one/*"),
+    );
+    for (other, kept) in [
+        (public, 2),
+        (("123456789012", "Allow s3:* one/*"), 1),
+        (("123456789012", "Deny s3:* one/*"), 0),
+    ] {
+        let (plan, bucket) = import(
+            &catalog,
+            Dialect::S3,
+            &[("policy", &policy(&[public, other]))],
+        )
+        .await;
+        assert_eq!(
+            bucket
+                .policy
+                .as_ref()
+                .map_or(0, |it| it.rules.statements.len()),
+            kept
+        );
         assert_eq!(plan.omissions.len(), 2 - kept);
     }
-    let grants = ["<ID>me</ID>", "<ID>you</ID>", "<URI>http://acs.amazonaws.com/groups/global/AllUsers</URI>"]
-        .map(|grantee| format!("<Grant><Grantee>{grantee}</Grantee><Permission>READ</Permission></Grant>"))
-        .concat();
-    let acl = format!("<AccessControlPolicy><Owner><ID>me</ID></Owner><AccessControlList>{grants}</AccessControlList></AccessControlPolicy>");
+    let grants = [
+        "<ID>me</ID>",
+        "<ID>you</ID>",
+        "<URI>http://acs.amazonaws.com/groups/global/AllUsers</URI>",
+    ]
+    .map(|grantee| {
+        format!("<Grant><Grantee>{grantee}</Grantee><Permission>READ</Permission></Grant>")
+    })
+    .concat();
+    let acl = format!(
+        "<AccessControlPolicy><Owner><ID>me</ID></Owner><AccessControlList>{grants}</AccessControlList></AccessControlPolicy>"
+    );
     let (plan, bucket) = import(&catalog, Dialect::S3, &[("acl", &acl)]).await;
-    assert_eq!((plan.omissions.len(), bucket.sharing.list.grants().len()), (1, 2));
-    let (_, bucket) = import(&catalog, Dialect::S3, &[("acl", &acl), ("publicAccessBlock", "<cut")]).await;
+    assert_eq!(
+        (plan.omissions.len(), bucket.sharing.list.grants().len()),
+        (1, 2)
+    );
+    let (_, bucket) = import(
+        &catalog,
+        Dialect::S3,
+        &[("acl", &acl), ("publicAccessBlock", "<cut")],
+    )
+    .await;
     assert!(!bucket.sharing.list.is_public());
 }
 
@@ -65,13 +133,35 @@ async fn a_lifecycle_rule_never_loses_part_of_its_filter() {
         "<ID>tier</ID><Transition><Days>1</Days><StorageClass>WARM</StorageClass></Transition>".to_owned(),
         "<NoncurrentVersionExpiration><NewerNoncurrentVersions>2</NewerNoncurrentVersions></NoncurrentVersionExpiration>".to_owned(),
     ];
-    let rules = rules.map(|rule| format!("<Rule><Status>Enabled</Status>{rule}</Rule>")).concat();
-    let text = format!("<LifecycleConfiguration>{rules}<ExpiryUpdatedAt>2025</ExpiryUpdatedAt></LifecycleConfiguration>");
-    let (plan, bucket) = import(&OneNode::default().catalog(), Dialect::Minio, &[("lifecycle", &text)]).await;
+    let rules = rules
+        .map(|rule| format!("<Rule><Status>Enabled</Status>{rule}</Rule>"))
+        .concat();
+    let text = format!(
+        "<LifecycleConfiguration>{rules}<ExpiryUpdatedAt>2025</ExpiryUpdatedAt></LifecycleConfiguration>"
+    );
+    let (plan, bucket) = import(
+        &OneNode::default().catalog(),
+        Dialect::Minio,
+        &[("lifecycle", &text)],
+    )
+    .await;
     let rules = bucket.lifecycle.as_ref().unwrap().rules.iter();
-    let kept: Vec<_> = rules.map(|rule| (rule.id.as_str(), rule.filter.prefix.as_deref())).collect();
-    assert_eq!(kept, [("and", Some(" a&")), ("both", Some("b")), ("all", None), ("imported-6", None)]);
-    assert_eq!(skipped(&plan.omissions), ["unknown", "all", "tier"].map(|id| format!("bucket one: lifecycle rule {id}")));
+    let kept: Vec<_> = rules
+        .map(|rule| (rule.id.as_str(), rule.filter.prefix.as_deref()))
+        .collect();
+    assert_eq!(
+        kept,
+        [
+            ("and", Some(" a&")),
+            ("both", Some("b")),
+            ("all", None),
+            ("imported-6", None)
+        ]
+    );
+    assert_eq!(
+        skipped(&plan.omissions),
+        ["unknown", "all", "tier"].map(|id| format!("bucket one: lifecycle rule {id}"))
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -83,16 +173,31 @@ async fn defaults_for_new_objects_are_off_while_objects_are_copied() {
     let documents = [
         ("object-lock", lock),
         ("encryption", encryption),
-        ("versioning", "<VersioningConfiguration><Status>Enabled</Status><ExcludeFolders>true</ExcludeFolders></VersioningConfiguration>"),
-        ("replication", "<ReplicationConfiguration><Rule></Rule></ReplicationConfiguration>"),
+        (
+            "versioning",
+            "<VersioningConfiguration><Status>Enabled</Status><ExcludeFolders>true</ExcludeFolders></VersioningConfiguration>",
+        ),
+        (
+            "replication",
+            "<ReplicationConfiguration><Rule></Rule></ReplicationConfiguration>",
+        ),
         ("website", "<ListBucketResult/>"),
-        ("quota", r#"{"quota": 1024, "size": 0, "quotatype": "hard"}"#),
+        (
+            "quota",
+            r#"{"quota": 1024, "size": 0, "quotatype": "hard"}"#,
+        ),
     ];
     let catalog = OneNode::default().catalog();
     let (plan, finished) = import(&catalog, Dialect::Minio, &documents).await;
-    assert_eq!(skipped(&plan.omissions), ["replication", "encryption", "versioning"].map(|name| format!("bucket one: {name}")));
+    assert_eq!(
+        skipped(&plan.omissions),
+        ["replication", "encryption", "versioning"].map(|name| format!("bucket one: {name}"))
+    );
     assert!(finished.lock.unwrap().default.is_some() && finished.settings.encryption.is_some());
-    assert_eq!((finished.versioning, finished.quota.bytes), (Versioning::Enabled, Some(1024)));
+    assert_eq!(
+        (finished.versioning, finished.quota.bytes),
+        (Versioning::Enabled, Some(1024))
+    );
     plan.prepare(&catalog, &finished).await.unwrap();
     let prepared = bucket(&catalog, "one").await;
     assert!(prepared.lock.unwrap().default.is_none() && prepared.settings.encryption.is_none());

@@ -23,16 +23,25 @@ fn source() -> Value {
         },
     });
     tables["svcaccts"]["reader"]["sessionPolicy"] = policy("Allow s3:GetObject *");
-    tables["svcaccts"]["empty"]["sessionPolicy"] = json!({"Version": "2012-10-17", "Statement": null});
+    tables["svcaccts"]["empty"]["sessionPolicy"] =
+        json!({"Version": "2012-10-17", "Statement": null});
     tables["svcaccts"]["expired"]["expiration"] = json!("2020-01-01T00:00:00+02:00");
     tables
 }
 
 async fn import(catalog: &Catalog, origin: &str, tables: &Value) -> IamReport {
     let export = IamExport::read(&pack(&iam_files("iam-assets/", tables))).unwrap();
-    let target = IamTarget { account: "root", origin, source_key: "admin", buckets: &["new".to_owned()] };
+    let target = IamTarget {
+        account: "root",
+        origin,
+        source_key: "admin",
+        buckets: &["new".to_owned()],
+    };
     let planned = plan_identities(catalog, &export, &target).await.unwrap();
-    assert_eq!(apply_identities(catalog, &export, &target).await.unwrap(), planned);
+    assert_eq!(
+        apply_identities(catalog, &export, &target).await.unwrap(),
+        planned
+    );
     planned
 }
 
@@ -58,31 +67,73 @@ async fn keys_keep_their_secrets_and_gain_no_right() {
     bucket(&catalog, "new").await;
     let report = import(&catalog, "one", &source()).await;
     assert_eq!(skipped(&report.omissions), ["service account orphan"]);
-    assert_eq!([report.users, report.groups, report.service_accounts, report.policies], [4, 2, 5, 3]);
-    assert_eq!(catalog.access_key("bob").await.unwrap().unwrap().secret, "a sécret 123");
-    assert_eq!(allowed(&catalog, "GetObject new/k").await, ["ann@example.com", "of-root", "reader"]);
-    assert_eq!(allowed(&catalog, "PutObject new/k").await, ["ann@example.com", "bob", "of-root"]);
-    assert_eq!(allowed(&catalog, "DeleteObjectVersion new/k").await, ["of-root"]);
+    assert_eq!(
+        [
+            report.users,
+            report.groups,
+            report.service_accounts,
+            report.policies
+        ],
+        [4, 2, 5, 3]
+    );
+    assert_eq!(
+        catalog.access_key("bob").await.unwrap().unwrap().secret,
+        "a sécret 123"
+    );
+    assert_eq!(
+        allowed(&catalog, "GetObject new/k").await,
+        ["ann@example.com", "of-root", "reader"]
+    );
+    assert_eq!(
+        allowed(&catalog, "PutObject new/k").await,
+        ["ann@example.com", "bob", "of-root"]
+    );
+    assert_eq!(
+        allowed(&catalog, "DeleteObjectVersion new/k").await,
+        ["of-root"]
+    );
     assert!(allowed(&catalog, "GetObject old/k").await.is_empty());
-    assert!(matches!(decide(&catalog, "bob", "AbortMultipartUpload new/k").await, Some(IdentityDecision::Denied(_))));
+    assert!(matches!(
+        decide(&catalog, "bob", "AbortMultipartUpload new/k").await,
+        Some(IdentityDecision::Denied(_))
+    ));
 }
 
 #[tokio::test(start_paused = true)]
 async fn another_attempt_follows_the_source() {
     let (catalog, mut tables) = (OneNode::default().catalog(), source());
     let report = import(&catalog, "one", &tables).await;
-    let users = catalog.identities("root", IdentityKind::User).await.unwrap();
+    let users = catalog
+        .identities("root", IdentityKind::User)
+        .await
+        .unwrap();
     assert_eq!(import(&catalog, "one", &tables).await, report);
-    assert_eq!(catalog.identities("root", IdentityKind::User).await.unwrap(), users);
+    assert_eq!(
+        catalog
+            .identities("root", IdentityKind::User)
+            .await
+            .unwrap(),
+        users
+    );
 
-    for (table, name) in [("users", "Bob"), ("svcaccts", "of-root"), ("policies", "keep")] {
+    for (table, name) in [
+        ("users", "Bob"),
+        ("svcaccts", "of-root"),
+        ("policies", "keep"),
+    ] {
         tables[table].as_object_mut().unwrap().remove(name);
     }
     tables["users"]["off"] = json!({"secretKey": "another secret", "status": "enabled"});
     tables["policies"]["put"] = tables["policies"]["all"].clone();
     import(&catalog, "one", &tables).await;
-    assert_eq!(allowed(&catalog, "DeleteObject new/k").await, ["ann@example.com", "bob", "of-off", "off"]);
-    assert_eq!(catalog.access_key("off").await.unwrap().unwrap().secret, "another secret");
+    assert_eq!(
+        allowed(&catalog, "DeleteObject new/k").await,
+        ["ann@example.com", "bob", "of-off", "off"]
+    );
+    assert_eq!(
+        catalog.access_key("off").await.unwrap().unwrap().secret,
+        "another secret"
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -94,12 +145,28 @@ async fn existing_identities_are_neither_changed_nor_linked_to() {
     tables["user_mappings"] = json!({"eve": {"policy": "all"}});
     tables["policies"]["all"] = tables["policies"]["put"].clone();
     let report = import(&catalog, "two", &tables).await;
-    for item in ["user ann@example.com", "the key of user reader", "service account of-root", "group old", "policy keep"] {
+    for item in [
+        "user ann@example.com",
+        "the key of user reader",
+        "service account of-root",
+        "group old",
+        "policy keep",
+    ] {
         assert!(skipped(&report.omissions).contains(&item), "{item}");
     }
-    assert_eq!(allowed(&catalog, "GetObject new/k").await, ["ann@example.com", "of-root", "reader"]);
-    assert!(allowed(&catalog, "PutObject new/k").await.contains(&"eve".to_owned()));
-    assert_eq!(catalog.access_key("reader").await.unwrap().unwrap().secret, "secret123");
+    assert_eq!(
+        allowed(&catalog, "GetObject new/k").await,
+        ["ann@example.com", "of-root", "reader"]
+    );
+    assert!(
+        allowed(&catalog, "PutObject new/k")
+            .await
+            .contains(&"eve".to_owned())
+    );
+    assert_eq!(
+        catalog.access_key("reader").await.unwrap().unwrap().secret,
+        "secret123"
+    );
 }
 
 #[tokio::test(start_paused = true)]

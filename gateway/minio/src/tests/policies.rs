@@ -7,9 +7,16 @@ use serde_json::{Value, json};
 pub(super) fn statement(written: &str) -> Value {
     let words: Vec<_> = written.split(' ').collect();
     let mut statement = json!({"Effect": words[0]});
-    for (element, list, prefix) in [("Action", words[1], ""), ("Resource", words[2], "arn:aws:s3:::")] {
+    for (element, list, prefix) in [
+        ("Action", words[1], ""),
+        ("Resource", words[2], "arn:aws:s3:::"),
+    ] {
         let not = if list.starts_with('!') { "Not" } else { "" };
-        statement[format!("{not}{element}")] = list.trim_start_matches('!').split(',').map(|it| format!("{prefix}{it}")).collect();
+        statement[format!("{not}{element}")] = list
+            .trim_start_matches('!')
+            .split(',')
+            .map(|it| format!("{prefix}{it}"))
+            .collect();
     }
     statement
 }
@@ -23,15 +30,26 @@ fn when(written: &str, operator: &str, key: &str, value: &str) -> Value {
 /// Each request begins with `+` if it is allowed, or `-`. A lone `Deny` limits `s3:*`. Returns the number of omissions.
 #[track_caller]
 fn check_as(holder: Holder, tested: Value, requests: &str) -> usize {
-    let mut statements = Vec::from_iter((tested["Effect"] == "Deny").then(|| statement("Allow s3:* *")));
+    let mut statements =
+        Vec::from_iter((tested["Effect"] == "Deny").then(|| statement("Allow s3:* *")));
     statements.push(tested);
     let mut omissions = Vec::new();
-    let text = Translation::new(&json!({"Statement": statements}), holder, "p", &mut omissions).document();
+    let text = Translation::new(
+        &json!({"Statement": statements}),
+        holder,
+        "p",
+        &mut omissions,
+    )
+    .document();
     let policy = Policy::parse_of_identity(&text).unwrap();
     assert!(policy.diagnostics.warnings.is_empty(), "{text}");
     for request in requests.split(", ") {
         let verdict = with_request(&request[1..], |request| policy.judge(request));
-        assert_eq!(matches!(verdict, Verdict::Allowed(..)), request.starts_with('+'), "{request}: {text}");
+        assert_eq!(
+            matches!(verdict, Verdict::Allowed(..)),
+            request.starts_with('+'),
+            "{request}: {text}"
+        );
     }
     omissions.len()
 }
@@ -61,7 +79,13 @@ fn actions_cover_the_requests_that_minio_checks_them_for() {
     for (written, requests) in cases {
         assert_eq!(check(statement(written), requests), 0, "{written}");
     }
-    assert_eq!(check(json!({"Effect": "Allow", "Action": "admin:*"}), "-GetObject b/k"), 1);
+    assert_eq!(
+        check(
+            json!({"Effect": "Allow", "Action": "admin:*"}),
+            "-GetObject b/k"
+        ),
+        1
+    );
 }
 
 #[test]
@@ -99,15 +123,31 @@ fn conditions_treat_absent_keys_as_minio_does() {
         ("Deny", "NumericGreaterThan", "s3:signatureAge", "9", "-GetObject b/k s3:signatureAge=10, +GetObject b/k s3:signatureAge=1"),
     ];
     for (effect, operator, key, value, requests) in cases {
-        assert_eq!(check(when(&format!("{effect} s3:* *"), operator, key, value), requests), 0, "{key}");
+        assert_eq!(
+            check(
+                when(&format!("{effect} s3:* *"), operator, key, value),
+                requests
+            ),
+            0,
+            "{key}"
+        );
     }
-    let tags = when("Allow s3:PutObject *", "ForAnyValue:StringNotEquals", "s3:RequestObjectTagKeys", "a");
-    check(tags, "+PutObject b/k, -PutObject b/k s3:RequestObjectTagKeys=a s3:RequestObjectTagKeys=c");
+    let tags = when(
+        "Allow s3:PutObject *",
+        "ForAnyValue:StringNotEquals",
+        "s3:RequestObjectTagKeys",
+        "a",
+    );
+    check(
+        tags,
+        "+PutObject b/k, -PutObject b/k s3:RequestObjectTagKeys=a s3:RequestObjectTagKeys=c",
+    );
 }
 
 #[test]
 fn what_has_no_translation_allows_less_and_is_named() {
-    let tagged = "+GetObject b/k s3:ExistingObjectTag/a=1, -DeleteObject b/k s3:ExistingObjectTag/a=1";
+    let tagged =
+        "+GetObject b/k s3:ExistingObjectTag/a=1, -DeleteObject b/k s3:ExistingObjectTag/a=1";
     #[rustfmt::skip]
     let cases = [
         (when("Allow s3:* *", "StringNotEquals", "aws:groups", "guests"), "-GetObject b/k"),
@@ -126,7 +166,17 @@ fn what_has_no_translation_allows_less_and_is_named() {
 #[test]
 fn a_service_account_lists_versions_only_by_an_action_that_its_parent_has() {
     let policy = json!({"Statement": statement("Allow s3:ListBucket b")});
-    let holder = Holder::ServiceAccount(Translation::new(&policy, Holder::Identity, "p", &mut Vec::new()).listings);
-    check_as(holder, statement("Allow s3:ListBucketVersions b"), "-ListBucketVersions b");
-    check_as(holder, statement("Allow s3:ListBucket b"), "+ListBucketVersions b");
+    let holder = Holder::ServiceAccount(
+        Translation::new(&policy, Holder::Identity, "p", &mut Vec::new()).listings,
+    );
+    check_as(
+        holder,
+        statement("Allow s3:ListBucketVersions b"),
+        "-ListBucketVersions b",
+    );
+    check_as(
+        holder,
+        statement("Allow s3:ListBucket b"),
+        "+ListBucketVersions b",
+    );
 }

@@ -1,0 +1,49 @@
+//! `ringfort ready`: a health check that needs no token.
+
+use crate::failure::Failure;
+use crate::process::admin_endpoint::AdminEndpoint;
+use crate::process::server::{DEFAULT_DATA, folder_for_commands};
+use crate::settings::whole_folders;
+use clap::Args;
+use hyper::body::Bytes;
+use ringfort_http_client::{HttpClient as _, Limits, PooledClient, Proxies};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+const LIMITS: Limits = Limits {
+    timeout: Duration::from_secs(5),
+    body_bytes_max: 64 << 10,
+};
+
+#[derive(Args)]
+pub(crate) struct ReadyArgs {
+    /// The data folder of the process [default: ./ringfort-data]
+    #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',')]
+    data: Vec<PathBuf>,
+}
+
+pub(crate) async fn run(args: ReadyArgs) -> Result<ExitCode, Failure> {
+    let data =
+        folder_for_commands(&whole_folders(&args.data)).unwrap_or_else(|| DEFAULT_DATA.into());
+    let endpoint = AdminEndpoint::recorded(&data)?
+        .ok_or_else(|| Failure::failed(format!("no process has started in {}", data.display())))?;
+    let url = format!("{}/health/ready", endpoint.url());
+    let trust = url
+        .starts_with("https:")
+        .then(|| endpoint.trust())
+        .transpose()?;
+    let request = hyper::Request::get(&url)
+        .body(Bytes::new())
+        .map_err(Failure::failed)?;
+    let answer = PooledClient::new(trust, Proxies::Never)
+        .send(request, LIMITS)
+        .await;
+    let answer = answer.map_err(|error| Failure::failed(format!("{url}: {error}")))?;
+    anstream::println!("{}", String::from_utf8_lossy(answer.body()).trim_end());
+    Ok(if answer.status().is_success() {
+        ExitCode::SUCCESS
+    } else {
+        ExitCode::FAILURE
+    })
+}

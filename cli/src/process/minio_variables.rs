@@ -1,0 +1,144 @@
+//! The `MINIO_` variables. Whoever uses one takes it, and the rest get a warning.
+
+use crate::failure::Failure;
+use crate::input::text;
+use crate::secrets::{self, GivenKeys};
+use ringfort_catalog::{check_key_id, check_key_secret};
+use std::collections::BTreeMap;
+use std::path::Path;
+
+const PREFIX: &str = "MINIO_";
+/// MinIO looks for relative `_FILE` paths where Docker mounts secrets.
+const DOCKER_SECRETS: &str = "/run/secrets";
+const ROOT_KEYS: [(&str, &str); 2] = [
+    ("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"),
+    ("MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"),
+];
+
+/// What to use instead, by the beginning of a variable's name.
+const ADVICE: [(&str, &str); 8] = [
+    ("MINIO_API_CORS", ": give each bucket CORS rules"),
+    ("MINIO_BROWSER", ": the console is always on the admin port"),
+    ("MINIO_DOMAIN", ": see --base-domain"),
+    ("MINIO_IDENTITY_OPENID", ": see --oidc-issuer"),
+    ("MINIO_KMS", ": see --kms-key-file and --default-encryption"),
+    (
+        "MINIO_PROMETHEUS",
+        ": metrics are at /metrics on the admin port",
+    ),
+    ("MINIO_REGION", ": see --region"),
+    ("MINIO_STORAGE_CLASS", ": see `ringfort layout`"),
+];
+
+/// Those that have a value, and that nobody has taken yet.
+#[derive(Clone)]
+pub(crate) struct MinioVariables(BTreeMap<String, String>);
+
+impl MinioVariables {
+    pub(crate) fn of_process() -> Self {
+        let mut variables = Self(BTreeMap::new());
+        for (name, value) in std::env::vars_os() {
+            variables.set(&name.to_string_lossy(), &value.to_string_lossy());
+        }
+        variables
+    }
+
+    fn set(&mut self, name: &str, value: &str) {
+        let (name, value) = (text::trim(name), text::unquote(value));
+        if name.starts_with(PREFIX) && !value.is_empty() {
+            self.0.insert(name.to_owned(), value.to_owned());
+        }
+    }
+
+    /// Adds the lines of `MINIO_CONFIG_ENV_FILE`. As in MinIO, they win.
+    pub(crate) fn read_env_file(&mut self) -> Result<(), Failure> {
+        let Some(path) = self.take("MINIO_CONFIG_ENV_FILE") else {
+            return Ok(());
+        };
+        for line in text::read("environment", Path::new(&path))?.lines() {
+            if let Some((name, value)) = line
+                .trim_start()
+                .trim_start_matches("export ")
+                .split_once('=')
+            {
+                self.set(name, value);
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether some name begins with this.
+    pub(crate) fn has(&self, beginning: &str) -> bool {
+        self.0.keys().any(|name| name.starts_with(beginning))
+    }
+
+    pub(crate) fn take(&mut self, name: &str) -> Option<String> {
+        self.0.remove(name)
+    }
+
+    /// The items of a list.
+    pub(crate) fn take_list(&mut self, name: &str) -> Vec<String> {
+        let list = self.take(name).unwrap_or_default();
+        let items = list.split(|c: char| c.is_whitespace() || ",;".contains(c));
+        items
+            .filter(|item| !item.is_empty())
+            .map(str::to_owned)
+            .collect()
+    }
+
+    /// The key of MinIO's root user.
+    pub(crate) fn take_root_key(&mut self) -> Result<Option<GivenKeys>, Failure> {
+        for (user, password) in ROOT_KEYS {
+            match (self.take_secret(user)?, self.take_secret(password)?) {
+                (None, None) => {}
+                (Some(access_key), Some(secret_key)) => {
+                    check_key_id(&access_key)
+                        .map_err(|why| Failure::usage(format!("{user}: {why}")))?;
+                    check_key_secret(&secret_key)
+                        .map_err(|why| Failure::usage(format!("{password}: {why}")))?;
+                    return Ok(Some(GivenKeys {
+                        access_key,
+                        secret_key,
+                        is_ours: true,
+                    }));
+                }
+                _ => {
+                    return Err(Failure::usage(format!(
+                        "set both {user} and {password}, or neither"
+                    )));
+                }
+            }
+        }
+        Ok(None)
+    }
+
+    /// As in MinIO, the file of `NAME_FILE` wins if it exists.
+    fn take_secret(&mut self, name: &str) -> Result<Option<String>, Failure> {
+        let from_file = format!("{name}_FILE");
+        let Some(written) = self.0.get(&from_file) else {
+            return Ok(self.take(name));
+        };
+        let mounted = Path::new(DOCKER_SECRETS).join(written);
+        let path = if mounted.exists() {
+            mounted
+        } else {
+            written.into()
+        };
+        if !path.exists() && self.0.contains_key(name) {
+            return Ok(self.take(name));
+        }
+        self.take(&from_file);
+        secrets::read_secret(&path).map(Some)
+    }
+
+    /// Names the variables that are left, but never their values.
+    pub(crate) fn warn_of_unused(&self) {
+        for name in self.0.keys() {
+            let advice = ADVICE
+                .iter()
+                .find(|(beginning, _)| name.starts_with(beginning))
+                .map_or("", |(_, advice)| advice);
+            tracing::warn!("ignoring {name}, which has no effect here{advice}");
+        }
+    }
+}

@@ -1,0 +1,129 @@
+"""A server that is started as MinIO's compose files start theirs."""
+
+import json
+import os
+import subprocess
+from http.client import HTTPConnection
+
+import pytest
+from harness.clients import s3_client
+from harness.cluster import Keys, http_status
+from harness.ports import free_ports
+from harness.process import ManagedProcess, wait_until
+
+ROOT = Keys("admin@example.com", "a secret with spaces")
+
+
+class Container:
+    """The image's links and variables, in a folder."""
+
+    def __init__(self, folder):
+        self.folder = folder
+        self.address, console = (f"127.0.0.1:{port}" for port in free_ports(2))
+        self.endpoint = f"http://{self.address}"
+        for name in ("ringfort", "sh", "mc", "curl"):
+            (folder / name).symlink_to(os.path.abspath(os.environ["RINGFORT_BIN"]))
+        (folder / "preset").mkdir()
+        (folder / "password").write_text(ROOT.secret_key + "\r\n")
+        (folder / "env").write_text(f'\ufeffexport MINIO_ROOT_USER="{ROOT.access_key}"\r\n# MINIO_DOMAIN=x\r\nMINIO_DOMAIN=s3.test\r\n')
+        self.env = {
+            "HOME": str(folder),
+            "RINGFORT_DATA": str(folder / "preset"),
+            "MINIO_CONFIG_ENV_FILE": str(folder / "env"),
+            "MINIO_ROOT_PASSWORD_FILE": str(folder / "password"),
+            "MINIO_DEFAULT_BUCKETS": "minio, open:download",
+            "MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN": "hidden-token",
+        }
+        script = f"minio server {folder}/d{{1...4}} --address '{self.address}' --console-address {console} --quiet"
+        self.process = ManagedProcess("server", [folder / "sh", "-c", script], folder / "log", env=self.env)
+
+    def run(self, command, **env):
+        name, *words = command.split()
+        options = {"env": self.env | env, "cwd": self.folder, "stdout": subprocess.PIPE, "stderr": subprocess.STDOUT}
+        return subprocess.run([self.folder / name, *words], text=True, timeout=60, check=False, **options)
+
+    def is_ready(self):
+        assert self.process.is_alive, self.process.log_tail()
+        return self.run("mc ready local").returncode == 0
+
+    def get(self, path, **headers):
+        connection = HTTPConnection(self.address, timeout=60)
+        connection.request("GET", path, headers=headers)
+        answer = connection.getresponse()
+        result = answer.status, answer.read()
+        connection.close()
+        return result
+
+
+@pytest.fixture(scope="module")
+def container(tmp_path_factory):
+    container = Container(tmp_path_factory.mktemp("compose"))
+    container.process.start()
+    try:
+        wait_until(container.is_ready, "a healthy container", 60)
+        yield container
+    finally:
+        container.process.kill()
+    assert container.run("mc ready local").returncode == 1
+
+
+def test_health_checks_and_commands_find_the_server(container):
+    for check in ("live", "ready", "cluster", "cluster/read"):
+        assert container.get(f"/minio/health/{check}")[0] == 200
+    assert container.get("/minio/health/cluster?maintenance=true")[0] == 412
+    assert container.run(f"curl -f {container.endpoint}/minio/health/live").returncode == 0
+    assert container.run("ringfort status").returncode == 0
+    assert sorted(path.name for path in container.folder.glob("d*")) == ["d1", "d2", "d3", "d4"]
+
+
+def test_clients_keep_their_key_region_and_buckets(container):
+    s3 = s3_client(container.endpoint, ROOT, region="auto")
+    s3.create_bucket(Bucket="more", CreateBucketConfiguration={"LocationConstraint": "eu-west-3"})
+    assert [bucket["Name"] for bucket in s3.list_buckets()["Buckets"]] == ["minio", "more", "open"]
+    for bucket, anonymous in (("open", 200), ("minio", 403)):
+        s3.put_object(Bucket=bucket, Key="file", Body=b"x")
+        assert container.get(f"/{bucket}/file")[0] == anonymous
+    for client in (s3, s3_client(container.endpoint, ROOT, signature_version="s3")):
+        assert http_status(client.generate_presigned_url("get_object", {"Bucket": "minio", "Key": "file"}), 60) == 200
+
+
+def test_minios_routes_hide_no_objects(container):
+    s3 = s3_client(container.endpoint, ROOT)
+    for bucket, key in (("minio", "health/live"), ("minio", "admin/v3/info"), ("open", "minio/health/live")):
+        s3.put_object(Bucket=bucket, Key=key, Body=b"object")
+        assert s3.get_object(Bucket=bucket, Key=key)["Body"].read() == b"object"
+    assert container.get("/minio/health/live", Host="open.s3.test") == (200, b"object")
+
+
+def test_mc_admin_learns_the_command(container):
+    status, body = container.get("/minio/admin/v3/list-users", Authorization="AWS4-HMAC-SHA256 Credential=a/20260101//s3/aws4_request")
+    assert status == 501
+    assert "`ringfort user`" in json.loads(body)["Message"]
+
+
+def test_only_unused_variables_get_a_warning(container):
+    log = container.process.log_path.read_text()
+    assert log.count("ignoring MINIO_") == log.count("ignoring MINIO_NOTIFY_WEBHOOK_AUTH_TOKEN") == 1
+    assert "hidden-token" not in log
+    assert ROOT.secret_key not in log
+
+
+@pytest.mark.parametrize(
+    ("words", "variables", "code", "message"),
+    [
+        ("stop", {}, 2, "--data stop"),
+        ("new{1..4}", {}, 2, "three dots"),
+        ("http://minio{1...4}/data", {}, 2, "--node-listen"),
+        ("./new --data other", {}, 2, "--data already"),
+        ("./new --address :1 --listen :2", {}, 2, "give one of them"),
+        ("./new", {"MINIO_ROOT_USER": "admin"}, 2, "MINIO_ROOT_PASSWORD"),
+        ("./new", {"MINIO_DEFAULT_BUCKETS": "one:open"}, 2, "download"),
+        ("./new", {}, 0, "no default key"),
+        ("d{1...4}", {"MINIO_ROOT_USER": "other", "MINIO_ROOT_PASSWORD": "password"}, 2, "not the first access key"),
+        ("--data d{1...4}", {"MINIO_ROOT_USER": "other", "MINIO_ADDRESS": "nonsense"}, 0, "ignoring MINIO_ROOT_USER"),
+    ],
+)
+def test_mistakes_are_explained(container, words, variables, code, message):
+    unset = {name: "" for name in container.env if name.startswith("MINIO_")}
+    done = container.run(f"ringfort server --check {words}", **unset | variables)
+    assert (done.returncode, message in done.stdout) == (code, True), done.stdout
