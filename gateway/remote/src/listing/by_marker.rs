@@ -55,7 +55,7 @@ impl MarkerScan {
             return Err(stuck());
         }
         let has_token = !marker.token.is_empty();
-        match pager.fetch(&self.range.prefix, marker).await {
+        match self.fetch(pager, marker).await {
             Err(RemoteError::Refused {
                 status: 400 | 404, ..
             }) if has_token => {
@@ -64,6 +64,22 @@ impl MarkerScan {
             }
             page => self.accept(page?).map(Some),
         }
+    }
+
+    /// MinIO may have lost the listing that a note names, which is like having no note. So a new listing confirms the end.
+    async fn fetch(&self, pager: &mut Pager, mut marker: Marker) -> Result<Page, RemoteError> {
+        let page = pager.fetch(&self.range.prefix, marker.clone()).await?;
+        if page.next.is_none()
+            && let Some(note) = self
+                .marker_note
+                .as_deref()
+                .filter(|note| !marker.key.ends_with(*note))
+            && let Some(start) = marker.key.rfind(MINIO_NOTE_START)
+        {
+            marker.key.replace_range(start.., note);
+            return pager.fetch(&self.range.prefix, marker).await;
+        }
+        Ok(page)
     }
 
     pub(super) fn accept(&mut self, mut page: Page) -> Result<Vec<KeyHistory>, RemoteError> {

@@ -118,6 +118,21 @@ async fn a_resumed_listing_keeps_minios_note() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn the_end_of_minios_cached_listing_is_confirmed() {
+    let (store, sent) = script(vec![
+        page("a:1", Some("a[minio_cache:v2,return:]")),
+        page("b:1", Some("b[minio_cache:v2,id:lost]")),
+        page("", None),
+        page("c:1", None),
+    ]);
+    assert_eq!(list(&store, None).await.unwrap(), ["a:1", "b:1", "c:1"]);
+    assert_eq!(
+        parameter(&sent.lock()[3], "key-marker"),
+        "b[minio_cache:v2,return:]"
+    );
+}
+
+#[tokio::test(start_paused = true)]
 async fn only_a_store_without_versions_is_listed_without_them() {
     for (status, expected) in [(501, Some(vec!["a:".to_owned()])), (403, None)] {
         let (store, _) = serve(ENDPOINT, move |request| {
