@@ -122,6 +122,11 @@ pub(crate) fn lock(mut headers: HeaderMap, now_ms: u64) -> Result<Lock, WorkErro
     Ok(lock)
 }
 
+/// Whether an ACL names a group, or more than the owner.
+pub(crate) fn is_shared(acl: &str) -> bool {
+    acl.contains("<URI>http") || acl.matches("</Grant>").count() > 1
+}
+
 fn text<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
     headers.get(name)?.to_str().ok().filter(|it| !it.is_empty())
 }

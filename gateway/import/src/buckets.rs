@@ -21,6 +21,13 @@ const RELEASES_AT_ONCE: usize = 16;
 /// A bucket must not open without these settings.
 const PROTECTIONS: [&str; 4] = ["encryption", "object-lock", "policy", "publicAccessBlock"];
 
+/// What the objects of a source bucket may have.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct BucketFeatures {
+    pub(crate) has_lock: bool,
+    pub(crate) has_object_acls: bool,
+}
+
 /// The buckets that an import has created, and not released.
 pub(crate) async fn closed_by(
     catalog: &Catalog,
@@ -71,7 +78,7 @@ impl Pass {
         name: &BucketName,
         export: Option<&BucketExport>,
         items: &mut Vec<ImportItem>,
-    ) -> Result<BucketPlan, WorkError> {
+    ) -> Result<(BucketPlan, BucketFeatures), WorkError> {
         let reads: Vec<_> = SUBRESOURCES
             .iter()
             .map(|it| self.remote.bucket_setting(name.as_str(), it).boxed())
@@ -107,13 +114,7 @@ impl Pass {
         } else {
             Dialect::S3
         };
-        if !self.is_minio() && has_object_acls(&documents) {
-            items.push(item(
-                ImportSeverity::Note,
-                "the ACLs of its objects are not copied: each becomes private",
-            ));
-        }
-        Ok(BucketPlan::new(
+        let plan = BucketPlan::new(
             &self.worker.catalog,
             name,
             &self.job.account,
@@ -121,7 +122,12 @@ impl Pass {
             &documents,
         )
         .boxed()
-        .await?)
+        .await?;
+        let features = BucketFeatures {
+            has_lock: plan.has_lock,
+            has_object_acls: !self.is_minio() && has_object_acls(&documents),
+        };
+        Ok((plan, features))
     }
 
     /// Returns the closed bucket, in a generation that only this worker writes to.

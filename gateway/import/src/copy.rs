@@ -227,12 +227,30 @@ impl KeyTask {
         Ok(tags)
     }
 
+    /// Fails if an object is not private. The source's grantees mean nothing here.
+    pub(crate) async fn check_acl(&self, listed: &ListedVersion) -> Result<(), WorkError> {
+        let object = self.object(listed.version_id.as_deref());
+        let acl = self
+            .walk
+            .pass
+            .remote
+            .object_setting(object, "acl")
+            .boxed()
+            .await?;
+        if acl.is_some_and(|it| attributes::is_shared(&String::from_utf8_lossy(&it))) {
+            return Err(WorkError::Unsupported(
+                "its ACL is not copied, so it becomes private: share it with a bucket policy",
+            ));
+        }
+        Ok(())
+    }
+
     /// A store leaves tags and locks out of listings and headers if the key may not read them. Asking for them shows that.
     pub(crate) async fn check_labels_are_readable(
         &self,
         listed: &ListedVersion,
     ) -> Result<(), WorkError> {
-        let labels: &[&str] = if self.walk.has_lock {
+        let labels: &[&str] = if self.walk.features.has_lock {
             &["tagging", "retention", "legal-hold"]
         } else {
             &["tagging"]

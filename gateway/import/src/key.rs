@@ -154,12 +154,29 @@ impl KeyTask {
             let message = "the source has versioning, but does not list versions: only the current one is copied";
             self.report(None, item(ImportSeverity::Skipped, message));
         }
+        self.report_acls().boxed().await?;
         match (self.walk.pass.job.phase, history) {
             (Phase::Copying, Some(history)) => self.sync(history).boxed().await,
             (Phase::Configuring, Some(history)) => self.apply_locks(history).boxed().await,
             (Phase::Comparing, _) => self.compare().boxed().await,
             _ => self.copyable().boxed().await.map(drop),
         }
+    }
+
+    /// It costs a request per version, so only the dry run and the last pass do it.
+    async fn report_acls(&self) -> Result<(), WorkError> {
+        let job = &self.walk.pass.job;
+        if self.walk.features.has_object_acls
+            && job.goal != Goal::Sync
+            && job.phase != Phase::Configuring
+        {
+            for version in &self.source {
+                if !version.is_delete_marker {
+                    self.settle(version.version_id.as_deref(), self.check_acl(version).await)?;
+                }
+            }
+        }
+        Ok(())
     }
 
     async fn compare(&self) -> Result<(), WorkError> {

@@ -156,30 +156,30 @@ impl Pass {
             Err(error) if has_code(&error, &["NoSuchBucket"]) => return Err(WorkError::BucketGone),
             answer => answer?,
         };
-        let walk = |target, has_lock| BucketWalk::new(self, &name, target, has_lock).run().boxed();
+        let walk = |target, features| BucketWalk::new(self, &name, target, features).run().boxed();
         match (self.job.phase, existing) {
-            (Phase::Counting, _) => walk(None, false).await,
+            (Phase::Counting, _) => walk(None, Default::default()).await,
             (Phase::Inspecting | Phase::Copying, existing) => {
-                let plan = self.plan_bucket(&name, export, items).boxed().await?;
+                let (plan, features) = self.plan_bucket(&name, export, items).boxed().await?;
                 items.extend(plan.omissions.iter().map(item_of_omission));
                 let mut target = None;
                 if self.job.phase == Phase::Copying {
                     target = Some(self.prepare_bucket(&name, existing, &plan).boxed().await?);
                 }
-                walk(target, plan.has_lock).await?;
+                walk(target, features).await?;
                 self.report_uploads(&name, items).boxed().await
             }
             (_, None) => Err(WorkError::Inconsistent(
                 "the last pass has not copied it".to_owned(),
             )),
-            (Phase::Comparing, target) => walk(target, false).await,
+            (Phase::Comparing, target) => walk(target, Default::default()).await,
             (_, Some(bucket)) => {
                 self.worker.confirm(&self.job).await?;
-                let plan = self.plan_bucket(&name, export, items).boxed().await?;
+                let (plan, features) = self.plan_bucket(&name, export, items).boxed().await?;
                 let bucket = self.worker.catalog.fence_import(&bucket).boxed().await?;
                 plan.finish(&self.worker.catalog, &bucket).boxed().await?;
                 if plan.has_lock {
-                    walk(Some(self.reload(&name).await?), true).await?;
+                    walk(Some(self.reload(&name).await?), features).await?;
                 }
                 Ok(())
             }

@@ -1,5 +1,6 @@
 //! Walks a bucket in both stores at once, in bounded memory. Keys are handled in parallel, and the cursor passes them in order.
 
+use crate::buckets::BucketFeatures;
 use crate::error::WorkError;
 use crate::key::KeyTask;
 use crate::pass::Pass;
@@ -28,8 +29,7 @@ pub(crate) struct BucketWalk {
     pub(crate) name: BucketName,
     /// `None` in the phases that read only the source.
     pub(crate) target: Option<Arc<Bucket>>,
-    /// Whether the source's locks matter.
-    pub(crate) has_lock: bool,
+    pub(crate) features: BucketFeatures,
     /// Set once the source has shown that it does not hide tags or locks.
     pub(crate) labels_are_readable: OnceCell<()>,
 }
@@ -42,13 +42,13 @@ impl BucketWalk {
         pass: &Arc<Pass>,
         name: &BucketName,
         target: Option<Arc<Bucket>>,
-        has_lock: bool,
+        features: BucketFeatures,
     ) -> Arc<Self> {
         Arc::new(Self {
             pass: Arc::clone(pass),
             name: name.clone(),
             target,
-            has_lock,
+            features,
             labels_are_readable: OnceCell::new(),
         })
     }

@@ -4,7 +4,7 @@ use super::page::{Marker, decode_key};
 use super::pager::stuck;
 use crate::request::S3Request;
 use crate::xml::{Element, parse_bool};
-use crate::{RemoteError, RemoteStore};
+use crate::{ObjectRef, RemoteError, RemoteStore};
 
 const PAGES_MAX: usize = 10_000;
 
@@ -20,6 +20,7 @@ pub struct OpenUpload {
 /// A listing of uploads in progress.
 pub struct UploadListing {
     store: RemoteStore,
+    bucket: String,
     request: S3Request,
     /// `None` after the last page.
     marker: Option<Marker>,
@@ -32,6 +33,7 @@ impl RemoteStore {
     pub fn list_uploads(&self, bucket: &str) -> UploadListing {
         UploadListing {
             store: self.clone(),
+            bucket: bucket.to_owned(),
             request: S3Request::bucket(bucket)
                 .query("uploads", "")
                 .query("encoding-type", "url"),
@@ -64,6 +66,7 @@ impl UploadListing {
                 Err(error) if error.is_not_implemented() => (Vec::new(), None),
                 page => page?,
             };
+            let uploads = self.in_bucket(uploads).await?;
             self.marker = next;
             self.pages += 1;
             if !uploads.is_empty() {
@@ -71,6 +74,30 @@ impl UploadListing {
             }
         }
         Ok(None)
+    }
+
+    /// MinIO lists the uploads of all buckets under each.
+    async fn in_bucket(&self, listed: Vec<OpenUpload>) -> Result<Vec<OpenUpload>, RemoteError> {
+        if !self.store.is_minio() {
+            return Ok(listed);
+        }
+        let mut uploads = Vec::new();
+        for upload in listed {
+            let object = ObjectRef {
+                bucket: &self.bucket,
+                key: &upload.key,
+                version_id: None,
+            };
+            let list_parts = S3Request::object(object)
+                .query("max-parts", "1")
+                .query("uploadId", &upload.upload_id);
+            match self.store.fetch(&list_parts, Ok).await {
+                Err(error) if error.is_not_found() => {}
+                Ok(_) | Err(RemoteError::Refused { .. }) => uploads.push(upload),
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(uploads)
     }
 }
 

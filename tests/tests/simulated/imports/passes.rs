@@ -110,6 +110,24 @@ fn a_bucket_that_exists_is_left_alone() {
 }
 
 #[test]
+fn an_acl_that_shares_an_object_is_reported() {
+    on_stores(false, async |stores| {
+        let ownership = "<OwnershipControls><Rule><ObjectOwnership>ObjectWriter</ObjectOwnership></Rule></OwnershipControls>";
+        stores
+            .send("PUT /source?ownershipControls", ownership)
+            .await;
+        stores.send("PUT /source/private", "").await;
+        let mut put = Request::new(Method::PUT, "/source/public");
+        put.headers = &[("x-amz-acl", "public-read")];
+        stores.client().insist(put).await.unwrap();
+        stores.start().await;
+        stores.run(FINISH).await;
+        assert_eq!(stores.reported(ImportSeverity::Skipped).await, ["public"]);
+        stores.check_equal().await;
+    });
+}
+
+#[test]
 fn a_dry_run_reports_and_creates_nothing() {
     on_stores(true, async |stores| {
         stores.send("PUT /source/kms", "12345").await;
