@@ -4,6 +4,7 @@
 //! refusal is an [`message::Problem`]. Left out: the handlers (gateway) and how a table looks (cli).
 
 pub mod backup;
+pub mod bucket_restore;
 pub mod capacity;
 pub mod change;
 pub mod client;

@@ -35,6 +35,8 @@ rights! {
     ReadAccounts,
     /// Scan the objects of any bucket, and see their names.
     InspectObjects,
+    /// Put any versioned bucket back to a point in time, and see the names of its objects.
+    RestoreObjects,
     /// Start scrubs, repairs and other jobs.
     Maintain,
     /// Add, drain and remove nodes and disks, and raise the feature level.

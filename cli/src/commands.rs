@@ -4,6 +4,7 @@ mod admin_args;
 mod admin_token;
 mod backup;
 mod bucket;
+mod bucket_restore;
 mod cluster;
 mod config;
 mod doctor;

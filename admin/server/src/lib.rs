@@ -7,6 +7,7 @@
 mod auth;
 mod backup;
 mod bad_disks;
+mod bucket_restore;
 mod buckets;
 mod caller;
 mod console;

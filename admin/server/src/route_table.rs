@@ -9,6 +9,7 @@ use axum::error_handling::HandleErrorLayer;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::{BoxError, Router};
+use ringfort_admin::bucket_restore::BUCKET_RESTORE_TIMEOUT;
 use std::time::Duration;
 use tower::ServiceBuilder;
 use tower::limit::GlobalConcurrencyLimitLayer;
@@ -35,6 +36,10 @@ impl Limits {
     pub(crate) const RESTORE: Self = Self {
         body_bytes: 64 << 20,
         timeout: Duration::from_hours(1),
+    };
+    pub(crate) const BUCKET_RESTORE: Self = Self {
+        timeout: BUCKET_RESTORE_TIMEOUT,
+        ..Self::DEFAULT
     };
     /// The gateway limits the size of uploads, and ends those that stall.
     pub(crate) const STREAM: Self = Self {

@@ -7,8 +7,8 @@ use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
-    backup, buckets, health, identities, import, jobs, keys, kms, layout, lifecycle, openapi,
-    policy, policy_validation,
+    backup, bucket_restore, buckets, health, identities, import, jobs, keys, kms, layout,
+    lifecycle, openapi, policy, policy_validation,
 };
 use crate::{
     quotas, rate_limits, recovery, repair, rewrite, roles, scrub, status, tokens, traffic, verify,
@@ -72,6 +72,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), routes!(repair::show_repair))
         .add(Operator(Right::Maintain), routes!(repair::start_repair))
         .add(Operator(Right::InspectObjects), routes!(verify::page))
+        .add_with(Limits::BUCKET_RESTORE, Operator(Right::RestoreObjects), routes!(bucket_restore::page))
 
         .add(Operator(Right::ReadCluster), routes!(rewrite::list))
         .add(Operator(Right::ManageKms), routes!(rewrite::start))

@@ -1,6 +1,7 @@
 //! `ringfort bucket`: all accounts' buckets, as an operator sees them.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::bucket_restore::{self, BucketRestoreArgs};
 use crate::commands::lifecycle::{self, LifecycleArgs};
 use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::commands::quota::{self, QuotaArgs, usage_in_words};
@@ -22,6 +23,8 @@ pub(crate) enum BucketCommand {
     Quota(QuotaArgs),
     /// Show or set a bucket's rate limit: requests and bytes per second
     Limit(RateLimitArgs),
+    /// Put a versioned bucket back to a point in time, by adding versions
+    Restore(BucketRestoreArgs),
 }
 
 /// Which bucket.
@@ -40,6 +43,7 @@ pub(crate) async fn run(command: BucketCommand) -> Result<ExitCode, Failure> {
         BucketCommand::Info(args) => info(&args).await?,
         BucketCommand::Lifecycle(args) => lifecycle::run(&args).await?,
         BucketCommand::Quota(args) => quota::run_of_bucket(&args).await?,
+        BucketCommand::Restore(args) => bucket_restore::run(&args).await?,
         BucketCommand::Limit(args) => rate_limit::run_of_bucket(&args).await?,
     }
     Ok(ExitCode::SUCCESS)

@@ -1,4 +1,4 @@
-//! Buckets that an import is filling (DESIGN 4.23). They are created closed, and never close again once they are open.
+//! Buckets that an import is filling (DESIGN 4.24). They are created closed, and never close again once they are open.
 
 use super::bucket_register::{deleting, raising};
 use super::record::{BucketRecord, RecordError, read_extension};

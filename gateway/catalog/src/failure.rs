@@ -42,6 +42,15 @@ impl OperationError {
         }
     }
 
+    /// The cause, for an operator.
+    #[must_use]
+    pub fn describe(&self) -> String {
+        self.to_log().unwrap_or_else(|| match self {
+            Self::Catalog(error) => error.to_string(),
+            _ => refusal(self).message.into_owned(),
+        })
+    }
+
     /// The failure of a conditional request, where losing a race has its own code.
     pub fn of_conditional(error: WriteError) -> Self {
         match error {

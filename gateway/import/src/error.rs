@@ -1,7 +1,7 @@
 //! Why a request is refused, and why a piece of work failed.
 
 use ringfort_catalog::CatalogError;
-use ringfort_catalog::failure::{OperationError, refusal};
+use ringfort_catalog::failure::OperationError;
 use ringfort_jobs::Interrupted;
 use ringfort_objects::history::AppendError;
 use ringfort_remote::RemoteError;
@@ -59,11 +59,7 @@ impl From<OperationError> for WorkError {
             OperationError::Refused(error) if error.code.status() < 500 => {
                 Self::Rejected(error.message.into_owned())
             }
-            error => Self::Cluster(
-                error
-                    .to_log()
-                    .unwrap_or_else(|| refusal(&error).message.into_owned()),
-            ),
+            error => Self::Cluster(error.describe()),
         }
     }
 }

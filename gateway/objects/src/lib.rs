@@ -11,6 +11,7 @@ mod delete;
 mod encryption;
 mod get;
 mod handle;
+mod hidden_upload;
 pub mod history;
 mod invocation;
 pub mod lifecycle;
@@ -23,6 +24,7 @@ mod put;
 pub mod quota;
 mod receipt;
 mod relabel;
+mod restore;
 pub mod rewrite;
 #[cfg(test)]
 mod tests;

@@ -141,7 +141,7 @@ impl Mutation for KeyMutation<'_> {
 }
 
 impl Round<'_, KeyState> {
-    fn put<R>(
+    pub(crate) fn put<R>(
         &self,
         mut state: KeyState,
         object: &NewObject,
@@ -190,7 +190,10 @@ impl Round<'_, KeyState> {
             .map(Some)
     }
 
-    fn delete<R>(&self, mut state: KeyState) -> Result<Option<Change<KeyState, R>>, S3Error> {
+    pub(crate) fn delete<R>(
+        &self,
+        mut state: KeyState,
+    ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         check_condition(self.condition, Some(&state), &self.row.key)?;
         let exists = state.head.take().is_some();
         if !exists && self.bucket.versioning == Versioning::Unversioned {

@@ -20,7 +20,7 @@ fn shorten_days(cluster: &Cluster) {
     set_day(cluster, DAY);
 }
 
-fn set_day(cluster: &Cluster, day: Duration) {
+pub(crate) fn set_day(cluster: &Cluster, day: Duration) {
     for gateway in &cluster.gateways.0 {
         let mut gateway = gateway.lock();
         gateway.crash();

@@ -1,6 +1,7 @@
 //! Decides, on the value that a proposal has found, whether a foreign version becomes the newest.
 
 use super::ForeignVersion;
+use crate::hidden_upload::end_hidden_upload;
 use crate::quota::{UsageDelta, freed_usage};
 use crate::{CommitOutcome, Mutation, NewObject, ObjectHandle, Round};
 use ringfort_coordinator::{Change, InlineBody, Proposed, RowRead};
@@ -9,7 +10,7 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::alias::Alias;
-use ringfort_types::manifest::{BodyOwner, KeyState};
+use ringfort_types::manifest::KeyState;
 
 /// The refusal if the history is not what the caller has read.
 pub(super) const OUTDATED: ErrorCode = ErrorCode::PreconditionFailed;
@@ -123,17 +124,4 @@ impl Append<'_> {
         }
         Ok(round.push_version(state, (version, self.original_id()), body, Vec::new()))
     }
-}
-
-/// The chunks of an upload that has ended may have been collected.
-fn end_hidden_upload(state: &mut KeyState, owner: BodyOwner) -> Result<(), S3Error> {
-    if let BodyOwner::Upload(_) = owner {
-        let mut rewrites = state.rewrites();
-        if rewrites.end(owner).is_none() {
-            let message = "The transfer was interrupted for too long, or another has replaced it.";
-            return Err(S3Error::with_message(ErrorCode::SlowDown, message));
-        }
-        state.set_rewrites(&rewrites);
-    }
-    Ok(())
 }

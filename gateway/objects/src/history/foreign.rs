@@ -3,7 +3,7 @@
 use crate::limits::OBJECT_BYTES_MAX;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
-use ringfort_catalog::failure::{OperationError, refusal};
+use ringfort_catalog::failure::OperationError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::checksum::{ChecksumAlgorithm, PartChecksum, combine};
@@ -77,7 +77,7 @@ pub enum AppendError<E> {
     #[error("the key has another newest version by now, or has this version already")]
     Outdated,
     /// The cluster failed or refused.
-    #[error("{}", .0.to_log().unwrap_or_else(|| refusal(.0).to_string()))]
+    #[error("{}", .0.describe())]
     Store(OperationError),
 }
 

@@ -18,7 +18,6 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::object_lock::refuse_held;
 use ringfort_s3::versioning::Versioning;
-use ringfort_types::alias::Alias;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
@@ -90,7 +89,7 @@ impl HistoryHandle<'_> {
             parts = buffer(parts, object.size).await?;
             BodyOwner::Operation(handle.coordinator().operation(None).id)
         } else {
-            self.open_hidden_upload(version).await?
+            handle.open_hidden_upload(&version.id).await?
         };
         let transfer = Transfer {
             handle,
@@ -216,39 +215,13 @@ impl HistoryHandle<'_> {
         defect.map_or(Ok(()), |why| Err(AppendError::Invalid(why.to_owned())))
     }
 
-    /// Also ends an earlier transfer of the same version, so that its space is freed.
-    async fn open_hidden_upload(
-        &self,
-        version: &ForeignVersion,
-    ) -> Result<BodyOwner, OperationError> {
-        let (row, name) = (self.0.row(), Alias::row_for(version.id.as_str()));
-        let opened = self
-            .0
-            .coordinator()
-            .open_rewrite(self.0.bucket.reference, &row, name);
-        Ok(opened.await?.ok_or(ErrorCode::SlowDown)?)
-    }
-
     async fn commit<E>(
         &self,
         mut append: Append<'_>,
         chunks: PendingChunks,
     ) -> Result<Ballot, AppendError<E>> {
         let owner = append.object.as_ref().map(|object| object.head.owner);
-        let mut operation = self.0.coordinator().operation(None);
-        if let Some(BodyOwner::Operation(id)) = owner {
-            operation.id = id;
-        }
-        let committed = self
-            .0
-            .commit(&operation, &WriteCondition::None, &mut append, chunks);
-        let outcome = committed.boxed().await.map(|it| it.outcome);
-        if let (Some(owner @ BodyOwner::Upload(_)), Ok(Proposed::Refused(_)) | Err(_)) =
-            (owner, &outcome)
-        {
-            self.0.abort(owner).await;
-        }
-        match outcome {
+        match self.0.commit_owned(owner, &mut append, chunks).await {
             Ok(Proposed::Written { ballot, .. }) => Ok(ballot),
             Ok(Proposed::AlreadyDone { record, .. }) => Ok(record.ballot),
             Ok(Proposed::Refused(state)) => {

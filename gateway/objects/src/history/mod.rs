@@ -1,4 +1,4 @@
-//! A key's versions as a history that can be made equal to another store's (DESIGN 4.23).
+//! A key's versions as a history that can be made equal to another store's (DESIGN 4.24).
 //!
 //! A history grows only at its newest end. Nothing here reloads a bucket that has changed, so raising its generation stops every
 //! writer that began before.

@@ -4,7 +4,7 @@
 
 use super::version::{RewriteOutcome, backlogged, require_swapped};
 use crate::encryption::{BodyCipher, KeyUse};
-use crate::{ObjectHandle, ObjectVersion};
+use crate::{NewObject, ObjectHandle, ObjectVersion, PendingChunks};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryStreamExt as _};
@@ -41,6 +41,19 @@ impl StagedBody {
     #[must_use]
     pub fn head(&self) -> &ObjectHead {
         &self.new
+    }
+
+    /// Uses it for a new version instead of a swap.
+    pub(crate) fn into_new_object(self) -> (NewObject, PendingChunks) {
+        let object = NewObject {
+            head: self.new,
+            inline: self.inline,
+        };
+        let chunks = PendingChunks {
+            body: Some(self.body),
+            list: Some(self.placed),
+        };
+        (object, chunks)
     }
 }
 

@@ -6,7 +6,7 @@ use super::RewriteOutcome;
 use super::scan::{ListedObject, list_objects};
 use crate::{Objects, System};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use ringfort_catalog::failure::{OperationError, refusal};
+use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, JobClaim, RewriteJob, RewriteProgress};
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
@@ -119,8 +119,8 @@ impl LeasedJob for BucketRewrite<'_> {
             }
             Err(OperationError::BucketChanged) => Err(Interrupted::Superseded),
             Err(error) => {
-                progress.last_error = Some(describe(&error));
-                Err(Interrupted::Failed(describe(&error)))
+                progress.last_error = Some(error.describe());
+                Err(Interrupted::Failed(error.describe()))
             }
         }
     }
@@ -233,7 +233,7 @@ impl BucketRewrite<'_> {
                 Err(error) if is_outage(&error) => return Err(error),
                 Err(error) => {
                     // Only the log names the key: the right to see jobs does not cover the names of objects.
-                    let why = describe(&error);
+                    let why = error.describe();
                     tracing::warn!(bucket = %self.job.bucket, key = %listed.key, version = listed.id.as_str(), %why, "cannot rewrite a version");
                     report::error(&why);
                     progress.failed += 1;
@@ -273,10 +273,4 @@ fn is_outage(error: &OperationError) -> bool {
             | OperationError::Write(WriteError::Conflict | WriteError::Corrupt(_))
             | OperationError::Catalog(CatalogError::Kms(KmsError::KeyMissing(_)))
     )
-}
-
-fn describe(error: &OperationError) -> String {
-    error
-        .to_log()
-        .unwrap_or_else(|| refusal(error).message.into_owned())
 }

@@ -72,7 +72,7 @@ impl ObjectHandle<'_> {
             .await
     }
 
-    async fn stage_copy(
+    pub(crate) async fn stage_copy(
         &self,
         version: ObjectVersion,
         owner: BodyOwner,
@@ -101,7 +101,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Copies a sealed body that is not empty into chunks of `owner`.
-    pub(crate) async fn copy_ciphertext(
+    async fn copy_ciphertext(
         &self,
         version: &ObjectVersion,
         owner: BodyOwner,

@@ -118,11 +118,11 @@ fn a_transfer_may_take_longer_than_orphans_live() {
         let cases = [("parts", &PARTS[..]), ("small", &PARTS[..1])];
         for (id, parts) in cases {
             store
-                .append_parts(id, described(parts), streamed(parts, 200))
+                .append_parts(id, described(parts), streamed(parts, 120))
                 .await
                 .unwrap();
         }
-        pass_seconds(200).await;
+        pass_seconds(100).await;
         for (id, parts) in cases {
             assert_eq!(store.on_version(Method::GET, id).await.body, parts.concat());
         }
@@ -173,7 +173,7 @@ fn failed_and_cancelled_transfers_leave_nothing() {
         tokio::time::timeout(Duration::from_secs(20), slow)
             .await
             .unwrap_err();
-        pass_seconds(400).await;
+        pass_seconds(180).await;
         assert_eq!(store.stored(), (0, 0));
     });
 }

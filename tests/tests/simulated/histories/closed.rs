@@ -99,7 +99,7 @@ fn an_abandoned_bucket_goes_with_its_versions_and_aliases() {
             store.on_version(Method::GET, "a").await.code(),
             "NoSuchBucket"
         );
-        pass_seconds(400).await;
+        pass_seconds(180).await;
         assert_eq!(store.stored(), (0, 0));
     });
 }
@@ -157,10 +157,10 @@ fn lifecycle_rules_wait_for_the_opening_and_count_from_the_original_dates() {
             .await
             .unwrap();
         store.reload().await;
-        pass_seconds(900).await;
+        pass_seconds(60).await;
         assert_eq!(store.ids().await, ["a", "b", "c"]);
         store.open().await;
-        pass_seconds(900).await;
+        pass_seconds(60).await;
         assert_eq!(store.ids().await[..2], ["b", "c"]);
         assert_eq!(
             store.send(Method::GET, KEY, &[], &[], "").await.code(),

@@ -167,7 +167,7 @@ fn a_listing_continues_after_an_original_id_even_if_it_is_deleted() {
             store.on_version(Method::DELETE, id).await;
             assert_eq!(store.page(NATIVE).await, ("marker".into(), "marker".into()));
         }
-        pass_seconds(400).await;
+        pass_seconds(180).await;
         assert_eq!(store.page(AWKWARD).await.0, "newest");
     });
 }
@@ -177,7 +177,7 @@ fn aliases_stay_and_go_with_their_versions() {
     on_store(async |mut store| {
         store.append(&["a", "b", "marker", "c", "d"]).await;
         store.open().await;
-        pass_seconds(200).await;
+        pass_seconds(100).await;
         assert_eq!(store.on_version(Method::GET, "a").await.body, "a");
         store.on_version(Method::DELETE, "b").await;
         store.send(Method::PUT, KEY, &[], &[], "own").await;
@@ -192,7 +192,7 @@ fn aliases_stay_and_go_with_their_versions() {
                 &format!("<Delete>{entries}</Delete>"),
             )
             .await;
-        pass_seconds(400).await;
+        pass_seconds(180).await;
         assert_eq!(store.stored(), (0, 0));
     });
 }

@@ -5,6 +5,7 @@
 mod bodies;
 mod closed;
 mod ids;
+mod restore;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
@@ -31,7 +32,8 @@ use std::time::Duration;
 const KEY: &str = "/bucket/k";
 const DATE_MS: u64 = 1_000_000_000_123;
 const DATE: &str = "Sun, 09 Sep 2001 01:46:40 GMT";
-const DAY_MS: u64 = 86_400_000;
+/// A day of lifecycle rules.
+const DAY_MS: u64 = 30_000;
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
 
 type Parts = BoxStream<'static, Result<ForeignPart<&'static str>, &'static str>>;
@@ -50,6 +52,7 @@ struct Store {
 
 fn on_store(test: impl AsyncFnOnce(Store) + Send + 'static) {
     on_cluster(1, move |cluster| async move {
+        crate::lifecycle::set_day(&cluster, Duration::from_millis(DAY_MS));
         let gateway = Arc::clone(&cluster.gateways.0[0].lock().running.as_ref().unwrap().1);
         let (catalog, name) = (
             gateway.catalog().clone(),

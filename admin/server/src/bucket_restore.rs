@@ -1,0 +1,50 @@
+//! Restores a page of a bucket's keys to a point in time.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use axum::Json;
+use axum::extract::State;
+use ringfort_admin::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
+use ringfort_catalog::CatalogError;
+use ringfort_catalog::failure::OperationError;
+use ringfort_objects::{ATTEMPTS_MAX, Objects};
+use ringfort_s3::names::BucketName;
+use ringfort_s3::time::iso8601;
+use std::time::Duration;
+
+/// A page begins no more keys after this long.
+const PAGE_BUDGET: Duration = Duration::from_secs(2);
+
+/// Restores a page of a bucket's keys to a point in time.
+#[utoipa::path(post, path = "/admin/v1/bucket-restore", request_body = BucketRestoreRequest,
+    responses((status = 200, body = BucketRestorePage)))]
+pub(crate) async fn page(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(request): JsonBody<BucketRestoreRequest>,
+) -> Result<Json<BucketRestorePage>, ApiError> {
+    let name = BucketName::parse(&request.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
+    let objects = Objects::new(state.catalog.clone());
+    for _ in 0..ATTEMPTS_MAX {
+        let bucket = state.catalog.bucket_fresh(&name).await?;
+        let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+        objects.check_restore(&bucket, &request)?;
+        // Logged first: a page whose client goes away has an effect, too.
+        if !request.is_preview {
+            let what = format!("{name}/{}", request.prefix);
+            caller.changed(
+                &bucket.owner,
+                "RestoreObjects",
+                &what,
+                &iso8601(request.to_ms),
+            );
+        }
+        match objects.restore_page(&bucket, &request, PAGE_BUDGET).await {
+            Ok(page) => return Ok(Json(page)),
+            Err(OperationError::BucketChanged) => {}
+            Err(error) => return Err(ApiError::unavailable(error.describe())),
+        }
+    }
+    Err(CatalogError::Busy.into())
+}

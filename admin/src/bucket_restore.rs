@@ -1,0 +1,83 @@
+//! Restores a versioned bucket to a point in time, a page of keys at a time.
+
+use crate::client::{AdminClient, AdminError};
+use http::Method;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use utoipa::ToSchema;
+
+/// `POST` restores one page.
+pub const BUCKET_RESTORE_PATH: &str = "/admin/v1/bucket-restore";
+
+/// A page takes seconds, unless it has to copy a huge object.
+pub const BUCKET_RESTORE_TIMEOUT: Duration = Duration::from_hours(48);
+
+/// Which keys to restore, and to when.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct BucketRestoreRequest {
+    /// The bucket.
+    pub bucket: String,
+    /// Milliseconds since 1970. Versions of exactly this time count.
+    pub to_ms: u64,
+    /// Only keys that begin with this.
+    #[serde(default)]
+    pub prefix: String,
+    /// Whether to only report the changes.
+    #[serde(default)]
+    pub is_preview: bool,
+    /// The `next` of the previous page; `None` for the first.
+    pub after: Option<String>,
+}
+
+/// What became of some consecutive keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct BucketRestorePage {
+    /// The keys that got a new version.
+    pub changes: Vec<KeyChange>,
+    /// How many needed none.
+    pub unchanged: u64,
+    /// Those that could not be restored.
+    pub failures: Vec<UnrestoredKey>,
+    /// A restore to this time undoes the changes.
+    pub undo_ms: Option<u64>,
+    /// Where to continue; `None` after the last page.
+    pub next: Option<String>,
+}
+
+/// A version that a restore adds.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct KeyChange {
+    /// Its key.
+    pub key: String,
+    /// The version that it copies; `None` for a delete marker.
+    pub version_id: Option<String>,
+    /// Its size.
+    pub bytes: u64,
+}
+
+/// A key that could not be restored.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct UnrestoredKey {
+    /// The key.
+    pub key: String,
+    /// Why.
+    pub reason: String,
+}
+
+impl AdminClient {
+    /// Restores a page of keys.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn restore_bucket(
+        &self,
+        request: &BucketRestoreRequest,
+    ) -> Result<BucketRestorePage, AdminError> {
+        let mut client = self.clone();
+        client.timeout = BUCKET_RESTORE_TIMEOUT;
+        client
+            .call(Method::POST, BUCKET_RESTORE_PATH, Some(request))
+            .await
+    }
+}

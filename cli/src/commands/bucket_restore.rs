@@ -1,0 +1,161 @@
+//! `ringfort bucket restore`: puts a versioned bucket back to a point in time. Exit code 1 unless every key was restored.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{bytes, print_json, printable};
+use crate::failure::Failure;
+use clap::Args;
+use indicatif::ProgressBar;
+use ringfort_admin::bucket_restore::{
+    BucketRestorePage, BucketRestoreRequest, KeyChange, UnrestoredKey,
+};
+use ringfort_admin::client::{AdminClient, AdminError};
+use ringfort_s3::time::{iso8601, parse_iso8601};
+use serde::Serialize;
+
+/// What to restore.
+#[derive(Args)]
+pub(crate) struct BucketRestoreArgs {
+    /// The bucket's name
+    name: String,
+    /// The time to return to, with its zone: 2026-03-01T09:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time)]
+    to: u64,
+    /// Only keys that begin with this
+    #[arg(long)]
+    prefix: Option<String>,
+    /// List the changes, and make none
+    #[arg(long)]
+    preview: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// The sum of all pages, and the command's JSON.
+#[derive(Default, Serialize)]
+struct RestoreSummary {
+    restored: u64,
+    bytes: u64,
+    deleted: u64,
+    unchanged: u64,
+    failures: Vec<UnrestoredKey>,
+    /// Filled only for the JSON of a preview.
+    changes: Vec<KeyChange>,
+    undo_to: Option<String>,
+    is_complete: bool,
+}
+
+/// Runs the command.
+pub(crate) async fn run(args: &BucketRestoreArgs) -> Result<(), Failure> {
+    let mut summary = RestoreSummary::default();
+    let ended = restore_pages(&args.admin.client()?, args, &mut summary).await;
+    if let Err(error @ AdminError::Refused { status: ..500, .. }) = &ended
+        && summary.undo_to.is_none()
+    {
+        return Err(Failure::failed(error));
+    }
+    summary.is_complete = ended.is_ok() && summary.failures.is_empty();
+    if args.admin.json {
+        print_json(&summary)?;
+    } else {
+        anstream::println!("{}", summary.in_words(args.preview));
+    }
+    match ended {
+        Ok(()) if summary.is_complete => Ok(()),
+        Ok(()) => Err(Failure::failed(
+            "some keys have failed: remove the cause, and run the command again",
+        )),
+        Err(error) => Err(Failure::failed(format!(
+            "{error}; run the command again to continue"
+        ))),
+    }
+}
+
+async fn restore_pages(
+    client: &AdminClient,
+    args: &BucketRestoreArgs,
+    summary: &mut RestoreSummary,
+) -> Result<(), AdminError> {
+    let mut request = BucketRestoreRequest {
+        bucket: args.name.clone(),
+        to_ms: args.to,
+        prefix: args.prefix.clone().unwrap_or_default(),
+        is_preview: args.preview,
+        after: None,
+    };
+    // Drawn on standard error, and only if that is a terminal.
+    let bar = ProgressBar::new_spinner();
+    loop {
+        let mut page = client.restore_bucket(&request).await?;
+        page.undo_ms = page.undo_ms.filter(|_| summary.undo_to.is_none());
+        if !args.admin.json {
+            bar.suspend(|| print_page(&page, args.preview));
+        }
+        request.after = page.next.take();
+        summary.add(page, args.preview && args.admin.json);
+        bar.set_message(summary.in_words(args.preview));
+        if request.after.is_none() {
+            return Ok(());
+        }
+    }
+}
+
+fn print_page(page: &BucketRestorePage, is_preview: bool) {
+    if let Some(undo_ms) = page.undo_ms {
+        anstream::println!("to undo this run, repeat it with --to {}", iso8601(undo_ms));
+    }
+    for change in page.changes.iter().filter(|_| is_preview) {
+        let key = printable(&change.key);
+        match &change.version_id {
+            Some(id) => anstream::println!("restore  {key} (version {id})"),
+            None => anstream::println!("delete   {key}"),
+        }
+    }
+    for failure in &page.failures {
+        anstream::println!(
+            "cannot restore {}: {}",
+            printable(&failure.key),
+            printable(&failure.reason)
+        );
+    }
+}
+
+impl RestoreSummary {
+    fn add(&mut self, page: BucketRestorePage, keeps_changes: bool) {
+        for change in page.changes {
+            self.restored += u64::from(change.version_id.is_some());
+            self.deleted += u64::from(change.version_id.is_none());
+            self.bytes += change.bytes;
+            self.changes.extend(keeps_changes.then_some(change));
+        }
+        self.unchanged += page.unchanged;
+        self.failures.extend(page.failures);
+        self.undo_to = self.undo_to.take().or(page.undo_ms.map(iso8601));
+    }
+
+    fn in_words(&self, is_preview: bool) -> String {
+        let (restored, deleted) = if is_preview {
+            ("to restore", "to delete")
+        } else {
+            ("restored", "deleted")
+        };
+        format!(
+            "keys {restored}: {} ({}); {deleted}: {}; unchanged: {}; failed: {}",
+            self.restored,
+            bytes(self.bytes),
+            self.deleted,
+            self.unchanged,
+            self.failures.len()
+        )
+    }
+}
+
+/// A time without a zone is refused, because a wrong guess would be hours off.
+fn parse_time(text: &str) -> Result<u64, &'static str> {
+    let text = text.trim().replace(" UTC", "Z").replacen(' ', "T", 1);
+    let has_zone = text
+        .split_once('T')
+        .is_some_and(|(_, time)| time.contains(['Z', '+', '-']));
+    parse_iso8601(&text).filter(|_| has_zone).ok_or(
+        "give a date, a time and a zone, such as 2026-03-01T09:30:00Z or 2026-03-01T10:30:00+01:00",
+    )
+}

@@ -1,0 +1,108 @@
+"""`ringfort bucket restore` puts a versioned bucket back to a point in time."""
+
+import os
+import subprocess
+import time
+from concurrent.futures import ThreadPoolExecutor
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from harness.process import wait_until
+
+CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+
+
+@pytest.fixture(autouse=True)
+def own_processes(is_external):
+    if is_external:
+        pytest.skip("needs the admin API")
+
+
+@pytest.fixture
+def versioned(s3, bucket):
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    return bucket
+
+
+def listed(s3, bucket):
+    pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket)
+    return [entry for page in pages for entry in page.get("Contents", [])]
+
+
+def checkpoint(s3, bucket):
+    """The date of the newest object. Later writes get later dates."""
+    newest = max(entry["LastModified"] for entry in listed(s3, bucket)) + timedelta(seconds=1)
+    wait_until(lambda: datetime.now(UTC) > newest + timedelta(milliseconds=2), "the clock has moved on", 60)
+    return newest.isoformat()
+
+
+def counts(summary):
+    return summary["restored"], summary["deleted"], summary["unchanged"]
+
+
+def test_objects_return_as_they_were_and_the_restore_can_be_undone(cluster, s3, versioned):
+    kinds = {"plain": {}, "customer": CUSTOMER, "kms": {"ServerSideEncryption": "aws:kms"}}
+    keys = {f"in/{name} {size}": (size, sse) for name, sse in kinds.items() for size in (0, 10, 5_000_000)}
+
+    def read(key):
+        sse = CUSTOMER if "customer" in key else {}
+        got = s3.get_object(Bucket=versioned, Key=key, ChecksumMode="ENABLED", **sse)
+        return got["Body"].read(), [got.get(name) for name in ("ETag", "Metadata", "TagCount", "ServerSideEncryption")]
+
+    for key, (size, sse) in keys.items():
+        s3.put_object(Bucket=versioned, Key=key, Body=os.urandom(size), Metadata={"a": "b"}, Tagging="c=d", **sse)
+    before, good = {key: read(key) for key in keys}, checkpoint(s3, versioned)
+    for key in [*keys, "in/note", "outside"]:
+        s3.put_object(Bucket=versioned, Key=key, Body=b"")
+    s3.delete_object(Bucket=versioned, Key="in/plain 10")
+    damaged = listed(s3, versioned)
+    restore = ("bucket", "restore", versioned, "--prefix", "in/", "--to")
+
+    preview = cluster.admin(*restore, good, "--preview")
+    assert [change["key"] for change in preview["changes"]] == sorted([*keys, "in/note"])
+    assert listed(s3, versioned) == damaged
+    done = cluster.admin(*restore, good)
+    assert counts(done) == counts(preview) == (9, 1, 0)
+    assert {key: read(key) for key in keys} == before
+    assert {entry["Key"] for entry in listed(s3, versioned)} == {*keys, "outside"}
+    assert counts(cluster.admin(*restore, good)) == (0, 0, 10)
+
+    cluster.admin(*restore, done["undo_to"])
+    assert [(it["Key"], it["ETag"]) for it in listed(s3, versioned)] == [(it["Key"], it["ETag"]) for it in damaged]
+
+
+def test_mistakes_and_failed_keys_are_named(cluster, s3, versioned):
+    s3.put_object(Bucket=versioned, Key="k", Body=b"good")
+    good = checkpoint(s3, versioned)
+    s3.put_object(Bucket=versioned, Key="k", Body=b"bad")
+    cluster.admin("bucket", "quota", versioned, "--bytes", "1")
+    command = [cluster.binary, "bucket", "restore", "--admin-endpoint", f"http://{cluster.node_admin[0]}"]
+    env = {**cluster.env, "RINGFORT_ADMIN_TOKEN": cluster.admin_token}
+    for name, to, code, sentence in [
+        (versioned, "2001-01-01T00:00:00", 2, "a zone"),
+        (versioned, "2001-01-01 00:00:00Z", 1, "after the bucket was created"),
+        (versioned, "2999-01-01T00:00:00Z", 1, "in the past"),
+        ("absent", good, 1, "NoSuchBucket"),
+        (versioned, good, 1, "cannot restore k"),
+    ]:
+        done = subprocess.run([*command, name, "--to", to], check=False, capture_output=True, text=True, env=env)
+        assert done.returncode == code and sentence in done.stdout + done.stderr, done
+
+
+def test_twenty_thousand_objects_return(cluster, s3, versioned):
+    bodies = {f"{number:05}": os.urandom(1_000 if number % 100 else 200_000) for number in range(20_000)}
+
+    def for_all(work):
+        with ThreadPoolExecutor(8) as pool:
+            return list(pool.map(work, bodies))
+
+    def damage(key):
+        (s3.put_object if int(key) % 3 else s3.delete_object)(Bucket=versioned, Key=key)
+
+    for_all(lambda key: s3.put_object(Bucket=versioned, Key=key, Body=bodies[key]))
+    good = checkpoint(s3, versioned)
+    for_all(damage)
+    began = time.monotonic()
+    assert counts(cluster.admin("bucket", "restore", versioned, "--to", good, timeout_seconds=900)) == (len(bodies), 0, 0)
+    print(f"restored {len(bodies)} objects in {time.monotonic() - began:.1f} s")
+    assert all(for_all(lambda key: s3.get_object(Bucket=versioned, Key=key)["Body"].read() == bodies[key]))

@@ -1,0 +1,59 @@
+//! Lets a job take any time over the body of a new version. Its chunks belong to a hidden upload, like those of a rewrite.
+
+use crate::{CommitOutcome, Mutation, ObjectHandle, PendingChunks};
+use futures_util::FutureExt as _;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::Proposed;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_types::alias::Alias;
+use ringfort_types::manifest::{BodyOwner, KeyState};
+
+impl ObjectHandle<'_> {
+    /// Opens a hidden upload for a copy of `source`. That ends an earlier one for the same source, whose space is then freed.
+    pub(crate) async fn open_hidden_upload(
+        &self,
+        source: &VersionId,
+    ) -> Result<BodyOwner, OperationError> {
+        let (row, name) = (self.row(), Alias::row_for(source.as_str()));
+        let opened = self
+            .coordinator()
+            .open_rewrite(self.bucket.reference, &row, name);
+        Ok(opened.await?.ok_or(ErrorCode::SlowDown)?)
+    }
+
+    /// Commits a version whose body, if any, belongs to `owner`. The mutation must call [`end_hidden_upload`].
+    pub(crate) async fn commit_owned(
+        &self,
+        owner: Option<BodyOwner>,
+        mutation: &mut impl Mutation<State = KeyState>,
+        chunks: PendingChunks,
+    ) -> Result<CommitOutcome<KeyState>, OperationError> {
+        let mut operation = self.coordinator().operation(None);
+        if let Some(BodyOwner::Operation(id)) = owner {
+            operation.id = id;
+        }
+        let committed = self.commit(&operation, &WriteCondition::None, mutation, chunks);
+        let outcome = committed.boxed().await.map(|it| it.outcome);
+        if let Some(owner @ BodyOwner::Upload(_)) = owner
+            && matches!(outcome, Ok(Proposed::Refused(_)) | Err(_))
+        {
+            self.abort(owner).await;
+        }
+        outcome
+    }
+}
+
+/// Fails if the upload has ended already, because its chunks may then have been collected.
+pub(crate) fn end_hidden_upload(state: &mut KeyState, owner: BodyOwner) -> Result<(), S3Error> {
+    if let BodyOwner::Upload(_) = owner {
+        let mut rewrites = state.rewrites();
+        if rewrites.end(owner).is_none() {
+            let message = "The transfer was interrupted for too long, or another has replaced it.";
+            return Err(S3Error::with_message(ErrorCode::SlowDown, message));
+        }
+        state.set_rewrites(&rewrites);
+    }
+    Ok(())
+}

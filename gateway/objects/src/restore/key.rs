@@ -1,0 +1,167 @@
+//! Restores one key, with a copy of an earlier version or with a delete marker.
+
+use crate::hidden_upload::end_hidden_upload;
+use crate::history::HistoryEntry;
+use crate::quota::UsageDelta;
+use crate::{Mutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, Round};
+use futures_util::FutureExt as _;
+use ringfort_admin::bucket_restore::{BucketRestoreRequest, KeyChange};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Change, Proposed};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::lock::Lock;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::locks::set_lock;
+use ringfort_types::manifest::{BodyOwner, KeyState, ObjectHead};
+
+/// The version that a client wrote, and of which this one is a copy. Equal ETags would not show equal metadata or encryption.
+const RESTORED_FROM: Extension<Ballot> = Extension::new(ExtensionTag::optional(130));
+
+pub(super) struct RestoredKey {
+    pub(super) change: KeyChange,
+    /// The date of the new version; `None` in a preview.
+    pub(super) modified_ms: Option<u64>,
+}
+
+impl ObjectHandle<'_> {
+    /// `None` if the key needs no change. `versions` is its history.
+    pub(super) async fn restore(
+        &self,
+        versions: &[HistoryEntry],
+        request: &BucketRestoreRequest,
+    ) -> Result<Option<RestoredKey>, OperationError> {
+        let Some(newest) = versions.last() else {
+            return Ok(None);
+        };
+        let then = versions.iter().rfind(|it| it.modified_ms <= request.to_ms);
+        let source = match then.filter(|it| it.object.is_some()) {
+            Some(then) if then.position == newest.position => return Ok(None),
+            Some(then) => Some(self.find(Some(&then.id), !request.is_preview).await?),
+            None if newest.object.is_none() => return Ok(None),
+            None => None,
+        };
+        if let Some((source, current)) = source.as_ref().zip(newest.object.as_ref())
+            && source.head.etag == current.etag
+            && self
+                .state()
+                .await?
+                .head
+                .is_some_and(|it| origin(&it) == origin(&source.head))
+        {
+            return Ok(None);
+        }
+        let change = KeyChange {
+            key: self.key.to_string(),
+            version_id: source.as_ref().map(|it| it.version.as_str().to_owned()),
+            bytes: source.as_ref().map_or(0, |it| it.head.size),
+        };
+        let mut modified_ms = None;
+        if !request.is_preview {
+            modified_ms = self.add_version(source, newest.position).await?;
+        }
+        Ok(Some(RestoredKey {
+            change,
+            modified_ms,
+        }))
+    }
+
+    /// Returns its date.
+    async fn add_version(
+        &self,
+        source: Option<ObjectVersion>,
+        after: Ballot,
+    ) -> Result<Option<u64>, OperationError> {
+        let (object, chunks) = match source {
+            Some(source) => Some(self.copy_version(source).boxed().await?),
+            None => None,
+        }
+        .unzip();
+        let owner = object.as_ref().map(|it| it.head.owner);
+        let outcome = self
+            .commit_owned(
+                owner,
+                &mut Restore { object, after },
+                chunks.unwrap_or_default(),
+            )
+            .await?;
+        Ok(match outcome {
+            Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. } => {
+                state.versions().newest.map(|it| it.made_ms)
+            }
+            Proposed::Refused(_) => None,
+        })
+    }
+
+    /// Copies the stored bytes, so it needs no key, not even with SSE-C. The lock stays with the source.
+    async fn copy_version(
+        &self,
+        source: ObjectVersion,
+    ) -> Result<(NewObject, PendingChunks), OperationError> {
+        let origin = origin(&source.head);
+        let (mut object, chunks) = if source.head.body.named_chunks().len() == 0 {
+            let owner = BodyOwner::Operation(self.coordinator().operation(None).id);
+            let head = ObjectHead {
+                owner,
+                ..*source.head
+            };
+            (
+                NewObject {
+                    head,
+                    inline: source.inline,
+                },
+                PendingChunks::default(),
+            )
+        } else {
+            let owner = self.open_hidden_upload(&source.version).await?;
+            let copying = self.stage_copy(source, owner).boxed();
+            self.while_open(owner, copying).await?.into_new_object()
+        };
+        object.head.extensions.set(RESTORED_FROM, Some(&origin));
+        set_lock(&mut object.head.extensions, &Lock::default());
+        Ok((object, chunks))
+    }
+}
+
+fn origin(head: &ObjectHead) -> Ballot {
+    head.extensions
+        .get(RESTORED_FROM)
+        .ok()
+        .flatten()
+        .unwrap_or(head.version)
+}
+
+/// Adds an object or a delete marker, unless a client has written meanwhile.
+struct Restore {
+    object: Option<NewObject>,
+    after: Ballot,
+}
+
+impl Mutation for Restore {
+    type State = KeyState;
+
+    fn needs_quota(&self) -> bool {
+        self.object.is_some()
+    }
+
+    fn apply<R>(
+        &self,
+        round: &Round<'_, KeyState>,
+    ) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        let mut state = round.seen.state.cloned().unwrap_or_default();
+        if state.versions().newest.map(|it| it.id) != Some(self.after) {
+            return Err(S3Error::with_message(
+                ErrorCode::PreconditionFailed,
+                "A client has changed it during the restore.",
+            ));
+        }
+        let Some(object) = &self.object else {
+            return round.delete(state);
+        };
+        end_hidden_upload(&mut state, object.head.owner)?;
+        round
+            .put(state, object, UsageDelta::of_object(object.head.size))
+            .map(Some)
+    }
+}

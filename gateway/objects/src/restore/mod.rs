@@ -1,0 +1,123 @@
+//! Makes the keys of a versioned bucket show what they showed at an earlier time, a page at a time.
+//!
+//! It only adds versions, so a second restore undoes it. Repeating a page changes nothing.
+
+mod key;
+
+use crate::history::KeyHistory;
+use crate::{ATTEMPTS_MAX, Objects, System};
+use futures_util::{FutureExt as _, StreamExt as _, future, stream};
+use key::RestoredKey;
+use ringfort_admin::bucket_restore::{BucketRestorePage, BucketRestoreRequest, UnrestoredKey};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_s3::time::iso8601;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::form::ExtensionTag;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const KEYS_AT_ONCE: usize = 16;
+
+impl Objects {
+    /// Restores the next keys. After `budget`, it begins no more of them. A key that fails does not stop the others.
+    pub async fn restore_page(
+        &self,
+        bucket: &Bucket,
+        request: &BucketRestoreRequest,
+        budget: Duration,
+    ) -> Result<BucketRestorePage, OperationError> {
+        self.check_restore(bucket, request)?;
+        let listed = self
+            .histories(bucket, &request.prefix, request.after.as_deref())
+            .await?;
+        let began = Instant::now();
+        let mut results = stream::iter(0..listed.keys.len())
+            .take_while(|index| future::ready(*index == 0 || began.elapsed() < budget))
+            .map(|index| {
+                self.restore_key(bucket, &listed.keys[index], request)
+                    .boxed()
+            })
+            .buffered(KEYS_AT_ONCE)
+            .boxed();
+        let (mut page, mut histories) = (BucketRestorePage::default(), listed.keys.iter());
+        while let Some(result) = results.next().await
+            && let Some(history) = histories.next()
+        {
+            let key = history.key.to_string();
+            page.next = (listed.is_truncated || histories.len() > 0).then(|| key.clone());
+            match result {
+                Ok(None) => page.unchanged += 1,
+                Ok(Some(RestoredKey {
+                    change,
+                    modified_ms,
+                })) => {
+                    let before_ms = modified_ms.map(|it| it.saturating_sub(1));
+                    page.undo_ms = page.undo_ms.into_iter().chain(before_ms).min();
+                    page.changes.push(change);
+                }
+                Err(error) => page.failures.push(UnrestoredKey {
+                    key,
+                    reason: error.describe(),
+                }),
+            }
+        }
+        Ok(page)
+    }
+
+    /// Goes on if the bucket's settings change, as they may well during an incident.
+    async fn restore_key(
+        &self,
+        bucket: &Bucket,
+        history: &KeyHistory,
+        request: &BucketRestoreRequest,
+    ) -> Result<Option<RestoredKey>, OperationError> {
+        let mut reloaded: Option<Arc<Bucket>> = None;
+        for _ in 0..ATTEMPTS_MAX {
+            let object = self.object(&System, reloaded.as_deref().unwrap_or(bucket), &history.key);
+            match object.restore(&history.versions, request).boxed().await {
+                Err(OperationError::BucketChanged) => {}
+                result => return result,
+            }
+            let current = self.catalog.bucket_fresh(&bucket.name).await?;
+            let current = current
+                .filter(|it| it.reference.id == bucket.reference.id)
+                .ok_or(CatalogError::NoSuchBucket)?;
+            self.check_restore(&current, request)?;
+            reloaded = Some(current);
+        }
+        Err(OperationError::BucketChanged)
+    }
+
+    /// Checks that the bucket can be restored to that time.
+    pub fn check_restore(
+        &self,
+        bucket: &Bucket,
+        request: &BucketRestoreRequest,
+    ) -> Result<(), CatalogError> {
+        let now_ms = self.coordinator().environment().now_ms();
+        let why = if bucket.versioning == Versioning::Unversioned {
+            "the bucket has no versioning, so it keeps nothing to restore from".to_owned()
+        } else if bucket.versioning == Versioning::Suspended {
+            "enable the bucket's versioning first: while it is suspended, a restore would overwrite versions".to_owned()
+        } else if bucket.is_closed() {
+            "the bucket is being imported: finish the import first".to_owned()
+        } else if !self.catalog.supports(ExtensionTag::REWRITES) {
+            let level = ExtensionTag::REWRITES.level();
+            format!("a restore needs feature level {level}: ringfort layout apply --level {level}")
+        } else if request.to_ms > now_ms {
+            format!("choose a time in the past: it is now {}", iso8601(now_ms))
+        } else if request.to_ms < bucket.created_ms && bucket.import.is_none() {
+            format!(
+                "choose a time after the bucket was created, at {}",
+                iso8601(bucket.created_ms)
+            )
+        } else if request.prefix.contains('\0') {
+            "no key contains a NUL character: choose another prefix".to_owned()
+        } else {
+            return Ok(());
+        };
+        Err(CatalogError::Invalid(why))
+    }
+}
