@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod job;
+mod relocation;
 mod rules;
 
 use bytes::Bytes;
