@@ -1,7 +1,7 @@
 //! Buckets and their settings.
 
 use crate::request::S3Request;
-use crate::xml::{Element, parse_time_ms, root_name};
+use crate::xml::{Element, parse_time_ms};
 use crate::{RemoteError, RemoteStore};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -65,15 +65,24 @@ impl RemoteStore {
     }
 
     pub(crate) async fn setting(&self, request: S3Request) -> Result<Option<Bytes>, RemoteError> {
-        let parse = |body: Bytes| match root_name(&body).as_deref() {
-            // SeaweedFS ignores a subresource that it does not know.
-            Some("ListBucketResult") => Ok(None),
-            Some(_) => Element::parse(&body).map(|_| Some(body)),
-            None => Ok(Some(body).filter(|body| !body.is_empty())),
-        };
-        match self.fetch(&request, parse).await {
+        match self.fetch(&request, parse_setting).await {
             Err(error) if error.is_unset() => Ok(None),
             outcome => outcome,
         }
     }
+}
+
+/// A setting is complete JSON or XML.
+fn parse_setting(body: Bytes) -> Result<Option<Bytes>, RemoteError> {
+    if body.is_empty() {
+        return Ok(None);
+    }
+    if serde_json::from_slice::<serde_json::Value>(&body).is_ok() {
+        return Ok(Some(body));
+    }
+    // SeaweedFS ignores a subresource that it does not know, and has an empty rule where ownership is not set.
+    let root = Element::parse(&body)?;
+    let ownership = root.child("Rule").and_then(|rule| rule.child("ObjectOwnership"));
+    let is_unset = root.name == "ListBucketResult" || ownership.is_some_and(|it| it.text.is_empty());
+    Ok((!is_unset).then_some(body))
 }

@@ -50,6 +50,8 @@ async fn transient_failures_are_retried() {
         error(200, "SlowDown"),
         reply(429, &[("retry-after", "30")], ""),
         ok("<Tagging><TagSet>"),
+        ok("<Tagg"),
+        ok("{"),
         ok("<Tagging/>"),
     ]);
     let start = Instant::now();
