@@ -54,6 +54,16 @@ impl Bucket {
         self.import.is_some() && self.versioning != Versioning::Unversioned
     }
 
+    /// A version's date in listings: whole seconds, as in S3. An imported bucket keeps the milliseconds that its clients knew.
+    #[must_use]
+    pub fn listed_time_ms(&self, time_ms: u64) -> u64 {
+        if self.import.is_some() {
+            time_ms
+        } else {
+            time_ms - time_ms % 1_000
+        }
+    }
+
     /// Checks that clients may change it.
     ///
     /// # Errors

@@ -82,7 +82,10 @@ fn parse_setting(body: Bytes) -> Result<Option<Bytes>, RemoteError> {
     }
     // SeaweedFS ignores a subresource that it does not know, and has an empty rule where ownership is not set.
     let root = Element::parse(&body)?;
-    let ownership = root.child("Rule").and_then(|rule| rule.child("ObjectOwnership"));
-    let is_unset = root.name == "ListBucketResult" || ownership.is_some_and(|it| it.text.is_empty());
+    let ownership = root
+        .child("Rule")
+        .and_then(|rule| rule.child("ObjectOwnership"));
+    let is_unset =
+        root.name == "ListBucketResult" || ownership.is_some_and(|it| it.text.is_empty());
     Ok((!is_unset).then_some(body))
 }

@@ -80,7 +80,7 @@ async fn add_objects(
             Listed::Object { key, summary } => page.versions.push(VersionEntry {
                 id: null(),
                 is_latest: true,
-                what: VersionEntryKind::Object(listed(key, summary, &bucket.owner, true)),
+                what: VersionEntryKind::Object(listed(key, summary, bucket, true)),
             }),
             Listed::Prefix(prefix) => page.common_prefixes.push(prefix),
             Listed::Uploads { .. } | Listed::Versions(_) => {}
@@ -128,11 +128,11 @@ async fn add_versions(
                 is_latest,
                 what: match object {
                     Some((summary, _)) => {
-                        VersionEntryKind::Object(listed(key, summary, &bucket.owner, true))
+                        VersionEntryKind::Object(listed(key, summary, bucket, true))
                     }
                     None => VersionEntryKind::Marker {
                         key,
-                        last_modified_ms: version.made_ms,
+                        last_modified_ms: bucket.listed_time_ms(version.made_ms),
                         owner: owner(&bucket.owner),
                     },
                 },

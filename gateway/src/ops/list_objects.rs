@@ -147,7 +147,7 @@ impl ListRequest {
             match entry {
                 Listed::Object { key, summary } => {
                     page.objects
-                        .push(listed(key, summary, &bucket.owner, self.shows_owner))
+                        .push(listed(key, summary, bucket, self.shows_owner))
                 }
                 Listed::Prefix(prefix) => page.common_prefixes.push(prefix),
                 Listed::Uploads { .. } | Listed::Versions(_) => {}
@@ -160,12 +160,12 @@ impl ListRequest {
 pub(super) fn listed(
     key: String,
     summary: ObjectSummary,
-    account: &str,
+    bucket: &Bucket,
     shows_owner: bool,
 ) -> ListedObject {
     ListedObject {
         key,
-        last_modified_ms: summary.modified_ms,
+        last_modified_ms: bucket.listed_time_ms(summary.modified_ms),
         etag: summary.etag,
         size_bytes: summary.size,
         checksum_algorithms: summary
@@ -178,6 +178,6 @@ pub(super) fn listed(
             .first()
             .map(|(_, is_composite)| stored_checksums::to_type(*is_composite).name()),
         storage_class: summary.storage_class,
-        owner: shows_owner.then(|| owner(account)),
+        owner: shows_owner.then(|| owner(&bucket.owner)),
     }
 }

@@ -119,9 +119,14 @@ impl Document {
 
     #[inline(always)]
     pub(super) fn time(&mut self, name: &str, time_ms: u64) {
-        self.open(name);
         // S3's documents give whole seconds, the same instant that the Last-Modified header gives.
-        time::push_iso8601(&mut self.xml, time_ms - time_ms % 1_000);
+        self.exact_time(name, time_ms - time_ms % 1_000);
+    }
+
+    #[inline(always)]
+    pub(super) fn exact_time(&mut self, name: &str, time_ms: u64) {
+        self.open(name);
+        time::push_iso8601(&mut self.xml, time_ms);
         self.close(name);
     }
 

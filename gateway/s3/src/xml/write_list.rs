@@ -40,7 +40,7 @@ impl ListedObject {
 
     /// Writes what follows the key, and the version if there is one.
     pub(super) fn write_details(&self, document: &mut Document) {
-        document.time("LastModified", self.last_modified_ms);
+        document.exact_time("LastModified", self.last_modified_ms);
         document.etag(&self.etag);
         for algorithm in &self.checksum_algorithms {
             document.word("ChecksumAlgorithm", algorithm);
@@ -194,7 +194,7 @@ mod tests {
                 "EncodingType=url",
                 "IsTruncated=true",
                 "Contents/Key=a%20b%3C%01%3E",
-                "Contents/LastModified=1970-01-01T00:00:01.000Z",
+                "Contents/LastModified=1970-01-01T00:00:01.500Z",
                 "Contents/ETag=\"e-2\"",
                 "Contents/ChecksumAlgorithm=CRC32",
                 "Contents/ChecksumType=COMPOSITE",

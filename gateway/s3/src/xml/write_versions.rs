@@ -114,7 +114,7 @@ fn write_version(document: &mut Document, version: &VersionEntry, encodes_url: b
             owner,
             ..
         } => {
-            document.time("LastModified", *last_modified_ms);
+            document.exact_time("LastModified", *last_modified_ms);
             document.owner("Owner", owner);
         }
     }
