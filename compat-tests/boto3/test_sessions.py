@@ -209,6 +209,15 @@ def test_an_account_without_access_keys_has_roles(cluster, sts, tmp_path):
     cluster.admin("role", "delete", name, "--account", account)
 
 
+@pytest.mark.parametrize("name", [".", ".."])
+def test_admin_commands_reach_accounts_and_roles_named_with_dots(cluster, tmp_path, name):
+    (tmp_path / "trust").write_text(trust({"AWS": "root"}))
+    (tmp_path / "all").write_text(policy({"Action": "*", "Resource": "*"}))
+    role = cluster.admin("role", "create", name, "--account", name, "--trust", tmp_path / "trust", "--policy", tmp_path / "all")
+    assert cluster.admin("role", "show", name, "--account", name)["arn"] == role["arn"]
+    cluster.admin("role", "delete", name, "--account", name)
+
+
 def test_bucket_policies_name_roles_and_sessions(cluster, s3, sts, bucket, make_role):
     role = make_role(trust({"AWS": "root"}))
     session = client("s3", cluster.endpoints[1], assume(sts, role)["Credentials"])

@@ -7,9 +7,10 @@ import base64
 import json
 import os
 import shutil
+import socket
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager
+from contextlib import contextmanager, suppress
 from pathlib import Path
 from typing import Any
 
@@ -120,15 +121,23 @@ def garage(folder: Path) -> Iterator[Peer]:
         yield peer
 
 
+def free_filer_port() -> int:
+    """The S3 server finds the filer's gRPC port only at its default, which is 10,000 higher."""
+    while True:
+        port = free_ports(1)[0] - 10_000
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port
+
+
 @contextmanager
 def seaweedfs(folder: Path) -> Iterator[Peer]:
     peer, identities = Peer(folder), folder / "s3.json"
     credentials = [{"accessKey": peer.access_key, "secretKey": peer.secret_key}]
     identities.write_text(json.dumps({"identities": [{"name": "root", "credentials": credentials, "actions": ["Admin"]}]}))
-    # The S3 server finds the filer only at its default gRPC port.
-    listeners = ["master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "filer.port", "s3.port.grpc"]
+    listeners = ["master.port", "master.port.grpc", "volume.port", "volume.port.grpc", "s3.port.grpc"]
     args = ["server", f"-dir={folder}", "-ip=127.0.0.1", "-ip.bind=127.0.0.1", "-master.peers=none", "-master.telemetry=false"]
     args += [f"-{name}={port}" for name, port in zip(listeners, free_ports(len(listeners)), strict=True)]
-    args += ["-volume.max=64", "-s3", f"-s3.port={peer.port}", "-s3.port.iceberg=0", f"-s3.config={identities}"]
+    args += [f"-filer.port={free_filer_port()}", "-volume.max=64"]
+    args += ["-s3", f"-s3.port={peer.port}", "-s3.port.iceberg=0", f"-s3.config={identities}"]
     with peer.running("weed", args):
         yield peer
