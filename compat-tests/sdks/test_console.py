@@ -13,6 +13,7 @@ from pathlib import Path
 import pytest
 from harness.clients import s3_client
 from harness.cluster import Cluster
+from harness.imports import running_target
 from harness.oidc import CodeProvider
 from harness.ports import free_ports
 
@@ -95,6 +96,21 @@ def test_scenario_with_a_large_folder():
     with three_nodes() as cluster:
         fill_folders(cluster)
         run_scenario("scale", cluster)
+
+
+def test_scenario_with_imports(tmp_path):
+    with three_nodes() as cluster, running_target(tmp_path / "source") as source:
+        s3, keys = source.s3(), source.keys()
+        s3.create_bucket(Bucket="photos")
+        s3.create_multipart_upload(Bucket="photos", Key="<b>unfinished</b>")
+        for number in range(300):
+            s3.put_object(Bucket="photos", Key=str(number), Body=bytes(100_000))
+        cluster.env |= {"RINGFORT_SOURCE_ACCESS_KEY": keys.access_key, "RINGFORT_SOURCE_SECRET_KEY": keys.secret_key}
+        start = ["import", "start", f"http://{source.endpoint}"]
+        with pytest.raises(AssertionError, match="exited 4"):
+            cluster.admin(*start, "--name", "trial", "--dry-run")
+        cluster.admin(*start, "--name", "slow", "--rate", "64KiB", "--parallel", "1", "--detach")
+        run_scenario("imports", cluster)
 
 
 def test_scenario_with_single_sign_on(tmp_path, request):

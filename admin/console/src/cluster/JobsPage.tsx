@@ -8,6 +8,7 @@ import { Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { Badge, Bar, Notice, type Tone } from "../ui/status";
 import { FilteredTable } from "../ui/Table";
+import { Imports } from "./Imports";
 import { useLive } from "./queries";
 import { Rewrites } from "./Rewrites";
 
@@ -61,6 +62,7 @@ export function JobsPage() {
         )
       }
     >
+      <Imports />
       <Rewrites />
       <Loaded query={jobs}>
         {({ processes }) => (

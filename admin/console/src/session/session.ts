@@ -6,7 +6,14 @@ import { hasStatus } from "../api/error";
 export type Session = Received<"SessionInfo">;
 
 type Right =
-  "ReadCluster" | "ReadAccounts" | "Maintain" | "ChangeLayout" | "SetLimits" | "ManageAccounts" | "ManageJoinTokens";
+  | "ReadCluster"
+  | "ReadAccounts"
+  | "InspectObjects"
+  | "Maintain"
+  | "ChangeLayout"
+  | "SetLimits"
+  | "ManageAccounts"
+  | "ManageJoinTokens";
 
 export const SessionContext = createContext<Session | null>(null);
 

@@ -1,0 +1,71 @@
+import { useState } from "react";
+import { admin, type Received, unwrap } from "../api/admin";
+import { capitalize } from "../lib/format";
+import { Button } from "../ui/Button";
+import { Loaded } from "../ui/states";
+import { Badge } from "../ui/status";
+import { Pager, Table } from "../ui/Table";
+import { useLive } from "./queries";
+
+const TONES = { note: "neutral", skipped: "warn", failed: "bad" } as const;
+
+/** What an import has not carried over as it is. Loads only while it is open. */
+export function ImportReport({ name }: { name: string }) {
+  const [isOpen, setOpen] = useState(false);
+  return (
+    <>
+      <div>
+        <Button aria-expanded={isOpen} onPress={() => setOpen(!isOpen)}>
+          {isOpen ? "Hide report" : "Show report"}
+        </Button>
+      </div>
+      {isOpen && <Items name={name} />}
+    </>
+  );
+}
+
+function Items({ name }: { name: string }) {
+  const [visited, setVisited] = useState<number[]>([]);
+  const page = visited.at(-1) ?? 0;
+  const report = useLive(`imports/${name}/${page}`, () =>
+    unwrap(admin.GET("/admin/v1/imports/{name}/report", { params: { path: { name }, query: { page } } })),
+  );
+  return (
+    <Loaded query={report}>
+      {({ items, next_page }) => (
+        <>
+          <Table
+            label={`Report of ${name}`}
+            rows={items.map((item, index) => ({ ...item, index }))}
+            rowKey={({ index }) => String(index)}
+            columns={[
+              { title: "Item", cell: describe },
+              {
+                title: "Outcome",
+                cell: ({ severity }) => <Badge tone={TONES[severity]}>{capitalize(severity)}</Badge>,
+              },
+            ]}
+          />
+          <Pager
+            onPrevious={visited.length > 0 && (() => setVisited(visited.slice(0, -1)))}
+            onNext={next_page !== null && (() => setVisited([...visited, next_page]))}
+          />
+        </>
+      )}
+    </Loaded>
+  );
+}
+
+function describe({ bucket, key, version_id, message }: Received<"ImportItem">) {
+  return (
+    <>
+      <strong>
+        <bdi>{key === null ? bucket : `${bucket}/${key}`}</bdi>
+      </strong>{" "}
+      <small>{version_id}</small>
+      <p>
+        <bdi>{capitalize(message)}</bdi>
+      </p>
+    </>
+  );
+}
