@@ -78,7 +78,7 @@ class ExternalCluster:
 
 
 class Cluster:
-    def __init__(self, nodes=3, gateways=2, replicas=3, folder=None, settings=None):
+    def __init__(self, nodes=3, gateways=2, replicas=3, folder=None, settings=None, disks=1):
         self.binary = os.environ.get("RINGFORT_BIN")
         assert self.binary, "set RINGFORT_BIN to the ringfort binary (or RINGFORT_ENDPOINTS to a running server)"
         self.binary = str(Path(self.binary).resolve())
@@ -86,6 +86,7 @@ class Cluster:
         # Variables of every process, and of the commands.
         self.env = {**os.environ, **(settings or {})}
         self.node_count, self.gateway_count, self.replicas = nodes, gateways, replicas
+        self.disk_count = disks
         self.nodes, self.gateways = [], []
         self.node_admin, self.gateway_admin, self.endpoints = [], [], []
         self.keys = self.admin_token = self.cluster_id = None
@@ -120,7 +121,7 @@ class Cluster:
         made = self.run(
             "cluster", "init", "--data", first, "--listen", node_listen[0],
             "--admin-listen", self.node_admin[0], "--name", "n1", "--nodes", n,
-            "--replicas", self.replicas, "--gateways", g, "--json",
+            "--replicas", self.replicas, "--gateways", g, "--json", *self._disks("n1"),
         )  # fmt: skip
         self.cluster_id = made["cluster_id"]
         self.keys = Keys(made["access_key"], made["secret_key"])
@@ -131,7 +132,7 @@ class Cluster:
         self.nodes = [self._process("n1", ["node", "--data", first, *node_more])]
         for i in range(1, n):
             again = ["node", "--data", self.folder / f"n{i + 1}", "--listen", node_listen[i],
-                     "--admin-listen", self.node_admin[i], "--name", f"n{i + 1}", *node_more]  # fmt: skip
+                     "--admin-listen", self.node_admin[i], "--name", f"n{i + 1}", *self._disks(f"n{i + 1}"), *node_more]  # fmt: skip
             self.nodes.append(self._process(f"n{i + 1}", again, node_tokens[i - 1]))
         for i in range(g):
             again = ["gateway", "--data", self.folder / f"g{i + 1}", "--listen", gateway_listen[i],
@@ -168,6 +169,9 @@ class Cluster:
         shutil.rmtree(disk)
         disk.mkdir()
         (disk / "new-disk").touch()
+
+    def _disks(self, name):
+        return [f"--disk={self.folder}/{name}-disk{i}" for i in range(self.disk_count)] if self.disk_count > 1 else []
 
     def _process(self, name, args, token=None):
         argv = [self.binary, *args]
@@ -251,7 +255,7 @@ class Cluster:
         """One more node, started like the others, with a token made now."""
         token = self.admin("cluster", "token", "--role", "node")["token"]
         listen, admin = (f"127.0.0.1:{port}" for port in free_ports(2))
-        args = ["node", "--data", self.folder / name, "--listen", listen, "--admin-listen", admin, "--name", name]
+        args = ["node", "--data", self.folder / name, "--listen", listen, "--admin-listen", admin, "--name", name, *self._disks(name)]
         process = self._process(name, args, token)
         self.nodes.append(process)
         self.node_admin.append(admin)

@@ -81,12 +81,16 @@ impl Rig {
     }
 
     async fn with(options: EngineOptions) -> Self {
+        Self::on_disk(DiskId::from_u128(5), options).await
+    }
+
+    async fn on_disk(id: DiskId, options: EngineOptions) -> Self {
         let disk = SimulatedDisk::new(1);
         let clock = Arc::new(HandClock(AtomicU64::new(START_MS)));
         let is_driven = options.is_driven_by_caller;
         let engine = Engine::create(
             Arc::new(disk.clone()) as Arc<dyn Disk>,
-            DiskId::from_u128(5),
+            id,
             ClusterId::from_u128(7),
             options,
         )
