@@ -4,7 +4,7 @@ use crate::change::{ChangeRequest, LAYOUT_CHANGES_PATH, LAYOUT_PLAN_PATH};
 use crate::health::{DOCTOR_PATH, Diagnosis, REPAIR_PATH, RepairStarted, RepairState};
 use crate::layout::{Changed, LAYOUT_PATH, LayoutPlan, LayoutState};
 use crate::message::{
-    BUCKETS_PATH, BucketInfo, BucketList, ClusterStatus, CreateKey, CreateToken, CreatedKey,
+    BUCKETS_PATH, BucketInfo, BucketList, ClusterStatus, CreateBucket, CreateKey, CreateToken, CreatedKey,
     CreatedToken, Deleted, KEYS_PATH, KeyList, Problem, RevokeToken, SCRUB_PATH, STARTING,
     STATUS_PATH, ScrubStarted, ScrubState, StartScrub, TOKEN_REVOKED_PATH, TOKENS_PATH,
 };
@@ -206,6 +206,14 @@ impl AdminClient {
     pub async fn delete_key(&self, id: &str) -> Result<Deleted, AdminError> {
         let path = format!("{KEYS_PATH}/{}", segment(id));
         self.call(Method::DELETE, &path, None::<&()>).await
+    }
+
+    /// Creates a bucket.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn create_bucket(&self, bucket: &CreateBucket) -> Result<BucketInfo, AdminError> {
+        self.call(Method::POST, BUCKETS_PATH, Some(bucket)).await
     }
 
     /// The buckets.

@@ -6,7 +6,7 @@ mod scrub;
 mod status;
 mod tokens;
 
-pub use buckets::{BUCKETS_PATH, BucketInfo, BucketList};
+pub use buckets::{BUCKETS_PATH, BucketInfo, BucketList, CreateBucket};
 pub use keys::{CreateKey, CreatedKey, KEYS_PATH, KeyInfo, KeyList, KeyRole};
 pub use scrub::{
     DiskScrubState, NodeScrubState, SCRUB_PATH, ScrubPassState, ScrubStarted, ScrubState,

@@ -43,7 +43,7 @@ rights! {
     ChangeLayout,
     /// Set quotas and rate limits.
     SetLimits,
-    /// Change the keys, users and roles of any account but the operators'.
+    /// Change the keys, users and roles of any account but the operators', and create its buckets.
     ManageAccounts,
     /// Do the same in the operators' account.
     ManageOperators,

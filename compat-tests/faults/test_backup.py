@@ -44,7 +44,7 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
     s3.create_bucket(Bucket="first-bucket", ObjectLockEnabledForBucket=True)
     lock = {"ObjectLockEnabled": "Enabled", "Rule": {"DefaultRetention": {"Mode": "GOVERNANCE", "Days": 2}}}
     s3.put_object_lock_configuration(Bucket="first-bucket", ObjectLockConfiguration=lock)
-    s3.create_bucket(Bucket="second-bucket")
+    old.admin("bucket", "create", "second-bucket", "--shards", 40)
     for key, body in objects.items():
         s3.put_object(Bucket="first-bucket", Key=key, Body=body)
     held = dict(Bucket="first-bucket", Key="dir/008")
@@ -106,6 +106,7 @@ def test_a_backup_shows_what_there_is_and_brings_buckets_and_keys_back(two_clust
 
     restored = new.admin("backup", "restore", path, "--buckets-and-keys")
     assert (restored["buckets_made"], restored["keys_made"], restored["problems"]) == (2, 3, []), restored
+    assert new.admin("bucket", "info", "second-bucket")["shards"] == 40
     again = new.admin("backup", "restore", path, "--buckets-and-keys")
     assert (again["buckets_there"], again["keys_there"], again["problems"]) == (2, 3, []), again
     # The old keys work, the buckets are there and empty, and a key may do what it might.

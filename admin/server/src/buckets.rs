@@ -1,15 +1,17 @@
 //! The operator's view of the buckets of all accounts.
 
 use crate::AdminState;
-use crate::caller::Caller;
-use crate::error::ApiError;
+use crate::caller::{Caller, DEFAULT_ACCOUNT};
+use crate::error::{ApiError, JsonBody};
 use crate::quotas::{self, usage_of};
 use crate::rate_limits;
 use axum::Json;
 use axum::extract::{Path, State};
-use ringfort_admin::message::{BucketInfo, BucketList};
+use axum::http::StatusCode;
+use ringfort_admin::rights::Right;
+use ringfort_admin::message::{BucketInfo, BucketList, CreateBucket};
 use ringfort_admin::quota::UsageInfo;
-use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_catalog::{Bucket, CatalogError, CreateOutcome, Sharing};
 use ringfort_s3::names::BucketName;
 use std::sync::Arc;
 
@@ -27,6 +29,33 @@ pub(crate) async fn list(
     Ok(Json(BucketList {
         buckets: buckets.map(|(it, usage)| to_info(it, usage)).collect(),
     }))
+}
+
+/// Creates a bucket with a chosen number of shards.
+#[utoipa::path(post, path = "/admin/v1/buckets", request_body = CreateBucket, responses((status = 201, body = BucketInfo)))]
+pub(crate) async fn create(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(request): JsonBody<CreateBucket>,
+) -> Result<(StatusCode, Json<BucketInfo>), ApiError> {
+    let owner = request.owner.as_deref().unwrap_or(DEFAULT_ACCOUNT);
+    caller.require_for(Right::ManageAccounts, owner)?;
+    let name = BucketName::parse(&request.name).map_err(|_| {
+        ApiError::invalid("that is not a valid bucket name: use 3 to 63 lowercase letters, digits, dots and hyphens")
+    })?;
+    if owner != DEFAULT_ACCOUNT && !state.catalog.has_account(owner).await? {
+        return Err(ApiError::invalid("there is no such account: create its first key with `ringfort key create --account`"));
+    }
+    let sharing = Sharing::new(state.default_object_ownership, owner);
+    let created = state.catalog.create_sharded_bucket(&name, owner, request.shards, &sharing);
+    match Box::pin(created).await? {
+        CreateOutcome::New(bucket) => Ok((StatusCode::CREATED, Json(to_info(&bucket, None)))),
+        CreateOutcome::AlreadyYours(_) | CreateOutcome::Exists => Err(ApiError::new(
+            StatusCode::CONFLICT,
+            "BucketAlreadyExists",
+            "the bucket exists, and its shards cannot change: choose another name",
+        )),
+    }
 }
 
 /// Shows a bucket's usage and limits.

@@ -55,6 +55,7 @@ use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
 use ringfort_s3::origin::Network;
+use ringfort_s3::ownership::ObjectOwnership;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -79,6 +80,8 @@ pub struct AdminState {
     pub oidc_client_secret: Option<Arc<str>>,
     /// What counts as a day for lifecycle rules.
     pub lifecycle_day: Duration,
+    /// Who owns the objects of a new bucket.
+    pub default_object_ownership: ObjectOwnership,
     /// Set only on storage nodes.
     pub join_tokens: Option<JoinTokens>,
     /// Set if the process can reach whoever decides the layout.

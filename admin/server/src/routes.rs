@@ -54,6 +54,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), routes!(lifecycle::preview))
         .add(BucketAdmin(Right::ReadAccounts), routes!(policy::explain))
 
+        .add(Operator(Right::ManageAccounts), routes!(buckets::create))
         .add(Operator(Right::ReadCluster), routes!(status::status))
         .add(Operator(Right::ReadCluster), routes!(health::doctor))
         .add(Operator(Right::ReadCluster), routes!(jobs::list))

@@ -52,6 +52,7 @@ impl Process {
             trusted_proxies: Arc::default(),
             oidc_client_secret: None,
             lifecycle_day: Duration::from_hours(24),
+            default_object_ownership: Default::default(),
             join_tokens: None,
             change_layout: None,
             recover: None,

@@ -40,3 +40,17 @@ pub struct BucketList {
     /// By name.
     pub buckets: Vec<BucketInfo>,
 }
+
+/// Create a bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct CreateBucket {
+    /// Its name.
+    pub name: String,
+    /// The account that owns it; `None`: `root`.
+    #[serde(default)]
+    pub owner: Option<String>,
+    /// How many shards its keys are divided into, from 1 to 256; `None`: 16.
+    #[serde(default)]
+    pub shards: Option<u16>,
+}

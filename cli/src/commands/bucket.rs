@@ -8,11 +8,14 @@ use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
+use ringfort_admin::message::CreateBucket;
 use std::process::ExitCode;
 
 /// What to do with buckets.
 #[derive(Subcommand)]
 pub(crate) enum BucketCommand {
+    /// Create a bucket, with more shards if it will be very large
+    Create(CreateArgs),
     /// List the buckets of all accounts
     List(AdminArgs),
     /// Show one bucket
@@ -27,6 +30,21 @@ pub(crate) enum BucketCommand {
     Restore(BucketRestoreArgs),
 }
 
+/// The new bucket.
+#[derive(Args)]
+pub(crate) struct CreateArgs {
+    /// The bucket's name
+    name: String,
+    /// How many shards its keys are divided into, for good: 1 to 256. More hold more keys, and make listings dearer [default: 16]
+    #[arg(long)]
+    shards: Option<u16>,
+    /// The account that owns it [default: root]
+    #[arg(long, visible_alias = "account")]
+    owner: Option<String>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
 /// Which bucket.
 #[derive(Args)]
 pub(crate) struct InfoArgs {
@@ -39,6 +57,7 @@ pub(crate) struct InfoArgs {
 /// Runs the command.
 pub(crate) async fn run(command: BucketCommand) -> Result<ExitCode, Failure> {
     match command {
+        BucketCommand::Create(args) => create(args).await?,
         BucketCommand::List(admin) => list(&admin).await?,
         BucketCommand::Info(args) => info(&args).await?,
         BucketCommand::Lifecycle(args) => lifecycle::run(&args).await?,
@@ -47,6 +66,21 @@ pub(crate) async fn run(command: BucketCommand) -> Result<ExitCode, Failure> {
         BucketCommand::Limit(args) => rate_limit::run_of_bucket(&args).await?,
     }
     Ok(ExitCode::SUCCESS)
+}
+
+async fn create(args: CreateArgs) -> Result<(), Failure> {
+    let request = CreateBucket {
+        name: args.name,
+        owner: args.owner,
+        shards: args.shards,
+    };
+    let client = args.admin.client()?;
+    let bucket = client.create_bucket(&request).await.map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&bucket);
+    }
+    anstream::println!("Created the bucket {}. Shards: {}.", bucket.name, bucket.shards);
+    Ok(())
 }
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {

@@ -75,6 +75,7 @@ impl AdminApi {
             trusted_proxies: gateway.config().trusted_proxies.clone().into(),
             oidc_client_secret: self.oidc_client_secret,
             lifecycle_day: gateway.config().lifecycle_day,
+            default_object_ownership: gateway.config().default_object_ownership,
             join_tokens,
             change_layout: Some(by_the_control_set(Arc::clone(coordinator))),
             recover,

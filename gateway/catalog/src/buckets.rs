@@ -19,13 +19,17 @@ use ringfort_s3::public_access_block::PublicAccessBlock;
 use ringfort_s3::settings::BucketSettings;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::catalog::first_generation;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::labels::{self, Tags};
 use ringfort_types::locks::BucketLock;
 use std::sync::Arc;
 
-/// K of a new bucket (DESIGN 3).
+/// K of a new bucket (DESIGN 3), unless an operator chooses another.
 const SHARD_COUNT: u16 = 16;
+
+/// The most shards of a bucket. Every listing asks a majority of each.
+pub const SHARDS_MAX: u16 = 256;
 
 /// How often a change starts over after concurrent changes to the same bucket.
 pub(super) const ATTEMPTS_MAX: usize = 16;
@@ -119,6 +123,28 @@ impl Catalog {
         .await
     }
 
+    /// Creates a bucket with this many shards, or the usual number.
+    ///
+    /// # Errors
+    /// `Invalid` if the number is out of range, or the cluster cannot store the sharing yet; or if the register could not be read or
+    /// changed.
+    pub async fn create_sharded_bucket(
+        &self,
+        name: &BucketName,
+        owner: &str,
+        shards: Option<u16>,
+        sharing: &Sharing,
+    ) -> Result<CreateOutcome, CatalogError> {
+        if sharing.has_lists() {
+            self.check_settings_level(ExtensionTag::OBJECT_OWNERSHIP.level())?;
+        }
+        self.insert_bucket(name, owner, |record| BucketRecord {
+            shard_count: shards.unwrap_or(SHARD_COUNT),
+            ..record.with_sharing(sharing)
+        })
+        .await
+    }
+
     /// Creates a bucket with the settings that `configure` gives it, in one write.
     pub(super) async fn insert_bucket(
         &self,
@@ -135,7 +161,11 @@ impl Catalog {
                     false => CreateOutcome::Exists,
                 });
             }
-            let record = configure(self.new_bucket(name, owner));
+            let mut record = configure(self.new_bucket(name, owner));
+            if !(1..=SHARDS_MAX).contains(&record.shard_count) {
+                return Err(CatalogError::Invalid(format!("a bucket must have 1 to {SHARDS_MAX} shards")));
+            }
+            record.id = self.coordinator.best_bucket_id(record.id, record.shard_count);
             if self
                 .registers
                 .swap(&register, &found, Some(&record))

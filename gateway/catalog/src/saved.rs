@@ -36,6 +36,7 @@ pub struct BucketBackup {
     pub name: BucketName,
     /// The account that created it.
     pub owner: String,
+    shard_count: u16,
     /// All its settings, as they were stored. They are known to decode.
     settings: Extensions,
     /// The policy among them, whose syntax may need a feature level of its own.
@@ -56,6 +57,7 @@ impl BackupEntry {
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,
                 owner: record.owner,
+ shard_count: record.shard_count,
                 settings: record.extensions,
                 policy: decoded.policy,
             })));
@@ -104,6 +106,21 @@ impl Catalog {
         saved: &BucketBackup,
     ) -> Result<CreateOutcome, CatalogError> {
         let level = Level(version_of([&saved.settings]) - 1);
+        self.check_settings_level(level)?;
+        if let Some(policy) = &saved.policy {
+            self.check_policy_level(&policy.rules)?;
+        }
+        let configure = |record| BucketRecord {
+ shard_count: saved.shard_count,
+            extensions: saved.settings.clone(),
+            ..record
+        };
+        self.insert_bucket(&saved.name, &saved.owner, configure)
+            .await
+    }
+
+    /// Refuses a new bucket whose settings need a higher feature level than the cluster has.
+    pub(super) fn check_settings_level(&self, level: Level) -> Result<(), CatalogError> {
         if self
             .coordinator
             .layout()
@@ -113,15 +130,7 @@ impl Catalog {
                 "its settings need feature level {level}: ringfort layout apply --level {level}"
             )));
         }
-        if let Some(policy) = &saved.policy {
-            self.check_policy_level(&policy.rules)?;
-        }
-        let configure = |record| BucketRecord {
-            extensions: saved.settings.clone(),
-            ..record
-        };
-        self.insert_bucket(&saved.name, &saved.owner, configure)
-            .await
+        Ok(())
     }
 
     /// The system bucket's registers after `after`, in name order, and where to continue. They contain secrets.
@@ -173,6 +182,7 @@ mod tests {
         let saved = BucketBackup {
             name: BucketName::parse("kept").unwrap(),
             owner: "root".to_owned(),
+            shard_count: 16,
             policy: None,
             settings: vec![
                 (ExtensionTag::BUCKET_POLICY.tag(), policy.into()),
