@@ -7,6 +7,7 @@ use super::{BucketRef, Coordinator};
 use ringfort_ring::id::{PartitionId, Shard};
 use ringfort_ring::layout::{Layout, Row};
 use ringfort_ring::placement::partition_of_shard;
+use ringfort_ring::pool::ChunkHome;
 use ringfort_types::id::BucketId;
 
 /// The inline limit of a bucket whose shards cover the disks unevenly. A smaller chunk would cost more than it moves.
@@ -27,7 +28,9 @@ impl DiskShares {
     /// The shares in `layout`. The other methods must get the same layout.
     #[must_use]
     pub fn new(layout: &Layout) -> Self {
-        let range = 0..layout.standard_partitions();
+        let home = layout.home_for(None);
+        let pool = layout.live_pools().find(|it| ChunkHome::Pool(it.id) == home);
+        let range = pool.map_or(0..layout.standard_partitions(), |it| it.first..it.first + it.partitions);
         let mut partitions = vec![0; layout.disks.len()];
         for disk in disks_of(layout, range.map(PartitionId)) {
             partitions[disk] += 1;
@@ -36,10 +39,16 @@ impl DiskShares {
         Self { partitions, total }
     }
 
-    /// The fraction `(part, whole)` of the chunks' bytes that the disk with this index gets.
+    /// How many members the partitions for these chunks have in all.
     #[must_use]
-    pub fn of_disk(&self, disk: usize) -> (usize, usize) {
-        (self.partitions[disk], self.total)
+    pub const fn members(&self) -> usize {
+        self.total
+    }
+
+    /// The part of `amount` that falls to the disk with this index.
+    #[must_use]
+    pub fn part_of(&self, disk: usize, amount: u128) -> u128 {
+        amount * self.partitions[disk] as u128 / self.total.max(1) as u128
     }
 
     /// The inline limit of a bucket, given that of buckets whose shards cover the disks evenly.

@@ -588,7 +588,8 @@ fn the_largest_layout_is_computed_and_grows() {
         .map(|disk| loads[&DiskId::from_u128(disk)])
         .sum();
     assert!(least <= moves.len() && moves.len() <= least + least / 10);
-    assert!(layout.rows.len() * 3 / 305 < least);
+    // The last 2 % would need chains of moves.
+    assert!(layout.rows.len() * 3 / 308 < least, "{least}");
 }
 
 /// One change of the tables, drawn by the property test.

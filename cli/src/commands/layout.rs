@@ -93,7 +93,7 @@ pub(crate) struct PlanArgs {
     /// The speed that the estimated duration assumes, in bytes per second into each node [default: 64MiB]
     #[arg(long, value_name = "SIZE")]
     rate: Option<Size>,
-    /// Plan an imaginary cluster instead of the running one: nodes=300,disks=4,zones=5,partitions=65536,add=1
+    /// Plan an imaginary cluster instead of the running one: nodes=300,disks=4,zones=5,partitions=65536,code=8+3,add=1
     #[arg(long, value_name = "NAME=NUMBER,…")]
     paper: Option<paper::PaperCluster>,
     #[command(flatten)]

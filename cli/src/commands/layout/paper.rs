@@ -3,24 +3,23 @@
 //! What a cluster of any size would move, how evenly, and what it would ask of its nodes, computed by the same code that
 //! a running one uses.
 
+mod load;
+mod outlook;
+
+use outlook::Outlook;
+use ringfort_ring::code::Code;
 use crate::commands::layout::table::print_plan;
 use crate::commands::layout::values::Size;
-use crate::commands::output::{bytes, print_json};
+use crate::commands::output::print_json;
 use crate::failure::Failure;
 use ringfort_admin::layout::{LayoutPlan, NODE_BYTES_PER_S};
 use ringfort_ring::assign::first_layout;
-use ringfort_ring::id::{ClusterId, DiskId, NodeId, Shard};
+use ringfort_ring::id::{ClusterId, DiskId, NodeId};
 use ringfort_ring::layout::Layout;
-use ringfort_ring::merkle::LEAVES;
-use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::plan::preview;
 use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
-use serde::Serialize;
-use std::collections::BTreeSet;
+use serde::{Serialize, Serializer};
 use std::str::FromStr;
-
-/// Buckets that the fan-out of a LIST is averaged over.
-const BUCKETS: u128 = 1_000;
 
 /// A cluster on paper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
@@ -47,8 +46,25 @@ pub(crate) struct PaperCluster {
     shards: u64,
     /// Objects in all.
     objects: u64,
-    /// Bytes that the index takes for one row of an object, with its place in the log.
+    /// Bytes that the index takes for one row or chunk, with its place in the log.
     row_bytes: u64,
+    /// The size of each object.
+    object_bytes: u64,
+    /// Buckets, which share the objects equally.
+    buckets: u64,
+    /// The code of `STANDARD`.
+    #[serde(serialize_with = "code_as_text")]
+    code: Option<Code>,
+}
+
+impl PaperCluster {
+    fn shard_count(&self) -> u16 {
+        u16::try_from(self.shards).unwrap_or(u16::MAX)
+    }
+}
+
+fn code_as_text<S: Serializer>(code: &Option<Code>, serializer: S) -> Result<S::Ok, S::Error> {
+    code.map(|code| code.to_string()).serialize(serializer)
 }
 
 impl Default for PaperCluster {
@@ -66,6 +82,9 @@ impl Default for PaperCluster {
             shards: 16,
             objects: 1_000_000_000,
             row_bytes: 300,
+object_bytes: 32 << 10,
+buckets: 1,
+code: None,
         }
     }
 }
@@ -83,6 +102,10 @@ impl FromStr for PaperCluster {
             let (name, value) = pair
                 .split_once('=')
                 .ok_or_else(|| format!("`{pair}` is not of the form NAME=NUMBER"))?;
+            if name == "code" {
+                paper.code = Some(value.parse::<Code>().map_err(|why| why.to_string())?);
+                continue;
+            }
             let Size(number) = value.parse()?;
             let (field, least, most) = match name {
                 "nodes" => (&mut paper.nodes, 1, 10_000),
@@ -97,10 +120,12 @@ impl FromStr for PaperCluster {
                 "shards" => (&mut paper.shards, 1, 1_024),
                 "objects" => (&mut paper.objects, 0, 1 << 50),
                 "row-bytes" => (&mut paper.row_bytes, 1, 1 << 20),
+                "object-bytes" => (&mut paper.object_bytes, 0, 5 << 40),
+                "buckets" => (&mut paper.buckets, 1, 1 << 30),
                 _ => {
                     return Err(format!(
                         "unknown parameter `{name}`; choose from nodes, disks, zones, partitions, replicas, add, drain, \
-                         disk-bytes, full, shards, objects and row-bytes"
+                         disk-bytes, full, code, buckets, shards, objects, object-bytes and row-bytes"
                     ));
                 }
             };
@@ -118,35 +143,14 @@ impl FromStr for PaperCluster {
 struct PaperPlan {
     paper: PaperCluster,
     plan: LayoutPlan,
-    list: ListFanOut,
-    metadata: Metadata,
-}
-
-/// How many nodes one LIST asks, over many buckets.
-#[derive(Serialize)]
-struct ListFanOut {
-    partitions: u64,
-    nodes_average_hundredths: u64,
-    nodes_most: u64,
-}
-
-/// What a node keeps about what it holds.
-#[derive(Serialize)]
-struct Metadata {
-    /// The layout, as it is stored and sent.
-    layout_bytes: u64,
-    /// Replicas of partitions that the fullest node holds.
-    replicas: u64,
-    /// Sums by which replicas compare, for these.
-    sums_bytes: u64,
-    /// The index of the objects, for these.
-    index_bytes: u64,
+    #[serde(flatten)]
+    outlook: Outlook,
 }
 
 /// Plans on paper.
 pub(crate) fn plan(paper: &PaperCluster, rate: Option<Size>, is_json: bool) -> Result<(), Failure> {
     let (before, after) = layouts(paper)?;
-    let copies = paper.partitions * paper.replicas;
+    let copies: u64 = before.rows.iter().map(|row| row.wanted().len() as u64).sum();
     let in_use = paper.nodes * paper.disks;
     let all = u128::from(in_use) * u128::from(paper.disk_bytes) * u128::from(paper.full) / 100;
     let replica_bytes = u64::try_from(all / u128::from(copies)).unwrap_or(u64::MAX);
@@ -154,33 +158,14 @@ pub(crate) fn plan(paper: &PaperCluster, rate: Option<Size>, is_json: bool) -> R
     let rate = rate.map_or(NODE_BYTES_PER_S, |rate| rate.0);
     let outcome = PaperPlan {
         plan: LayoutPlan::new(&before, &preview, replica_bytes, rate),
-        list: fan_out(&preview.outcome, paper),
-        metadata: metadata(&preview.outcome, paper)?,
+        outlook: Outlook::new(&preview.outcome, paper)?,
         paper: paper.clone(),
     };
     if is_json {
         return print_json(&outcome);
     }
     print_plan(&outcome.plan);
-    let list = &outcome.list;
-    anstream::println!(
-        "\nLIST        the {} shards of a bucket are in {} partitions; a page asks {}.{:02} nodes on average, {} at most",
-        paper.shards,
-        list.partitions,
-        list.nodes_average_hundredths / 100,
-        list.nodes_average_hundredths % 100,
-        list.nodes_most
-    );
-    let metadata = &outcome.metadata;
-    anstream::println!("layout      {} on every node", bytes(metadata.layout_bytes));
-    anstream::println!(
-        "per node    {} replicas of partitions: {} of checksums, and {} of index for {} objects at {} B per row",
-        metadata.replicas,
-        bytes(metadata.sums_bytes),
-        bytes(metadata.index_bytes),
-        paper.objects,
-        paper.row_bytes
-    );
+    outcome.outlook.print(paper);
     Ok(())
 }
 
@@ -225,58 +210,16 @@ fn layouts(paper: &PaperCluster) -> Result<(Layout, Layout), Failure> {
     if left.count() < usize::from(after.replicas) {
         return Err(Failure::usage("fewer disks than replicas would be left"));
     }
+    if let Some(code) = paper.code {
+        before = before.with_first_code(code).map_err(Failure::usage)?;
+        // The code must also fit the disks that are left, but its partitions start where they were.
+        after = Layout {
+            rows: before.rows.clone(),
+            pools: before.pools.clone(),
+            ..after.with_first_code(code).map_err(Failure::usage)?
+        };
+    }
     Ok((before, after))
-}
-
-fn fan_out(layout: &Layout, paper: &PaperCluster) -> ListFanOut {
-    let shards = u16::try_from(paper.shards).unwrap_or(u16::MAX);
-    let (mut sum, mut most, mut partitions_most) = (0_u64, 0_u64, 0_u64);
-    for bucket in 0..BUCKETS {
-        let id = (bucket + 1).to_be_bytes();
-        let partitions: BTreeSet<_> = (0..shards)
-            .map(|shard| partition_of_shard(id, Shard(shard), layout.standard_partitions()))
-            .collect();
-        let rows = partitions
-            .iter()
-            .filter_map(|partition| layout.row(*partition));
-        let disks = rows.flat_map(|row| row.wanted());
-        let nodes: BTreeSet<u16> = disks
-            .filter_map(|member| Some(layout.disks.get(usize::from(member.disk))?.node))
-            .collect();
-        let count = u64::try_from(nodes.len()).unwrap_or(u64::MAX);
-        sum += count;
-        most = most.max(count);
-        let count = u64::try_from(partitions.len()).unwrap_or(u64::MAX);
-        partitions_most = partitions_most.max(count);
-    }
-    let buckets = u64::try_from(BUCKETS).unwrap_or(1);
-    ListFanOut {
-        partitions: partitions_most,
-        nodes_average_hundredths: sum * 100 / buckets,
-        nodes_most: most,
-    }
-}
-
-fn metadata(layout: &Layout, paper: &PaperCluster) -> Result<Metadata, Failure> {
-    let encoded = postcard::to_allocvec(layout).map_err(Failure::failed)?;
-    let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
-    let mut held = vec![0_u64; layout.nodes.len()];
-    for member in layout.rows.iter().flat_map(|row| row.wanted()) {
-        if let Some(disk) = layout.disks.get(usize::from(member.disk)) {
-            held[usize::from(disk.node)] += 1;
-        }
-    }
-    let replicas = held.into_iter().max().unwrap_or(0);
-    // One sum of rows and one of chunks a leaf.
-    let sums = wide(2 * LEAVES) * 8;
-    let rows = u128::from(paper.objects) * u128::from(replicas) / u128::from(paper.partitions);
-    let index = rows * u128::from(paper.row_bytes);
-    Ok(Metadata {
-        layout_bytes: wide(encoded.len()),
-        replicas,
-        sums_bytes: replicas * sums,
-        index_bytes: u64::try_from(index).unwrap_or(u64::MAX),
-    })
 }
 
 #[cfg(test)]
@@ -304,10 +247,12 @@ mod tests {
             "nodes=0",
             "noodles=1",
             "replicas=7",
+"code=4",
             "partitions=65537",
         ] {
             assert!(bad.parse::<PaperCluster>().is_err(), "{bad}");
         }
+        assert!(layouts(&"nodes=6,code=4+2,drain=1".parse().unwrap()).is_err());
         assert!(layouts(&"nodes=2".parse().unwrap()).is_err());
         assert!(layouts(&"nodes=3,drain=1".parse().unwrap()).is_err());
     }
@@ -319,10 +264,35 @@ mod tests {
         let preview = preview(&before, &after, |_| 1);
         assert_eq!((preview.replicas, preview.replicas_least), (750, 750));
         assert_eq!((preview.after.zones, preview.after.off_weight), (3, 0));
-        let list = fan_out(&preview.outcome, &paper);
+        let Outlook { list, metadata, .. } = Outlook::new(&preview.outcome, &paper).unwrap();
         assert!(list.nodes_most == 10 && list.partitions == 16);
-        let metadata = metadata(&preview.outcome, &paper).unwrap();
         assert_eq!(metadata.replicas, 150);
-        assert_eq!(metadata.index_bytes, 300_000_000 * 300);
+        assert!(metadata.index_bytes >= 1_000_000_000 * 5 / 16 * 300);
+    }
+
+    fn outlook(text: &str) -> Outlook {
+        let paper: PaperCluster = text.parse().unwrap();
+        Outlook::new(&layouts(&paper).unwrap().1, &paper).unwrap()
+    }
+
+    #[test]
+    fn one_huge_bucket_first_meets_the_index_of_its_shards() {
+        let large = "nodes=300,disks=8,partitions=16384,objects=10000000000";
+        let usual = outlook(large);
+        let first = &usual.limits[0];
+        assert_eq!(first.name, "index entries on one disk");
+        assert!(first.percent > 625 && first.remedy.contains("--shards"));
+        assert!(usual.spread.sharing_pairs < 100);
+        assert!(outlook(&format!("{large},shards=256,buckets=4")).limits[0].percent < 100);
+    }
+
+    #[test]
+    fn bodies_take_the_space_of_their_code() {
+        for (more, percent) in [("object-bytes=1MB", 300), ("object-bytes=1MB,code=4+2", 150), ("object-bytes=50kB,objects=1920000,code=4+1", 203)] {
+            let spread = outlook(&format!("nodes=12,disks=8,objects=96000,{more}")).spread;
+            assert_eq!(spread.disk_bytes_mean / 10_000_000, percent, "{more}");
+            assert_eq!(spread.inline_max_bytes, 4_096);
+            assert!(spread.disk_bytes_most < spread.disk_bytes_mean * 11 / 10);
+        }
     }
 }
