@@ -4,9 +4,9 @@ use crate::change::{ChangeRequest, LAYOUT_CHANGES_PATH, LAYOUT_PLAN_PATH};
 use crate::health::{DOCTOR_PATH, Diagnosis, REPAIR_PATH, RepairStarted, RepairState};
 use crate::layout::{Changed, LAYOUT_PATH, LayoutPlan, LayoutState};
 use crate::message::{
-    BUCKETS_PATH, BucketInfo, BucketList, ClusterStatus, CreateBucket, CreateKey, CreateToken, CreatedKey,
-    CreatedToken, Deleted, KEYS_PATH, KeyList, Problem, RevokeToken, SCRUB_PATH, STARTING,
-    STATUS_PATH, ScrubStarted, ScrubState, StartScrub, TOKEN_REVOKED_PATH, TOKENS_PATH,
+    BUCKETS_PATH, BucketInfo, BucketList, ClusterStatus, CreateBucket, CreateKey, CreateToken,
+    CreatedKey, CreatedToken, Deleted, KEYS_PATH, KeyList, Problem, RevokeToken, SCRUB_PATH,
+    STARTING, STATUS_PATH, ScrubStarted, ScrubState, StartScrub, TOKEN_REVOKED_PATH, TOKENS_PATH,
 };
 use bytes::Bytes;
 use http::{Method, Request, Uri, header};

@@ -86,3 +86,16 @@ def test_listings_are_complete_while_a_node_is_down_and_when_it_is_behind(wide, 
     check(keys[12:] + busy[:1], keys + busy)
     wide.restart(wide.nodes[2])
     check(keys[12:] + busy[:1], keys + busy)
+
+
+def test_a_rewrite_spreads_a_bucket_that_began_small(own_cluster):
+    cluster, body, keys = own_cluster, os.urandom(32 << 10), [str(number) for number in range(20)]
+    cluster.admin("bucket", "create", "early", "--shards", 1)
+    s3 = put_all(cluster, "early", keys, body)
+    cluster.join_node("n4")
+    cluster.admin("layout", "apply", "--use", "n4", "--yes", "--wait", timeout_seconds=300)
+    assert sum(chunks(cluster)) == 0
+    cluster.admin("rewrite", "relocate", "--wait", timeout_seconds=300)
+    wait_until(lambda: sum(chunks(cluster)) == 3 * len(keys), "three replicas of each body", 60)
+    assert min(chunks(cluster)) > 0
+    assert all(s3.get_object(Bucket="early", Key=key)["Body"].read() == body for key in keys)

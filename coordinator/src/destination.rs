@@ -12,7 +12,7 @@ use ringfort_types::id::ChunkId;
 use std::sync::Arc;
 
 /// A shorter chunk stays whole: its fragments would cost more in requests and records than they save.
-const CODED_MIN_BYTES: usize = 64 * 1024;
+pub const CODED_MIN_BYTES: usize = 64 * 1024;
 /// How many random ids to try for a chunk, to find one whose members are serving.
 const DRAWS_MAX: usize = 64;
 

@@ -47,6 +47,7 @@ pub use body::{Body, PlacedBody};
 pub use body_reader::BodyStream;
 pub use body_writer::BodyWriter;
 pub use clocks::ClockBounds;
+pub use destination::CODED_MIN_BYTES;
 pub use jobs::JOB_REPORT_EVERY;
 pub use owners::Owned;
 pub use readiness::Readiness;

@@ -29,8 +29,12 @@ impl DiskShares {
     #[must_use]
     pub fn new(layout: &Layout) -> Self {
         let home = layout.home_for(None);
-        let pool = layout.live_pools().find(|it| ChunkHome::Pool(it.id) == home);
-        let range = pool.map_or(0..layout.standard_partitions(), |it| it.first..it.first + it.partitions);
+        let pool = layout
+            .live_pools()
+            .find(|it| ChunkHome::Pool(it.id) == home);
+        let range = pool.map_or(0..layout.standard_partitions(), |it| {
+            it.first..it.first + it.partitions
+        });
         let mut partitions = vec![0; layout.disks.len()];
         for disk in disks_of(layout, range.map(PartitionId)) {
             partitions[disk] += 1;

@@ -8,9 +8,9 @@ use crate::rate_limits;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use ringfort_admin::rights::Right;
 use ringfort_admin::message::{BucketInfo, BucketList, CreateBucket};
 use ringfort_admin::quota::UsageInfo;
+use ringfort_admin::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError, CreateOutcome, Sharing};
 use ringfort_s3::names::BucketName;
 use std::sync::Arc;
@@ -44,10 +44,14 @@ pub(crate) async fn create(
         ApiError::invalid("that is not a valid bucket name: use 3 to 63 lowercase letters, digits, dots and hyphens")
     })?;
     if owner != DEFAULT_ACCOUNT && !state.catalog.has_account(owner).await? {
-        return Err(ApiError::invalid("there is no such account: create its first key with `ringfort key create --account`"));
+        return Err(ApiError::invalid(
+            "there is no such account: create its first key with `ringfort key create --account`",
+        ));
     }
     let sharing = Sharing::new(state.default_object_ownership, owner);
-    let created = state.catalog.create_sharded_bucket(&name, owner, request.shards, &sharing);
+    let created = state
+        .catalog
+        .create_sharded_bucket(&name, owner, request.shards, &sharing);
     match Box::pin(created).await? {
         CreateOutcome::New(bucket) => Ok((StatusCode::CREATED, Json(to_info(&bucket, None)))),
         CreateOutcome::AlreadyYours(_) | CreateOutcome::Exists => Err(ApiError::new(

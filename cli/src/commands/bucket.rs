@@ -75,11 +75,18 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         shards: args.shards,
     };
     let client = args.admin.client()?;
-    let bucket = client.create_bucket(&request).await.map_err(Failure::failed)?;
+    let bucket = client
+        .create_bucket(&request)
+        .await
+        .map_err(Failure::failed)?;
     if args.admin.json {
         return print_json(&bucket);
     }
-    anstream::println!("Created the bucket {}. Shards: {}.", bucket.name, bucket.shards);
+    anstream::println!(
+        "Created the bucket {}. Shards: {}.",
+        bucket.name,
+        bucket.shards
+    );
     Ok(())
 }
 

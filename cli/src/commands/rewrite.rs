@@ -38,7 +38,7 @@ pub(crate) enum RewriteCommand {
         #[command(flatten)]
         args: WaitArgs,
     },
-    /// After a storage class has changed its code, store existing objects as new ones are stored. Needs no encryption key
+    /// After a storage class has changed its code or the cluster has grown, store existing objects as new ones are stored. Needs no encryption key
     Relocate {
         /// Only this bucket [default: all buckets]
         bucket: Option<String>,

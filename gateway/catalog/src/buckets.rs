@@ -163,9 +163,13 @@ impl Catalog {
             }
             let mut record = configure(self.new_bucket(name, owner));
             if !(1..=SHARDS_MAX).contains(&record.shard_count) {
-                return Err(CatalogError::Invalid(format!("a bucket must have 1 to {SHARDS_MAX} shards")));
+                return Err(CatalogError::Invalid(format!(
+                    "a bucket must have 1 to {SHARDS_MAX} shards"
+                )));
             }
-            record.id = self.coordinator.best_bucket_id(record.id, record.shard_count);
+            record.id = self
+                .coordinator
+                .best_bucket_id(record.id, record.shard_count);
             if self
                 .registers
                 .swap(&register, &found, Some(&record))

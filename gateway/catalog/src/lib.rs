@@ -47,7 +47,7 @@ mod versioning;
 
 pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
-pub use buckets::{SHARDS_MAX, Bucket, BucketNames, CreateOutcome};
+pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARDS_MAX};
 pub use closed_buckets::BucketImport;
 pub use error::CatalogError;
 pub use identities::{

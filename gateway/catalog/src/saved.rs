@@ -57,7 +57,7 @@ impl BackupEntry {
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,
                 owner: record.owner,
- shard_count: record.shard_count,
+                shard_count: record.shard_count,
                 settings: record.extensions,
                 policy: decoded.policy,
             })));
@@ -111,7 +111,7 @@ impl Catalog {
             self.check_policy_level(&policy.rules)?;
         }
         let configure = |record| BucketRecord {
- shard_count: saved.shard_count,
+            shard_count: saved.shard_count,
             extensions: saved.settings.clone(),
             ..record
         };

@@ -6,14 +6,14 @@
 mod load;
 mod outlook;
 
-use outlook::Outlook;
-use ringfort_ring::code::Code;
 use crate::commands::layout::table::print_plan;
 use crate::commands::layout::values::Size;
 use crate::commands::output::print_json;
 use crate::failure::Failure;
+use outlook::Outlook;
 use ringfort_admin::layout::{LayoutPlan, NODE_BYTES_PER_S};
 use ringfort_ring::assign::first_layout;
+use ringfort_ring::code::Code;
 use ringfort_ring::id::{ClusterId, DiskId, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_ring::plan::preview;
@@ -82,9 +82,9 @@ impl Default for PaperCluster {
             shards: 16,
             objects: 1_000_000_000,
             row_bytes: 300,
-object_bytes: 32 << 10,
-buckets: 1,
-code: None,
+            object_bytes: 32 << 10,
+            buckets: 1,
+            code: None,
         }
     }
 }
@@ -150,7 +150,11 @@ struct PaperPlan {
 /// Plans on paper.
 pub(crate) fn plan(paper: &PaperCluster, rate: Option<Size>, is_json: bool) -> Result<(), Failure> {
     let (before, after) = layouts(paper)?;
-    let copies: u64 = before.rows.iter().map(|row| row.wanted().len() as u64).sum();
+    let copies: u64 = before
+        .rows
+        .iter()
+        .map(|row| row.wanted().len() as u64)
+        .sum();
     let in_use = paper.nodes * paper.disks;
     let all = u128::from(in_use) * u128::from(paper.disk_bytes) * u128::from(paper.full) / 100;
     let replica_bytes = u64::try_from(all / u128::from(copies)).unwrap_or(u64::MAX);
@@ -247,7 +251,7 @@ mod tests {
             "nodes=0",
             "noodles=1",
             "replicas=7",
-"code=4",
+            "code=4",
             "partitions=65537",
         ] {
             assert!(bad.parse::<PaperCluster>().is_err(), "{bad}");
@@ -288,7 +292,11 @@ mod tests {
 
     #[test]
     fn bodies_take_the_space_of_their_code() {
-        for (more, percent) in [("object-bytes=1MB", 300), ("object-bytes=1MB,code=4+2", 150), ("object-bytes=50kB,objects=1920000,code=4+1", 203)] {
+        for (more, percent) in [
+            ("object-bytes=1MB", 300),
+            ("object-bytes=1MB,code=4+2", 150),
+            ("object-bytes=50kB,objects=1920000,code=4+1", 203),
+        ] {
             let spread = outlook(&format!("nodes=12,disks=8,objects=96000,{more}")).spread;
             assert_eq!(spread.disk_bytes_mean / 10_000_000, percent, "{more}");
             assert_eq!(spread.inline_max_bytes, 4_096);

@@ -141,10 +141,14 @@ async fn a_shard_that_is_not_held_here_is_not_compared() {
 /// Both disks hold every key, but each is asked for half of the shards. A page must not end between their rows of a key.
 #[tokio::test]
 async fn a_page_of_two_disks_shows_every_key_that_it_has_passed() {
-    let rigs = [Rig::new().await, Rig::on_disk(DiskId::from_u128(6), options()).await];
+    let rigs = [
+        Rig::new().await,
+        Rig::on_disk(DiskId::from_u128(6), options()).await,
+    ];
     for rig in &rigs {
         for number in 10..30 {
-            rig.accept(&format!("k{number}"), claim(ballot(1)), "x").await;
+            rig.accept(&format!("k{number}"), claim(ballot(1)), "x")
+                .await;
         }
     }
     let disks = rigs.each_ref().map(|rig| rig.replica.clone());
@@ -153,9 +157,16 @@ async fn a_page_of_two_disks_shows_every_key_that_it_has_passed() {
     for examine_limit in 1..40_u32 {
         list.examine_limit = examine_limit;
         let page = list::list(&disks, list.clone()).await.unwrap();
-        let ListReply::Page { entries, examined_to } = page else {
+        let ListReply::Page {
+            entries,
+            examined_to,
+        } = page
+        else {
             panic!("refused");
         };
-        assert_eq!(examined_to, Some(After::Key(format!("k{}", 9 + entries.len()))));
+        assert_eq!(
+            examined_to,
+            Some(After::Key(format!("k{}", 9 + entries.len())))
+        );
     }
 }

@@ -1,7 +1,7 @@
 //! What the objects of a cluster on paper put on each disk.
 
 use super::PaperCluster;
-use ringfort_coordinator::{CoordinatorOptions, DiskShares};
+use ringfort_coordinator::{CODED_MIN_BYTES, CoordinatorOptions, DiskShares};
 use ringfort_ring::id::{PartitionId, Shard};
 use ringfort_ring::layout::{Layout, Row};
 use ringfort_ring::placement::partition_of_shard;
@@ -9,8 +9,6 @@ use ringfort_types::id::BucketId;
 
 /// More buckets than this spread like this many.
 const SAMPLED_BUCKETS_MAX: u64 = 1_000;
-/// Shorter chunks are not coded.
-const CODED_MIN_BYTES: u64 = 64 << 10;
 
 /// What a disk holds, or what one object needs on all disks together.
 #[derive(Clone, Copy, Default)]
@@ -41,7 +39,8 @@ impl Load {
         let (mut inline_max_bytes, mut chunked) = (u64::MAX, 0);
         for bucket in 0..buckets {
             let id = shares.best_id(layout, bucket_id(bucket), paper.shard_count());
-            let limit = shares.inline_max(layout, id, paper.shard_count(), options.inline_max_bytes) as u64;
+            let limit =
+                shares.inline_max(layout, id, paper.shard_count(), options.inline_max_bytes) as u64;
             inline_max_bytes = inline_max_bytes.min(limit);
             let inline_bytes = if paper.object_bytes <= limit {
                 paper.object_bytes
@@ -74,7 +73,11 @@ pub(super) fn bucket_id(number: u64) -> BucketId {
     BucketId((u128::from(number + 1) << 64).to_be_bytes())
 }
 
-pub(super) fn shard_partitions(layout: &Layout, id: BucketId, paper: &PaperCluster) -> impl Iterator<Item = PartitionId> {
+pub(super) fn shard_partitions(
+    layout: &Layout,
+    id: BucketId,
+    paper: &PaperCluster,
+) -> impl Iterator<Item = PartitionId> {
     let count = layout.standard_partitions();
     (0..paper.shard_count()).map(move |shard| partition_of_shard(id.0, Shard(shard), count))
 }
@@ -82,7 +85,7 @@ pub(super) fn shard_partitions(layout: &Layout, id: BucketId, paper: &PaperClust
 fn chunked_object(paper: &PaperCluster, chunks: u128) -> DiskLoad {
     let (pieces, needed) = match paper.code {
         None => (u128::from(paper.replicas), 1),
-        Some(code) if paper.object_bytes < CODED_MIN_BYTES => (code.m() as u128 + 1, 1),
+        Some(code) if paper.object_bytes < CODED_MIN_BYTES as u64 => (code.m() as u128 + 1, 1),
         Some(code) => (code.width() as u128, code.k() as u128),
     };
     DiskLoad {

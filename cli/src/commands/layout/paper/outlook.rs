@@ -80,7 +80,10 @@ pub(super) struct Limit {
 impl Outlook {
     pub(super) fn new(layout: &Layout, paper: &PaperCluster) -> Result<Self, Failure> {
         let load = Load::new(layout, paper);
-        let (metadata, spread) = (metadata(layout, paper, &load)?, spread(layout, paper, &load));
+        let (metadata, spread) = (
+            metadata(layout, paper, &load)?,
+            spread(layout, paper, &load),
+        );
         Ok(Self {
             list: fan_out(layout, paper),
             limits: limits(layout, paper, &load, &metadata, &spread),
@@ -90,7 +93,12 @@ impl Outlook {
     }
 
     pub(super) fn print(&self, paper: &PaperCluster) {
-        let Self { list, metadata, spread, limits } = self;
+        let Self {
+            list,
+            metadata,
+            spread,
+            limits,
+        } = self;
         let decimal = |hundredths: u64| format!("{}.{:02}", hundredths / 100, hundredths % 100);
         anstream::println!(
             "\nLIST        the {} shards of a bucket are in {} partitions, on {} nodes on average and {} at most",
@@ -120,9 +128,22 @@ impl Outlook {
             spread.replica_sets,
             decimal(spread.sharing_pairs)
         );
-        let rows = limits.iter().map(|it| vec![it.name.to_owned(), it.used.to_string(), it.most.to_string(), format!("{} %", it.percent)]);
+        let rows = limits.iter().map(|it| {
+            vec![
+                it.name.to_owned(),
+                it.used.to_string(),
+                it.most.to_string(),
+                format!("{} %", it.percent),
+            ]
+        });
         print_table(&["LIMIT", "NEEDED", "AVAILABLE", "USED"], rows.collect());
-        if let Some(Limit { name, percent, remedy, .. }) = limits.first() {
+        if let Some(Limit {
+            name,
+            percent,
+            remedy,
+            ..
+        }) = limits.first()
+        {
             anstream::println!("\nfirst limit {name}, at {percent} %. For more room, {remedy}");
         }
     }
@@ -140,8 +161,13 @@ fn fan_out(layout: &Layout, paper: &PaperCluster) -> ListFanOut {
     let (mut sum, mut nodes_most, mut partitions_most) = (0, 0, 0);
     for bucket in 0..LISTED_BUCKETS {
         let partitions: BTreeSet<_> = shard_partitions(layout, bucket_id(bucket), paper).collect();
-        let members = partitions.iter().filter_map(|it| layout.row(*it)).flat_map(Row::wanted);
-        let nodes: BTreeSet<u16> = members.map(|it| layout.disks[usize::from(it.disk)].node).collect();
+        let members = partitions
+            .iter()
+            .filter_map(|it| layout.row(*it))
+            .flat_map(Row::wanted);
+        let nodes: BTreeSet<u16> = members
+            .map(|it| layout.disks[usize::from(it.disk)].node)
+            .collect();
         sum += nodes.len() as u64;
         nodes_most = nodes.len().max(nodes_most);
         partitions_most = partitions.len().max(partitions_most);
@@ -164,7 +190,9 @@ fn metadata(layout: &Layout, paper: &PaperCluster, load: &Load) -> Result<Metada
     }
     let replicas = held.into_iter().max().unwrap_or(0);
     Ok(Metadata {
-        layout_bytes: postcard::to_allocvec(layout).map_err(Failure::failed)?.len() as u64,
+        layout_bytes: postcard::to_allocvec(layout)
+            .map_err(Failure::failed)?
+            .len() as u64,
         replicas,
         // Each leaf has one sum of rows and one of chunks.
         sums_bytes: replicas * (2 * LEAVES * size_of::<u64>()) as u64,
@@ -182,7 +210,10 @@ fn spread(layout: &Layout, paper: &PaperCluster, load: &Load) -> Spread {
         }
     }
     let disks = layout.weighted_disks().max(1) as u64;
-    let sizes = load.disks.iter().map(|it| it.body_bytes + index_bytes(it, paper));
+    let sizes = load
+        .disks
+        .iter()
+        .map(|it| it.body_bytes + index_bytes(it, paper));
     Spread {
         inline_max_bytes: load.inline_max_bytes,
         disk_bytes_mean: saturated(sizes.clone().sum::<u128>() / u128::from(disks)),
@@ -192,7 +223,13 @@ fn spread(layout: &Layout, paper: &PaperCluster, load: &Load) -> Spread {
     }
 }
 
-fn limits(layout: &Layout, paper: &PaperCluster, load: &Load, metadata: &Metadata, spread: &Spread) -> Vec<Limit> {
+fn limits(
+    layout: &Layout,
+    paper: &PaperCluster,
+    load: &Load,
+    metadata: &Metadata,
+    spread: &Spread,
+) -> Vec<Limit> {
     let limit = |name, used: u64, most: u64, remedy| Limit {
         name,
         used,
@@ -223,13 +260,48 @@ fn limits(layout: &Layout, paper: &PaperCluster, load: &Load, metadata: &Metadat
     let checked = passes * garbage.chunks_at_once as u64 * disks;
     let balanced = DiskShares::new(layout).members() as u64 / PARTITIONS_PER_DISK_MIN;
     let mut limits = vec![
-        limit("index entries on one disk", saturated(entries_most), INDEX_ENTRIES_MAX, index_remedy),
-        limit("bytes on one disk", spread.disk_bytes_most, paper.disk_bytes, "add disks, or use a code with less overhead"),
-        limit("bytes of one disk per scrub", spread.disk_bytes_most, scrubbed, "raise --scrub-interval"),
-        limit("chunks checked for garbage per month", saturated(load.chunks), checked, "add disks"),
-        limit("disks that the partitions fill evenly", disks, balanced, partitions_remedy),
-        limit("bytes of the layout", metadata.layout_bytes, u64::from(LAYOUT_BODY_MAX_BYTES), "use fewer partitions"),
-        limit("nodes that ping each other", layout.nodes.len() as u64, NODES_MAX, "use fewer nodes with more disks"),
+        limit(
+            "index entries on one disk",
+            saturated(entries_most),
+            INDEX_ENTRIES_MAX,
+            index_remedy,
+        ),
+        limit(
+            "bytes on one disk",
+            spread.disk_bytes_most,
+            paper.disk_bytes,
+            "add disks, or use a code with less overhead",
+        ),
+        limit(
+            "bytes of one disk per scrub",
+            spread.disk_bytes_most,
+            scrubbed,
+            "raise --scrub-interval",
+        ),
+        limit(
+            "chunks checked for garbage per month",
+            saturated(load.chunks),
+            checked,
+            "add disks",
+        ),
+        limit(
+            "disks that the partitions fill evenly",
+            disks,
+            balanced,
+            partitions_remedy,
+        ),
+        limit(
+            "bytes of the layout",
+            metadata.layout_bytes,
+            u64::from(LAYOUT_BODY_MAX_BYTES),
+            "use fewer partitions",
+        ),
+        limit(
+            "nodes that ping each other",
+            layout.nodes.len() as u64,
+            NODES_MAX,
+            "use fewer nodes with more disks",
+        ),
     ];
     limits.sort_by_key(|limit| Reverse(limit.percent));
     limits
