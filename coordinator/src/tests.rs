@@ -11,6 +11,7 @@ mod locks;
 mod moves;
 mod overload;
 mod partial_outage;
+mod pools;
 mod repair;
 mod retries;
 mod sealed;

@@ -48,6 +48,24 @@ test("a prefix becomes public and private again, and the editor marks errors", a
   expect(await api("GET", "s3/site", { policy: "" })).toContain("Deny");
 });
 
+test("editing a rule keeps its transitions, and does not take them for expirations", async () => {
+  const rules = `<LifecycleConfiguration><Rule><ID>cold</ID><Filter/><Status>Enabled</Status>
+    <NoncurrentVersionTransition><NoncurrentDays>0</NoncurrentDays><StorageClass>GLACIER</StorageClass>
+    </NoncurrentVersionTransition></Rule></LifecycleConfiguration>`;
+  await api("PUT", "s3/moves");
+  await api("PUT", "s3/moves", { lifecycle: "" }, rules);
+  await signIn();
+  await visit(["buckets", "moves", "lifecycle"]);
+  await see("Older versions to GLACIER after 0 days");
+  await choose("cold", "Edit");
+  await fill({ Objects: "60" });
+  await press("Preview");
+  await submit("Save");
+  expect(JSON.parse(await api("GET", "buckets/moves/lifecycle")).rules).toMatchObject([
+    { expire_days: 60, older_days: null, transitions: [{ class: "GLACIER", is_noncurrent: true, days: 0 }] },
+  ]);
+});
+
 test("lifecycle and CORS rules are stored, and editing keeps their filters", async () => {
   await openTab("rules", "lifecycle");
   await press("Add rule");
