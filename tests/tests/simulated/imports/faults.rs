@@ -124,6 +124,45 @@ fn locks_that_the_key_may_not_read_are_not_dropped_in_silence() {
 }
 
 #[test]
+fn finishing_outlasts_a_crash_in_each_phase() {
+    on_stores(true, async |stores| {
+        stores.send("PUT /source/a", "1").await;
+        stores.send("PUT /source/a?legal-hold", HOLD).await;
+        stores
+            .begin(StartImport {
+                finish: true,
+                ..request()
+            })
+            .await;
+        for phase in [
+            ImportState::Copying,
+            ImportState::Comparing,
+            ImportState::Opening,
+        ] {
+            loop {
+                let state = Imports(&stores.catalog()).info(NAME).await.unwrap().state;
+                if state == phase {
+                    break;
+                }
+                assert!(state.is_busy(), "{phase:?} was left out");
+                tokio::time::sleep(Duration::from_millis(5)).await;
+            }
+            stores.restart_gateways().await;
+            assert!(!stores.is_open().await);
+        }
+        assert_eq!(stores.settled().await.state, ImportState::Done);
+        stores.check_equal().await;
+        assert_eq!(
+            stores
+                .ask("HEAD /bucket/a", "")
+                .await
+                .header("x-amz-object-lock-legal-hold"),
+            Some("ON")
+        );
+    });
+}
+
+#[test]
 fn a_pass_outlasts_crashes_and_outages_and_reports_each_item_once() {
     on_stores(true, async |stores| {
         for number in 0..40 {

@@ -21,6 +21,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 const NAME: &str = "default";
+const HOLD: &str = "<LegalHold><Status>ON</Status></LegalHold>";
 const SYNC: ImportAction = ImportAction::Sync;
 const FINISH: ImportAction = ImportAction::Finish { force: false };
 

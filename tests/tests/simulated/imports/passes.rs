@@ -4,7 +4,6 @@ use super::*;
 use ringfort_s3::names::BucketName;
 
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>b</Value></Tag></TagSet></Tagging>";
-const HOLD: &str = "<LegalHold><Status>ON</Status></LegalHold>";
 
 #[test]
 fn later_passes_follow_the_source_and_locks_come_last() {
