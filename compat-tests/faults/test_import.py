@@ -113,12 +113,15 @@ def test_minio_with_a_page_that_ends_at_a_null_version(minio, target):
     assert [entry[0] for entry in histories(target.s3(), "deep")["key"]["Versions"]] == written[::-1]
 
 
-def test_minio_with_odd_metadata_and_gaps_between_part_numbers(minio, target):
+def test_minio_with_odd_metadata_and_odd_parts(minio, target):
     s3 = minio.client()
     s3.create_bucket(Bucket="odd")
     s3.put_object(Bucket="odd", Key="metadata", Body=b"x", Metadata={"it's": "no XML name"} | {f"{n:x}": "1" for n in range(110)})
     import_data.put_parts(s3, "odd", "gaps", (2, 5), ChecksumAlgorithm="SHA256")
-    target.start_import(minio.endpoint, minio, "--finish")
+    import_data.put_parts(s3, "odd", "empty last part", last_size=0)
+    import_data.put_parts(s3, "odd", "empty only part", [1], last_size=0)
+    report = target.start_import(minio.endpoint, minio, "--finish")["items"]
+    assert not [item for item in report if item["key"]]
     there, here = (client.get_object(Bucket="odd", Key="gaps") for client in (s3, target.s3()))
     assert (here["ETag"], here["ChecksumSHA256"], here["Body"].read()) == (there["ETag"], there["ChecksumSHA256"], there["Body"].read())
     assert histories(target.s3(), "odd") == histories(s3, "odd")
@@ -201,6 +204,7 @@ def test_garage(tmp_path, target):
         s3.put_object(Bucket="plain", Key="..", Body=b"changed", ContentType="text/plain")
         s3.create_bucket(Bucket="late")
         import_data.put_parts(s3, "late", "parts", ChecksumAlgorithm="CRC32")
+        import_data.put_parts(s3, "plain", "whole", ChecksumAlgorithm="CRC32", ChecksumType="FULL_OBJECT")
         target.run_import("finish")
         listed = [it.get_paginator("list_objects_v2").paginate(Bucket="plain").search("Contents") for it in (s3, target.s3())]
         assert_none(unequal("plain", *({it["Key"]: it["LastModified"] for it in objects} for objects in listed)))

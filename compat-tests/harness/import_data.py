@@ -38,18 +38,19 @@ def set_versioning(s3: Any, bucket: str, status: str = "Enabled") -> None:
     s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": status})
 
 
-def put_parts(s3: Any, bucket: str, key: str, numbers: Sequence[int] = (1, 2), **options: str) -> None:
+def put_parts(s3: Any, bucket: str, key: str, numbers: Sequence[int] = (1, 2), last_size: int = 7, **options: str) -> None:
     """Parts of unequal sizes."""
     upload = {"Bucket": bucket, "Key": key}
     upload["UploadId"] = s3.create_multipart_upload(**upload, ContentType="video/mp4", **options)["UploadId"]
     checksum = {name: value for name, value in options.items() if name == "ChecksumAlgorithm"}
     parts = []
     for number in numbers:
-        size = number if number == numbers[-1] else (5 << 20) + number
+        size = last_size if number == numbers[-1] else (5 << 20) + number
         sent = s3.upload_part(**upload, **checksum, PartNumber=number, Body=random.Random(number).randbytes(size))
         fields = ["ETag", *(f"Checksum{algorithm}" for algorithm in checksum.values())]
         parts.append({"PartNumber": number} | {field: sent[field] for field in fields})
-    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
+    kind = {name: value for name, value in options.items() if name == "ChecksumType"}
+    s3.complete_multipart_upload(**upload, **kind, MultipartUpload={"Parts": parts})
 
 
 def fill_plain(s3: Any, bucket: str, keys: Sequence[str]) -> None:

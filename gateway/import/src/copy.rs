@@ -92,15 +92,25 @@ impl KeyTask {
         let object = self
             .describe(listed, &self.head(listed).await?, count)
             .await?;
-        let (number, head, body) = self.part_after(listed, 0, has_gaps).await?;
-        if head.parts_count != Some(count.into()) {
-            return Ok(None);
+        let (mut first, mut progress) = (None, (0, 0));
+        if listed.size > 0 {
+            let (number, head, body) = self.part_after(listed, 0, has_gaps).await?;
+            if head.parts_count != Some(count.into()) {
+                return Ok(None);
+            }
+            (first, progress) = (Some(self.meter(&head, body)), (number, head.length));
         }
-        let rest = stream::try_unfold(number, move |number| async move {
+        let rest = stream::try_unfold(progress, move |(number, offset): (u32, u64)| async move {
+            // MinIO and SeaweedFS accept an empty last part, but cannot serve it.
+            if offset == listed.size {
+                let bytes = stream::empty().boxed();
+                return Ok(Some((ForeignPart { size: 0, bytes }, (number, offset))));
+            }
             let (number, head, body) = self.part_after(listed, number, has_gaps).await?;
-            Ok(Some((self.meter(&head, body), number)))
+            let progress = (number, offset.saturating_add(head.length));
+            Ok::<_, WorkError>(Some((self.meter(&head, body), progress)))
         });
-        let parts = stream::iter([Ok(self.meter(&head, body))])
+        let parts = stream::iter(first.map(Ok::<_, WorkError>))
             .chain(rest)
             .take(count.into())
             .boxed();
@@ -149,9 +159,10 @@ impl KeyTask {
             .as_ref()
             .is_some_and(|it| it.algorithm == SseAlgorithm::Kms);
         object.is_etag_opaque = is_kms || pass.request.opaque_etags || listed.size == 0;
+        // Garage does not say which kind of checksum it has. The last attempt tries the rarer kind.
         let checksum = attributes::checksum(
             &head.headers,
-            attributes::part_count(&head.etag) > 0 && !pass.is_minio(),
+            attributes::part_count(&head.etag) > 0 && !pass.is_minio() && !self.is_last_attempt,
         );
         object.checksum = checksum.filter(|it| !it.is_composite || part_count > 0);
         if let Some(Ok(Some(class))) = listed.storage_class.as_deref().map(storage_class::parse) {

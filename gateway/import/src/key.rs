@@ -29,7 +29,7 @@ pub(crate) struct KeyTask {
     pub(crate) source: Vec<ListedVersion>,
     pub(crate) target: Vec<HistoryEntry>,
     pub(crate) outcome: Arc<Mutex<KeyOutcome>>,
-    is_last_attempt: bool,
+    pub(crate) is_last_attempt: bool,
     /// Whether the last attempt has reported an error that an outage or a client may have caused.
     is_in_doubt: AtomicBool,
 }
