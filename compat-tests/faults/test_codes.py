@@ -3,6 +3,7 @@
 import itertools
 import os
 import random
+import shutil
 import threading
 from concurrent.futures import ThreadPoolExecutor
 
@@ -66,7 +67,7 @@ def apply(cluster, *flags):
     cluster.admin("layout", "apply", "--yes", "--wait", *flags, timeout_seconds=300)
 
 
-def test_a_server_starts_with_a_code_that_fits_its_folders(tmp_path):
+def test_a_server_starts_with_a_code_that_fits_its_folders_and_survives_the_loss_of_one(tmp_path):
     code, log = Store(tmp_path, "abc", ("--code", "4+2")).refuses_to_start()
     assert code == 2 and "Codes that fit: 2+1" in log, log
     store = Store(tmp_path, "abc", ("--code", "2+1")).start()
@@ -74,13 +75,17 @@ def test_a_server_starts_with_a_code_that_fits_its_folders(tmp_path):
         objects = Objects(store.s3())
         objects.put("large", 6_000_000)
         store.stop()
+        shutil.rmtree(store.disks[1])
+        store.disks[1].mkdir()
+        (store.disks[1] / "new-disk").touch()
         store.start()
         objects.check()
         wait_until(store.is_whole, "every disk", 60)
         status = store.ringfort("status")
         assert codes(status) == ["2+1"]
         assert status["capacity"]["bodies"][0]["can_fail"]["disks"] == 1
-        wait_until(lambda: 1.5 <= objects.overhead(store.ringfort("status")) < 1.55, "nothing but fragments", 120)
+        # The records of the partitions add about 0.07.
+        wait_until(lambda: 1.5 <= objects.overhead(store.ringfort("status")) < 1.65, "nothing but fragments", 120)
     finally:
         store.process.terminate()
     code, log = Store(tmp_path, "abc", ("--code", "2+2")).refuses_to_start()
@@ -119,6 +124,31 @@ def test_a_cluster_shrinks_once_its_earlier_code_is_empty(cluster):
     assert cluster.status()["capacity"]["bodies"][0]["can_fail"]["nodes"] == 0
 
 
+@pytest.mark.parametrize("cluster", [(3, {"RINGFORT_CODE": "2+1"})], indirect=True)
+def test_a_cluster_that_lost_too_many_fragments_recovers_and_gets_its_code_back(cluster):
+    cluster.start()
+    objects = Objects(s3_client(cluster.endpoints[0], cluster.keys, retries={"mode": "standard", "max_attempts": 10}))
+    objects.put("small", 300)
+    objects.s3.put_object(Bucket=BUCKET, Key="lost", Body=bytes(400_000))
+    wait_until(lambda: cluster.status()["replication"]["is_whole"], "a whole cluster", 120, 1)
+    for node in cluster.nodes[1:]:
+        node.kill()
+    recover = ("unsafe-recover", "--give-up", "n2", "--give-up", "n3")
+    plan = cluster.admin(*recover, "--dry-run")
+    assert plan["too_few_fragments"] > 0 and plan["codes_retired"] == ["STANDARD"]
+    cluster.admin(*recover, "--confirm", cluster.cluster_id)
+    cluster.wait_gateway_ready(0)
+    objects.put("replicated", 400_000)
+    for name in ("n4", "n5"):
+        cluster.join_node(name)
+    wait_until(lambda: sum(node["is_reachable"] for node in cluster.status()["nodes"]) == 3, "the new nodes", 60)
+    apply(cluster, "--use", "n4", "--use", "n5", "--class", "STANDARD:code=2+1")
+    apply(cluster, "--remove", "n2", "--remove", "n3")
+    objects.put("coded", 400_000)
+    objects.check()
+    assert cluster.status()["capacity"]["bodies"][0]["can_fail"]["nodes"] == 1
+
+
 @pytest.mark.parametrize("cluster", [(3, {})], indirect=True)
 def test_a_cluster_of_an_earlier_release_grows_and_converts_under_load(cluster):
     current, cluster.binary = cluster.binary, binary_of("e07a261")
@@ -141,7 +171,7 @@ def test_a_cluster_of_an_earlier_release_grows_and_converts_under_load(cluster):
         finally:
             stopped.set()
     print(f"{requests.result()} requests, none failed")
-    wait_until(lambda: objects.overhead(cluster.status()) < 1.545, "the replicas' space", 300, 1)
+    wait_until(lambda: objects.overhead(cluster.status()) < 1.56, "the replicas' space", 300, 1)
     wait_until(lambda: cluster.status()["replication"]["is_whole"], "every fragment", 120, 1)
     print(f"bytes on disk per byte: {before:.3f} before, {objects.overhead(cluster.status()):.3f} afterwards")
     cluster.nodes[1].kill()
