@@ -265,8 +265,9 @@ async fn use_it(
     let joining = join_in_pairs(cluster, mix(seed ^ 6), stops.clone());
     let versions = Box::pin(workload::versions(&clients, settings, seed, stops.clone()));
     let contests = workload::contests(&clients, settings, seed, stops.clone());
-    let rewriting = matches!(settings.theme, Theme::Rewrites | Theme::Codes)
-        .then(|| rewrites::run(cluster, stops.clone()));
+    let has_rewrites =
+        settings.theme == Theme::Rewrites || settings.faults.contains(&Fault::Recoded);
+    let rewriting = has_rewrites.then(|| rewrites::run(cluster, stops.clone()));
     let (happened, (), beside, joins, versions, contests, rewritten) = tokio::join!(
         going_wrong,
         register.run(stops),

@@ -18,6 +18,9 @@ use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::pieces::stored;
 use ringfort_tests::whole::rest::{await_rest, await_scrubbed};
 use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkRef;
+use ringfort_wire::message::{Call as _, StoreChunkRequest};
+use ringfort_wire::transport::{Peer, Service as _};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -232,6 +235,44 @@ fn sweeps_find_fragments_in_the_wrong_slots_and_nothing_once_all_is_well() {
         store
             .until("sweeps find nothing", |it| it.nodes().all(is_quiet))
             .await;
+    });
+}
+
+#[test]
+fn only_the_member_in_its_slot_acknowledges_a_fragment() {
+    on_coded_cluster(9, 3, "2+1", async |cluster| {
+        let store = Store::new(&cluster, 1).await;
+        let (layout, fragment) = (cluster.layout().unwrap(), store.coded_chunk().fragment(1));
+        let Mutation::Chunk {
+            id,
+            partition,
+            epoch,
+            owner,
+            digest,
+            data,
+        } = store.remove(fragment).await
+        else {
+            unreachable!("a piece is stored as a chunk");
+        };
+        let chunk = ChunkRef {
+            id,
+            len: data.len().try_into().unwrap(),
+            digest,
+        };
+        for slot in layout.slots(partition).unwrap().old() {
+            let (to, owner) = (slot.replica, owner.clone());
+            let request = StoreChunkRequest {
+                to,
+                partition,
+                epoch,
+                chunk,
+                owner,
+            };
+            let holder = layout.node_of(to.disk).unwrap().id;
+            let node = store.nodes().find(|it| it.id() == holder).unwrap();
+            let reply = node.handle(Peer::Node(holder), request.into_request(), data.clone());
+            assert_eq!(reply.await.is_ok(), slot.index == 1);
+        }
     });
 }
 
