@@ -121,6 +121,7 @@ def test_only_unused_variables_get_a_warning(container):
         ("./new", {}, 0, "no default key"),
         ("d{1...4}", {"MINIO_ROOT_USER": "other", "MINIO_ROOT_PASSWORD": "password"}, 2, "not the first access key"),
         ("--data d{1...4}", {"MINIO_ROOT_USER": "other", "MINIO_ADDRESS": "nonsense"}, 0, "ignoring MINIO_ROOT_USER"),
+        ("--data d{1...4}", {"MINIO_DEFAULT_BUCKETS": "theirs:public"}, 0, "ignoring MINIO_DEFAULT_BUCKETS"),
     ],
 )
 def test_mistakes_are_explained(container, words, variables, code, message):

@@ -64,6 +64,7 @@ use welcome::{Endpoint, StartupSummary, print_welcome};
 
 /// The data folder if none is given.
 pub(crate) const DEFAULT_DATA: &str = "ringfort-data";
+const DEFAULT_BUCKETS: &str = "MINIO_DEFAULT_BUCKETS";
 /// How long a start waits until the layout has the node's address.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(1);
 
@@ -94,6 +95,9 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
     }
     let mut home = Home::find(&folders, is_check)?;
     let data = home.path().to_owned();
+    if is_minio || variables.has(DEFAULT_BUCKETS) && !first_key::is_made(&data)? {
+        args.bucket.extend(variables.take_list(DEFAULT_BUCKETS));
+    }
     let buckets: Vec<_> = args
         .bucket
         .iter()

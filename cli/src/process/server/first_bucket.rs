@@ -16,6 +16,10 @@ use tokio::time::{sleep, timeout};
 const CREATED_WITHIN: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
+/// The action on the bucket, and those on its objects. `mc anonymous` recognises and revokes only these sets.
+const DOWNLOAD: (&str, &[&str]) = ("s3:ListBucket", &["s3:GetObject"]);
+const UPLOAD: (&str, &[&str]) = ("s3:ListBucketMultipartUploads", &["s3:AbortMultipartUpload", "s3:DeleteObject", "s3:ListMultipartUploadParts", "s3:PutObject"]);
+
 /// A bucket to create.
 pub(super) struct FirstBucket {
     name: BucketName,
@@ -25,25 +29,22 @@ pub(super) struct FirstBucket {
 impl FirstBucket {
     /// Reads `NAME`, or `NAME:ACCESS` with a word of `mc anonymous set`.
     pub(super) fn parse(written: &str) -> Result<Self, Failure> {
-        const READ: &[&str] = &["s3:GetObject", "s3:ListBucket"];
-        const WRITE: &[&str] = &["s3:PutObject", "s3:DeleteObject"];
         let refusal = |why: &str| Failure::usage(format!("--bucket {written}: {why}"));
         let (name, access) = written.split_once(':').unwrap_or((written, "none"));
         let name = BucketName::parse(name).map_err(|_| refusal("S3 does not allow this name"))?;
-        let mut actions = match access {
+        let grants = match access {
             "none" | "private" => return Ok(Self { name, policy: None }),
-            "download" => READ.to_vec(),
-            "upload" => WRITE.to_vec(),
-            "public" => [READ, WRITE].concat(),
-            _ => {
-                return Err(refusal(
-                    "after the colon, write none, download, upload or public",
-                ));
-            }
+            "download" => vec![DOWNLOAD],
+            "upload" => vec![UPLOAD],
+            "public" => vec![DOWNLOAD, UPLOAD],
+            _ => return Err(refusal("after the colon, write none, download, upload or public")),
         };
-        actions.push("s3:GetBucketLocation");
-        let statement = json!({"Effect": "Allow", "Principal": "*", "Action": actions, "Resource": [name.arn(), name.arn() + "/*"]});
-        let text = json!({"Version": "2012-10-17", "Statement": [statement]}).to_string();
+        let (mut on_bucket, on_objects): (Vec<&str>, Vec<&[&str]>) = grants.into_iter().unzip();
+        on_bucket.push("s3:GetBucketLocation");
+        let statements = [(on_bucket, name.arn()), (on_objects.concat(), name.arn() + "/*")].map(|(actions, resource)| {
+            json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": actions, "Resource": [resource]})
+        });
+        let text = json!({"Version": "2012-10-17", "Statement": statements}).to_string();
         let rules = Policy::parse(&text, name.as_str()).map_err(Failure::failed)?;
         Ok(Self {
             name,

@@ -1,7 +1,7 @@
 //! MinIO's command line: `server /data --console-address :9001`.
 //!
-//! It brings MinIO's defaults and variables with it. Ringfort's own command line takes only the first key and the default buckets
-//! from them, because an environment that is shared with a MinIO must not move a server's ports or folders.
+//! It brings MinIO's defaults and variables with it. Ringfort's own command line takes only a new store's first key and buckets
+//! from them, because an environment that is shared with a MinIO must not change an existing server.
 
 use super::{DEFAULT_DATA, ServerArgs};
 use crate::failure::Failure;
@@ -66,8 +66,6 @@ impl MinioArgs {
         } else if variables.has("MINIO_ROOT") {
             check_bitnami(args)?;
         }
-        args.bucket
-            .extend(variables.take_list("MINIO_DEFAULT_BUCKETS"));
         Ok(is_minio)
     }
 

@@ -38,6 +38,11 @@ pub(super) async fn policy(
     let text = match dialect {
         Dialect::Minio => {
             let statements = Translation::new(&source, Holder::Bucket, &item, omissions).statements;
+            if statements.iter().any(|it| it["Effect"] == "Allow") {
+                let reason = "rewritten to serve only anonymous requests, as in MinIO. `mc anonymous set` cannot revoke it: \
+                    to make the bucket private, delete its policy";
+                omissions.push(Omission::note(&item, reason));
+            }
             (!statements.is_empty()).then(|| write(&statements))
         }
         Dialect::S3 => {

@@ -150,7 +150,7 @@ async fn existing_identities_are_neither_changed_nor_linked_to() {
         "the key of user reader",
         "service account of-root",
         "group old",
-        "policy keep",
+        "policy put",
     ] {
         assert!(skipped(&report.omissions).contains(&item), "{item}");
     }
