@@ -18,7 +18,15 @@ const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
 /// The action on the bucket, and those on its objects. `mc anonymous` recognises and revokes only these sets.
 const DOWNLOAD: (&str, &[&str]) = ("s3:ListBucket", &["s3:GetObject"]);
-const UPLOAD: (&str, &[&str]) = ("s3:ListBucketMultipartUploads", &["s3:AbortMultipartUpload", "s3:DeleteObject", "s3:ListMultipartUploadParts", "s3:PutObject"]);
+const UPLOAD: (&str, &[&str]) = (
+    "s3:ListBucketMultipartUploads",
+    &[
+        "s3:AbortMultipartUpload",
+        "s3:DeleteObject",
+        "s3:ListMultipartUploadParts",
+        "s3:PutObject",
+    ],
+);
 
 /// A bucket to create.
 pub(super) struct FirstBucket {
@@ -37,7 +45,11 @@ impl FirstBucket {
             "download" => vec![DOWNLOAD],
             "upload" => vec![UPLOAD],
             "public" => vec![DOWNLOAD, UPLOAD],
-            _ => return Err(refusal("after the colon, write none, download, upload or public")),
+            _ => {
+                return Err(refusal(
+                    "after the colon, write none, download, upload or public",
+                ));
+            }
         };
         let (mut on_bucket, on_objects): (Vec<&str>, Vec<&[&str]>) = grants.into_iter().unzip();
         on_bucket.push("s3:GetBucketLocation");
