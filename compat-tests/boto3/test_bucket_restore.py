@@ -30,7 +30,7 @@ def listed(s3, bucket):
 
 
 def checkpoint(s3, bucket):
-    """The date of the newest object. Later writes get later dates."""
+    """A time after all objects and before all later writes. Listings show whole seconds."""
     newest = max(entry["LastModified"] for entry in listed(s3, bucket)) + timedelta(seconds=1)
     wait_until(lambda: datetime.now(UTC) > newest + timedelta(milliseconds=2), "the clock has moved on", 60)
     return newest.isoformat()
@@ -40,7 +40,8 @@ def counts(summary):
     return summary["restored"], summary["deleted"], summary["unchanged"]
 
 
-def test_objects_return_as_they_were_and_the_restore_can_be_undone(cluster, s3, versioned):
+def test_objects_return_as_they_were_and_the_restore_can_be_undone(cluster, s3_other, versioned):
+    s3 = s3_other  # Only this gateway allows SSE-C without TLS.
     kinds = {"plain": {}, "customer": CUSTOMER, "kms": {"ServerSideEncryption": "aws:kms"}}
     keys = {f"in/{name} {size}": (size, sse) for name, sse in kinds.items() for size in (0, 10, 5_000_000)}
 
