@@ -16,14 +16,14 @@ from pathlib import Path
 from cpu_per_request import BUCKET, Client
 from harness.cluster import Cluster
 
-OBJECTS, FOLDERS, WRITERS, PAGES = 8000, 1000, 16, 80
+FOLDERS, WRITERS = 1000, 16
 LISTINGS = {"1,000 keys": [], "1,000 folders": [("delimiter", "/")], "1 key": [("max-keys", "1")]}
 
 
-def fill(cluster: Cluster) -> None:
+def fill(cluster: Cluster, objects: int) -> None:
     def write(first: int) -> None:
         client, body = Client(cluster), os.urandom(32 << 10)
-        for number in range(first, OBJECTS, WRITERS):
+        for number in range(first, objects, WRITERS):
             client.send("PUT", f"/{BUCKET}/{number % FOLDERS:04}/{number}", body=body)
 
     Client(cluster).send("PUT", f"/{BUCKET}")
@@ -41,14 +41,14 @@ def cpu_ms(cluster: Cluster) -> float:
     return 1000 * sum(time.clock_gettime(~process.pid << 3 | 2) for process in cluster.processes)
 
 
-def list_ms(cluster: Cluster, query: list[tuple[str, str]]) -> float:
+def list_ms(cluster: Cluster, query: list[tuple[str, str]], pages: int) -> float:
     client, began, before = Client(cluster), time.monotonic(), cpu_ms(cluster)
-    for page in range(PAGES):
-        start = [] if query else [("start-after", f"{page * 10:04}")]
+    for page in range(pages):
+        start = [] if query else [("start-after", f"{page * 10 % 500:04}")]
         client.send("GET", f"/{BUCKET}", [("list-type", "2"), *query, *start])
     seconds, after = time.monotonic() - began, cpu_ms(cluster)
     time.sleep(1)
-    return (after - before - (cpu_ms(cluster) - after) * seconds) / PAGES
+    return (after - before - (cpu_ms(cluster) - after) * seconds) / pages
 
 
 def print_row(name: str, small: float, large: float) -> None:
@@ -58,7 +58,12 @@ def print_row(name: str, small: float, large: float) -> None:
 def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=Path)
-    binary = parser.parse_args().binary
+    parser.add_argument("--objects", type=int, default=10_000)
+    parser.add_argument("--pages", type=int, default=80, help="listings per round")
+    args = parser.parse_args()
+    if args.objects < 2 * FOLDERS or args.pages < 1:
+        parser.error(f"use at least {2 * FOLDERS} objects and one page")
+    binary = args.binary
     if not binary.is_file():
         parser.error(f"{binary} is not a file")
     os.environ["RINGFORT_BIN"] = str(binary)
@@ -66,11 +71,11 @@ def main() -> None:
         clusters = [Cluster(nodes=3, gateways=1), Cluster(nodes=12, gateways=1, disks=8)]
         for cluster in clusters:
             stack.callback(cluster.start().stop)
-            fill(cluster)
+            fill(cluster, args.objects)
         print("| | 3 disks | 96 disks | Ratio |\n|---|---|---|---|")
         print_row("fullest disk / mean", *map(fullest, clusters))
         for name, query in LISTINGS.items():
-            rounds = [[list_ms(cluster, query) for cluster in clusters] for _ in range(5)]
+            rounds = [[list_ms(cluster, query, args.pages) for cluster in clusters] for _ in range(5)]
             print_row(f"LIST of {name}, CPU ms", *map(statistics.median, zip(*rounds, strict=True)))
 
 
