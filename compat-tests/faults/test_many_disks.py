@@ -93,6 +93,7 @@ def test_a_rewrite_spreads_a_bucket_that_began_small(own_cluster):
     cluster.admin("bucket", "create", "early", "--shards", 1)
     s3 = put_all(cluster, "early", keys, body)
     cluster.join_node("n4")
+    wait_until(lambda: len(chunks(cluster)) == 4, "the new disk in the layout", 60)
     cluster.admin("layout", "apply", "--use", "n4", "--yes", "--wait", timeout_seconds=300)
     assert sum(chunks(cluster)) == 0
     cluster.admin("rewrite", "relocate", "--wait", timeout_seconds=300)
