@@ -103,8 +103,8 @@ pub(crate) fn checksum(headers: &HeaderMap, is_composite_unmarked: bool) -> Opti
     })
 }
 
-/// A retention that has ended is left out.
-pub(crate) fn lock(mut headers: HeaderMap, now_ms: u64) -> Result<Lock, WorkError> {
+/// A retention is kept even if it seems to have ended: this clock may be wrong.
+pub(crate) fn lock(mut headers: HeaderMap) -> Result<Lock, WorkError> {
     // MinIO keeps empty values where a retention was lifted.
     for name in [
         object_lock::MODE,
@@ -115,11 +115,8 @@ pub(crate) fn lock(mut headers: HeaderMap, now_ms: u64) -> Result<Lock, WorkErro
             headers.remove(name);
         }
     }
-    let lock = object_lock::from_headers(&headers, 0);
-    let mut lock = lock
-        .map_err(|error| WorkError::Rejected(format!("cannot read its lock: {}", error.message)))?;
-    lock.retention.take_if(|it| it.until_ms <= now_ms);
-    Ok(lock)
+    object_lock::from_headers(&headers, 0)
+        .map_err(|error| WorkError::Rejected(format!("cannot read its lock: {}", error.message)))
 }
 
 /// Whether an ACL names a group, or more than the owner.
@@ -163,25 +160,21 @@ mod tests {
     }
 
     #[test]
-    fn a_retention_is_kept_unless_it_has_ended_or_was_lifted() {
-        let until_ms = |mode, date, now_ms| {
+    fn a_retention_is_kept_unless_it_was_lifted() {
+        let until_ms = |mode, date| {
             let headers = headers(&[
                 ("object-lock-mode", mode),
                 ("object-lock-retain-until-date", date),
             ]);
-            lock(headers, now_ms)
+            lock(headers)
                 .ok()
                 .map(|lock| lock.retention.map(|it| it.until_ms))
         };
         assert_eq!(
-            until_ms("COMPLIANCE", "1970-01-01T00:00:02.000Z", 1999),
+            until_ms("COMPLIANCE", "1970-01-01T00:00:02.000Z"),
             Some(Some(2000))
         );
-        assert_eq!(
-            until_ms("COMPLIANCE", "1970-01-01T00:00:02.000Z", 2000),
-            Some(None)
-        );
-        assert_eq!(until_ms("", "", 0), Some(None));
-        assert_eq!(until_ms("COMPLIANCE", "soon", 0), None);
+        assert_eq!(until_ms("", ""), Some(None));
+        assert_eq!(until_ms("COMPLIANCE", "soon"), None);
     }
 }

@@ -32,10 +32,6 @@ pub(crate) enum WorkError {
     /// It can never be carried over.
     #[error("{0}")]
     Unsupported(&'static str),
-    #[error(
-        "the source has no such bucket. What was copied of it is kept, without locks or settings"
-    )]
-    BucketGone,
     /// The operator has to act.
     #[error("{0}")]
     Rejected(String),

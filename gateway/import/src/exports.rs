@@ -126,7 +126,7 @@ impl Pass {
             // In another store the path names an object, in a bucket that anybody may own.
             None if !self.is_minio() => return None,
             None => {
-                let zip = self.remote.get_document(path, &[]).boxed().await;
+                let zip = self.remote.get_document(path).boxed().await;
                 if matches!(zip, Err(RemoteError::Refused { .. })) {
                     severity = ImportSeverity::Skipped;
                 }

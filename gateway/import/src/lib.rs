@@ -13,6 +13,7 @@ mod copy;
 pub mod diff;
 mod error;
 mod exports;
+mod hidden_keys;
 mod job;
 mod key;
 pub mod metrics;
@@ -25,5 +26,6 @@ mod worker;
 
 pub use control::Imports;
 pub use error::ImportError;
+pub use ringfort_remote::IMPORTING_HEADER;
 pub use source::SourceClient;
 pub use worker::run_imports;

@@ -3,6 +3,7 @@
 //! An outage of either store interrupts it. Any other error ends the work on its bucket, and becomes an item of the report.
 
 use crate::error::{WorkError, has_code};
+use crate::hidden_keys::DataUsage;
 use crate::job::{Goal, Job, Phase};
 use crate::progress::{Progress, item, item_of_error, item_of_omission};
 use crate::walk::BucketWalk;
@@ -64,6 +65,7 @@ impl Pass {
         } else {
             self.bucket_export(&mut last_items).boxed().await
         };
+        let usage = self.data_usage().boxed().await;
         let cursor = &self.job.cursor;
         let resumed = cursor.bucket.as_ref().map(|it| &it.0);
         for name in &names {
@@ -77,7 +79,10 @@ impl Pass {
                 .bucket
                 .get_or_insert((name.clone(), None));
             let mut items = Vec::new();
-            let outcome = self.visit(name, export.as_ref(), &mut items).boxed().await;
+            let outcome = self
+                .visit(name, export.as_ref(), &usage, &mut items)
+                .boxed()
+                .await;
             items.retain(|it| self.is_reported(it));
             if let Err(error) = outcome {
                 items.extend(self.item_of_bucket_error(error)?);
@@ -107,9 +112,6 @@ impl Pass {
             WorkError::Cluster(_)
             | WorkError::Superseded
             | WorkError::Source(RemoteError::Unavailable(_)) => Err(error),
-            WorkError::BucketGone => Ok(self
-                .is_last_to_read()
-                .then(|| item(ImportSeverity::Skipped, error.to_string()))),
             error => Ok(Some(item_of_error(&error)).filter(|it| self.is_reported(it))),
         }
     }
@@ -128,7 +130,7 @@ impl Pass {
         let mut names: BTreeSet<_> = self.request.buckets.iter().cloned().collect();
         // Any answer tells whether the source is MinIO.
         match self.remote.list_buckets().await {
-            listed if names.is_empty() => names.extend(listed?.into_iter().map(|it| it.name)),
+            listed if names.is_empty() => names = listed?,
             Ok(_) | Err(RemoteError::Refused { .. }) => {}
             Err(error) => return Err(error.into()),
         }
@@ -142,6 +144,7 @@ impl Pass {
         self: &Arc<Self>,
         name: &str,
         export: Option<&BucketExport>,
+        usage: &DataUsage,
         items: &mut Vec<ImportItem>,
     ) -> Result<(), WorkError> {
         let name = BucketName::parse(name)
@@ -153,12 +156,14 @@ impl Pass {
             .bucket_setting(name.as_str(), "versioning")
             .await
         {
-            Err(error) if has_code(&error, &["NoSuchBucket"]) => return Err(WorkError::BucketGone),
+            Err(error) if has_code(&error, &["NoSuchBucket"]) => {
+                return Err(missing_bucket(existing.is_some()));
+            }
             answer => answer?,
         };
         let walk = |target, features| BucketWalk::new(self, &name, target, features).run().boxed();
         match (self.job.phase, existing) {
-            (Phase::Counting, _) => walk(None, Default::default()).await,
+            (Phase::Counting, _) => walk(None, Default::default()).await.map(drop),
             (Phase::Inspecting | Phase::Copying, existing) => {
                 let (plan, features) = self.plan_bucket(&name, export, items).boxed().await?;
                 items.extend(plan.omissions.iter().map(item_of_omission));
@@ -166,13 +171,14 @@ impl Pass {
                 if self.job.phase == Phase::Copying {
                     target = Some(self.prepare_bucket(&name, existing, &plan).boxed().await?);
                 }
-                walk(target, features).await?;
+                let listed = walk(target, features).await?;
+                items.extend(listed.and_then(|keys| usage.check(name.as_str(), keys)));
                 self.report_uploads(&name, items).boxed().await
             }
             (_, None) => Err(WorkError::Inconsistent(
                 "the last pass has not copied it".to_owned(),
             )),
-            (Phase::Comparing, target) => walk(target, Default::default()).await,
+            (Phase::Comparing, target) => walk(target, Default::default()).await.map(drop),
             (_, Some(bucket)) => {
                 self.worker.confirm(&self.job).await?;
                 let (plan, features) = self.plan_bucket(&name, export, items).boxed().await?;
@@ -222,4 +228,14 @@ impl Pass {
             }
         }
     }
+}
+
+/// A copy must not open unprotected only because the source has started on the wrong volume.
+fn missing_bucket(has_copy: bool) -> WorkError {
+    if !has_copy {
+        return WorkError::Unsupported("the source has no such bucket");
+    }
+    let why = "the source no longer has this bucket, so its locks and settings are unknown. \
+        To drop the copied objects, create an empty bucket of this name there. To keep them unprotected, use `finish --force`";
+    WorkError::Rejected(why.to_owned())
 }

@@ -187,7 +187,7 @@ impl KeyTask {
                 let headers = self
                     .headers(listed.get(&summary(version)).ok_or_else(unlisted)?)
                     .await?;
-                let lock = attributes::lock(headers, self.walk.pass.worker.now_ms())?;
+                let lock = attributes::lock(headers)?;
                 set_lock(history, version.position, lock).await
             };
             self.settle(Some(version.id.as_str()), locking.await)?;

@@ -53,7 +53,8 @@ impl BucketWalk {
         })
     }
 
-    pub(crate) async fn run(self: Arc<Self>) -> Result<(), WorkError> {
+    /// Returns how many keys the source lists, unless the walk was resumed.
+    pub(crate) async fn run(self: Arc<Self>) -> Result<Option<u64>, WorkError> {
         let after = self
             .pass
             .progress
@@ -74,7 +75,7 @@ impl BucketWalk {
         };
         tokio::select! {
             biased;
-            outcome = self.merge(source, target) => outcome,
+            outcome = self.merge(source, target) => outcome.map(|keys| after.is_none().then_some(keys)),
             never = listings => never,
         }
     }
@@ -130,7 +131,7 @@ impl BucketWalk {
         self: &Arc<Self>,
         mut source: Receiver<Listed<KeyHistory>>,
         mut target: Receiver<Listed<history::KeyHistory>>,
-    ) -> Result<(), WorkError> {
+    ) -> Result<u64, WorkError> {
         let mut tasks = KeyTasks {
             pass: &self.pass,
             running: JoinSet::new(),
@@ -139,7 +140,7 @@ impl BucketWalk {
             retired: 0,
         };
         let mut next_here = target.recv().await.transpose()?;
-        let mut last_key = None;
+        let (mut last_key, mut source_keys) = (None, 0);
         loop {
             let there = source.recv().await.transpose()?;
             let key = there.as_ref().map(|it| it.key.as_str());
@@ -166,6 +167,7 @@ impl BucketWalk {
             }
             let Some(there) = there else { break };
             last_key = Some(there.key.clone());
+            source_keys += 1;
             tasks
                 .start(KeyTask::new(self, there.key, there.versions, versions_here))
                 .await?;
@@ -173,7 +175,7 @@ impl BucketWalk {
         while !tasks.running.is_empty() {
             tasks.finish_one().await?;
         }
-        Ok(())
+        Ok(source_keys)
     }
 }
 

@@ -259,7 +259,7 @@ impl Worker {
         }
     }
 
-    pub(crate) fn now_ms(&self) -> u64 {
+    fn now_ms(&self) -> u64 {
         self.catalog.coordinator().environment().now_ms()
     }
 }

@@ -168,7 +168,13 @@ impl BucketPlan {
     /// If the bucket cannot be changed. The call can be repeated.
     pub async fn prepare(&self, catalog: &Catalog, bucket: &Bucket) -> Result<(), CatalogError> {
         self.set_versioning_and_tags(catalog, bucket).await?;
-        // After an earlier `finish`, copied versions would get the bucket's defaults.
+        // Undoes an earlier `finish`: the source may no longer be public, and copied versions would get the bucket's defaults.
+        let private = Sharing::new(ObjectOwnership::default(), &bucket.owner);
+        Box::pin(catalog.set_sharing(bucket, &private)).await?;
+        Box::pin(catalog.set_policy(bucket, None)).await?;
+        if bucket.lifecycle.is_some() {
+            Box::pin(catalog.set_lifecycle(bucket, None)).await?;
+        }
         if bucket.lock.is_some() {
             Box::pin(catalog.set_object_lock(bucket, &BucketLock::default())).await?;
         }

@@ -1,31 +1,22 @@
 //! Buckets and their settings.
 
 use crate::request::S3Request;
-use crate::xml::{Element, parse_time_ms};
+use crate::xml::Element;
 use crate::{RemoteError, RemoteStore};
 use bytes::Bytes;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 const PAGES_MAX: usize = 10_000;
 /// Every MinIO names this owner.
 const MINIO_OWNER_ID: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
 
-/// A bucket of the remote store.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Bucket {
-    /// Its name.
-    pub name: String,
-    /// When it was created, in Unix milliseconds.
-    pub created_ms: Option<u64>,
-}
-
 impl RemoteStore {
-    /// The buckets that the key may see, by name.
+    /// The names of the buckets that the key may see.
     ///
     /// # Errors
     /// See [`RemoteError`].
-    pub async fn list_buckets(&self) -> Result<Vec<Bucket>, RemoteError> {
-        let mut buckets = BTreeMap::new();
+    pub async fn list_buckets(&self) -> Result<BTreeSet<String>, RemoteError> {
+        let mut buckets = BTreeSet::new();
         let mut tokens = BTreeSet::new();
         let mut token = String::new();
         while tokens.insert(token.clone()) && tokens.len() <= PAGES_MAX {
@@ -39,13 +30,11 @@ impl RemoteStore {
                 self.mark_as_minio();
             }
             for bucket in page.all("Buckets").flat_map(|list| list.all("Bucket")) {
-                let name = bucket.required("Name", Some)?.to_owned();
-                let created_ms = bucket.text_of("CreationDate").and_then(parse_time_ms);
-                buckets.insert(name.clone(), Bucket { name, created_ms });
+                buckets.insert(bucket.required("Name", Some)?.to_owned());
             }
             match page.text_of("ContinuationToken") {
                 Some(next) => next.clone_into(&mut token),
-                None => return Ok(buckets.into_values().collect()),
+                None => return Ok(buckets),
             }
         }
         Err(RemoteError::protocol("the list of buckets does not end"))

@@ -15,11 +15,10 @@ mod store;
 mod tests;
 mod xml;
 
-pub use bucket::Bucket;
 pub use config::{Clock, Credentials, RemoteConfig};
 pub use error::RemoteError;
 pub use listing::{
     HistoryListing, KeyHistory, ListedDetails, ListedVersion, OpenUpload, UploadListing,
 };
 pub use object::{ObjectBody, ObjectHead, ObjectRef};
-pub use store::RemoteStore;
+pub use store::{IMPORTING_HEADER, RemoteStore};

@@ -19,6 +19,9 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU32};
 use std::time::{Duration, UNIX_EPOCH};
 use tokio::time::timeout;
 
+/// Ringfort sends it with the versioning state of a bucket that an import is filling. Such a bucket lacks its locks and settings.
+pub const IMPORTING_HEADER: &str = "x-ringfort-importing";
+
 /// For the headers of a response, and again for a document. A listing on spinning disks can be this slow.
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
@@ -87,17 +90,8 @@ impl RemoteStore {
     ///
     /// # Errors
     /// See [`RemoteError`].
-    pub async fn get_document(
-        &self,
-        path: &str,
-        query: &[(&str, &str)],
-    ) -> Result<Bytes, RemoteError> {
-        let request = query
-            .iter()
-            .fold(S3Request::path(path), |request, (name, value)| {
-                request.query(name, value)
-            });
-        self.fetch(&request, Ok).await
+    pub async fn get_document(&self, path: &str) -> Result<Bytes, RemoteError> {
+        self.fetch(&S3Request::path(path), Ok).await
     }
 
     /// Fetches a document. One that `parse` refuses may have been cut short, so it is fetched again.
@@ -158,13 +152,19 @@ impl RemoteStore {
             if header(response.headers(), "server").is_some_and(|name| name.starts_with("MinIO")) {
                 self.mark_as_minio();
             }
+            if response.headers().contains_key(IMPORTING_HEADER) {
+                return Err(Failure::Permanent(RemoteError::Config(format!(
+                    "{} leads to a Ringfort that is still importing this bucket: leave the source at its address until the import has finished",
+                    route.origin
+                ))));
+            }
             if response.status().is_success() {
                 return Ok(response);
             }
             let (head, body) = response.into_parts();
+            let body = read_document(body, ERROR_BYTES_MAX).await?;
             // A response to HEAD, or from a proxy, has only its status to tell.
-            let error =
-                Element::parse(&read_document(body, ERROR_BYTES_MAX).await?).unwrap_or_default();
+            let error = Element::parse(&body).unwrap_or_default();
             let status = head.status.as_u16();
             let region = header(&head.headers, "x-amz-bucket-region").or(error.text_of("Region"));
             if matches!(status, 301 | 307 | 400)
@@ -183,6 +183,10 @@ impl RemoteStore {
                 && let Some(offset_ms) = self.clock_correction(&head.headers, now_ms)
             {
                 shared.clock_offset_ms.store(offset_ms, Relaxed);
+            } else if status == 404 && !body.is_empty() && error.text_of("Code").is_none() {
+                // A proxy may answer so while its server is down. That must not pass for a setting that is not set.
+                let why = "404 with a page that is no S3 error: check the address, and any proxy before the store";
+                return Err(Failure::Permanent(RemoteError::protocol(why)));
             } else {
                 return Err(refusal(&head, &error));
             }

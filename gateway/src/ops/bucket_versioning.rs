@@ -1,12 +1,13 @@
 //! GetBucketVersioning and PutBucketVersioning
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketVersioning.html>).
 
-use super::RequestContext;
+use super::{RequestContext, put_header};
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_import::IMPORTING_HEADER;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
@@ -14,7 +15,11 @@ use ringfort_types::form::ExtensionTag;
 
 /// Says whether objects have versions.
 pub(super) fn get_bucket_versioning(bucket: &Bucket) -> Response {
-    xml(versioning(bucket.versioning.status()))
+    let mut response = xml(versioning(bucket.versioning.status()));
+    if bucket.is_closed() {
+        put_header(response.headers_mut(), IMPORTING_HEADER, "true");
+    }
+    response
 }
 
 /// Enables or suspends versioning. Once this returns, it applies to every write through any gateway.

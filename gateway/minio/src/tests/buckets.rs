@@ -202,3 +202,17 @@ async fn defaults_for_new_objects_are_off_while_objects_are_copied() {
     let prepared = bucket(&catalog, "one").await;
     assert!(prepared.lock.unwrap().default.is_none() && prepared.settings.encryption.is_none());
 }
+
+#[tokio::test(start_paused = true)]
+async fn another_pass_takes_back_public_access_and_expiry() {
+    let policy = r#"{"Statement": [{"Effect": "Allow", "Principal": "*", "Action": "s3:GetObject", "Resource": "arn:aws:s3:::one/*"}]}"#;
+    let lifecycle = "<LifecycleConfiguration><Rule><Status>Enabled</Status><Filter/>\
+        <Expiration><Days>1</Days></Expiration></Rule></LifecycleConfiguration>";
+    let catalog = OneNode::default().catalog();
+    let documents = [("policy", policy), ("lifecycle", lifecycle)];
+    let (plan, finished) = import(&catalog, Dialect::S3, &documents).await;
+    assert!(finished.policy.is_some() && finished.lifecycle.is_some());
+    plan.prepare(&catalog, &finished).await.unwrap();
+    let prepared = bucket(&catalog, "one").await;
+    assert!(prepared.policy.is_none() && prepared.lifecycle.is_none());
+}

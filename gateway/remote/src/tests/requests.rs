@@ -76,6 +76,7 @@ async fn retries_end() {
 async fn only_a_missing_setting_is_unset() {
     for unset in [
         error(404, "NoSuchTagSet"),
+        reply(404, &[], ""),
         error(501, "NotImplemented"),
         reply(204, &[], ""),
         ok("<ListBucketResult/>"),
@@ -87,6 +88,7 @@ async fn only_a_missing_setting_is_unset() {
     }
     for failure in [
         error(404, "NoSuchBucket"),
+        reply(404, &[], "404 page not found"),
         error(403, "AccessDenied"),
         error(200, "AccessDenied"),
         ok(""),

@@ -43,8 +43,43 @@ fn a_listing_that_fails_or_leaves_something_out_deletes_nothing() {
                 *response = error(404, "NoSuchBucket", "");
             }
         });
-        assert_eq!(stores.run(FINISH).await.skipped, 1);
+        assert_eq!(stores.run(FINISH).await.failed, 1);
+        assert!(!stores.is_open().await);
         stores.check_equal().await;
+    });
+}
+
+#[test]
+fn a_cluster_that_has_taken_the_address_of_its_source_opens_nothing() {
+    on_stores(true, async |stores| {
+        stores.start().await;
+        let own = stores.ask("GET /bucket?versioning", "").await;
+        stores.source.misbehave(move |target, response| {
+            if target.contains("versioning") {
+                *response.headers_mut() = own.head.headers.clone();
+            }
+        });
+        assert_eq!(stores.run(FINISH).await.failed, 1);
+        assert!(!stores.is_open().await);
+        stores.source.recover();
+        assert_eq!(stores.run(FINISH).await.state, ImportState::Done);
+    });
+}
+
+#[test]
+fn keys_that_minio_counts_but_does_not_list_are_reported() {
+    on_stores(false, async |stores| {
+        stores.send("PUT /source/x", "1").await;
+        for (counted, notes) in [(1, 0), (2, 1)] {
+            stores.source.misbehave(move |target, response| {
+                response.headers_mut().insert("server", "MinIO".parse().unwrap());
+                if target.ends_with("datausageinfo") {
+                    let usage = format!(r#"{{"lastUpdate": "", "bucketsUsageInfo": {{"bucket": {{"objectsCount": {counted}}}}}}}"#);
+                    *response.body_mut() = usage.into();
+                }
+            });
+            assert_eq!(stores.start().await.notes, notes);
+        }
     });
 }
 

@@ -1,0 +1,53 @@
+//! MinIO lists no key below `x/` while the key `x` has a version. On a single drive, its scanner still counts them.
+
+use crate::job::Phase;
+use crate::pass::Pass;
+use crate::progress::item;
+use futures_util::FutureExt as _;
+use ringfort_admin::import::{ImportItem, ImportSeverity};
+use serde::Deserialize;
+use std::collections::BTreeMap;
+
+const USAGE_PATH: &str = "/minio/admin/v3/datausageinfo";
+
+/// The result of MinIO's last scan.
+#[derive(Default, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(crate) struct DataUsage {
+    last_update: String,
+    buckets_usage_info: Option<BTreeMap<String, BucketUsage>>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+struct BucketUsage {
+    objects_count: u64,
+}
+
+impl DataUsage {
+    /// Only a note: the scan may be hours old.
+    pub(crate) fn check(&self, bucket: &str, listed: u64) -> Option<ImportItem> {
+        let counted = self.buckets_usage_info.as_ref()?.get(bucket)?.objects_count;
+        let message = format!(
+            "MinIO lists {listed} keys, but counted {counted} at {}. Unless the others were deleted, they are hidden below another \
+             key, and are not copied: see \"Hidden keys\" in the guide \"Move from MinIO\"",
+            self.last_update
+        );
+        (counted > listed).then(|| item(ImportSeverity::Note, message))
+    }
+}
+
+impl Pass {
+    /// Empty if this phase does not need it, or the source does not tell.
+    pub(crate) async fn data_usage(&self) -> DataUsage {
+        if !self.is_minio() || !matches!(self.job.phase, Phase::Inspecting | Phase::Copying) {
+            return DataUsage::default();
+        }
+        let document = self.remote.get_document(USAGE_PATH).boxed().await;
+        document
+            .map_err(|why| why.to_string())
+            .and_then(|json| serde_json::from_slice(&json).map_err(|why| why.to_string()))
+            .inspect_err(|why| tracing::warn!(%why, "cannot check MinIO's count for hidden keys"))
+            .unwrap_or_default()
+    }
+}
