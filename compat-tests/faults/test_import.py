@@ -84,6 +84,7 @@ def test_another_ringfort(tmp_path, target):
         target.s3().put_object(Bucket="plain", Key="late")
 
 
+@pytest.mark.timeout(900 + VERSIONS // 5)
 def test_minio_stays_in_use_while_the_importer_is_killed_twice(minio, target):
     s3, keys = minio.client(), [numbered_key(number) for number in range(VERSIONS // 4)]
     fill(s3, AWKWARD_KEYS, keys)

@@ -49,8 +49,7 @@ def put_parts(s3: Any, bucket: str, key: str, numbers: Sequence[int] = (1, 2), l
         sent = s3.upload_part(**upload, **checksum, PartNumber=number, Body=random.Random(number).randbytes(size))
         fields = ["ETag", *(f"Checksum{algorithm}" for algorithm in checksum.values())]
         parts.append({"PartNumber": number} | {field: sent[field] for field in fields})
-    kind = {name: value for name, value in options.items() if name == "ChecksumType"}
-    s3.complete_multipart_upload(**upload, **kind, MultipartUpload={"Parts": parts})
+    s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
 
 
 def fill_plain(s3: Any, bucket: str, keys: Sequence[str]) -> None:
