@@ -103,7 +103,8 @@ fn replicas(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             "replicas-differ",
             "",
             replication.sentence.clone(),
-            "Nothing: the next sweep repairs it, usually within a minute. `ringfort repair` does it now.",
+            "Nothing: the next sweep repairs it, usually within a minute. `ringfort repair` does it now. If it lasts, \
+             see `ringfort jobs --errors`, and look for unreadable objects with `ringfort verify --objects`.",
         ));
     }
 }

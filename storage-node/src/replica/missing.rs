@@ -220,7 +220,7 @@ impl DiskReplica {
             if has_work {
                 self.rebuilds().add(id, Instant::now() + PATIENCE);
             }
-            return has_work;
+            return has_work && !self.rebuilds().is_abandoned(id);
         }
         let Some(partition) = self.partition_of_chunk(chunk.id) else {
             return false;

@@ -55,17 +55,12 @@ impl DiskReplica {
 
     /// Whether the piece of a chunk that belongs on this disk is missing or damaged.
     pub(crate) fn lacks_piece(&self, slot: PoolSlot, chunk: PieceId) -> bool {
-        let own = slot
-            .piece_of(chunk)
-            .map(|piece| ChunkId(chunk.with(piece).to_bytes()));
-        own.is_some_and(|id| !self.has_chunk(id) || self.is_damaged(id))
+        own_piece(slot, chunk).is_some_and(|id| !self.has_chunk(id) || self.is_damaged(id))
     }
 
     /// Whether this disk holds exactly what it should of a chunk. A failed lookup counts as no.
     pub(crate) fn is_in_order(&self, slot: PoolSlot, chunk: PieceId) -> bool {
-        let own = slot
-            .piece_of(chunk)
-            .map(|piece| ChunkId(chunk.with(piece).to_bytes()));
+        let own = own_piece(slot, chunk);
         let held = self.engine().pieces_of(ChunkId(chunk.to_bytes()));
         held.is_ok_and(|held| held == own.as_slice()) && !own.is_some_and(|id| self.is_damaged(id))
     }
@@ -137,4 +132,8 @@ impl DiskReplica {
         }
         Ok(())
     }
+}
+
+fn own_piece(slot: PoolSlot, chunk: PieceId) -> Option<ChunkId> {
+    Some(ChunkId(chunk.with(slot.piece_of(chunk)?).to_bytes()))
 }

@@ -8,6 +8,8 @@ use tokio::time::Instant;
 
 /// About 20 MB of entries.
 const QUEUED_MAX: usize = 100_000;
+/// A crash leaves a few for each write in progress.
+const ABANDONED_MAX: usize = 10_000;
 
 /// The order of the variants is the order of the queue.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -25,16 +27,24 @@ pub(crate) struct RebuildQueue {
     order: BTreeSet<(Stage, PieceId)>,
     /// Pieces that the index names, but that do not read back.
     damaged: BTreeSet<PieceId>,
+    /// Chunks with too few fragments that no object names. An open upload keeps those of its failed parts for as long as it likes.
+    /// They are still surveyed, but do not count as missing.
+    abandoned: BTreeSet<PieceId>,
 }
 
 impl RebuildQueue {
+    /// How many chunks wait, without the abandoned ones.
     pub(crate) fn len(&self) -> usize {
-        self.stages.len()
+        let abandoned = self
+            .abandoned
+            .iter()
+            .filter(|it| self.stages.contains_key(it));
+        self.stages.len() - abandoned.count()
     }
 
     /// Adds the chunk of a piece, unless it is queued already or the queue is full.
     pub(crate) fn add(&mut self, id: PieceId, due: Instant) {
-        if self.len() < QUEUED_MAX && !self.stages.contains_key(&id.chunk()) {
+        if self.stages.len() < QUEUED_MAX && !self.stages.contains_key(&id.chunk()) {
             self.retry_at(id.chunk(), due);
         }
     }
@@ -72,6 +82,20 @@ impl RebuildQueue {
         ranked.take(limit).map(|(_, chunk)| *chunk).collect()
     }
 
+    pub(crate) fn set_abandoned(&mut self, chunk: PieceId, is_abandoned: bool) {
+        self.abandoned.remove(&chunk);
+        if is_abandoned {
+            if self.abandoned.len() >= ABANDONED_MAX {
+                self.abandoned.pop_first();
+            }
+            self.abandoned.insert(chunk);
+        }
+    }
+
+    pub(super) fn is_abandoned(&self, id: PieceId) -> bool {
+        self.abandoned.contains(&id.chunk())
+    }
+
     pub(super) fn add_damaged(&mut self, id: PieceId, due: Instant) {
         if self.damaged.len() >= QUEUED_MAX {
             self.damaged.pop_first();
@@ -86,6 +110,7 @@ impl RebuildQueue {
 
     pub(super) fn note_stored(&mut self, id: PieceId) {
         self.damaged.remove(&id);
+        self.abandoned.remove(&id.chunk());
         if id.piece() != Piece::Whole {
             self.remove(id.chunk());
         }

@@ -5,6 +5,7 @@
 mod chunks;
 mod full;
 mod left;
+mod pools;
 mod recovered;
 mod seats;
 mod stays;

@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use tokio::time::Instant;
 
 /// Pieces listed in one answer. A join holds up to two answers of each member.
-const PAGE: u16 = 500;
+const PAGE: u16 = if cfg!(test) { 3 } else { 500 };
 
 /// One member's pieces, in the order of their ids.
 struct Listing {

@@ -51,9 +51,11 @@ impl Rebuilder<'_> {
         for (chunk, owner) in skipped.into_iter().flatten() {
             // A failed write leaves too few fragments as well, and one in progress may have finished since the survey.
             let id = ChunkId(chunk.to_bytes());
-            if owners.is_in_object(id, &owner).await == Some(true)
-                && self.repair(layout, chunk).await.is_some()
-            {
+            let is_in_object = owners.is_in_object(id, &owner).await;
+            self.disk
+                .rebuilds()
+                .set_abandoned(chunk, is_in_object == Some(false));
+            if is_in_object == Some(true) && self.repair(layout, chunk).await.is_some() {
                 self.joiner.totals.lock().pools.unrecoverable += 1;
                 tracing::error!(chunk = %id, bucket = %owner.bucket, key = %owner.key, "a chunk has too few fragments to be rebuilt; they are kept");
                 report::error(format_args!(
@@ -171,8 +173,8 @@ impl Rebuilder<'_> {
             "cannot rebuild chunk {} yet: {error}",
             ChunkId(chunk.to_bytes())
         ));
-        self.disk
-            .rebuilds()
-            .retry_at(chunk, Instant::now() + RETRY_AFTER);
+        let mut queue = self.disk.rebuilds();
+        queue.set_abandoned(chunk, false);
+        queue.retry_at(chunk, Instant::now() + RETRY_AFTER);
     }
 }
