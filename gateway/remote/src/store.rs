@@ -184,9 +184,9 @@ impl RemoteStore {
             {
                 shared.clock_offset_ms.store(offset_ms, Relaxed);
             } else if status == 404 && !body.is_empty() && error.text_of("Code").is_none() {
-                // A proxy may answer so while its server is down. That must not pass for a setting that is not set.
+                // It was cut short, or is from a proxy whose server is down. Neither must pass for a setting that is not set.
                 let why = "404 with a page that is no S3 error: check the address, and any proxy before the store";
-                return Err(Failure::Permanent(RemoteError::protocol(why)));
+                return Err(Failure::Transient(RemoteError::protocol(why)));
             } else {
                 return Err(refusal(&head, &error));
             }
