@@ -25,7 +25,7 @@ from .process import ManagedProcess, wait_until
 def program(name: str) -> str:
     path = shutil.which(name, path=os.environ.get("RINGFORT_PEERS"))
     if path is None:
-        pytest.skip(f"{name} is not installed")
+        raise pytest.skip.Exception(f"{name} is not installed")
     return path
 
 
@@ -124,7 +124,7 @@ def garage(folder: Path) -> Iterator[Peer]:
 def free_filer_port() -> int:
     """The S3 server finds the filer's gRPC port only at its default, which is 10,000 higher."""
     while True:
-        port = free_ports(1)[0] - 10_000
+        port: int = free_ports(1)[0] - 10_000
         with suppress(OSError), socket.create_server(("127.0.0.1", port)):
             return port
 
