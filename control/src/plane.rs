@@ -124,6 +124,7 @@ enum Ended {
 }
 
 /// A member's answer in the current round.
+#[allow(clippy::large_enum_variant, reason = "a round has only a few")]
 enum Reply {
     Prepared(Result<ControlPrepareReply, CallError>),
     Accepted(Result<ControlAcceptReply, CallError>),

@@ -267,21 +267,13 @@ impl KeyTask {
             &["tagging"]
         };
         for label in labels {
-            match self
-                .walk
-                .pass
-                .remote
-                .object_setting(self.object(listed.version_id.as_deref()), label)
-                .boxed()
-                .await
-            {
-                Err(error @ RemoteError::Refused { status: 403, .. }) => {
-                    return Err(WorkError::Rejected(format!(
-                        "cannot read `{label}` of its objects: {error}"
-                    )));
-                }
-                // The work on the version meets any other trouble, too.
-                Ok(_) | Err(_) => {}
+            let object = self.object(listed.version_id.as_deref());
+            let read = self.walk.pass.remote.object_setting(object, label);
+            // The work on the version meets any other trouble, too.
+            if let Err(error @ RemoteError::Refused { status: 403, .. }) = read.boxed().await {
+                return Err(WorkError::Rejected(format!(
+                    "cannot read `{label}` of its objects: {error}"
+                )));
             }
         }
         Ok(())

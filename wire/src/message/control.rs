@@ -165,6 +165,7 @@ pub struct ControlPrepareRequest {
 
 /// The answer to a ControlPrepare.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[allow(clippy::large_enum_variant, reason = "nearly all are promises")]
 pub enum ControlPrepareReply {
     /// Durably promised.
     Promised(Promise),

@@ -33,6 +33,7 @@ pub struct ControlReport {
 }
 
 #[derive(Clone)]
+#[allow(clippy::large_enum_variant, reason = "few are in flight")]
 enum Message {
     Prepare(Ballot, (Era, u64)),
     Promise(Ballot, Result<Promise, Refusal>),
