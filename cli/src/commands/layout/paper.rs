@@ -298,7 +298,8 @@ mod tests {
             ("object-bytes=50kB,objects=1920000,code=4+1", 203),
         ] {
             let spread = outlook(&format!("nodes=12,disks=8,objects=96000,{more}")).spread;
-            assert_eq!(spread.disk_bytes_mean / 10_000_000, percent, "{more}");
+            let rounded = (spread.disk_bytes_mean + 5_000_000) / 10_000_000;
+            assert_eq!(rounded, percent, "{more}");
             assert_eq!(spread.inline_max_bytes, 4_096);
             assert!(spread.disk_bytes_most < spread.disk_bytes_mean * 11 / 10);
         }
