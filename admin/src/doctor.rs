@@ -6,6 +6,7 @@
 mod cluster;
 mod codes;
 mod disks;
+mod feeds;
 mod foreign;
 mod kms;
 mod nodes;
@@ -25,6 +26,7 @@ pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     codes::look(status, &mut findings);
     nodes::look(status, &mut findings);
     disks::look(status, &mut findings);
+    feeds::look(status, &mut findings);
     findings.sort_by_key(|finding| (!finding.is_problem, rank(&finding.code)));
     findings
 }

@@ -9,6 +9,7 @@ pub mod capacity;
 pub mod change;
 pub mod client;
 pub mod doctor;
+pub mod feed;
 pub mod figures;
 pub mod health;
 pub mod identity;

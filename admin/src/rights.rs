@@ -37,7 +37,7 @@ rights! {
     InspectObjects,
     /// Put any versioned bucket back to a point in time, and see the names of its objects.
     RestoreObjects,
-    /// Start scrubs, repairs and other jobs.
+    /// Start scrubs, repairs and other jobs, and turn change feeds on and off.
     Maintain,
     /// Add, drain and remove nodes and disks, and raise the feature level.
     ChangeLayout,

@@ -8,6 +8,7 @@ mod bucket_restore;
 mod cluster;
 mod config;
 mod doctor;
+mod feed;
 mod identity;
 mod import;
 mod jobs;

@@ -58,18 +58,24 @@ impl Coordinator {
         Ok(!matches!(done, Proposed::Refused(())))
     }
 
-    /// The ids of all buckets, including those being deleted. Each register is read like a GET, after the call begins. If a row
+    /// The ids of all buckets, including those being deleted and those whose feed outlives them. Each register is read like a GET, after the call begins. If a row
     /// or chunk named an id before the call and that id is missing here, the bucket is gone for good: a bucket's register is
     /// chosen before anything names its id, and ids are never reused.
     ///
     /// # Errors
     /// If listing or reading fails, or a record cannot be decoded. The caller may then draw no conclusions.
     pub async fn bucket_ids(&self) -> Result<HashSet<BucketId>, ReadError> {
+        let mut ids = self.ids_under(catalog::BUCKET_PREFIX).await?;
+        ids.extend(self.ids_under(catalog::FEED_PREFIX).await?);
+        Ok(ids)
+    }
+
+    async fn ids_under(&self, prefix: &str) -> Result<HashSet<BucketId>, ReadError> {
         let mut ids = HashSet::new();
         let mut after = After::Start;
         loop {
             let query = ListQuery {
-                prefix: catalog::BUCKET_PREFIX.to_owned(),
+                prefix: prefix.to_owned(),
                 after,
                 delimiter: None,
                 limit: self.scan_page(),

@@ -25,6 +25,7 @@ mod key_queue;
 mod list;
 mod memory;
 pub mod metrics;
+mod outboxes;
 mod owners;
 mod parts;
 mod propose;
@@ -49,13 +50,14 @@ pub use body_writer::BodyWriter;
 pub use clocks::ClockBounds;
 pub use destination::CODED_MIN_BYTES;
 pub use jobs::JOB_REPORT_EVERY;
+pub use outboxes::FeedSurvey;
 pub use owners::Owned;
 pub use readiness::Readiness;
 pub use rewrite::{BodySwap, ClassChange, Relocation, SwapOutcome};
 pub use spread::DiskShares;
 pub use types::*;
 pub use versions::{
-    Edited, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, behind_rows, is_untidy,
+    Edited, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows, is_untidy,
 };
 pub use window::Turn;
 
@@ -283,6 +285,7 @@ impl Coordinator {
             },
             invocation,
             bypasses_governance: false,
+            is_recorded: true,
             deadline: Instant::now() + self.inner.options.operation_timeout,
         }
     }

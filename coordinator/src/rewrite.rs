@@ -12,7 +12,9 @@ pub(super) use relocate::COPYING_BYTES_MAX;
 pub use relocate::Relocation;
 pub use swap::{BodySwap, ClassChange, SwapOutcome};
 
-use crate::{BucketRef, Change, Coordinator, Edited, InlineBody, Proposed, Seen, WriteError};
+use crate::{
+    BucketRef, Change, Coordinator, Edited, InlineBody, Proposed, Seen, VersionEdit, WriteError,
+};
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{BodyOwner, KeyState};
@@ -105,9 +107,25 @@ impl Coordinator {
         key: &RowKey,
         swap: &BodySwap<'_>,
     ) -> Result<SwapOutcome, WriteError> {
+        self.swap_body_and(bucket, key, swap, &|_| {}).await
+    }
+
+    /// The same, and `then` completes the edit.
+    ///
+    /// # Errors
+    /// As [`Coordinator::swap_body`].
+    pub async fn swap_body_and(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        swap: &BodySwap<'_>,
+        then: &(dyn Fn(&mut VersionEdit<'_>) + Sync),
+    ) -> Result<SwapOutcome, WriteError> {
         swap.check()
             .map_err(|why| WriteError::Corrupt(why.to_owned()))?;
-        let edited = self.edit_versions(bucket, key, self.operation(None), |edit| swap.apply(edit));
+        let edited = self.edit_versions(bucket, key, self.operation(None), |edit| {
+            swap.apply(edit).inspect(|_| then(edit))
+        });
         match Box::pin(edited).await? {
             Edited::Done(outcome) => Ok(outcome),
             Edited::Repeated(_) => Err(WriteError::OutcomeUnknown(

@@ -66,6 +66,8 @@ pub struct OperationContext {
     pub invocation: Option<InvocationDigest>,
     /// Whether it may remove versions under governance retention.
     pub bypasses_governance: bool,
+    /// Whether the value remembers it for retries. Bookkeeping that is safe to repeat must not push out the records of clients.
+    pub is_recorded: bool,
     /// The deadline for the answer.
     pub deadline: Instant,
 }

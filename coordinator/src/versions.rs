@@ -4,7 +4,7 @@ mod apply;
 mod edit;
 
 pub use apply::{Edited, REMOVALS_MAX};
-pub use edit::{Missing, VersionEdit};
+pub use edit::{Missing, VersionChange, VersionEdit};
 
 use super::{
     AfterVersion, BucketRef, Change, Coordinator, InlineBody, ListedVersion, ReadError, RowWrite,

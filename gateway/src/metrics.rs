@@ -96,6 +96,7 @@ pub fn describe() {
         LIFECYCLE_FAILED,
         "Keys that were skipped until the next day, and interrupted runs; the log has the reason."
     );
+    ringfort_feed::metrics::describe();
     describe_counter!(
         QUOTA_EXCEEDED,
         "Writes refused because they exceed a quota, by whose it is."

@@ -3,6 +3,7 @@
 use crate::message::ObjectSummary;
 use ringfort_ring::register::operations::RecentOperations;
 use ringfort_ring::register::versions::Versions;
+use ringfort_types::event::Event;
 use ringfort_types::form::{ExtensionTag, check_version, level_of};
 use ringfort_types::manifest::{BodyPlace, ChecksumKind, DecodeError, EndedUpload, OpenUpload};
 use serde::Deserialize;
@@ -41,7 +42,36 @@ pub fn overrides_rows(state: &[u8]) -> bool {
         && find_overrides(state).unwrap_or(false)
 }
 
-fn find_overrides(state: &[u8]) -> Result<bool, DecodeError> {
+/// Whether an encoded key's state holds events that may not be published. `false` if it is malformed.
+#[must_use]
+pub fn has_outbox(state: &[u8]) -> bool {
+    find_outbox(state).is_some()
+}
+
+/// Those events.
+#[must_use]
+pub fn outbox(state: &[u8]) -> Vec<Event> {
+    let events = find_outbox(state).and_then(|bytes| Fields(bytes).read().ok());
+    events.unwrap_or_default()
+}
+
+fn find_outbox(state: &[u8]) -> Option<&[u8]> {
+    // Every row that is written passes here, so look for the tag's two bytes before anything is parsed.
+    let [high, low] = ExtensionTag::OUTBOX.tag().to_be_bytes();
+    let encoded_tag = [low | 0x80, high << 1 | low >> 7];
+    if level_of(state)? < ExtensionTag::OUTBOX.level()
+        || !state.windows(2).any(|it| it == encoded_tag)
+    {
+        return None;
+    }
+    let extensions: Vec<(u16, &[u8])> = skip_to_extensions(state).ok()?.read().ok()?;
+    let found = extensions
+        .into_iter()
+        .find(|(tag, _)| *tag == ExtensionTag::OUTBOX.tag());
+    found.map(|(_, bytes)| bytes)
+}
+
+fn skip_to_extensions(state: &[u8]) -> Result<Fields<'_>, DecodeError> {
     let (version, body) = state.split_first().ok_or(DecodeError::Empty)?;
     check_version(*version)?;
     let mut fields = Fields(body);
@@ -49,8 +79,12 @@ fn find_overrides(state: &[u8]) -> Result<bool, DecodeError> {
         fields.skip_head()?;
     }
     fields.read::<(Vec<OpenUpload>, Vec<EndedUpload>, RecentOperations)>()?;
+    Ok(fields)
+}
+
+fn find_overrides(state: &[u8]) -> Result<bool, DecodeError> {
     let mut is_found = false;
-    fields.each(|it| {
+    skip_to_extensions(state)?.each(|it| {
         let (tag, value): (u16, &[u8]) = it.read()?;
         is_found |= tag == ExtensionTag::OVERRIDES.tag()
             || tag == ExtensionTag::REWRITES.tag()

@@ -25,7 +25,7 @@ pub(crate) async fn page(
     JsonBody(request): JsonBody<BucketRestoreRequest>,
 ) -> Result<Json<BucketRestorePage>, ApiError> {
     let name = BucketName::parse(&request.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
-    let objects = Objects::new(state.catalog.clone());
+    let objects = Objects::new(state.catalog.clone()).with_feeds(state.feeds.clone());
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.bucket_fresh(&name).await?;
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;

@@ -12,6 +12,7 @@ mod buckets;
 mod caller;
 mod console;
 mod error;
+mod feed;
 mod health;
 mod identities;
 mod import;
@@ -54,6 +55,7 @@ use axum::Router;
 use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
+use ringfort_feed::Feeds;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use std::sync::Arc;
@@ -66,6 +68,8 @@ pub struct AdminState {
     pub catalog: Catalog,
     /// The catalog's coordinator.
     pub coordinator: Arc<Coordinator>,
+    /// The change feeds.
+    pub feeds: Feeds,
     /// Resolves credentials.
     pub identities: Arc<IdentityService>,
     /// Verifies the admin token.

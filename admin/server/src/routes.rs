@@ -7,7 +7,7 @@ use crate::auth::{oidc, sign_in};
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
-    backup, bucket_restore, buckets, health, identities, import, jobs, keys, kms, layout,
+    backup, bucket_restore, buckets, feed, health, identities, import, jobs, keys, kms, layout,
     lifecycle, openapi, policy, policy_validation,
 };
 use crate::{
@@ -52,6 +52,8 @@ pub(crate) fn table() -> RouteTable {
         .add(Bucket(Right::ReadAccounts, "s3:ListBucket"), routes!(buckets::info))
         .add(Bucket(Right::ReadAccounts, "s3:GetLifecycleConfiguration"), routes!(lifecycle::rules))
         .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), routes!(lifecycle::preview))
+        .add(Bucket(Right::ReadAccounts, "s3:GetBucketNotification"), routes!(feed::show))
+        .add(Bucket(Right::InspectObjects, "s3:ListenBucketNotification"), routes!(feed::events))
         .add(BucketAdmin(Right::ReadAccounts), routes!(policy::explain))
 
         .add(Operator(Right::ManageAccounts), routes!(buckets::create))
@@ -72,6 +74,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::Maintain), routes!(scrub::start))
         .add(Operator(Right::ReadCluster), routes!(repair::show_repair))
         .add(Operator(Right::Maintain), routes!(repair::start_repair))
+        .add(Operator(Right::Maintain), routes!(feed::change))
         .add(Operator(Right::InspectObjects), routes!(verify::page))
         .add_with(Limits::BUCKET_RESTORE, Operator(Right::RestoreObjects), routes!(bucket_restore::page))
 

@@ -31,7 +31,7 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
     let readiness = coordinator.readiness();
     let mut status = match coordinator.layout() {
         Some(layout) => {
-            let (replies, scrubs, garbage, gathered, paused_moves, features, gateways) = tokio::join!(
+            let (replies, scrubs, garbage, gathered, paused_moves, features, gateways, behind) = tokio::join!(
                 coordinator.node_statuses(),
                 scrub::of_disks(coordinator),
                 coordinator.garbage_statuses(),
@@ -39,6 +39,7 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
                 health::paused_moves(&layout),
                 health::features(coordinator, &layout),
                 gateways(coordinator, &layout),
+                crate::feed::behind(state),
             );
             let mut status = of_layout(&layout, replies);
             for disk in status.nodes.iter_mut().flat_map(|node| &mut node.disks) {
@@ -48,6 +49,7 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
             status.replication.paused_moves = paused_moves;
             status.features = features;
             status.gateways = gateways;
+            status.subscriptions_behind = behind;
             status.revoked = layout.revoked.iter().map(NodeId::to_string).collect();
             health::hints_waiting(coordinator, &mut status.replication);
             gathered.add_to(&mut status, &layout);

@@ -38,6 +38,7 @@ impl Process {
         let router = router(AdminState {
             catalog: catalog.clone(),
             coordinator: Arc::clone(catalog.coordinator()),
+            feeds: ringfort_feed::Feeds::new(catalog.clone()),
             identities: IdentityService::new(catalog.clone(), &[], &[]),
             access: AdminAccess {
                 token_hash: hash_token(token),

@@ -56,6 +56,9 @@ pub struct ClusterStatus {
     /// How much fits, and what else can fail now.
     #[serde(default)]
     pub capacity: CapacityState,
+    /// The consumers of change feeds that fail or lag: at most 20, the worst first.
+    #[serde(default)]
+    pub subscriptions_behind: Vec<crate::feed::SubscriptionInfo>,
 }
 
 /// A gateway that runs as a separate process.

@@ -2,6 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::bucket_restore::{self, BucketRestoreArgs};
+use crate::commands::feed::{self, FeedCommand, WatchArgs};
 use crate::commands::lifecycle::{self, LifecycleArgs};
 use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::commands::quota::{self, QuotaArgs, usage_in_words};
@@ -28,6 +29,11 @@ pub(crate) enum BucketCommand {
     Limit(RateLimitArgs),
     /// Put a versioned bucket back to a point in time, by adding versions
     Restore(BucketRestoreArgs),
+    /// Turn a bucket's change feed on or off, set its retention, or show it
+    #[command(subcommand)]
+    Feed(FeedCommand),
+    /// Print a bucket's changes as they happen, or from a cursor on
+    Watch(WatchArgs),
 }
 
 /// The new bucket.
@@ -63,6 +69,8 @@ pub(crate) async fn run(command: BucketCommand) -> Result<ExitCode, Failure> {
         BucketCommand::Lifecycle(args) => lifecycle::run(&args).await?,
         BucketCommand::Quota(args) => quota::run_of_bucket(&args).await?,
         BucketCommand::Restore(args) => bucket_restore::run(&args).await?,
+        BucketCommand::Feed(command) => feed::run(command).await?,
+        BucketCommand::Watch(args) => feed::watch(&args).await?,
         BucketCommand::Limit(args) => rate_limit::run_of_bucket(&args).await?,
     }
     Ok(ExitCode::SUCCESS)

@@ -99,6 +99,7 @@ fn print_status(status: &ClusterStatus) {
     ];
     print_table(&header, status.nodes.iter().map(node_row).collect());
     print_gateways(&status.gateways);
+    super::feed::print_subscriptions(&status.subscriptions_behind);
     anstream::println!();
     let header = [
         "DISK",

@@ -64,6 +64,7 @@ impl AdminApi {
         ringfort_admin_server::router(AdminState {
             catalog: gateway.catalog().clone(),
             coordinator: Arc::clone(coordinator),
+            feeds: gateway.objects().feeds().clone(),
             identities: Arc::clone(gateway.identities()),
             access,
             s3: S3Backend {

@@ -5,7 +5,6 @@ use crate::{Change, InlineBody, RegisterState, Seen, WriteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Step};
-use ringfort_types::id::BucketId;
 
 impl<S: RegisterState, R: Send> Round<'_, S, R> {
     /// Decides what to do with the value seen. Also returns the state and body if there is a new value.
@@ -97,12 +96,14 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
                 answer,
             } => {
                 let mut remembered = operations.clone();
-                remembered.push(OperationRecord {
-                    id: recorded.0,
-                    invocation: recorded.1,
-                    ballot,
-                    answer,
-                });
+                if self.operation.is_recorded {
+                    remembered.push(OperationRecord {
+                        id: recorded.0,
+                        invocation: recorded.1,
+                        ballot,
+                        answer,
+                    });
+                }
                 *next.operations_mut() = remembered;
                 if let Some(before) = state.as_ref().filter(|_| !view.is_settled) {
                     next.keep_undecided(before);
@@ -161,7 +162,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
             .place
             .rule
             .holds(|replica| !self.full.contains(&replica))
-            && self.row.bucket != BucketId::SYSTEM
+            && !self.row.bucket.may_use_reserve()
             && next.adds_to(seen)
     }
 }

@@ -10,6 +10,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::alias::Alias;
+use ringfort_types::event::Event;
 use ringfort_types::id::RowKey;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
@@ -43,6 +44,14 @@ pub(super) struct EditContext<'a> {
     pub(super) listed: Option<&'a IdsBelow>,
 }
 
+/// A version that an edit amends or removes.
+pub struct VersionChange {
+    /// A state whose newest version it is, before the edit.
+    pub before: KeyState,
+    /// Its new object; `None` if it is removed.
+    pub after: Option<ObjectHead>,
+}
+
 /// One proposal's changes to the versions of a key: one amendment, or some removals. It enforces their locks.
 pub struct VersionEdit<'a> {
     context: EditContext<'a>,
@@ -56,6 +65,7 @@ pub struct VersionEdit<'a> {
     /// The versions that this edit removes, and their objects.
     pub(super) removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
     removed_aliases: Vec<Alias>,
+    changes: Vec<VersionChange>,
 }
 
 impl<'a> VersionEdit<'a> {
@@ -71,6 +81,7 @@ impl<'a> VersionEdit<'a> {
             is_in_place: false,
             removed: Vec::new(),
             removed_aliases: Vec::new(),
+            changes: Vec::new(),
         }
     }
 
@@ -84,6 +95,22 @@ impl<'a> VersionEdit<'a> {
     #[must_use]
     pub fn state(&self) -> &KeyState {
         &self.state
+    }
+
+    /// What it has done to versions so far, in order.
+    #[must_use]
+    pub fn changes(&self) -> &[VersionChange] {
+        &self.changes
+    }
+
+    /// Replaces the key's outbox, if the edit is written.
+    pub fn set_outbox(&mut self, events: &Vec<Event>) {
+        self.state.set_outbox(events);
+    }
+
+    /// Makes sure that nothing is written.
+    pub fn cancel(&mut self) {
+        self.is_changed = false;
     }
 
     /// How many versions this edit may remove; at least one.
@@ -156,6 +183,10 @@ impl<'a> VersionEdit<'a> {
             return Ok(Err(held));
         }
         let differs = after.head != before.head;
+        if differs {
+            let after = after.head.as_deref().cloned();
+            self.changes.push(VersionChange { before, after });
+        }
         if self.is_newest(id) {
             self.state = after;
         } else if !self.context.may_override {
@@ -211,7 +242,11 @@ impl<'a> VersionEdit<'a> {
         self.state.set_predecessor(predecessor);
         self.state.wait_until(ended_ms);
         self.removed_aliases.extend(version.alias());
-        self.removed.push((id, version.head));
+        self.removed.push((id, version.head.clone()));
+        self.changes.push(VersionChange {
+            before: version,
+            after: None,
+        });
         self.is_changed = true;
         Ok(Ok(()))
     }

@@ -212,6 +212,10 @@ impl Catalog {
                 }
             }
         };
+        if next.is_none() && record.had_feed() {
+            // Its last events are published and delivered with these settings.
+            self.register_feed(record).await?;
+        }
         self.registers.swap(register, found, next.as_ref()).await?;
         Ok(StepOutcome::Taken)
     }

@@ -5,6 +5,7 @@ use super::access::BucketPolicy;
 use super::bucket_register::{self, StepOutcome};
 use super::closed_buckets::{BucketImport, CLOSED};
 use super::error::CatalogError;
+use super::feed_state::FeedState;
 use super::quota::Quota;
 use super::rate_limit::RateLimit;
 use super::record::{BucketPhase, BucketRecord, RecordError};
@@ -74,6 +75,8 @@ pub struct Bucket {
     pub sharing: Sharing,
     /// Set if an import has created it.
     pub import: Option<BucketImport>,
+    /// Its change feed.
+    pub feed: FeedState,
 }
 
 impl Bucket {
@@ -170,6 +173,7 @@ impl Catalog {
             record.id = self
                 .coordinator
                 .best_bucket_id(record.id, record.shard_count);
+            let record = self.follow_settings(name, record, true).boxed().await?;
             if self
                 .registers
                 .swap(&register, &found, Some(&record))
@@ -336,6 +340,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         policy: record.policy().map_err(corrupt)?.map(Arc::new),
         sharing: record.sharing().map_err(corrupt)?,
         import: record.import().map_err(corrupt)?,
+        feed: record.feed().map_err(corrupt)?,
     })
 }
 

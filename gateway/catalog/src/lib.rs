@@ -18,6 +18,8 @@ mod credentials;
 mod emptiness;
 mod error;
 pub mod failure;
+mod feed_log;
+mod feed_state;
 mod identities;
 mod import_jobs;
 mod job_claim;
@@ -40,6 +42,7 @@ mod settings;
 mod sharing;
 mod sign_outs;
 mod strangers;
+mod subscriptions;
 #[allow(clippy::unwrap_used, reason = "test code")]
 pub mod testing;
 mod token_key;
@@ -50,6 +53,8 @@ pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
 pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARDS_MAX};
 pub use closed_buckets::BucketImport;
 pub use error::CatalogError;
+pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StoredProgress};
+pub use feed_state::{FeedOwner, FeedState, Subscription};
 pub use identities::{
     Identity, IdentityError, IdentityKind, IdentityRef, KeyTerms, KnownIds, ManagedPolicy,
     NamedPolicy, NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,

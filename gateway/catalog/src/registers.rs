@@ -1,4 +1,4 @@
-//! Reading, comparing and setting the registers of the system bucket.
+//! Reading, comparing and setting the registers of the system bucket, or of a feed's log.
 //!
 //! A record is the inline body of the register's head. The head's version is the ballot of the proposal that wrote
 //! it, unique and kept through identity rounds: comparing it compares the whole value.
@@ -22,10 +22,24 @@ const NAMES_A_PAGE: usize = 1000;
 pub(super) struct RegisterValue<T> {
     /// The ballot that wrote it; `None`: there is no record.
     version: Option<Ballot>,
+    written_ms: u64,
     pub(super) record: Option<T>,
 }
 
 impl<T> RegisterValue<T> {
+    pub(super) const fn empty() -> Self {
+        Self {
+            version: None,
+            written_ms: 0,
+            record: None,
+        }
+    }
+
+    /// When it was written, in milliseconds since 1970. Outside the system bucket, the replicas' clocks vouch for it.
+    pub(super) fn written_ms(&self) -> u64 {
+        self.written_ms
+    }
+
     /// Identifies the value, for callers that only need to know whether it has changed.
     pub(super) fn version(&self) -> Option<Ballot> {
         self.version
@@ -41,15 +55,27 @@ pub(super) enum CasOutcome {
     Changed,
 }
 
-/// The registers of the system bucket.
+/// The registers of one hidden bucket.
 #[derive(Clone)]
 pub(super) struct Registers {
     coordinator: Arc<Coordinator>,
+    bucket: BucketRef,
 }
 
 impl Registers {
+    /// Those of the system bucket.
     pub(super) fn new(coordinator: Arc<Coordinator>) -> Self {
-        Self { coordinator }
+        Self {
+            coordinator,
+            bucket: BucketRef::SYSTEM,
+        }
+    }
+
+    pub(super) fn in_bucket(&self, bucket: BucketRef) -> Self {
+        Self {
+            bucket,
+            ..self.clone()
+        }
     }
 
     /// A linearizable read.
@@ -57,18 +83,16 @@ impl Registers {
         &self,
         name: &str,
     ) -> Result<RegisterValue<T>, CatalogError> {
-        let Some((version, body)) = self.read_raw(name).await? else {
-            return Ok(RegisterValue {
-                version: None,
-                record: None,
-            });
+        let Some((head, body)) = self.read_head(name, true).await? else {
+            return Ok(RegisterValue::empty());
         };
         let record = record::decode(&body).map_err(|source| CatalogError::Record {
             register: name.to_owned(),
             source,
         })?;
         Ok(RegisterValue {
-            version: Some(version),
+            version: Some(head.version),
+            written_ms: head.modified_ms,
             record: Some(record),
         })
     }
@@ -78,13 +102,27 @@ impl Registers {
         &self,
         name: &str,
     ) -> Result<Option<(Ballot, Bytes)>, CatalogError> {
-        let row = row(name)?;
+        let read = self.read_head(name, true).await?;
+        Ok(read.map(|(head, body)| (head.version, body)))
+    }
+
+    /// Whether it holds a record, by a linearizable read.
+    pub(super) async fn exists(&self, name: &str) -> Result<bool, CatalogError> {
+        Ok(self.read_head(name, false).await?.is_some())
+    }
+
+    async fn read_head(
+        &self,
+        name: &str,
+        wants_body: bool,
+    ) -> Result<Option<(Box<ObjectHead>, Bytes)>, CatalogError> {
+        let row = self.row(name)?;
         let read = self
             .coordinator
-            .read::<KeyState>(BucketRef::SYSTEM, &row, true)
+            .read::<KeyState>(self.bucket, &row, wants_body)
             .await?;
         let head = read.state.and_then(|state| state.head);
-        Ok(head.map(|head| (head.version, read.body)))
+        Ok(head.map(|head| (head, read.body)))
     }
 
     /// Replaces `found` with `new` (`None`: a tombstone), if nothing has changed since it was read.
@@ -94,23 +132,59 @@ impl Registers {
         found: &RegisterValue<T>,
         new: Option<&T>,
     ) -> Result<CasOutcome, CatalogError> {
-        let row = row(name)?;
-        let expected = found.version;
         let body = new.map(|record| Bytes::from(record::encode(record)));
+        let written = self.write(name, found.version, body).await?;
+        Ok(written.map_or(CasOutcome::Changed, |_| CasOutcome::Done))
+    }
+
+    /// The same, and returns the new value for the next change. `None` if nothing was written.
+    pub(super) async fn replace<T: Record>(
+        &self,
+        name: &str,
+        found: &RegisterValue<T>,
+        new: T,
+    ) -> Result<Option<RegisterValue<T>>, CatalogError> {
+        let body = Bytes::from(record::encode(&new));
+        let written = self.write(name, found.version, Some(body)).await?;
+        Ok(written.map(|(version, written_ms)| RegisterValue {
+            version: Some(version),
+            written_ms,
+            record: Some(new),
+        }))
+    }
+
+    /// Removes whatever record it holds.
+    pub(super) async fn remove(&self, name: &str) -> Result<(), CatalogError> {
+        let Some((head, _)) = self.read_head(name, false).await? else {
+            return Ok(());
+        };
+        let written = self.write(name, Some(head.version), None).await?;
+        written.map(drop).ok_or(CatalogError::Busy)
+    }
+
+    /// Returns the new version and its date, or `None` if the register does not hold the expected one.
+    async fn write(
+        &self,
+        name: &str,
+        expected: Option<Ballot>,
+        body: Option<Bytes>,
+    ) -> Result<Option<(Ballot, u64)>, CatalogError> {
+        let row = self.row(name)?;
         let operation = self.coordinator.operation(None);
         let owner = BodyOwner::Operation(operation.id);
         let now_ms = self.coordinator.environment().now_ms();
         let proposed = self
             .coordinator
-            .propose::<KeyState, (), _>(BucketRef::SYSTEM, &row, &operation, |seen| {
+            .propose::<KeyState, (), _>(self.bucket, &row, &operation, |seen| {
                 let current = seen.state.and_then(|state| state.head.as_ref());
                 if current.map(|head| head.version) != expected {
                     return Change::Refuse(());
                 }
                 let mut state = seen.state.cloned().unwrap_or_default();
+                let written_ms = seen.written_ms(now_ms, 0);
                 state.head = body
                     .as_ref()
-                    .map(|body| Box::new(head(body, seen.ballot, owner, now_ms)));
+                    .map(|body| Box::new(head(body, seen.ballot, owner, written_ms)));
                 let body = body.clone().map_or(InlineBody::None, InlineBody::New);
                 Change::Write {
                     state,
@@ -119,13 +193,36 @@ impl Registers {
                 }
             })
             .await;
+        let dated = |state: KeyState| state.head.map_or(0, |head| head.modified_ms);
         match proposed {
-            Ok(Proposed::Written { .. } | Proposed::AlreadyDone { .. }) => Ok(CasOutcome::Done),
-            Ok(Proposed::Refused(())) => Ok(CasOutcome::Changed),
-            // Concurrent writes won and nothing was written: the caller reads again.
-            Err(WriteError::Conflict) => Ok(CasOutcome::Changed),
+            Ok(Proposed::Written { ballot, state, .. }) => Ok(Some((ballot, dated(state)))),
+            Ok(Proposed::AlreadyDone { record, state }) => Ok(Some((record.ballot, dated(state)))),
+            // After a conflict, too, nothing was written: the caller reads again.
+            Ok(Proposed::Refused(())) | Err(WriteError::Conflict) => Ok(None),
             Err(error) => Err(error.into()),
         }
+    }
+
+    /// The first names with a prefix from `from` on, and when their records were written.
+    pub(super) async fn dated_names(
+        &self,
+        prefix: &str,
+        from: String,
+        limit: usize,
+    ) -> Result<Vec<(String, u64)>, CatalogError> {
+        let query = ListQuery {
+            prefix: prefix.to_owned(),
+            after: After::At(from),
+            delimiter: None,
+            limit,
+            what: ListWhat::Objects,
+        };
+        let page = self.coordinator.list(self.bucket, &query).await?;
+        let dated = page.entries.into_iter().filter_map(|entry| match entry {
+            Listed::Object { key, summary } => Some((key, summary.modified_ms)),
+            Listed::Uploads { .. } | Listed::Versions(_) | Listed::Prefix(_) => None,
+        });
+        Ok(dated.collect())
     }
 
     /// The names of the registers that begin with `prefix` and hold a record, in byte order, starting after `after`.
@@ -142,7 +239,7 @@ impl Registers {
             limit,
             what: ListWhat::Objects,
         };
-        let page = self.coordinator.list(BucketRef::SYSTEM, &query).await?;
+        let page = self.coordinator.list(self.bucket, &query).await?;
         let names = page
             .entries
             .into_iter()
@@ -179,7 +276,7 @@ impl Registers {
                 limit: NAMES_A_PAGE,
                 what: ListWhat::Objects,
             };
-            let page = self.coordinator.list(BucketRef::SYSTEM, &query).await?;
+            let page = self.coordinator.list(self.bucket, &query).await?;
             after = match page.entries.last() {
                 Some(Listed::Prefix(folder)) => After::Prefix(folder.clone()),
                 Some(Listed::Object { key, .. }) => After::Key(key.clone()),
@@ -195,12 +292,12 @@ impl Registers {
             }
         }
     }
-}
 
-fn row(name: &str) -> Result<RowKey, CatalogError> {
-    let key = ObjectKey::parse(name)
-        .ok_or_else(|| CatalogError::Invalid("the name is too long".to_owned()))?;
-    Ok(RowKey::object(BucketRef::SYSTEM.id, key))
+    fn row(&self, name: &str) -> Result<RowKey, CatalogError> {
+        let key = ObjectKey::parse(name)
+            .ok_or_else(|| CatalogError::Invalid("the name is too long".to_owned()))?;
+        Ok(RowKey::object(self.bucket.id, key))
+    }
 }
 
 fn head(body: &Bytes, version: Ballot, owner: BodyOwner, now_ms: u64) -> ObjectHead {

@@ -52,7 +52,7 @@ impl BackupEntry {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
             // The bucket is restored empty, and no import would open it.
-            let record = record.with_import(None);
+            let record = record.with_import(None).with_new_feed();
             let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,
@@ -146,6 +146,7 @@ impl Catalog {
         let next = names.last().cloned().filter(|_| is_truncated);
         names.retain(|name| !name.starts_with(crate::sign_outs::PREFIX));
         names.retain(|name| !crate::import_jobs::is_page(name));
+        names.retain(|name| !name.starts_with(ringfort_types::catalog::FEED_PREFIX));
         let read: Vec<Option<RegisterBackup>> = stream::iter(names)
             .map(|name| {
                 async move {

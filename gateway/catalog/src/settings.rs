@@ -107,6 +107,7 @@ impl Catalog {
             let Some(next) = change(record)? else {
                 return Ok(());
             };
+            let next = Box::pin(self.follow_settings(&bucket.name, next, false)).await?;
             if self.registers.swap(&register, &found, Some(&next)).await? == CasOutcome::Done {
                 self.forget_bucket(&bucket.name);
                 return self.settled_bucket(&bucket.name).await.map(drop);

@@ -6,6 +6,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
+use ringfort_types::event::EventSource;
 use ringfort_types::manifest::Extensions;
 use std::sync::Arc;
 
@@ -23,9 +24,14 @@ pub enum RetryStatus {
 /// A client's request or a background job. The caller authorizes an actor; the object layer calls back when that decision has
 /// become stale. The defaults suit a job.
 pub trait Actor: Sync {
-    /// The S3 operation whose errors it expects for a delete marker.
+    /// The S3 operation that names its events, and whose errors it expects for a delete marker.
     fn operation(&self) -> Operation {
         Operation::GetObject
+    }
+
+    /// Who its events say has made the change.
+    fn event_source(&self) -> EventSource {
+        EventSource::default()
     }
 
     /// The start of the digest by which its retries are recognised.
@@ -76,3 +82,12 @@ pub trait Actor: Sync {
 pub struct System;
 
 impl Actor for System {}
+
+/// Acts like [`System`], but its events have this source.
+pub struct SystemFor(pub EventSource);
+
+impl Actor for SystemFor {
+    fn event_source(&self) -> EventSource {
+        self.0.clone()
+    }
+}

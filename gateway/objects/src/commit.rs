@@ -1,8 +1,10 @@
 //! The only place where objects, uploads and parts change.
 //!
-//! Promises: a change is one proposal, and its condition, locks and quota are checked in the round that writes it. New chunks are
-//! deleted only if no value names them or ever will. Old ones are deleted only after their replacement is chosen.
+//! Promises: a change is one proposal, and its condition, locks and quota are checked in the round that writes it. Its events
+//! are part of the same value. New chunks are deleted only if no value names them or ever will. Old ones are deleted only after
+//! their replacement is chosen.
 
+use crate::events::{self, EventHolder};
 use crate::quota::{QuotaReservation, UsageDelta};
 use crate::{ATTEMPTS_MAX, KeyMutation, ObjectHandle};
 use futures_util::FutureExt as _;
@@ -12,6 +14,7 @@ use ringfort_coordinator::{
     Body, Change, Edited, Missing, OperationContext, PlacedBody, Proposed, RegisterState, Seen,
     VersionEdit, WriteError,
 };
+use ringfort_feed::OutboxFull;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::id::{InvocationDigest, RowKey};
@@ -31,7 +34,7 @@ pub struct Round<'a, S> {
 /// A change to the register of a key or a part.
 pub trait Mutation: Send + Sync {
     /// The register's value.
-    type State: RegisterState;
+    type State: RegisterState + EventHolder;
 
     /// The register.
     fn row(&self, object: ObjectHandle<'_>) -> RowKey {
@@ -61,6 +64,14 @@ pub trait Mutation: Send + Sync {
 
 /// How a commit ended. `Refused` holds the value that needed no change.
 pub type CommitOutcome<S> = Proposed<S, Option<S>>;
+
+/// Why a round wrote nothing.
+enum Unwritten<S> {
+    /// This value needs no change.
+    Unchanged(Option<S>),
+    Failed(S3Error),
+    OutboxFull,
+}
 
 /// A successful commit.
 pub struct CommitResult<S> {
@@ -131,12 +142,40 @@ impl ObjectHandle<'_> {
     ) -> Result<Edited<R>, OperationError> {
         self.actor.check_writable(self.bucket)?;
         let row = self.row();
-        let edited = self
-            .coordinator()
-            .edit_versions(self.bucket.reference, &row, operation, edit);
-        edited
-            .await
-            .map_err(|error| write_failure(error, condition))
+        for _ in 0..ATTEMPTS_MAX {
+            let recorder = self.recorder();
+            let recorded = |version_edit: &mut VersionEdit<'_>| {
+                let result = edit(version_edit)?;
+                let recorded = recorder
+                    .as_ref()
+                    .map_or(Ok(()), |it| it.record_edit(version_edit));
+                Ok(recorded
+                    .map(|()| result)
+                    .inspect_err(|_| version_edit.cancel()))
+            };
+            let edited = self.coordinator().edit_versions(
+                self.bucket.reference,
+                &row,
+                operation.clone(),
+                recorded,
+            );
+            let edited = match edited
+                .await
+                .map_err(|error| write_failure(error, condition))?
+            {
+                Edited::Done(Ok(result)) => Edited::Done(result),
+                Edited::Repeated(answer) => Edited::Repeated(answer),
+                Edited::Done(Err(OutboxFull)) => {
+                    events::make_room(recorder.as_deref()).await?;
+                    continue;
+                }
+            };
+            if let Some(recorder) = recorder {
+                recorder.publish(None);
+            }
+            return Ok(edited);
+        }
+        Err(ErrorCode::SlowDown.into())
     }
 
     async fn propose<M: Mutation>(
@@ -156,6 +195,7 @@ impl ObjectHandle<'_> {
             } else {
                 QuotaReservation::default()
             };
+            let recorder = object.recorder();
             let decide = |seen: Seen<'_, M::State>| {
                 let round = Round {
                     bucket,
@@ -165,10 +205,17 @@ impl ObjectHandle<'_> {
                     reservation,
                     now_ms,
                 };
-                match mutation.apply(&round) {
+                let mut write = match mutation.apply(&round) {
                     Ok(Some(write)) => write,
-                    Ok(None) => Change::Refuse(Ok(seen.state.cloned())),
-                    Err(error) => Change::Refuse(Err(error)),
+                    Ok(None) => return Change::Refuse(Unwritten::Unchanged(seen.state.cloned())),
+                    Err(error) => return Change::Refuse(Unwritten::Failed(error)),
+                };
+                match recorder
+                    .as_ref()
+                    .map(|it| events::record(it, &seen, &mut write))
+                {
+                    Some(Err(OutboxFull)) => Change::Refuse(Unwritten::OutboxFull),
+                    Some(Ok(())) | None => write,
                 }
             };
             let proposed = self
@@ -189,16 +236,20 @@ impl ObjectHandle<'_> {
                 Ok(Proposed::AlreadyDone { record, state }) => {
                     Proposed::AlreadyDone { record, state }
                 }
-                Ok(Proposed::Refused(Ok(unchanged))) => Proposed::Refused(unchanged),
+                Ok(Proposed::Refused(Unwritten::Unchanged(state))) => Proposed::Refused(state),
+                Ok(Proposed::Refused(Unwritten::OutboxFull)) => {
+                    events::make_room(recorder.as_deref()).await?;
+                    continue;
+                }
                 // Room may have been made through another gateway.
-                Ok(Proposed::Refused(Err(error)))
+                Ok(Proposed::Refused(Unwritten::Failed(error)))
                     if error.code == ErrorCode::QuotaExceeded && !has_recounted =>
                 {
                     has_recounted = true;
                     drop(Box::pin(quotas.fresh_reservation(bucket)).await);
                     continue;
                 }
-                Ok(Proposed::Refused(Err(error))) => return Err(error.into()),
+                Ok(Proposed::Refused(Unwritten::Failed(error))) => return Err(error.into()),
                 Err(WriteError::BucketChanged) => {
                     let current = self.actor.reauthorize(bucket).await?;
                     mutation
@@ -210,6 +261,13 @@ impl ObjectHandle<'_> {
                 }
                 Err(error) => return Err(write_failure(error, condition)),
             };
+            if let (
+                Some(recorder),
+                Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. },
+            ) = (&recorder, &outcome)
+            {
+                state.publish(recorder);
+            }
             mutation.clean_up(object, &outcome);
             return Ok(CommitResult { outcome, reloaded });
         }

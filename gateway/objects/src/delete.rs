@@ -3,7 +3,7 @@
 
 use crate::mutation::check_condition;
 use crate::quota::UsageDelta;
-use crate::{KeyMutation, ObjectHandle, PendingChunks, System};
+use crate::{KeyMutation, ObjectHandle, PendingChunks, SystemFor};
 use futures_util::future::try_join_all;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Edited, Missing, OperationContext, Proposed, VersionEdit};
@@ -99,7 +99,8 @@ impl ObjectHandle<'_> {
             }
         } else {
             // If the bucket has become versioned, this must start over, and not go on to add a delete marker.
-            let object = self.objects.object(&System, self.bucket, self.key);
+            let actor = SystemFor(self.actor.event_source());
+            let object = self.objects.object(&actor, self.bucket, self.key);
             object.delete_current(condition, invocation).await?;
         }
         Ok(DeleteResult::of_version(version, false))

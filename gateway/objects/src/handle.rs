@@ -5,6 +5,7 @@ use crate::{Actor, Invocation};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_coordinator::Coordinator;
+use ringfort_feed::Feeds;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::lifecycle::{LifecycleDay, RuleTarget, ScheduledExpiry};
@@ -21,6 +22,7 @@ use std::time::Duration;
 pub struct Objects {
     pub(crate) catalog: Catalog,
     quotas: Arc<Quotas>,
+    feeds: Feeds,
     lifecycle_day: LifecycleDay,
     default_encryption: Option<ManagedEncryption>,
 }
@@ -31,6 +33,7 @@ impl Objects {
     pub fn new(catalog: Catalog) -> Self {
         Self {
             quotas: Quotas::new(catalog.clone()),
+            feeds: Feeds::new(catalog.clone()),
             catalog,
             lifecycle_day: LifecycleDay::lasting(Duration::from_hours(24)),
             default_encryption: None,
@@ -51,6 +54,13 @@ impl Objects {
         self
     }
 
+    /// Shares the feeds of the process's gateway, whose consumers are then woken at once.
+    #[must_use]
+    pub fn with_feeds(mut self, feeds: Feeds) -> Self {
+        self.feeds = feeds;
+        self
+    }
+
     pub(crate) fn default_encryption(&self) -> Option<&ManagedEncryption> {
         self.default_encryption.as_ref()
     }
@@ -65,6 +75,12 @@ impl Objects {
     #[must_use]
     pub fn quotas(&self) -> &Arc<Quotas> {
         &self.quotas
+    }
+
+    /// The change feeds of the buckets.
+    #[must_use]
+    pub fn feeds(&self) -> &Feeds {
+        &self.feeds
     }
 
     /// A handle for one key. The caller has authorized `actor` against this state of the bucket.

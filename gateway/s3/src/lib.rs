@@ -13,6 +13,7 @@ pub mod encryption;
 pub mod error;
 pub mod error_code;
 pub mod etag;
+pub mod event;
 pub mod expiration;
 pub mod form;
 #[cfg(test)]
@@ -20,6 +21,7 @@ mod fuzz;
 pub mod headers;
 pub mod host;
 pub mod lifecycle;
+pub mod listen;
 pub mod meaning;
 pub mod names;
 pub mod not_found;

@@ -92,6 +92,7 @@ operations! {
     ListObjectVersions
     DeleteObjects
     ListMultipartUploads
+    ListenBucketNotification
     PutObject
     PostObject
     CopyObject

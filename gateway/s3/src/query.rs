@@ -10,10 +10,13 @@ pub const TARGET_BYTES_MAX: usize = 16 * 1024;
 /// Parameters in one query.
 pub const PARAMETERS_MAX: usize = 128;
 
-/// The only parameter that is a list.
+/// The list of tags that UntagResource removes.
 pub const TAG_KEYS: &str = "tagKeys";
 
-/// The decoded parameters. No name but [`TAG_KEYS`] occurs twice: a second one would let two readers see two different requests.
+/// The list of events that a listener wants.
+pub const EVENTS: &str = "events";
+
+/// The decoded parameters. Only the two lists may occur twice: a second one would let two readers see two different requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     parameters: Vec<(String, String)>,
@@ -35,7 +38,9 @@ impl Query {
             }
             let (name, value) = piece.split_once('=').unwrap_or((piece, ""));
             let name = decode(name)?;
-            if name != TAG_KEYS && parameters.iter().any(|(known, _)| *known == name) {
+            if ![TAG_KEYS, EVENTS].contains(&name.as_str())
+                && parameters.iter().any(|(known, _)| *known == name)
+            {
                 return Err(S3Error::invalid_argument(
                     "Conflicting query string parameters: a parameter was given more than once",
                     "ResourceType",

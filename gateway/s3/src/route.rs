@@ -296,6 +296,7 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
         ("object-lock", "GET") => Ok(Operation::GetObjectLockConfiguration),
         ("object-lock", "PUT") => Ok(Operation::PutObjectLockConfiguration),
         ("versions", "GET") => Ok(Operation::ListObjectVersions),
+        ("events", "GET") => Ok(Operation::ListenBucketNotification),
         ("location", "GET") => Ok(Operation::GetBucketLocation),
         ("uploads", "GET") => Ok(Operation::ListMultipartUploads),
         ("delete", "POST") => Ok(Operation::DeleteObjects),

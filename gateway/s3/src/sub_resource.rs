@@ -13,6 +13,7 @@ pub(super) const SERVED: &[&str] = &[
     "cors",
     "delete",
     "encryption",
+    "events",
     "legal-hold",
     "lifecycle",
     "location",
@@ -103,7 +104,7 @@ pub(super) fn not_served(name: &str) -> Option<Operation> {
 }
 
 /// Parameters of reads. An empty one counts as absent, and is not a sub-resource.
-const OF_READS: [&str; 20] = [
+const OF_READS: [&str; 22] = [
     "annotation-prefix",
     "bucket-region",
     "continuation-token",
@@ -120,8 +121,10 @@ const OF_READS: [&str; 20] = [
     "max-parts",
     "max-uploads",
     "part-number-marker",
+    "ping",
     "prefix",
     "start-after",
+    "suffix",
     "upload-id-marker",
     "version-id-marker",
 ];

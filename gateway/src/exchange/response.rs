@@ -2,6 +2,7 @@
 
 use super::keep_alive::KeepAliveBody;
 use bytes::Bytes;
+use futures_util::stream::BoxStream;
 use http::StatusCode;
 use http::header::{CONTENT_TYPE, HeaderValue};
 use ringfort_coordinator::BodyStream;
@@ -26,6 +27,8 @@ pub(crate) enum ResponseBody {
     },
     /// A document that is still being produced.
     Lasting(KeepAliveBody),
+    /// Lines for as long as the client listens.
+    Endless(BoxStream<'static, Bytes>),
 }
 
 impl ResponseBody {
@@ -36,7 +39,7 @@ impl ResponseBody {
             Self::Empty => Some(0),
             Self::Full(bytes) => Some(bytes.len() as u64),
             Self::Stream { left, .. } => Some(*left),
-            Self::Lasting(_) => None,
+            Self::Lasting(_) | Self::Endless(_) => None,
         }
     }
 

@@ -16,7 +16,7 @@ pub(crate) async fn throttle(mut response: Response, pace: Throttle) -> Response
         return response;
     }
     match response.body_mut() {
-        ResponseBody::Empty | ResponseBody::Lasting(_) => {}
+        ResponseBody::Empty | ResponseBody::Lasting(_) | ResponseBody::Endless(_) => {}
         ResponseBody::Full(bytes) => pace.take(bytes.len()).await,
         ResponseBody::Stream { stream, .. } => {
             let whole = std::mem::replace(stream, Box::pin(stream::empty()));

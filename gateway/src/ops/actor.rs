@@ -8,6 +8,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_objects::{Actor, BodyTransfer, Invocation, ObjectHandle, RetryStatus};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
+use ringfort_types::event::{Cause, EventSource};
 use ringfort_types::id::InvocationDigest;
 use ringfort_types::manifest::Extensions;
 use std::sync::Arc;
@@ -54,6 +55,23 @@ impl RequestContext {
 impl Actor for RequestContext {
     fn operation(&self) -> Operation {
         self.routed.operation
+    }
+
+    fn event_source(&self) -> EventSource {
+        EventSource {
+            cause: Cause::Client,
+            principal: self
+                .key
+                .as_ref()
+                .map(|key| key.id.clone())
+                .unwrap_or_default(),
+            address: self
+                .origin
+                .address
+                .map(|it| it.to_string())
+                .unwrap_or_default(),
+            request_id: self.request_id.clone(),
+        }
     }
 
     fn invocation(&self, bucket: &Bucket) -> Invocation {

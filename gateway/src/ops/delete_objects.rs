@@ -20,6 +20,7 @@ use ringfort_s3::sigv4::PayloadMode;
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml::read_delete::{DeleteEntry, read_delete};
 use ringfort_s3::xml::write_object::{DeleteOutcome, delete_objects as write_outcomes};
+use ringfort_types::event::EventSource;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::OnceCell;
@@ -29,9 +30,13 @@ const AT_ONCE: usize = 100;
 
 /// Acts for one entry. It has no invocation, because two entries of one request could not be told apart, and it starts over if
 /// the bucket changes.
-struct BatchEntry;
+struct BatchEntry<'a>(&'a RequestContext);
 
-impl Actor for BatchEntry {}
+impl Actor for BatchEntry<'_> {
+    fn event_source(&self) -> EventSource {
+        self.0.event_source()
+    }
+}
 
 /// Removes every object named.
 pub(super) async fn delete_objects(
@@ -138,7 +143,8 @@ async fn delete_version_batch(
     let Ok(key) = first.object_key() else {
         return results;
     };
-    let object = request.gateway.objects().object(&BatchEntry, bucket, &key);
+    let actor = BatchEntry(request);
+    let object = request.gateway.objects().object(&actor, bucket, &key);
     for entry in entries.iter().take(REMOVALS_MAX) {
         let (Ok(Some(version)), Ok(condition)) = (entry.version(), condition_of(entry)) else {
             break;
@@ -227,7 +233,8 @@ async fn delete_entry(
         }
     };
     for _ in 0..ATTEMPTS_MAX {
-        let object = request.gateway.objects().object(&BatchEntry, &bucket, &key);
+        let actor = BatchEntry(request);
+        let object = request.gateway.objects().object(&actor, &bucket, &key);
         let deleting = object.delete(
             version.as_ref(),
             &condition,

@@ -154,8 +154,9 @@ pub(super) fn dispatch<'a>(
         }
         Operation::ListParts => list_parts::list_parts(request, bucket).boxed(),
         Operation::GetPart => get_part::get_part(request, bucket).boxed(),
-        // Handled before a bucket is looked up, or with their bodies.
+        // Handled before a bucket is looked up, or with their bodies or endless answers.
         Operation::ListBuckets
+        | Operation::ListenBucketNotification
         | Operation::CreateBucket
         | Operation::PutObject
         | Operation::PostObject

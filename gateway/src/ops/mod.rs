@@ -39,6 +39,7 @@ mod list_object_versions;
 mod list_objects;
 mod list_parts;
 mod list_position;
+mod listen_bucket_notification;
 mod long_running;
 mod object_headers;
 mod object_lock;
@@ -204,6 +205,7 @@ fn reads_bucket_itself(operation: Operation) -> bool {
         Operation::HeadBucket
             | Operation::DeleteBucket
             | Operation::GetBucketLocation
+            | Operation::ListenBucketNotification
             | Operation::GetBucketVersioning
             | Operation::PutBucketVersioning
             | Operation::GetObjectLockConfiguration
@@ -257,6 +259,12 @@ pub(crate) async fn run(
             .boxed()
             .await;
         done.map_err(|failure| client_error(&request, &failure))?
+    } else if request.routed.operation == Operation::ListenBucketNotification {
+        let listening = listen_bucket_notification::listen(request, &mut pace);
+        listening
+            .boxed()
+            .await
+            .map_err(|failure| refusal(&failure))?
     } else {
         let request = Arc::new(request);
         let done = run_inner(&request, incoming, &mut pace).await;

@@ -63,6 +63,8 @@ impl Gateway {
         jobs.spawn("lifecycle", shutdown, move || {
             apply_rules(objects.clone(), id, day)
         });
+        let feeds = self.objects().feeds().clone();
+        jobs.spawn("feed", shutdown, move || feeds.clone().run());
         let objects = self.objects().clone();
         jobs.spawn("rewrite", shutdown, move || {
             run_rewrites(objects.clone(), id)

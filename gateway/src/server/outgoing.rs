@@ -90,6 +90,7 @@ impl OutgoingBody {
                 };
                 Poll::Ready(Some(next))
             }
+            ResponseBody::Endless(lines) => lines.poll_next_unpin(cx).map(|it| it.map(Ok)),
             ResponseBody::Lasting(lasting) => {
                 let next = ready!(lasting.poll_next(cx));
                 Poll::Ready(Some(match next {

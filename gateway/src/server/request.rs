@@ -149,6 +149,9 @@ async fn respond(
     }
     let (operation, request_id) = (audit.operation(), audit.request_id.clone());
     let status = answer.status().as_u16();
+    if matches!(answer.body(), ResponseBody::Endless(_)) {
+        end_with_connection(&mut answer, version);
+    }
     let outcome = match answer.body_mut() {
         ResponseBody::Lasting(lasting) => lasting.take_outcome(),
         _ => None,

@@ -14,6 +14,7 @@ mod leaves;
 mod limits;
 mod lookup;
 mod open;
+mod outboxes;
 pub mod partition_map;
 mod queue;
 mod read;

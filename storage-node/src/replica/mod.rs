@@ -8,6 +8,7 @@ mod chunks;
 mod compare;
 pub(crate) mod compare_list;
 mod deletions;
+mod feeds;
 mod garbage;
 mod generations;
 mod horizon;
@@ -70,6 +71,7 @@ struct Inner {
     missing: MissingChunks,
     rebuilds: parking_lot::Mutex<RebuildQueue>,
     deletions: Deletions,
+    log_changes: feeds::LogChanges,
     recovery: RecoveryReport,
     /// This start of the disk. The disk answers nothing until the start is confirmed.
     start: Start,
@@ -103,6 +105,7 @@ impl DiskReplica {
                 slots: Slots::default(),
                 lines: Lines::default(),
                 deletions: Deletions::new(engine.clone()),
+                log_changes: feeds::LogChanges::default(),
                 missing,
                 rebuilds: parking_lot::Mutex::default(),
                 engine,

@@ -222,6 +222,9 @@ impl DiskReplica {
         if done.is_ok() && may_name_chunks {
             self.note_chunks(request.partition, key, &request.state);
         }
+        if done.is_ok() && key.bucket.is_feed_log() {
+            self.inner.log_changes.note(key.bucket);
+        }
         if !self.inner.horizon.has_shown_life(ballot.time) {
             tokio::spawn(self.cover_accepted(ballot));
         }

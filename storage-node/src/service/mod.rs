@@ -1,5 +1,6 @@
 //! Dispatches each request to the disk that handles it, in one exhaustive match.
 
+mod feeds;
 mod forms;
 mod health;
 mod jobs;
@@ -198,6 +199,13 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             plain(Response::ReportTraffic(ReportTrafficReply {}))
         }
         Request::ReadTraffic(_) => plain(Response::ReadTraffic(node.traffic().lock().clone())),
+        Request::SurveyFeeds(request) => {
+            plain(Response::SurveyFeeds(feeds::survey(node, &request).await))
+        }
+        Request::ListOutboxes(request) => {
+            let disk = node.disk(request.disk)?;
+            plain(Response::ListOutboxes(disk.list_outboxes(request).await?))
+        }
         Request::StartRepair(_) => plain(Response::StartRepair(health::start_repair(node))),
         Request::RepairStatus(_) => plain(Response::RepairStatus(health::repair_status(node))),
         Request::Usage(request) => plain(Response::Usage(usage::usage(node, &request).await?)),

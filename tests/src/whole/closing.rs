@@ -35,7 +35,7 @@ const ROWS_MAX: usize = 100_000;
 enum Gone {
     /// Inline bodies and chunks.
     Bodies,
-    /// Also all rows, apart from the catalog's.
+    /// Also all rows, apart from the catalog's, and the cursors and marks of feeds.
     Everything,
     /// The rows of one bucket.
     RowsOf(BucketId),
@@ -188,7 +188,13 @@ async fn leftovers(
     if gone == Gone::Everything {
         // This also counts parts, and the rows of deleted buckets.
         let stats = engine.stats();
-        let count = stats.rows + stats.parts - rows(BucketId::SYSTEM)?.len() as u64;
+        let mut count = stats.rows + stats.parts - rows(BucketId::SYSTEM)?.len() as u64;
+        for id in buckets.values() {
+            let of_log = rows(id.feed_log())?.into_iter();
+            count -= of_log
+                .filter(|(key, _)| !key.as_str().starts_with("batch/"))
+                .count() as u64;
+        }
         left.extend((count > 0).then(|| format!("{count} rows")));
     }
     Ok(left)

@@ -201,7 +201,7 @@ impl Cluster {
     }
 
     /// Sets every clock, the clients' too, ahead of the true time.
-    pub(super) fn set_clocks(&self, error_ms: i64) {
+    pub fn set_clocks(&self, error_ms: i64) {
         for machine in &self.machines {
             machine.lock().clock.set_error_ms(error_ms);
         }

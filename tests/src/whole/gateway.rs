@@ -9,6 +9,7 @@ use ringfort_control::file::create_folder;
 use ringfort_control::follow::{FollowPace, follow_layout};
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_coordinator::Coordinator;
+use ringfort_feed::Consumer;
 use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::id::NodeId;
@@ -28,6 +29,7 @@ pub struct GatewayMachine {
     pub config: GatewayConfig,
     /// The process, while there is one.
     pub running: Option<(Process, Arc<Gateway>)>,
+    consumers: Vec<Arc<dyn Consumer>>,
     id: NodeId,
     world: World,
     starts: u64,
@@ -41,6 +43,7 @@ impl GatewayMachine {
             clock,
             config: GatewayConfig::default(),
             running: None,
+            consumers: Vec::new(),
             id,
             world: world.clone(),
             starts: 0,
@@ -51,6 +54,14 @@ impl GatewayMachine {
     #[must_use]
     pub fn id(&self) -> NodeId {
         self.id
+    }
+
+    /// Adds a consumer of change feeds to this process, and to later ones.
+    pub fn register(&mut self, consumer: Arc<dyn Consumer>) {
+        if let Some((_, gateway)) = &self.running {
+            gateway.objects().feeds().register(Arc::clone(&consumer));
+        }
+        self.consumers.push(consumer);
     }
 
     /// Starts the gateway.
@@ -80,6 +91,9 @@ impl GatewayMachine {
             stops.clone(),
         ));
         let gateway = Gateway::new(coordinator, self.config.clone());
+        for consumer in &self.consumers {
+            gateway.objects().feeds().register(Arc::clone(consumer));
+        }
         gateway.start_background(&stops);
         self.running = Some((process, gateway));
     }

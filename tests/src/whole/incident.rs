@@ -55,6 +55,7 @@ impl<'a> Incident<'a> {
             | Theme::OlderVersions
             | Theme::Clocks
             | Theme::WrongDate
+            | Theme::Feed
             | Theme::Rewrites => return Ok(()),
             Theme::NarrowLinks => ("a narrow link fails no request", self.narrow_link().await),
             Theme::BusyKeys => ("a busy key starves nobody", self.busy_key(report).await),

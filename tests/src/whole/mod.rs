@@ -12,6 +12,7 @@
 //! - [`node`], [`gateway`]: one process each, started, crashed and started again;
 //! - [`cluster`]: all of them;
 //! - [`workload`]: what clients do; `ballast`: a large object that is there before they begin;
+//! - [`feed`]: clients and a consumer of a change feed;
 //! - [`joins`]: who joins meanwhile;
 //! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
 //! - [`operator`]: what people do about it;
@@ -31,6 +32,7 @@ mod damage;
 pub mod disk;
 pub mod fault;
 pub mod faults;
+pub mod feed;
 pub mod gateway;
 mod incident;
 pub mod joins;

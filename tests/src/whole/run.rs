@@ -5,6 +5,7 @@ use super::closing::Closing;
 use super::cluster::Cluster;
 use super::fault::Fault;
 use super::faults::{Faults, Happened, NOT_STARTED};
+use super::feed::FeedRun;
 use super::incident::Incident;
 use super::joins::join_in_pairs;
 use super::rest::{await_rest, await_scrubbed};
@@ -248,6 +249,10 @@ async fn use_it(
     let clients = cluster.clients(seed);
     let register = workload::register(&clients, settings, seed).await?;
     let ballast = Ballast::put(&clients, settings).await?;
+    let mut feed = None;
+    if settings.theme == Theme::Feed {
+        feed = Some(Box::pin(FeedRun::prepare(cluster, &clients)).await?);
+    }
     if settings.theme == Theme::WrongDate {
         start_ahead(cluster, &register).await?;
     }
@@ -268,14 +273,18 @@ async fn use_it(
     let has_rewrites =
         settings.theme == Theme::Rewrites || settings.faults.contains(&Fault::Recoded);
     let rewriting = has_rewrites.then(|| rewrites::run(cluster, stops.clone()));
-    let (happened, (), beside, joins, versions, contests, rewritten) = tokio::join!(
+    let feeding = feed
+        .as_mut()
+        .map(|it| Box::pin(it.run(cluster, &clients, stops.clone())));
+    let (happened, (), beside, joins, versions, contests, rewritten, _) = tokio::join!(
         going_wrong,
         register.run(stops),
         beside,
         joining,
         versions,
         contests,
-        OptionFuture::from(rewriting)
+        OptionFuture::from(rewriting),
+        OptionFuture::from(feeding)
     );
     report
         .asked
@@ -318,6 +327,9 @@ async fn use_it(
     if let Some(versions) = versions {
         let checked = check_versions(&clients, versions, report).await;
         at_rest = at_rest.and(checked);
+    }
+    if let Some(feed) = feed.filter(|_| at_rest.is_ok()) {
+        at_rest = Box::pin(feed.finish(cluster, &clients, report)).await;
     }
     for contest in contests {
         let judged = contest.finish().await;

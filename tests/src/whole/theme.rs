@@ -32,6 +32,8 @@ pub enum Theme {
     Rewrites,
     /// Bodies are erasure coded and rewritten, while codes change, partitions move, nodes crash, and disks rot or are wiped.
     Codes,
+    /// Every bucket has a change feed, and a consumer that often fails follows one of them, while processes crash and partitions move.
+    Feed,
 }
 
 impl Theme {
@@ -41,7 +43,7 @@ impl Theme {
         Self::Clocks,
         Self::NarrowLinks,
         Self::BusyKeys,
-        Self::Mixed,
+        Self::Feed,
         Self::WrongDate,
         Self::Codes,
         Self::HungDisks,
@@ -170,6 +172,23 @@ impl Theme {
                     lasts: Duration::from_secs(8),
                     faults,
                     limits,
+                    ..light
+                }
+            }
+            Self::Feed => {
+                use Fault::{
+                    Blackout, ClockWithin, EmptyDisk, FullDisk, GatewayKilled, Reweighed, Storm,
+                };
+                let mut faults = with_another(&[GatewayKilled, Storm]);
+                faults.push(random.pick(&[Blackout, ClockWithin, EmptyDisk, FullDisk, Reweighed]));
+                Settings {
+                    nodes: 4,
+                    gateways: random.pick(&[2, 3]),
+                    level: Level::NEWEST,
+                    contested_keys: 0,
+                    accept_jitter_ms: random.pick(&[0, 10, 60]),
+                    lasts: Duration::from_secs(8),
+                    faults,
                     ..light
                 }
             }

@@ -6,6 +6,7 @@
 mod chunk;
 mod compare_list;
 mod control;
+mod feed;
 mod garbage;
 mod health;
 mod jobs;
@@ -26,6 +27,7 @@ mod versions;
 pub use chunk::*;
 pub use compare_list::*;
 pub use control::*;
+pub use feed::*;
 pub use garbage::*;
 pub use health::*;
 pub use jobs::*;
@@ -250,6 +252,10 @@ requests! {
     120 ReportTraffic(ReportTrafficRequest) -> ReportTrafficReply;
     /// That history. Requires feature level 3.
     121 ReadTraffic(ReadTrafficRequest) -> TrafficHistory;
+    /// Is there work in any change feed? Requires feature level 3, as does the next.
+    130 SurveyFeeds(SurveyFeedsRequest) -> SurveyFeedsReply;
+    /// List the keys of a bucket that have unpublished events.
+    131 ListOutboxes(ListOutboxesRequest) -> ListOutboxesReply;
     /// Are you there, and what time is it?
     20 Ping(PingRequest) -> PingReply;
     /// The layout that a process knows.

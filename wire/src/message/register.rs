@@ -5,7 +5,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Epoch, Generation, PartitionId};
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Claim, Refusal};
-use ringfort_types::id::{BucketId, RowKey};
+use ringfort_types::id::RowKey;
 use serde::{Deserialize, Serialize};
 
 /// Promise a ballot, and show what is accepted.
@@ -73,11 +73,10 @@ impl AcceptRequest {
     /// Even a full disk accepts a state up to this size if it has no body. That includes deletes.
     pub const SMALL_STATE_BYTES: usize = 4 * 1024;
 
-    /// Whether a full disk refuses these bytes as a new value. The system's own registers are exempt: they are small and few, and
-    /// must keep working.
+    /// Whether a full disk refuses these bytes as a new value.
     #[must_use]
     pub fn takes_room(key: &RowKey, state_len: usize, body_len: usize) -> bool {
-        key.bucket != BucketId::SYSTEM && (body_len > 0 || state_len > Self::SMALL_STATE_BYTES)
+        !key.bucket.may_use_reserve() && (body_len > 0 || state_len > Self::SMALL_STATE_BYTES)
     }
 }
 

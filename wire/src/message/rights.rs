@@ -44,6 +44,8 @@ impl Request {
             | Self::ScrubStatus(_)
             | Self::ReportTraffic(_)
             | Self::ReadTraffic(_)
+            | Self::SurveyFeeds(_)
+            | Self::ListOutboxes(_)
             | Self::StartRepair(_)
             | Self::RepairStatus(_)
             | Self::Usage(_) => true,

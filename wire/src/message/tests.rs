@@ -112,6 +112,12 @@ impl Filling {
             ..JobStatus::default()
         }]
     }
+    fn change_mark(&self) -> ChangeMark {
+        ChangeMark {
+            start: self.id,
+            count: self.number,
+        }
+    }
     fn usage(&self) -> Usage {
         Usage {
             objects: self.number,
@@ -317,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 57] = [
+const KINDS: [(u16, &str); 59] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -375,6 +381,8 @@ const KINDS: [(u16, &str); 57] = [
     (71, "ReportJobs"),
     (120, "ReportTraffic"),
     (121, "ReadTraffic"),
+    (130, "SurveyFeeds"),
+    (131, "ListOutboxes"),
 ];
 
 #[test]

@@ -7,6 +7,9 @@ use ringfort_ring::id::{Era, Generation};
 /// The prefix of the keys of bucket registers in the system bucket.
 pub const BUCKET_PREFIX: &str = "bucket/";
 
+/// The same for the registers of feeds. Each begins like the record of its bucket.
+pub const FEED_PREFIX: &str = "feed/";
+
 /// How many generations a bucket's rules may go through in one era.
 pub const GENERATIONS_OF_AN_ERA: u64 = 1 << 20;
 

@@ -53,6 +53,10 @@ extension_tags! {
     LIFECYCLE = 1 / 8;
     /// The transitions of a bucket's lifecycle rules.
     LIFECYCLE_TRANSITIONS = 3 / 170;
+    /// The events of a key that may not be published yet.
+    OUTBOX = 3 / 180;
+    /// The change feed of a bucket.
+    BUCKET_FEED = 3 / 181;
     /// The time before which no replica accepts a key's state.
     NOT_BEFORE = 1 / 9;
     /// The access control list of an object, an upload or a bucket.

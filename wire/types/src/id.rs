@@ -54,6 +54,13 @@ random_id! {
 impl BucketId {
     /// The bucket that holds buckets, access keys and policies. No S3 request can name it.
     pub const SYSTEM: Self = Self([0; 16]);
+
+    /// Whether full disks accept its rows. The system's own are small and few, and must keep working. Without the logs of feeds,
+    /// deletions would block.
+    #[must_use]
+    pub fn may_use_reserve(self) -> bool {
+        self == Self::SYSTEM || self.is_feed_log()
+    }
 }
 
 /// An object's key: 1 to 1,024 bytes of UTF-8, opaque, compared byte by byte.

@@ -5,6 +5,7 @@ pub mod alias;
 mod body_place;
 pub mod catalog;
 pub mod data_key;
+pub mod event;
 pub mod extensions;
 pub mod form;
 pub mod fragment;

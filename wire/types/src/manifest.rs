@@ -306,6 +306,7 @@ impl HasExtensions for KeyState {
             access_list(&head.extensions)?;
         }
         self.extensions.get(crate::rewrites::REWRITES)?;
+        self.read_outbox()?;
         self.noted_versions().map(drop)
     }
 }

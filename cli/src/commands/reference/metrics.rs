@@ -20,6 +20,10 @@ const SECTIONS: &[(&[&str], &str)] = &[
         "S3\n\n`operation` is the AWS name of an S3, IAM or STS operation, an unsupported sub-resource such as `torrent`, `Preflight`, \
          `Website`,\n`Health`, `Refused` (bad HTTP framing) or `Unknown` (rejected before the operation was known).",
     ),
+    (
+        &["feed_"],
+        "Change feeds\n\n`subscription` is a consumer's kind and target, such as `notify/orders`, and covers all buckets.",
+    ),
     (&["disk_", "scrub_"], "Disks\n\n`disk` is the disk's id."),
     (
         &["replication_", "nodes", "slow_"],

@@ -108,6 +108,7 @@ const fn table(operation: Operation) -> OperationPermissions {
         Operation::UntagResource => row(ManageBucket, &["UntagResource"]),
         Operation::ListObjectVersions => row(Read, &["ListBucketVersions"]),
         Operation::ListMultipartUploads => row(Read, &["ListBucketMultipartUploads"]),
+        Operation::ListenBucketNotification => row(Read, &["ListenBucketNotification"]),
         Operation::GetObject | Operation::HeadObject => versioned(Read, &["GetObject"], &["GetObjectVersion"]),
         Operation::GetObjectAttributes => versioned(
             Read, &["GetObject", "GetObjectAttributes"], &["GetObjectVersion", "GetObjectVersionAttributes"],

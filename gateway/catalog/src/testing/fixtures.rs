@@ -66,6 +66,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         rate_limit: Default::default(),
         policy: None,
         import: None,
+        feed: Default::default(),
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),
     }
 }

@@ -30,7 +30,7 @@ const SAME: &[(Scope, &[&str])] = &[
         "GetEncryptionConfiguration", "GetLifecycleConfiguration", "GetReplicationConfiguration", "ListAllMyBuckets", "ListBucket",
         "ListBucketMultipartUploads", "PutBucketNotification", "PutBucketObjectLockConfiguration", "PutBucketPolicy",
         "PutBucketTagging", "PutBucketVersioning", "PutEncryptionConfiguration", "PutLifecycleConfiguration",
-        "PutReplicationConfiguration",
+        "PutReplicationConfiguration", "ListenBucketNotification",
     ]),
     (Scope::Object, &[
         "AbortMultipartUpload", "BypassGovernanceRetention", "DeleteObject", "DeleteObjectTagging", "GetObject",

@@ -9,13 +9,14 @@ mod upload_tests;
 mod versions;
 
 use crate::multipart::state::ended_between;
-use crate::{KeyMutation, ObjectHandle, Objects, System};
+use crate::{Actor, KeyMutation, ObjectHandle, Objects};
 use ringfort_catalog::audit::{AuditEvent, object_name};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, Removed};
 use ringfort_coordinator::{Proposed, Seen};
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay, RuleTarget, ScheduledExpiry};
+use ringfort_types::event::{Cause, EventSource};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::labels;
 use ringfort_types::manifest::{KeyState, ObjectHead, OpenUpload};
@@ -27,6 +28,14 @@ pub struct Expiry<'a> {
     pub bucket: &'a Bucket,
     pub lifecycle: &'a Lifecycle,
     pub day: LifecycleDay,
+}
+
+struct Rules;
+
+impl Actor for Rules {
+    fn event_source(&self) -> EventSource {
+        Cause::Lifecycle.into()
+    }
 }
 
 /// Whether it is due, by the clocks of the key's replicas.
@@ -41,7 +50,7 @@ fn is_removable(expiry: Option<ScheduledExpiry<'_>>, lock: &Lock, now_ms: u64) -
 
 impl Expiry<'_> {
     pub(super) fn object<'a>(&'a self, key: &'a ObjectKey) -> ObjectHandle<'a> {
-        self.objects.object(&System, self.bucket, key)
+        self.objects.object(&Rules, self.bucket, key)
     }
 
     pub(super) fn now_ms(&self) -> u64 {

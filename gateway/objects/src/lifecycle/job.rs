@@ -374,6 +374,7 @@ mod tests {
                 rate_limit: Default::default(),
                 policy: None,
                 import: None,
+                feed: Default::default(),
                 sharing: Sharing::new(ObjectOwnership::default(), ""),
             };
             (Ok(Some(Arc::new(bucket))), name(text))

@@ -5,18 +5,28 @@
 mod key;
 
 use crate::history::KeyHistory;
-use crate::{ATTEMPTS_MAX, Objects, System};
+use crate::{ATTEMPTS_MAX, Actor, Objects};
 use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use key::RestoredKey;
 use ringfort_admin::bucket_restore::{BucketRestorePage, BucketRestoreRequest, UnrestoredKey};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_s3::operation::Operation;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::form::ExtensionTag;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
+
+/// Its new versions are copies.
+struct Restorer;
+
+impl Actor for Restorer {
+    fn operation(&self) -> Operation {
+        Operation::CopyObject
+    }
+}
 
 const KEYS_AT_ONCE: usize = 16;
 
@@ -75,7 +85,11 @@ impl Objects {
     ) -> Result<Option<RestoredKey>, OperationError> {
         let mut reloaded: Option<Arc<Bucket>> = None;
         for _ in 0..ATTEMPTS_MAX {
-            let object = self.object(&System, reloaded.as_deref().unwrap_or(bucket), &history.key);
+            let object = self.object(
+                &Restorer,
+                reloaded.as_deref().unwrap_or(bucket),
+                &history.key,
+            );
             match object.restore(&history.versions, request).boxed().await {
                 Err(OperationError::BucketChanged) => {}
                 result => return result,

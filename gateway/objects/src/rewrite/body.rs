@@ -111,12 +111,12 @@ impl ObjectHandle<'_> {
             inline: staged.inline.clone(),
             class_change: staged.class_change,
         };
-        let mut swapped = coordinator.swap_body(bucket, &row, &swap).await;
+        let mut swapped = self.commit_swap(self.bucket, &swap).await;
         if swapped == Err(WriteError::BucketChanged) {
             let current = self.current_bucket().await?;
             bucket = current.reference;
             if swap.class_change.is_none() || current.lifecycle == self.bucket.lifecycle {
-                swapped = coordinator.swap_body(bucket, &row, &swap).await;
+                swapped = self.commit_swap(&current, &swap).await;
             }
         }
         if swapped != Ok(SwapOutcome::Swapped) {

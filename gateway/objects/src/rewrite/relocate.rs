@@ -54,7 +54,7 @@ impl ObjectHandle<'_> {
             inline: Bytes::new(),
             class_change,
         };
-        require_swapped(coordinator.swap_body(bucket, &self.row(), &swap).await?)?;
+        require_swapped(self.commit_swap(self.bucket, &swap).await?)?;
         Ok(RewriteOutcome::Rewritten)
     }
 

@@ -6,7 +6,14 @@ use super::canonical::{decode, encode};
 use crate::error::{ErrorCode, S3Error};
 
 /// The parameters of a request line, decoded, in the order sent.
-pub(super) struct Query(Vec<(Vec<u8>, Vec<u8>)>);
+pub(super) struct Query(Vec<(Vec<u8>, Vec<u8>)>, ValueOrder);
+
+/// How the values of a repeated parameter are signed.
+#[derive(Clone, Copy)]
+enum ValueOrder {
+    Sorted,
+    AsSent,
+}
 
 const SIGNATURE: &[u8] = b"X-Amz-Signature";
 
@@ -28,7 +35,7 @@ impl Query {
             })
             .collect::<Option<_>>();
         pairs
-            .map(Self)
+            .map(|pairs| Self(pairs, ValueOrder::Sorted))
             .ok_or_else(|| S3Error::new(ErrorCode::InvalidURI))
     }
 
@@ -65,6 +72,12 @@ impl Query {
         names.windows(2).any(|pair| pair[0] == pair[1])
     }
 
+    /// The query as MinIO's clients sign a list of events, if it has one: they do not sort its values.
+    pub(super) fn with_unsorted_events(&self) -> Option<Self> {
+        self.get(crate::query::EVENTS)?;
+        Some(Self(self.0.clone(), ValueOrder::AsSent))
+    }
+
     /// Every parameter, known or not, but the signature itself; sorted by its encoded form.
     pub(super) fn canonical(&self) -> String {
         let mut pairs: Vec<(String, String)> = self
@@ -73,7 +86,10 @@ impl Query {
             .filter(|(name, _)| name != SIGNATURE)
             .map(|(name, value)| (encoded(name), encoded(value)))
             .collect();
-        pairs.sort_unstable();
+        match self.1 {
+            ValueOrder::Sorted => pairs.sort_unstable(),
+            ValueOrder::AsSent => pairs.sort_by(|one, other| one.0.cmp(&other.0)),
+        }
         let mut canonical = String::new();
         for (name, value) in &pairs {
             if !canonical.is_empty() {

@@ -305,11 +305,11 @@ impl Verifier {
         } else {
             Cow::Borrowed(&parts.headers)
         };
-        let spell = |headers: &HeaderMap| {
+        let spell = |query: &Query, headers: &HeaderMap| {
             let canonical = canonical_request(
                 &parts.method,
                 &path,
-                &query,
+                query,
                 headers,
                 &claim.signed_headers,
                 &claim.payload.text,
@@ -322,7 +322,7 @@ impl Verifier {
             Some((canonical, string_to_sign))
         };
         let (Some((canonical, string_to_sign)), Some(signature)) =
-            (spell(&headers), claim.signature)
+            (spell(&query, &headers), claim.signature)
         else {
             return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
                 .with_extra("AWSAccessKeyId", claim.credential.access_key_id.clone()));
@@ -331,10 +331,16 @@ impl Verifier {
         let is_signed = |text: &str| is_signature(&key.hmac, text, &signature);
         let is_signed_with_spaces = || {
             with_spaces_for_tabs(&headers)
-                .and_then(|headers| spell(&headers))
+                .and_then(|headers| spell(&query, &headers))
                 .is_some_and(|(_, text)| is_signed(&text))
         };
-        if is_signed(&string_to_sign) || is_signed_with_spaces() {
+        let is_signed_unsorted = || {
+            let spelt = query
+                .with_unsorted_events()
+                .and_then(|query| spell(&query, &headers));
+            spelt.is_some_and(|(_, text)| is_signed(&text))
+        };
+        if is_signed(&string_to_sign) || is_signed_with_spaces() || is_signed_unsorted() {
             return Ok((key.bytes, signature));
         }
         // Show our canonical request: it is the only way for a client to find where its own differs.

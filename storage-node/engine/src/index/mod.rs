@@ -66,6 +66,8 @@ pub enum RowList {
     Bare,
     /// Rows that [mention uploads](ringfort_wire::glance::mentions_uploads).
     Uploads,
+    /// Rows that [hold events](ringfort_wire::glance::has_outbox). This one is complete even while the others are not.
+    Outboxes,
 }
 
 /// A snapshot of the index.

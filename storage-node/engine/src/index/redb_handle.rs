@@ -12,12 +12,13 @@ use super::redb_file::{
     AccessMode, FileLease, RedbFile, RedbFileReread, is_damage, is_header_whole,
 };
 use super::redb_snapshot::RedbSnapshot;
-use super::rows::RowTable;
+use super::rows::{RowTable, glance};
 use super::tables::{self, CHECKPOINT, Definition};
 use super::{IndexBatch, IndexError, LISTED_AT_ONCE, doubt};
 use crate::disk::DiskFile;
 use parking_lot::RwLock;
 use redb::{Database, DatabaseError, ReadableDatabase, StorageBackend, WriteTransaction};
+use ringfort_wire::glance::has_outbox;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
@@ -236,6 +237,7 @@ fn write_changes(
     changes: &IndexBatch<'_>,
     mut lists: Option<ListWriter<'_>>,
 ) -> Result<(), redb::Error> {
+    let mut outboxes = transaction.open_table(tables::OUTBOXES)?;
     for table in [RowTable::Objects, RowTable::Parts] {
         let mut rows = transaction.open_table(tables::of_rows(table))?;
         for (key, row) in changes.table.rows(table) {
@@ -244,8 +246,21 @@ fn write_changes(
                 Some(value) => rows.insert(&key[..], &value[..])?,
                 None => rows.remove(&key[..])?,
             };
+            let old = old.as_ref().map(|old| old.value());
+            if table == RowTable::Objects {
+                if let Some(value) = value
+                    .as_ref()
+                    .filter(|_| changes.table.outboxes.contains(key))
+                {
+                    outboxes.insert(&key[..], &value[..])?;
+                } else if old
+                    .and_then(glance)
+                    .is_some_and(|(.., state)| has_outbox(state))
+                {
+                    outboxes.remove(&key[..])?;
+                }
+            }
             if let Some(lists) = &mut lists {
-                let old = old.as_ref().map(|old| old.value());
                 let new = row.as_ref().zip(value.as_deref());
                 lists.set_row((table, key), old, new)?;
             }

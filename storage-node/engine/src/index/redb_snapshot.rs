@@ -219,6 +219,7 @@ impl Snapshot for RedbSnapshot {
         let table = match list {
             RowList::Bare => tables::BARE,
             RowList::Uploads => tables::UPLOADS,
+            RowList::Outboxes => tables::OUTBOXES,
         };
         self.range(table, range, limit, |key, value| {
             Ok((key.to_vec(), RowEntry::decode(key, value)?))

@@ -5,6 +5,7 @@ use super::rows::{RowEntry, RowTable};
 use crate::segment::record_format::FactKey;
 use ringfort_ring::id::PartitionId;
 use ringfort_types::id::ChunkId;
+use ringfort_wire::glance::has_outbox;
 use std::collections::{BTreeMap, BTreeSet};
 
 /// The approximate overhead of an entry, excluding its key and state.
@@ -15,6 +16,8 @@ const ENTRY_BYTES: usize = 200;
 pub(crate) struct Memtable {
     pub objects: BTreeMap<Vec<u8>, Option<RowEntry>>,
     pub parts: BTreeMap<Vec<u8>, Option<RowEntry>>,
+    /// The keys of `objects` whose rows hold unpublished events.
+    pub outboxes: BTreeSet<Vec<u8>>,
     pub chunks: BTreeMap<ChunkId, Option<ChunkEntry>>,
     pub facts: BTreeSet<FactKey>,
     /// Partitions whose digests have changed.
@@ -33,6 +36,13 @@ impl Memtable {
     }
 
     pub(crate) fn set_row(&mut self, table: RowTable, key: Vec<u8>, row: Option<RowEntry>) {
+        if table == RowTable::Objects {
+            if row.as_ref().is_some_and(|row| has_outbox(&row.state)) {
+                self.outboxes.insert(key.clone());
+            } else {
+                self.outboxes.remove(&key);
+            }
+        }
         let key_len = key.len();
         let added = row.as_ref().map_or(0, |row| row.state.len());
         let rows = match table {

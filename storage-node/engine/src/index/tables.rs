@@ -12,13 +12,18 @@ pub(super) const FACTS: Definition = TableDefinition::new("facts");
 pub(super) const SEGMENTS: Definition = TableDefinition::new("segments");
 pub(super) const DIGESTS: Definition = TableDefinition::new("digests");
 pub(super) const META: Definition = TableDefinition::new("meta");
+/// Copies of the object rows that hold unpublished events. Unlike the lists, it is always complete: it is asked every second, and
+/// no release that ignores it can read such a row.
+pub(super) const OUTBOXES: Definition = TableDefinition::new("outboxes");
 /// The [lists](super::lists), which are derived from the other tables.
 pub(super) const LEAVES: Definition = TableDefinition::new("leaves");
 pub(super) const BARE: Definition = TableDefinition::new("bare");
 pub(super) const UPLOADS: Definition = TableDefinition::new("uploads");
 
-/// All tables that are not derived from others.
-pub(super) const ALL: [Definition; 7] = [OBJECTS, PARTS, CHUNKS, FACTS, SEGMENTS, DIGESTS, META];
+/// All tables except the lists.
+pub(super) const ALL: [Definition; 8] = [
+    OBJECTS, PARTS, CHUNKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, META,
+];
 
 /// The one key of [`META`].
 pub(super) const CHECKPOINT: &[u8] = b"checkpoint";

@@ -16,7 +16,7 @@ use crate::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::merkle::{Leaves, chunk_term};
 use ringfort_types::id::ChunkId;
-use ringfort_wire::glance::mentions_uploads;
+use ringfort_wire::glance::{has_outbox, mentions_uploads};
 use std::collections::HashMap;
 use std::ops::Bound;
 use std::sync::Arc;
@@ -37,6 +37,8 @@ struct IndexScan {
     bare: Leaves,
     /// The same for rows that mention uploads.
     uploads: Leaves,
+    /// The same for rows that hold events.
+    outboxes: Leaves,
     /// The approximate size of the last page.
     bytes: u64,
 }
@@ -61,7 +63,7 @@ impl IndexScan {
                 self.rest()?;
                 match self.snapshot.has_lists()? {
                     true => Stage::Lists(None),
-                    false => Stage::Done,
+                    false => Stage::ListedRows(RowList::Outboxes, None),
                 }
             }
             Stage::Lists(after) => self.lists(after.clone())?,
@@ -87,6 +89,9 @@ impl IndexScan {
             }
             if table == RowTable::Objects && mentions_uploads(&row.state) {
                 self.uploads.add(term);
+            }
+            if table == RowTable::Objects && has_outbox(&row.state) {
+                self.outboxes.add(term);
             }
             self.bytes += (ENTRY_BYTES + key.len() + row.state.len()) as u64;
             last = Some(key.clone());
@@ -167,7 +172,12 @@ impl IndexScan {
                 "rows without an object",
                 Stage::ListedRows(RowList::Uploads, None),
             ),
-            RowList::Uploads => (&mut self.uploads, "uploads", Stage::Done),
+            RowList::Uploads => (
+                &mut self.uploads,
+                "uploads",
+                Stage::ListedRows(RowList::Outboxes, None),
+            ),
+            RowList::Outboxes => (&mut self.outboxes, "outboxes", Stage::Done),
         };
         let from = after.as_deref().map_or(Bound::Unbounded, Bound::Excluded);
         let mut page = self
@@ -310,6 +320,7 @@ impl Inner {
             digests: HashMap::new(),
             bare: Leaves::default(),
             uploads: Leaves::default(),
+            outboxes: Leaves::default(),
             bytes: 0,
         })
     }

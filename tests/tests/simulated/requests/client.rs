@@ -352,10 +352,16 @@ impl Client {
             .await
             .unwrap()
             .into_parts();
-        let answer = Answer {
-            head,
-            body: body.collect().await.unwrap().to_bytes(),
+        let is_endless = head
+            .headers
+            .get("content-type")
+            .is_some_and(|it| it == "text/event-stream");
+        let body = if is_endless {
+            Bytes::new()
+        } else {
+            body.collect().await.unwrap().to_bytes()
         };
+        let answer = Answer { head, body };
         // Otherwise a mistake in this client would pass for a denial.
         assert_ne!(answer.code(), "SignatureDoesNotMatch", "{request:?}");
         answer

@@ -132,6 +132,7 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
         ListObjectVersions => bucket("GET", "versions"),
         DeleteObjects => bucket("POST", "delete").body("<Delete><Object><Key>key</Key></Object></Delete>"),
         ListMultipartUploads => bucket("GET", "uploads"),
+        ListenBucketNotification => bucket("GET", "events=s3:ObjectCreated:*"),
         PutObject => object("PUT", "").body("x"),
         PostObject => bucket("POST", "").field("key", "key"),
         CopyObject => object("PUT", "").header("x-amz-copy-source", "source/a%20b"),

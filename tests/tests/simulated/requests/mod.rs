@@ -4,6 +4,7 @@
 
 mod client;
 mod encryption;
+mod events;
 mod examples;
 mod rights;
 mod spellings;

@@ -254,6 +254,16 @@ impl Filling {
                 counts: Box::default(),
             }),
             Request::ReadTraffic(ReadTrafficRequest {}),
+            Request::SurveyFeeds(SurveyFeedsRequest {
+                layout_version: self.number,
+                marks: vec![(DiskId(self.id), self.change_mark())],
+            }),
+            Request::ListOutboxes(ListOutboxesRequest {
+                disk: DiskId(self.id),
+                bucket: self.bucket(),
+                after: self.flag.then(|| self.key()),
+                before_ms: self.number,
+            }),
         ]
     }
 }

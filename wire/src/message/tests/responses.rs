@@ -316,6 +316,24 @@ impl Filling {
             Response::ReadTraffic(TrafficHistory(
                 [(self.number, TrafficCounts::default())].into(),
             )),
+            Response::SurveyFeeds(SurveyFeedsReply {
+                disks: vec![DiskFeeds {
+                    disk: DiskId(self.id),
+                    clock_ms: self.number,
+                    votes: self.bytes.clone(),
+                    pending: vec![PendingEvents {
+                        bucket: self.bucket(),
+                        partition: self.flag.then(|| self.partition()),
+                        oldest_ms: self.number,
+                    }],
+                    mark: self.change_mark(),
+                    changed_logs: self.flag.then(|| vec![self.bucket()]),
+                }],
+            }),
+            Response::ListOutboxes(ListOutboxesReply {
+                keys: vec![self.key()],
+                examined_to: self.flag.then(|| self.key()),
+            }),
         ]
     }
 

@@ -1,0 +1,196 @@
+//! A bucket's change feed.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use axum::Json;
+use axum::extract::rejection::QueryRejection;
+use axum::extract::{Path, Query, State};
+use axum::http::StatusCode;
+use futures_util::FutureExt as _;
+use ringfort_admin::feed::{
+    ChangeFeed, EventInfo, EventPage, FeedInfo, LAG_SHOWN_MS, SubscriptionInfo,
+};
+use ringfort_catalog::{Bucket, CatalogError, FeedState};
+use ringfort_feed::{Cursor, Start, SubscriptionStatus, WatchError};
+use ringfort_s3::event::event_name;
+use ringfort_s3::names::BucketName;
+use ringfort_types::event::KeyEvent;
+use serde::Deserialize;
+use std::cmp::Reverse;
+use std::sync::Arc;
+use std::time::Duration;
+use utoipa::IntoParams;
+
+const RETENTION_S_MAX: u64 = 366 * 24 * 60 * 60;
+/// How long a request waits for events.
+const WAIT: Duration = Duration::from_secs(3);
+/// How many subscriptions the cluster's status names.
+const BEHIND_SHOWN_MAX: usize = 20;
+
+/// Shows a bucket's feed and its subscriptions.
+#[utoipa::path(get, path = "/admin/v1/buckets/{name}/feed", operation_id = "show_feed", responses((status = 200, body = FeedInfo)))]
+pub(crate) async fn show(
+    State(state): State<AdminState>,
+    Path(name): Path<String>,
+) -> Result<Json<FeedInfo>, ApiError> {
+    info(&state, &name).boxed().await.map(Json)
+}
+
+/// Turns a bucket's feed on or off, or sets its retention.
+#[utoipa::path(put, path = "/admin/v1/buckets/{name}/feed", operation_id = "change_feed", request_body = ChangeFeed,
+    responses((status = 200, body = FeedInfo)))]
+pub(crate) async fn change(
+    State(state): State<AdminState>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(request): JsonBody<ChangeFeed>,
+) -> Result<Json<FeedInfo>, ApiError> {
+    if request
+        .retention_s
+        .is_some_and(|it| !(1..=RETENTION_S_MAX).contains(&it))
+    {
+        return Err(ApiError::invalid(
+            "the retention must be 1 second to 366 days",
+        ));
+    }
+    let bucket = find(&state, &name).await?;
+    let apply = |feed: &mut FeedState| {
+        feed.retention_s = request.retention_s.or(feed.retention_s);
+        if let Some(is_enabled) = request.is_enabled {
+            (feed.is_enabled, feed.watched_until_ms) = (is_enabled, None);
+        }
+    };
+    state.catalog.change_feed(&bucket, apply).boxed().await?;
+    state.feeds.note_settings(&bucket);
+    let info = info(&state, &name).boxed().await?;
+    let value = format!(
+        "{}, {} s",
+        if info.is_enabled { "on" } else { "off" },
+        info.retention_s
+    );
+    caller.changed(&bucket.owner, "SetBucketFeed", &name, &value);
+    Ok(Json(info))
+}
+
+#[derive(Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct EventsQuery {
+    /// A cursor, `now` (the default) or `oldest`. The last two keep the feed on for as long as it is read.
+    from: Option<String>,
+}
+
+/// Reads the next events of a bucket's feed. With a cursor, it waits a few seconds for some.
+#[utoipa::path(get, path = "/admin/v1/buckets/{name}/events", params(EventsQuery), responses((status = 200, body = EventPage)))]
+pub(crate) async fn events(
+    State(state): State<AdminState>,
+    Path(name): Path<String>,
+    query: Result<Query<EventsQuery>, QueryRejection>,
+) -> Result<Json<EventPage>, ApiError> {
+    let Query(query) = query.map_err(|why| ApiError::invalid(why.body_text()))?;
+    let (start, wait) = match query.from.as_deref() {
+        None | Some("now") => (Start::Now, Duration::ZERO),
+        Some("oldest") => (Start::Oldest, Duration::ZERO),
+        Some(text) => {
+            let wrong = || ApiError::invalid("give `now`, `oldest`, or the cursor of an event");
+            (Start::At(Cursor::parse(text).ok_or_else(wrong)?), WAIT)
+        }
+    };
+    let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
+    // The caller was authorized for the bucket that has this name now.
+    if let (Start::At(cursor), Some(bucket)) = (start, state.catalog.bucket_fresh(&name).await?)
+        && cursor.bucket() != bucket.reference.id
+    {
+        return Err(WatchError::ForeignCursor.into());
+    }
+    let mut watch = state.feeds.watch(&name, start).boxed().await?;
+    let events = watch.next(wait).boxed().await?;
+    Ok(Json(EventPage {
+        events: events.into_iter().map(event_info).collect(),
+        cursor: watch.cursor().to_string(),
+    }))
+}
+
+/// The subscriptions that fail or lag, the worst first.
+pub(crate) async fn behind(state: &AdminState) -> Vec<SubscriptionInfo> {
+    let mut behind = state.feeds.find_behind().boxed().await;
+    behind.retain(|it| it.last_error.is_some() || it.lag_ms >= LAG_SHOWN_MS);
+    behind.sort_by_key(|it| Reverse(it.lag_ms));
+    behind
+        .into_iter()
+        .take(BEHIND_SHOWN_MAX)
+        .map(subscription_info)
+        .collect()
+}
+
+impl From<WatchError> for ApiError {
+    fn from(error: WatchError) -> Self {
+        match error {
+            WatchError::Catalog(error) => error.into(),
+            WatchError::ForeignCursor => Self::invalid(error.to_string()),
+            WatchError::Removed => {
+                Self::new(StatusCode::NOT_FOUND, "NoSuchBucket", error.to_string())
+            }
+            WatchError::Gap(_) | WatchError::TurnedOff => {
+                let message =
+                    format!("{error}: watch again from `now`, and list the bucket to catch up");
+                Self::new(StatusCode::GONE, "CursorExpired", message)
+            }
+        }
+    }
+}
+
+async fn find(state: &AdminState, name: &str) -> Result<Arc<Bucket>, CatalogError> {
+    let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
+    state
+        .catalog
+        .bucket_fresh(&name)
+        .await?
+        .ok_or(CatalogError::NoSuchBucket)
+}
+
+async fn info(state: &AdminState, name: &str) -> Result<FeedInfo, ApiError> {
+    let bucket = find(state, name).await?;
+    let status = state.feeds.status(&bucket).await?;
+    Ok(FeedInfo {
+        is_on: bucket.has_feed(),
+        is_enabled: bucket.feed.is_enabled,
+        watched_until_ms: bucket.feed.watched_until_ms,
+        retention_s: bucket.feed.retention().as_secs(),
+        published_before_ms: status.published_before_ms.filter(|_| bucket.has_feed()),
+        batches: status.batches,
+        subscriptions: status
+            .subscriptions
+            .into_iter()
+            .map(subscription_info)
+            .collect(),
+    })
+}
+
+fn subscription_info(status: SubscriptionStatus) -> SubscriptionInfo {
+    SubscriptionInfo {
+        bucket: status.bucket,
+        name: status.name,
+        delivered_before_ms: status.delivered_before_ms,
+        lag_ms: status.lag_ms,
+        last_error: status.last_error,
+        gaps: status.gaps,
+        last_gap_ms: status.last_gap_ms,
+    }
+}
+
+fn event_info((KeyEvent { key, event }, cursor): (KeyEvent, Cursor)) -> EventInfo {
+    EventInfo {
+        name: event_name(&event).to_owned(),
+        time_ms: event.time_ms,
+        key: key.into(),
+        version_id: event.version_id,
+        size: event.object.as_ref().map(|it| it.size),
+        etag: event.object.map(|it| it.etag),
+        sequencer: event.id.sequencer(),
+        principal: event.source.principal,
+        address: event.source.address,
+        request_id: event.source.request_id,
+        cursor: cursor.to_string(),
+    }
+}

@@ -1,0 +1,131 @@
+//! A bucket's change feed: its settings, its subscriptions and its events.
+
+use crate::client::{AdminClient, AdminError, segment};
+use crate::message::BUCKETS_PATH;
+use http::Method;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// A subscription that lags by this much is shown in the cluster's status.
+pub const LAG_SHOWN_MS: u64 = 60_000;
+
+/// What to change; the rest stays.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeFeed {
+    /// Whether it is on even if no setting needs it. `false` also ends its watches.
+    pub is_enabled: Option<bool>,
+    /// How long events are kept, in seconds.
+    pub retention_s: Option<u64>,
+}
+
+/// The state of a feed. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct FeedInfo {
+    /// Whether changes add events.
+    pub is_on: bool,
+    /// Whether an operator has turned it on.
+    pub is_enabled: bool,
+    /// Until when a watcher keeps it on.
+    pub watched_until_ms: Option<u64>,
+    /// How long events are kept, in seconds.
+    pub retention_s: u64,
+    /// Every change that was acknowledged before this time is in the log; `None` if that is unknown.
+    pub published_before_ms: Option<u64>,
+    /// How many batches the log holds.
+    pub batches: u64,
+    /// Who consumes it.
+    pub subscriptions: Vec<SubscriptionInfo>,
+}
+
+/// How far a consumer has got. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SubscriptionInfo {
+    /// The bucket.
+    pub bucket: String,
+    /// The consumer's kind, a slash, and its target.
+    pub name: String,
+    /// Every change that was acknowledged before this time has been delivered, except in gaps.
+    pub delivered_before_ms: u64,
+    /// How long ago that was, in milliseconds; 0 if it has caught up.
+    pub lag_ms: u64,
+    /// Why the last try failed.
+    pub last_error: Option<String>,
+    /// How often it went on although events may have been missing.
+    pub gaps: u64,
+    /// When it did so last.
+    pub last_gap_ms: Option<u64>,
+}
+
+/// The next events of a feed.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventPage {
+    /// The events; none if there was none for a few seconds.
+    pub events: Vec<EventInfo>,
+    /// Where to continue.
+    pub cursor: String,
+}
+
+/// One change.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct EventInfo {
+    /// S3's name, such as `s3:ObjectCreated:Put`.
+    pub name: String,
+    /// When, in milliseconds since 1970.
+    pub time_ms: u64,
+    /// The key.
+    pub key: String,
+    /// The version; `None` in an unversioned bucket.
+    pub version_id: Option<String>,
+    /// The object's size; `None` for a delete marker.
+    pub size: Option<u64>,
+    /// The object's ETag.
+    pub etag: Option<String>,
+    /// Identifies the event, and sorts the events of one key.
+    pub sequencer: String,
+    /// The access key of the request; empty if there was none.
+    pub principal: String,
+    /// The client's address.
+    pub address: String,
+    /// The request's id.
+    pub request_id: String,
+    /// Where to continue after this event.
+    pub cursor: String,
+}
+
+impl AdminClient {
+    /// Shows a bucket's feed.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn feed(&self, bucket: &str) -> Result<FeedInfo, AdminError> {
+        let path = format!("{BUCKETS_PATH}/{}/feed", segment(bucket));
+        self.call(Method::GET, &path, None::<&()>).await
+    }
+
+    /// Changes it.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn change_feed(
+        &self,
+        bucket: &str,
+        change: &ChangeFeed,
+    ) -> Result<FeedInfo, AdminError> {
+        let path = format!("{BUCKETS_PATH}/{}/feed", segment(bucket));
+        self.call(Method::PUT, &path, Some(change)).await
+    }
+
+    /// Reads its events from a cursor on, or from `now` or `oldest`.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn events(&self, bucket: &str, from: &str) -> Result<EventPage, AdminError> {
+        let path = format!(
+            "{BUCKETS_PATH}/{}/events?from={}",
+            segment(bucket),
+            segment(from)
+        );
+        self.call(Method::GET, &path, None::<&()>).await
+    }
+}

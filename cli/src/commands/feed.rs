@@ -1,0 +1,200 @@
+//! `ringfort bucket feed` and `ringfort bucket watch`.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{moment, print_json, print_table, printable, span};
+use crate::failure::Failure;
+use crate::settings::DurationArg;
+use clap::{Args, Subcommand};
+use ringfort_admin::client::AdminError;
+use ringfort_admin::feed::{ChangeFeed, EventInfo, FeedInfo, SubscriptionInfo};
+use ringfort_s3::time::iso8601;
+use std::io::{ErrorKind, Write as _};
+use std::time::Duration;
+
+/// How long a watch waits before it asks an unreachable cluster again.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+
+/// What to do with a feed.
+#[derive(Subcommand)]
+pub(crate) enum FeedCommand {
+    /// Record an event for every change from now on
+    On(FeedArgs),
+    /// Stop recording events, unless a setting of the bucket needs them
+    Off(FeedArgs),
+    /// Set how long events are kept
+    Retention(RetentionArgs),
+    /// Show a feed, and how far its consumers have got
+    Status(FeedArgs),
+}
+
+/// Which bucket.
+#[derive(Args)]
+pub(crate) struct FeedArgs {
+    /// The bucket's name
+    name: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Which bucket, and how long.
+#[derive(Args)]
+pub(crate) struct RetentionArgs {
+    #[command(flatten)]
+    bucket: FeedArgs,
+    /// From 1s to 366d. A feed starts with 7d
+    retention: DurationArg,
+}
+
+/// What to watch.
+#[derive(Args)]
+pub(crate) struct WatchArgs {
+    /// The bucket's name
+    name: String,
+    /// Where to begin: now, oldest, or the cursor of an event
+    #[arg(long, default_value = "now")]
+    from: String,
+    /// Only keys that begin with this
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Stop after this many events
+    #[arg(long, value_parser = clap::value_parser!(u64).range(1..))]
+    count: Option<u64>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs `bucket feed`.
+pub(crate) async fn run(command: FeedCommand) -> Result<(), Failure> {
+    let change = |is_enabled, retention_s| {
+        Some(ChangeFeed {
+            is_enabled,
+            retention_s,
+        })
+    };
+    let (args, change) = match command {
+        FeedCommand::On(args) => (args, change(Some(true), None)),
+        FeedCommand::Off(args) => (args, change(Some(false), None)),
+        FeedCommand::Retention(args) => {
+            (args.bucket, change(None, Some(args.retention.0.as_secs())))
+        }
+        FeedCommand::Status(args) => (args, None),
+    };
+    let client = args.admin.client()?;
+    let info = match &change {
+        Some(change) => client.change_feed(&args.name, change).await,
+        None => client.feed(&args.name).await,
+    };
+    let info = info.map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&info);
+    }
+    print_feed(&info);
+    Ok(())
+}
+
+fn print_feed(info: &FeedInfo) {
+    let state = match (info.is_on, info.watched_until_ms) {
+        (false, _) => "off".to_owned(),
+        _ if info.is_enabled => "on".to_owned(),
+        (_, Some(until_ms)) if info.subscriptions.is_empty() => {
+            format!("on for a watcher, until {}", moment(until_ms))
+        }
+        _ => "on, because the bucket's settings need it".to_owned(),
+    };
+    anstream::println!("feed       {state}");
+    anstream::println!("retention  {}", span(info.retention_s));
+    anstream::println!("batches    {}", info.batches);
+    if let Some(time_ms) = info.published_before_ms {
+        anstream::println!("published  all changes before {}", moment(time_ms));
+    }
+    print_subscriptions(&info.subscriptions);
+}
+
+/// Prints a table after an empty line, unless there are none.
+pub(crate) fn print_subscriptions(subscriptions: &[SubscriptionInfo]) {
+    if subscriptions.is_empty() {
+        return;
+    }
+    let rows = subscriptions.iter().map(|it| {
+        vec![
+            it.name.clone(),
+            it.bucket.clone(),
+            moment(it.delivered_before_ms),
+            span(it.lag_ms / 1_000),
+            it.last_gap_ms.map_or("0".to_owned(), |last_ms| {
+                format!("{}, last {}", it.gaps, moment(last_ms))
+            }),
+            it.last_error.clone().unwrap_or_default(),
+        ]
+    });
+    anstream::println!();
+    print_table(
+        &[
+            "SUBSCRIPTION",
+            "BUCKET",
+            "HAS ALL BEFORE",
+            "LAG",
+            "GAPS",
+            "ERROR",
+        ],
+        rows.collect(),
+    );
+}
+
+/// Runs `bucket watch`. Once it has begun, it waits out outages, and fails rather than skip an event.
+pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    let mut page = client
+        .events(&args.name, &args.from)
+        .await
+        .map_err(Failure::failed)?;
+    let mut left = args.count.unwrap_or(u64::MAX);
+    anstream::eprintln!("Watching {}. Stop with Ctrl-C.", printable(&args.name));
+    loop {
+        let prefix = args.prefix.as_deref().unwrap_or_default();
+        for event in page.events.iter().filter(|it| it.key.starts_with(prefix)) {
+            match writeln!(std::io::stdout(), "{}", line(event, args.admin.json)?) {
+                Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
+                written => written.map_err(Failure::failed)?,
+            }
+            left -= 1;
+            if left == 0 {
+                return Ok(());
+            }
+        }
+        let mut is_first_failure = true;
+        page = loop {
+            match client.events(&args.name, &page.cursor).await {
+                Ok(next) => break next,
+                Err(
+                    error @ (AdminError::Unreachable { .. }
+                    | AdminError::Refused { status: 503, .. }),
+                ) => {
+                    if std::mem::take(&mut is_first_failure) {
+                        anstream::eprintln!("{error}; trying again");
+                    }
+                    tokio::time::sleep(RETRY_AFTER).await;
+                }
+                Err(error) => return Err(Failure::failed(error)),
+            }
+        };
+    }
+}
+
+fn line(event: &EventInfo, is_json: bool) -> Result<String, Failure> {
+    if is_json {
+        return serde_json::to_string(event).map_err(Failure::failed);
+    }
+    let version = event
+        .version_id
+        .as_ref()
+        .map(|id| format!(" (version {id})"));
+    let what = format!("{}{}", event.key, version.unwrap_or_default());
+    Ok(format!(
+        "{}  {}  {}  {}",
+        iso8601(event.time_ms),
+        event.name,
+        printable(&what),
+        event.cursor
+    ))
+}

@@ -1,0 +1,162 @@
+//! Finds the outboxes that hold events, and empties them (DESIGN 4.25).
+
+use crate::congestion::round_deadline;
+use crate::list::places_of;
+use crate::view::{ClusterView, Place};
+use crate::{BucketRef, Change, Coordinator, InlineBody, OperationContext, Seen, WriteError};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use ringfort_ring::id::DiskId;
+use ringfort_types::event::EventId;
+use ringfort_types::id::{BucketId, ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::{ChangeMark, DiskFeeds, SurveyFeedsRequest};
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// How long to wait for the remaining nodes once most have answered.
+const STRAGGLER: Duration = Duration::from_millis(500);
+/// How far an event's time may be ahead of the time at which its change was acknowledged.
+const SKEW_MS: u64 = 1_000;
+
+/// What the disks have said about all feeds.
+pub struct FeedSurvey {
+    /// The answers.
+    pub disks: BTreeMap<DiskId, DiskFeeds>,
+    view: Arc<ClusterView>,
+    began_ms: u64,
+}
+
+impl FeedSurvey {
+    /// Every change to the bucket that was acknowledged before this time had been published when the survey ended. `None` if a
+    /// shard had no majority.
+    #[must_use]
+    pub fn published_before_ms(&self, bucket: BucketRef) -> Option<u64> {
+        let places = places_of(bucket, &self.view);
+        let times = places
+            .iter()
+            .map(|(_, place)| self.clear_before_ms(bucket.id, place));
+        Some(times.min()??.min(self.began_ms).saturating_sub(SKEW_MS))
+    }
+
+    /// The buckets in which a majority may hold an event from before this time, and the disks that do.
+    #[must_use]
+    pub fn overdue(&self, before_ms: u64) -> BTreeMap<BucketId, Vec<DiskId>> {
+        let mut found: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (disk, said) in &self.disks {
+            for pending in said.pending.iter().filter(|it| it.oldest_ms < before_ms) {
+                // What only a minority holds is out of date or not chosen. Repair sees to that.
+                let is_minority = pending.partition.is_some_and(|partition| {
+                    let place = self.view.place(partition);
+                    place.and_then(|it| self.clear_before_ms(pending.bucket, &it))
+                        >= Some(before_ms)
+                });
+                if !is_minority {
+                    found.entry(pending.bucket).or_default().push(*disk);
+                }
+            }
+        }
+        found.values_mut().for_each(Vec::dedup);
+        found
+    }
+
+    /// The latest time before which some majority of the partition has no event. A chosen event is in every majority until it
+    /// is published.
+    fn clear_before_ms(&self, bucket: BucketId, place: &Place) -> Option<u64> {
+        let of_disk = |disk| {
+            let said = self
+                .disks
+                .get(&disk)
+                .filter(|it| it.votes_in(place.partition))?;
+            let first = said.pending.partition_point(|it| it.bucket < bucket);
+            let pending = said.pending[first..]
+                .iter()
+                .take_while(|it| it.bucket == bucket);
+            let here = pending.filter(|it| it.partition.is_none_or(|it| it == place.partition));
+            Some(here.map(|it| it.oldest_ms).fold(said.clock_ms, u64::min))
+        };
+        let times = place
+            .rule
+            .members()
+            .into_iter()
+            .filter_map(|it| of_disk(it.disk));
+        times
+            .filter(|time| place.rule.holds(|it| of_disk(it.disk) >= Some(*time)))
+            .max()
+    }
+}
+
+impl Coordinator {
+    /// Asks every node about all feeds. `marks` are those of earlier answers. `None` until the cluster has formed.
+    pub async fn survey_feeds(&self, marks: &BTreeMap<DiskId, ChangeMark>) -> Option<FeedSurvey> {
+        let (view, began_ms) = (self.view()?, self.environment().now_ms());
+        let layout = Arc::clone(&view.layout);
+        let mut of_nodes = vec![Vec::new(); layout.nodes.len()];
+        for disk in &layout.disks {
+            if let Some(own) = of_nodes.get_mut(usize::from(disk.node)) {
+                own.extend(marks.get(&disk.id).map(|mark| (disk.id, *mark)));
+            }
+        }
+        let mut asked = FuturesUnordered::new();
+        for (node, marks) in layout.nodes.iter().zip(of_nodes) {
+            let layout_version = layout.version;
+            asked.push(self.ask_node(
+                node.id,
+                SurveyFeedsRequest {
+                    layout_version,
+                    marks,
+                },
+            ));
+        }
+        let (mut disks, mut answered) = (BTreeMap::new(), 0);
+        let mut deadline = round_deadline();
+        while let Ok(Some(reply)) = timeout_at(deadline, asked.next()).await {
+            let Ok(reply) = reply else { continue };
+            disks.extend(reply.disks.into_iter().map(|it| (it.disk, it)));
+            answered += 1;
+            if answered * 2 > layout.nodes.len() {
+                deadline = deadline.min(Instant::now() + STRAGGLER);
+            }
+        }
+        Some(FeedSurvey {
+            disks,
+            view,
+            began_ms,
+        })
+    }
+
+    /// Removes a key's events up to and including `published` from its outbox.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn clear_outbox(
+        &self,
+        bucket: BucketRef,
+        key: ObjectKey,
+        published: EventId,
+    ) -> Result<(), WriteError> {
+        let decide = |seen: Seen<'_, KeyState>| {
+            let mut state = seen.state.cloned().unwrap_or_default();
+            let mut events = state.outbox();
+            if events.first().is_none_or(|oldest| oldest.id > published) {
+                return Change::Refuse(());
+            }
+            events.retain(|event| event.id > published);
+            state.set_outbox(&events);
+            Change::Write {
+                state,
+                body: InlineBody::Keep,
+                answer: Vec::new(),
+            }
+        };
+        let operation = OperationContext {
+            is_recorded: false,
+            ..self.operation(None)
+        };
+        let row = RowKey::object(bucket.id, key);
+        self.propose(bucket, &row, &operation, decide)
+            .await
+            .map(drop)
+    }
+}

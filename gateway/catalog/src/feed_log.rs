@@ -1,0 +1,310 @@
+//! The log of a bucket's feed: numbered batches of events, and its subscriptions' cursors (DESIGN 4.25).
+//!
+//! They are registers of a hidden bucket, so they spread over partitions and are repaired like any rows. Each era has a log of its
+//! own, because a recovery may leave holes.
+//!
+//! ```text
+//! batch/ERA/NUMBER   written once, and only after the batch before it
+//! trimmed/ERA        the first batch that counts; raised before any is deleted
+//! cursor/NAME        a subscription's progress and lease
+//! ```
+
+use crate::record::{Record, records};
+use crate::registers::{CasOutcome, RegisterValue, Registers};
+use crate::{Catalog, CatalogError};
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_coordinator::BucketRef;
+use ringfort_jobs::{Claimant, Lease};
+use ringfort_ring::id::{Era, Generation};
+use ringfort_types::event::KeyEvent;
+use ringfort_types::id::BucketId;
+use ringfort_types::manifest::Extensions;
+use serde::{Deserialize, Serialize};
+
+const SHARD_COUNT: u16 = 16;
+const CURSORS: &str = "cursor/";
+const MARKS: &str = "trimmed/";
+/// How many batches one step of trimming deletes, and how many at once.
+const TRIMMED_MAX: usize = 500;
+const TRIMMED_AT_ONCE: usize = 4;
+
+/// A batch's place in a feed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct LogPosition {
+    /// The era of its log.
+    pub era: Era,
+    /// Its number there.
+    pub batch: u64,
+}
+
+/// Events that were published together.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Batch {
+    /// Every change that was acknowledged before this time has its event in an earlier batch.
+    pub published_before_ms: u64,
+    /// The events. Those of one key are in order.
+    pub events: Vec<KeyEvent>,
+    /// Fields added by later releases.
+    pub extensions: Extensions,
+}
+
+/// How far a subscription has got.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Progress {
+    /// Tells it from earlier subscriptions of the same name.
+    pub since: Generation,
+    /// The next batch to deliver.
+    pub next: LogPosition,
+    /// The newest era that its consumer has accepted.
+    pub accepted_era: Era,
+    /// Every change that was acknowledged before this time has been delivered, except in gaps.
+    pub delivered_before_ms: u64,
+    /// Who delivers.
+    pub lease: Lease,
+    /// Why the last try failed.
+    pub last_error: Option<String>,
+    /// How many tries in a row have failed.
+    pub failures: u32,
+    /// How often it went on although events may have been missing.
+    pub gaps: u64,
+    /// When it did so last, in milliseconds since 1970.
+    pub last_gap_ms: Option<u64>,
+    /// Fields added by later releases.
+    pub extensions: Extensions,
+}
+
+/// A subscription's register, as it was last read or written.
+pub struct StoredProgress {
+    register: String,
+    found: RegisterValue<Progress>,
+}
+
+impl StoredProgress {
+    /// Its value.
+    #[must_use]
+    pub fn get(&self) -> Option<&Progress> {
+        self.found.record.as_ref()
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct TrimMark {
+    first: u64,
+    /// The batches before this one have been deleted.
+    deleted: u64,
+    lease: Lease,
+    extensions: Extensions,
+}
+
+records!(Batch, Progress, TrimMark);
+
+/// One era of one log. Cheap to clone.
+#[derive(Clone)]
+pub struct FeedLog {
+    registers: Registers,
+    era: Era,
+}
+
+impl Catalog {
+    /// The current log of a bucket, by the bucket's id or the log's.
+    #[must_use]
+    pub fn feed_log(&self, id: BucketId) -> FeedLog {
+        let bucket = BucketRef {
+            id: id.feed_log(),
+            generation: Generation(0),
+            shard_count: SHARD_COUNT,
+            partition: None,
+        };
+        FeedLog {
+            registers: self.registers.in_bucket(bucket),
+            era: self.era(),
+        }
+    }
+}
+
+impl FeedLog {
+    /// Its era.
+    #[must_use]
+    pub fn era(&self) -> Era {
+        self.era
+    }
+
+    /// The same feed's log of another era.
+    #[must_use]
+    pub fn in_era(&self, era: Era) -> Self {
+        Self {
+            era,
+            ..self.clone()
+        }
+    }
+
+    /// The number of the first batch that counts. What was read or written at a lower number proves nothing: a paused publisher
+    /// may have filled the place of a deleted batch.
+    pub async fn first(&self) -> Result<u64, CatalogError> {
+        Ok(self.mark().await?.record.unwrap_or_default().first)
+    }
+
+    /// The place after the last batch, at some time during the call. All batches before `known` must have been written.
+    pub async fn end(&self, known: u64) -> Result<LogPosition, CatalogError> {
+        let mut first = self.first().await?;
+        loop {
+            // All batches before `low` were written, and the one at `high` was not found.
+            let mut low = first.max(known);
+            let (mut high, mut step) = (low, 1_u64);
+            while self.holds(high).await? {
+                (low, high) = (high + 1, high.saturating_add(step));
+                step = step.saturating_mul(2);
+            }
+            while low < high {
+                let middle = low + (high - low) / 2;
+                if self.holds(middle).await? {
+                    low = middle + 1;
+                } else {
+                    high = middle;
+                }
+            }
+            first = self.first().await?;
+            if first <= low {
+                return Ok(LogPosition {
+                    era: self.era,
+                    batch: low,
+                });
+            }
+        }
+    }
+
+    /// The batch with this number. Check [`FeedLog::first`] afterwards.
+    pub async fn read(&self, number: u64) -> Result<Option<Batch>, CatalogError> {
+        Ok(self.registers.read(&self.batch_name(number)).await?.record)
+    }
+
+    /// Writes a batch unless its place is taken, and returns whether it did. Check [`FeedLog::first`] afterwards.
+    pub async fn append(&self, number: u64, batch: &Batch) -> Result<bool, CatalogError> {
+        let (name, empty) = (self.batch_name(number), RegisterValue::empty());
+        Ok(self.registers.swap(&name, &empty, Some(batch)).await? == CasOutcome::Done)
+    }
+
+    /// Deletes a batch that is before [`FeedLog::first`].
+    pub async fn delete(&self, number: u64) -> Result<(), CatalogError> {
+        self.registers.remove(&self.batch_name(number)).await
+    }
+
+    /// Deletes some of the batches that are older than the retention. Returns when there will be more to do, in milliseconds since
+    /// 1970, or `None` if the log is empty.
+    pub async fn trim(
+        &self,
+        retention_ms: u64,
+        claimant: Claimant,
+    ) -> Result<Option<u64>, CatalogError> {
+        let found = self.mark().await?;
+        let mut mark = found.record.clone().unwrap_or_default();
+        if claimant.is_blocked_by(mark.lease) {
+            return Ok(Some(mark.lease.until_ms));
+        }
+        let due = |(number, written_ms): &(u64, u64)| match *number < mark.first {
+            true => 0,
+            false => written_ms.saturating_add(retention_ms),
+        };
+        let first_due_ms = self.list(mark.deleted, 1).await?.first().map(due);
+        if first_due_ms.is_none_or(|due_ms| due_ms > claimant.now_ms) {
+            return Ok(first_due_ms);
+        }
+        let oldest = self.list(mark.deleted, TRIMMED_MAX).await?;
+        let retry = Some(claimant.lease().until_ms);
+        let leased = TrimMark {
+            lease: claimant.lease(),
+            ..mark.clone()
+        };
+        let Some(found) = self
+            .registers
+            .replace(&self.mark_name(), &found, leased)
+            .await?
+        else {
+            return Ok(retry);
+        };
+        // The replicas' clocks have dated the lease, so a gateway whose clock is ahead deletes nothing early.
+        let expired = oldest.iter().take_while(|it| due(it) <= found.written_ms());
+        let expired: Vec<u64> = expired.map(|(number, _)| *number).collect();
+        let Some(end) = expired.last().map(|last| last + 1) else {
+            return Ok(retry);
+        };
+        (mark.first, mark.lease) = (mark.first.max(end), claimant.lease());
+        let Some(found) = self
+            .registers
+            .replace(&self.mark_name(), &found, mark.clone())
+            .await?
+        else {
+            return Ok(retry);
+        };
+        let deletions = stream::iter(expired).map(|number| self.delete(number).boxed());
+        deletions
+            .buffer_unordered(TRIMMED_AT_ONCE)
+            .try_collect::<()>()
+            .await?;
+        (mark.deleted, mark.lease) = (end, Lease::default());
+        self.registers
+            .replace(&self.mark_name(), &found, mark)
+            .await?;
+        Ok(Some(claimant.now_ms))
+    }
+
+    /// Reads a subscription's register.
+    pub async fn progress(&self, name: &str) -> Result<StoredProgress, CatalogError> {
+        let register = format!("{CURSORS}{name}");
+        let found = self.registers.read(&register).await?;
+        Ok(StoredProgress { register, found })
+    }
+
+    /// Replaces it, and returns `false` if somebody else has changed it.
+    pub async fn save_progress(
+        &self,
+        stored: &mut StoredProgress,
+        progress: Progress,
+    ) -> Result<bool, CatalogError> {
+        let written = self
+            .registers
+            .replace(&stored.register, &stored.found, progress)
+            .await?;
+        Ok(written.map(|found| stored.found = found).is_some())
+    }
+
+    pub(super) async fn remove_bookkeeping(&self) -> Result<(), CatalogError> {
+        for prefix in [CURSORS, MARKS] {
+            for name in self.registers.all_names(prefix).await? {
+                self.registers.remove(&name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn holds(&self, number: u64) -> Result<bool, CatalogError> {
+        self.registers.exists(&self.batch_name(number)).await
+    }
+
+    async fn mark(&self) -> Result<RegisterValue<TrimMark>, CatalogError> {
+        self.registers.read(&self.mark_name()).await
+    }
+
+    /// The first batches from a number on, and when they were written.
+    async fn list(&self, from: u64, limit: usize) -> Result<Vec<(u64, u64)>, CatalogError> {
+        let (prefix, from) = (self.batch_prefix(), self.batch_name(from));
+        let dated = self.registers.dated_names(&prefix, from, limit).await?;
+        let numbered = dated.into_iter().filter_map(|(name, written_ms)| {
+            Some((name.strip_prefix(&prefix)?.parse().ok()?, written_ms))
+        });
+        Ok(numbered.collect())
+    }
+
+    fn batch_prefix(&self) -> String {
+        format!("batch/{}/", self.era.0)
+    }
+
+    fn batch_name(&self, number: u64) -> String {
+        format!("{}{number:020}", self.batch_prefix())
+    }
+
+    fn mark_name(&self) -> String {
+        format!("{MARKS}{}", self.era.0)
+    }
+}

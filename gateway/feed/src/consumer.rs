@@ -1,0 +1,44 @@
+//! What a consumer of the feed implements.
+
+use crate::Gap;
+use futures_util::future::BoxFuture;
+use ringfort_catalog::Bucket;
+use ringfort_types::event::KeyEvent;
+use std::sync::Arc;
+
+/// Takes the events of all subscriptions of one kind.
+///
+/// A bucket's settings name its subscriptions, as `KIND/REST`. Each has its own durable cursor and runs in its own task, usually on
+/// one gateway at a time. Delivery is at least once, and first deliveries are in order per key.
+pub trait Consumer: Send + Sync + 'static {
+    /// What the names of its subscriptions begin with, before the slash.
+    fn kind(&self) -> &'static str;
+
+    /// Handles events. After `Ok` the cursor moves past them. After an error, which is a sentence for the operator, the same
+    /// events come again later. The call may take long; it is dropped if the subscription ends or another gateway takes over.
+    fn deliver<'a>(&'a self, delivery: Delivery<'a>) -> BoxFuture<'a, Result<(), String>>;
+
+    /// Called when events may be missing. After `Ok` the subscription goes on with the oldest event that is left, and its status
+    /// records the gap. After an error it stays where it is, and this is called again later.
+    fn accept_gap<'a>(
+        &'a self,
+        _bucket: &'a Arc<Bucket>,
+        _name: &'a str,
+        _gap: Gap,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async { Ok(()) })
+    }
+}
+
+/// Events for one subscription.
+#[derive(Clone, Copy)]
+pub struct Delivery<'a> {
+    /// The bucket, with settings that are at least as new as every event's.
+    pub bucket: &'a Arc<Bucket>,
+    /// Whether it has been removed. `bucket` then has its last settings, and its objects cannot be read.
+    pub is_removed: bool,
+    /// The subscription's whole name.
+    pub name: &'a str,
+    /// 1 to about 1,000 events, in the order of the log.
+    pub events: &'a [KeyEvent],
+}

@@ -1,0 +1,279 @@
+//! The job that every gateway runs for all feeds.
+//!
+//! It asks each node one question a second: which buckets have events in outboxes, and which logs have changed? It reads a bucket
+//! only if the answer names it, or if a disk has restarted and cannot tell.
+
+use crate::publisher::Publisher;
+use crate::{Feeds, SubscriptionKey, metrics};
+use futures_util::FutureExt as _;
+use ringfort_catalog::CatalogError;
+use ringfort_coordinator::FeedSurvey;
+use ringfort_jobs::report;
+use ringfort_ring::id::{DiskId, Era};
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::id::BucketId;
+use ringfort_wire::link::Pulse;
+use ringfort_wire::message::ChangeMark;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::task::JoinSet;
+use tokio::time::Instant;
+
+const SURVEY_EVERY: Duration = Duration::from_secs(1);
+/// The same while the cluster has no feed.
+const SURVEY_IDLE_EVERY: Duration = Duration::from_secs(5);
+/// How long an event is left to the gateway that wrote it. Each sweep waits up to twice as long, so that gateways rarely meet.
+const GRACE_MS: u64 = 2_000;
+/// When a step of upkeep that has failed is tried again.
+const RETRY_MS: u64 = 10_000;
+/// How long a publisher's memory is kept after its last use.
+const PUBLISHER_KEPT: Duration = Duration::from_secs(60);
+/// How many feeds are swept, visited and kept up at once.
+const SWEEPS_MAX: usize = 16;
+const VISITS_MAX: usize = 8;
+const UPKEEPS_MAX: usize = 2;
+
+/// The result of one of the job's tasks.
+enum Done {
+    Surveyed(Option<FeedSurvey>),
+    Listed(Result<Vec<BucketId>, CatalogError>),
+    Swept(BucketId, Result<(), CatalogError>),
+    /// A log's subscriptions.
+    Visited(BucketId, Result<Vec<String>, CatalogError>),
+    KeptUp(BucketId, Result<Option<u64>, CatalogError>),
+    Served(SubscriptionKey),
+}
+
+/// Work of one kind. An item that is asked for while it runs will run again.
+struct Queue<K> {
+    waiting: BTreeSet<K>,
+    running: BTreeSet<K>,
+}
+
+impl<K> Default for Queue<K> {
+    fn default() -> Self {
+        Self {
+            waiting: BTreeSet::new(),
+            running: BTreeSet::new(),
+        }
+    }
+}
+
+impl<K: Ord + Clone> Queue<K> {
+    /// The items to start now.
+    fn start(&mut self, running_max: usize) -> Vec<K> {
+        let room = running_max.saturating_sub(self.running.len());
+        let ready = self.waiting.iter().filter(|it| !self.running.contains(it));
+        let ready: Vec<K> = ready.take(room).cloned().collect();
+        for item in &ready {
+            self.waiting.remove(item);
+            self.running.insert(item.clone());
+        }
+        ready
+    }
+}
+
+#[derive(Default)]
+struct Job {
+    tasks: JoinSet<Done>,
+    marks: BTreeMap<DiskId, ChangeMark>,
+    era: Option<Era>,
+    is_surveying: bool,
+    /// Whether changes to logs may have been missed.
+    needs_listing: bool,
+    is_listing: bool,
+    has_feeds: bool,
+    sweeping: BTreeSet<BucketId>,
+    visits: Queue<BucketId>,
+    /// Logs whose visit has failed.
+    unvisited: BTreeSet<BucketId>,
+    upkeep: Queue<BucketId>,
+    /// When each log that is not empty needs upkeep, in milliseconds since 1970.
+    due_ms: BTreeMap<BucketId, u64>,
+    subscriptions: Queue<SubscriptionKey>,
+    lags: metrics::Lags,
+}
+
+impl Feeds {
+    /// Publishes what crashes have left in outboxes, runs the consumers, and trims the logs. Never returns.
+    pub async fn run(self) {
+        let (mut job, pulse) = (Job::default(), Pulse::new(self.now_ms()));
+        let mut next_survey = Instant::now();
+        self.shared.behind.lock().clear();
+        self.shared.has_job.store(true, Ordering::Relaxed);
+        loop {
+            tokio::select! {
+                biased;
+                () = tokio::time::sleep_until(next_survey) => {
+                    job.tick(&self);
+                    let every = if job.has_feeds { SURVEY_EVERY } else { SURVEY_IDLE_EVERY };
+                    next_survey = pulse.after(Instant::now(), every);
+                }
+                Some(joined) = job.tasks.join_next() => match joined {
+                    Ok(done) => job.finish(&self, done),
+                    Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
+                    // The process is ending.
+                    Err(_) => return,
+                },
+                () = self.shared.has_requests.notified() => {
+                    let requests = std::mem::take(&mut *self.shared.requests.lock());
+                    job.subscriptions.waiting.extend(requests.subscriptions);
+                    job.upkeep.waiting.extend(requests.upkeep);
+                    job.has_feeds = true;
+                }
+            }
+            if job.has_feeds {
+                next_survey = next_survey.min(Instant::now() + SURVEY_EVERY);
+            }
+            job.start_tasks(&self);
+        }
+    }
+}
+
+impl Job {
+    fn tick(&mut self, feeds: &Feeds) {
+        let is_used =
+            |it: &Arc<Publisher>| Arc::strong_count(it) > 1 || it.unused_for() < PUBLISHER_KEPT;
+        feeds.publishers.lock().retain(|_, it| is_used(it));
+        let now_ms = feeds.now_ms();
+        let due = self.due_ms.extract_if(.., |_, due_ms| *due_ms <= now_ms);
+        self.upkeep.waiting.extend(due.map(|(log, _)| log));
+        self.visits.waiting.append(&mut self.unvisited);
+        self.lags.update(&feeds.behind());
+        if !feeds.catalog().supports(ExtensionTag::OUTBOX) {
+            return report::pass_finished();
+        }
+        if !std::mem::replace(&mut self.is_surveying, true) {
+            let (coordinator, marks) = (
+                Arc::clone(feeds.catalog().coordinator()),
+                self.marks.clone(),
+            );
+            self.tasks
+                .spawn(async move { Done::Surveyed(coordinator.survey_feeds(&marks).await) });
+        }
+    }
+
+    fn finish(&mut self, feeds: &Feeds, done: Done) {
+        match done {
+            Done::Surveyed(survey) => {
+                self.is_surveying = false;
+                if let Some(survey) = survey {
+                    self.follow_survey(feeds, survey);
+                }
+                report::pass_finished();
+            }
+            Done::Listed(logs) => {
+                self.is_listing = false;
+                self.needs_listing |= logs.is_err();
+                let logs = reported("list the feeds", logs).unwrap_or_default();
+                self.has_feeds |= !logs.is_empty();
+                self.visits.waiting.extend(logs);
+            }
+            Done::Swept(bucket, result) => {
+                self.sweeping.remove(&bucket);
+                reported("publish events", result);
+            }
+            Done::Visited(log, names) => {
+                self.visits.running.remove(&log);
+                let Some(names) = reported("read a feed", names) else {
+                    self.unvisited.insert(log);
+                    return;
+                };
+                self.subscriptions
+                    .waiting
+                    .extend(names.into_iter().map(|name| (log, name)));
+                if !self.due_ms.contains_key(&log) {
+                    self.upkeep.waiting.insert(log);
+                }
+            }
+            Done::KeptUp(log, due_ms) => {
+                self.upkeep.running.remove(&log);
+                self.due_ms.remove(&log);
+                let due_ms =
+                    reported("trim a log", due_ms).unwrap_or(Some(feeds.now_ms() + RETRY_MS));
+                self.due_ms.extend(due_ms.map(|due_ms| (log, due_ms)));
+            }
+            Done::Served(key) => {
+                self.subscriptions.running.remove(&key);
+            }
+        }
+    }
+
+    fn follow_survey(&mut self, feeds: &Feeds, survey: FeedSurvey) {
+        let coordinator = feeds.catalog().coordinator();
+        let era = coordinator.layout().map(|layout| layout.era);
+        self.needs_listing |= std::mem::replace(&mut self.era, era) != era;
+        for (disk, said) in &survey.disks {
+            self.marks.insert(*disk, said.mark);
+            self.needs_listing |= said.changed_logs.is_none();
+            self.visits
+                .waiting
+                .extend(said.changed_logs.iter().flatten());
+            self.has_feeds |= !said.pending.is_empty() || said.mark.count > 0;
+        }
+        if self.needs_listing && !self.is_listing {
+            (self.needs_listing, self.is_listing) = (false, true);
+            let catalog = feeds.catalog().clone();
+            self.tasks
+                .spawn(async move { Done::Listed(catalog.feed_logs().await) });
+        }
+        if self.has_feeds {
+            self.start_sweeps(feeds, &survey);
+        }
+        *feeds.shared.survey.lock() = Some((Instant::now(), Arc::new(survey)));
+    }
+
+    fn start_sweeps(&mut self, feeds: &Feeds, survey: &FeedSurvey) {
+        // Events are dated by the nodes' clocks, and this gateway's may be wrong.
+        let mut clocks: Vec<u64> = survey.disks.values().map(|it| it.clock_ms).collect();
+        clocks.sort_unstable();
+        let now_ms = clocks.get(clocks.len() / 2).copied().unwrap_or(0);
+        let environment = feeds.catalog().coordinator().environment();
+        let before_ms = now_ms.saturating_sub(GRACE_MS + environment.random_below(GRACE_MS));
+        let mut overdue: Vec<_> = survey.overdue(before_ms).into_iter().collect();
+        // Buckets that keep failing must not always come first.
+        let first = environment.random_below(overdue.len().max(1) as u64);
+        overdue.rotate_left(usize::try_from(first).unwrap_or(0));
+        for (bucket, disks) in overdue {
+            if self.sweeping.len() < SWEEPS_MAX && self.sweeping.insert(bucket) {
+                let feeds = feeds.clone();
+                self.tasks.spawn(async move {
+                    Done::Swept(bucket, feeds.sweep(bucket, &disks, before_ms).boxed().await)
+                });
+            }
+        }
+    }
+
+    fn start_tasks(&mut self, feeds: &Feeds) {
+        for log in self.visits.start(VISITS_MAX) {
+            let catalog = feeds.catalog().clone();
+            self.tasks.spawn(async move {
+                let names = catalog.feed_owner(log).await.map(|owner| {
+                    let subscriptions = owner.iter().flat_map(|it| &it.bucket.feed.subscriptions);
+                    subscriptions.map(|it| it.name.clone()).collect()
+                });
+                Done::Visited(log, names)
+            });
+        }
+        for log in self.upkeep.start(UPKEEPS_MAX) {
+            let feeds = feeds.clone();
+            self.tasks
+                .spawn(async move { Done::KeptUp(log, feeds.keep_up(log).boxed().await) });
+        }
+        for key in self.subscriptions.start(usize::MAX) {
+            let feeds = feeds.clone();
+            self.tasks.spawn(async move {
+                feeds.serve(&key).await;
+                Done::Served(key)
+            });
+        }
+    }
+}
+
+fn reported<T>(what: &str, result: Result<T, CatalogError>) -> Option<T> {
+    result
+        .inspect_err(|error| report::error(format_args!("cannot {what}: {error}")))
+        .ok()
+}

@@ -1,0 +1,134 @@
+//! The change feed (DESIGN 4.25): every acknowledged change has its event, none is invented, and order per key holds.
+//!
+//! A [`Recorder`] adds events to the outbox in the key's value, in the proposal of the change itself. The same gateway then
+//! appends them to the bucket's log and clears them. [`Feeds::run`] publishes whatever a crash has left, delivers the log to each
+//! [`Consumer`], and trims it. A [`Watch`] follows it for a client.
+
+mod consumer;
+mod job;
+mod json;
+pub mod metrics;
+mod publisher;
+mod reader;
+mod recent;
+mod recorder;
+mod status;
+mod subscription;
+mod upkeep;
+mod watch;
+
+pub use consumer::{Consumer, Delivery};
+pub use json::s3_record;
+pub use reader::Gap;
+pub use recorder::{OUTBOX_MAX, OutboxFull, Recorder};
+pub use status::{FeedStatus, SubscriptionStatus};
+pub use watch::{Cursor, Start, Watch, WatchError};
+
+use parking_lot::Mutex;
+use publisher::Publisher;
+use ringfort_catalog::{Bucket, Catalog};
+use ringfort_coordinator::FeedSurvey;
+use ringfort_jobs::Claimant;
+use ringfort_types::id::BucketId;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use tokio::sync::Notify;
+use tokio::time::Instant;
+
+/// How long a lease on a subscription, or on trimming a log, lasts.
+const LEASE_MS: u64 = 6_000;
+
+/// A log's id and a subscription's name.
+type SubscriptionKey = (BucketId, String);
+
+/// The feeds of all buckets, as one gateway serves them. Cheap to clone.
+#[derive(Clone)]
+pub struct Feeds {
+    shared: Arc<Shared>,
+    /// By the id of their log.
+    publishers: Arc<Mutex<BTreeMap<BucketId, Arc<Publisher>>>>,
+}
+
+struct Shared {
+    catalog: Catalog,
+    /// Identifies this process in leases.
+    holder: [u8; 16],
+    consumers: Mutex<Vec<Arc<dyn Consumer>>>,
+    /// The last survey, and when it ended.
+    survey: Mutex<Option<(Instant, Arc<FeedSurvey>)>>,
+    requests: Mutex<Requests>,
+    has_requests: Notify,
+    /// Whether this process runs the job.
+    has_job: AtomicBool,
+    /// The subscriptions that were behind when they were last looked at.
+    behind: Mutex<BTreeMap<SubscriptionKey, SubscriptionStatus>>,
+}
+
+/// What the job is asked to do before its next survey.
+#[derive(Default)]
+struct Requests {
+    /// These have new events.
+    subscriptions: BTreeSet<SubscriptionKey>,
+    /// These logs have new settings.
+    upkeep: BTreeSet<BucketId>,
+}
+
+impl Feeds {
+    /// The feeds of this catalog's buckets.
+    #[must_use]
+    pub fn new(catalog: Catalog) -> Self {
+        Self {
+            shared: Arc::new(Shared {
+                holder: catalog.coordinator().environment().random_id(),
+                catalog,
+                consumers: Mutex::default(),
+                survey: Mutex::default(),
+                requests: Mutex::default(),
+                has_requests: Notify::new(),
+                has_job: AtomicBool::new(false),
+                behind: Mutex::default(),
+            }),
+            publishers: Arc::default(),
+        }
+    }
+
+    /// Lets [`Feeds::run`] serve the subscriptions of this consumer's kind.
+    pub fn register(&self, consumer: Arc<dyn Consumer>) {
+        self.shared.consumers.lock().push(consumer);
+    }
+
+    /// Applies a new retention soon. Otherwise that may take an hour.
+    pub fn note_settings(&self, bucket: &Bucket) {
+        let log = bucket.reference.id.feed_log();
+        self.shared.requests.lock().upkeep.insert(log);
+        self.shared.has_requests.notify_one();
+    }
+
+    fn publisher(&self, bucket: &Bucket) -> Arc<Publisher> {
+        let publisher = Arc::clone(
+            self.publishers
+                .lock()
+                .entry(bucket.reference.id.feed_log())
+                .or_insert_with(|| Publisher::new(Arc::clone(&self.shared), bucket)),
+        );
+        publisher.follow(bucket);
+        publisher
+    }
+
+    fn catalog(&self) -> &Catalog {
+        &self.shared.catalog
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.catalog().coordinator().environment().now_ms()
+    }
+
+    fn claimant(&self) -> Claimant {
+        Claimant {
+            holder: self.shared.holder,
+            now_ms: self.now_ms(),
+            lease_ms: LEASE_MS,
+        }
+    }
+}

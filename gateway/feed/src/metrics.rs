@@ -1,0 +1,70 @@
+//! The feed's metrics. Those of subscriptions are labelled by name, and cover all buckets.
+
+use crate::SubscriptionStatus;
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const PUBLISHED: &str = "ringfort_feed_published_events_total";
+const DELIVERED: &str = "ringfort_feed_delivered_events_total";
+const FAILED: &str = "ringfort_feed_failed_deliveries_total";
+const GAPS: &str = "ringfort_feed_gaps_total";
+const LAG: &str = "ringfort_feed_lag_seconds";
+
+/// Describes them to the recorder.
+pub fn describe() {
+    describe_counter!(PUBLISHED, "Events that this gateway has appended to logs.");
+    describe_counter!(
+        DELIVERED,
+        "Events that consumers have taken, or skipped by their filters. Labels: `subscription`."
+    );
+    describe_counter!(
+        FAILED,
+        "Deliveries that have failed and will be repeated. Labels: `subscription`."
+    );
+    describe_counter!(
+        GAPS,
+        "How often a consumer went on although events may have been missing. Labels: `subscription`."
+    );
+    describe_gauge!(
+        LAG,
+        "The lag of the bucket that is furthest behind. Every gateway reports it. Labels: `subscription`."
+    );
+    counter!(PUBLISHED).increment(0);
+}
+
+pub(crate) fn published(events: usize) {
+    counter!(PUBLISHED).increment(events as u64);
+}
+
+pub(crate) fn delivered(name: &str, events: usize) {
+    // An alert sees an increase only from an earlier sample.
+    counter!(GAPS, "subscription" => name.to_owned()).increment(0);
+    counter!(DELIVERED, "subscription" => name.to_owned()).increment(events as u64);
+}
+
+pub(crate) fn failed(name: &str) {
+    counter!(FAILED, "subscription" => name.to_owned()).increment(1);
+}
+
+pub(crate) fn gap(name: &str) {
+    counter!(GAPS, "subscription" => name.to_owned()).increment(1);
+}
+
+/// The gauges that are not zero, in milliseconds.
+#[derive(Default)]
+pub(crate) struct Lags(BTreeMap<String, u64>);
+
+impl Lags {
+    pub(crate) fn update(&mut self, behind: &[SubscriptionStatus]) {
+        self.0.values_mut().for_each(|lag_ms| *lag_ms = 0);
+        for status in behind {
+            let lag_ms = self.0.entry(status.name.clone()).or_default();
+            *lag_ms = status.lag_ms.max(*lag_ms);
+        }
+        for (name, lag_ms) in &self.0 {
+            gauge!(LAG, "subscription" => name.clone()).set(Duration::from_millis(*lag_ms));
+        }
+        self.0.retain(|_, lag_ms| *lag_ms > 0);
+    }
+}

@@ -1,0 +1,48 @@
+//! Reads a log forwards. What is missing is an error, never a silent gap.
+
+use ringfort_catalog::{Batch, CatalogError, FeedLog};
+use std::time::Duration;
+
+/// How often a reader that has reached the end looks for batches from other gateways.
+pub(crate) const POLL_EVERY: Duration = Duration::from_millis(100);
+/// One read takes no more batches once it has this many events, or batches.
+const EVENTS_MAX: usize = 1_000;
+const BATCHES_MAX: usize = 64;
+
+/// Why events may be missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Gap {
+    /// They were older than the feed's retention.
+    #[error(
+        "events were deleted before they were read, because they were older than the feed's retention"
+    )]
+    Expired,
+    /// `unsafe-recover` has begun a new era, so changes and their events may be lost.
+    #[error("the cluster was recovered, so changes and their events may be lost")]
+    Recovered,
+}
+
+/// What a log holds from some batch on.
+pub(crate) enum Found {
+    /// The next batches; none at the end of the log.
+    Batches(Vec<Batch>),
+    /// The log now begins at this later batch.
+    Trimmed(u64),
+}
+
+pub(crate) async fn read_from(log: &FeedLog, from: u64) -> Result<Found, CatalogError> {
+    let (mut batches, mut events) = (Vec::new(), 0);
+    while events < EVENTS_MAX
+        && batches.len() < BATCHES_MAX
+        && let Some(batch) = log.read(from + batches.len() as u64).await?
+    {
+        events += batch.events.len();
+        batches.push(batch);
+    }
+    let first = log.first().await?;
+    Ok(if from < first {
+        Found::Trimmed(first)
+    } else {
+        Found::Batches(batches)
+    })
+}

@@ -1,0 +1,99 @@
+//! Connects commits to the change feed.
+
+use crate::ObjectHandle;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{BodySwap, Change, Seen, SwapOutcome, VersionEdit, WriteError};
+use ringfort_feed::{OutboxFull, Recorder};
+use ringfort_types::manifest::{KeyState, PartState};
+use std::sync::atomic::{AtomicBool, Ordering};
+
+/// A register's value, which may have an outbox.
+pub trait EventHolder: Sized {
+    /// Adds the events of a write to the new value.
+    ///
+    /// # Errors
+    /// If the outbox is full.
+    fn record(
+        &mut self,
+        _recorder: &Recorder<'_>,
+        _seen: &Seen<'_, Self>,
+    ) -> Result<(), OutboxFull> {
+        Ok(())
+    }
+
+    /// Publishes the events of a value that is chosen.
+    fn publish(&self, _recorder: &Recorder<'_>) {}
+}
+
+impl EventHolder for PartState {}
+
+impl EventHolder for KeyState {
+    fn record(&mut self, recorder: &Recorder<'_>, seen: &Seen<'_, Self>) -> Result<(), OutboxFull> {
+        recorder.record_write(seen, self)
+    }
+
+    fn publish(&self, recorder: &Recorder<'_>) {
+        recorder.publish(Some(self));
+    }
+}
+
+/// Adds the events of a change, if it writes a value.
+pub(crate) fn record<S: EventHolder, R>(
+    recorder: &Recorder<'_>,
+    seen: &Seen<'_, S>,
+    change: &mut Change<S, R>,
+) -> Result<(), OutboxFull> {
+    match change {
+        Change::Write { state, .. } => state.record(recorder, seen),
+        Change::WriteBehind { then, .. } => record(recorder, seen, then),
+        Change::Refuse(_) | Change::ReadRows(_) => Ok(()),
+    }
+}
+
+impl<'a> ObjectHandle<'a> {
+    /// `None` if the bucket has no feed.
+    pub(crate) fn recorder(&self) -> Option<Box<Recorder<'a>>> {
+        let actor = || (self.actor.operation(), self.actor.event_source());
+        self.objects.feeds().recorder(self.bucket, self.key, actor)
+    }
+
+    /// Swaps the storage half of a version. Only a transition to another class has an event.
+    pub(crate) async fn commit_swap(
+        &self,
+        bucket: &Bucket,
+        swap: &BodySwap<'_>,
+    ) -> Result<SwapOutcome, WriteError> {
+        let (object, row) = (self.in_bucket(Some(bucket)), self.row());
+        let recorder = object.recorder().filter(|_| swap.class_change.is_some());
+        let is_full = AtomicBool::new(false);
+        let record = |edit: &mut VersionEdit<'_>| {
+            let recorded = recorder.as_ref().map_or(Ok(()), |it| it.record_edit(edit));
+            is_full.store(recorded.is_err(), Ordering::Relaxed);
+            if recorded.is_err() {
+                edit.cancel();
+            }
+        };
+        let outcome = self
+            .coordinator()
+            .swap_body_and(bucket.reference, &row, swap, &record)
+            .await?;
+        if let Some(recorder) = &recorder {
+            recorder.publish(None);
+        }
+        // The next pass of the lifecycle rules tries again.
+        Ok(if is_full.into_inner() {
+            SwapOutcome::Outdated
+        } else {
+            outcome
+        })
+    }
+}
+
+/// Publishes a full outbox, so that the write can be tried again.
+pub(crate) async fn make_room(recorder: Option<&Recorder<'_>>) -> Result<(), OperationError> {
+    match recorder {
+        Some(recorder) => Ok(Box::pin(recorder.make_room()).await?),
+        None => Ok(()),
+    }
+}

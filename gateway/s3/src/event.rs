@@ -1,0 +1,155 @@
+//! S3's names for events, and the patterns that select them
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/notification-how-to-event-types-and-destinations.html>).
+
+use ringfort_types::event::{Cause, Event, EventKind};
+use serde::{Deserialize, Serialize};
+
+/// The names that [`event_name`] returns.
+const SENT: [&str; 14] = [
+    "s3:ObjectCreated:Put",
+    "s3:ObjectCreated:Post",
+    "s3:ObjectCreated:Copy",
+    "s3:ObjectCreated:CompleteMultipartUpload",
+    "s3:ObjectRemoved:Delete",
+    "s3:ObjectRemoved:DeleteMarkerCreated",
+    "s3:LifecycleExpiration:Delete",
+    "s3:LifecycleExpiration:DeleteMarkerCreated",
+    "s3:LifecycleTransition",
+    "s3:ObjectTagging:Put",
+    "s3:ObjectTagging:Delete",
+    "s3:ObjectRetention:Put",
+    "s3:ObjectLegalHold:Put",
+    "s3:ObjectAcl:Put",
+];
+
+/// Names that S3 or MinIO knows, and that no event here has.
+const NEVER_SENT: [&str; 26] = [
+    "s3:ReducedRedundancyLostObject",
+    "s3:IntelligentTiering",
+    "s3:ObjectRestore:Post",
+    "s3:ObjectRestore:Completed",
+    "s3:ObjectRestore:Delete",
+    "s3:Replication:OperationFailedReplication",
+    "s3:Replication:OperationMissedThreshold",
+    "s3:Replication:OperationReplicatedAfterThreshold",
+    "s3:Replication:OperationNotTracked",
+    "s3:Replication:OperationCompletedReplication",
+    "s3:ObjectAccessed:Get",
+    "s3:ObjectAccessed:Head",
+    "s3:ObjectAccessed:GetRetention",
+    "s3:ObjectAccessed:GetLegalHold",
+    "s3:ObjectAccessed:Attributes",
+    "s3:ObjectCreated:PutTagging",
+    "s3:ObjectCreated:DeleteTagging",
+    "s3:ObjectCreated:PutRetention",
+    "s3:ObjectCreated:PutLegalHold",
+    "s3:ObjectRemoved:NoOP",
+    "s3:ObjectTransition:Failed",
+    "s3:ObjectTransition:Complete",
+    "s3:Scanner:ManyVersions",
+    "s3:Scanner:BigPrefix",
+    "s3:BucketCreated:*",
+    "s3:BucketRemoved:*",
+];
+
+/// S3's name for an event, such as `s3:ObjectCreated:Put`.
+#[must_use]
+pub fn event_name(event: &Event) -> &'static str {
+    name_of(event.kind, event.source.cause)
+}
+
+fn name_of(kind: EventKind, cause: Cause) -> &'static str {
+    match (kind, cause) {
+        (EventKind::Put, _) => "s3:ObjectCreated:Put",
+        (EventKind::Post, _) => "s3:ObjectCreated:Post",
+        (EventKind::Copy, _) => "s3:ObjectCreated:Copy",
+        (EventKind::CompleteMultipartUpload, _) => "s3:ObjectCreated:CompleteMultipartUpload",
+        (EventKind::Delete, Cause::Lifecycle) => "s3:LifecycleExpiration:Delete",
+        (EventKind::Delete, _) => "s3:ObjectRemoved:Delete",
+        (EventKind::DeleteMarkerCreated, Cause::Lifecycle) => {
+            "s3:LifecycleExpiration:DeleteMarkerCreated"
+        }
+        (EventKind::DeleteMarkerCreated, _) => "s3:ObjectRemoved:DeleteMarkerCreated",
+        (EventKind::TaggingPut, _) => "s3:ObjectTagging:Put",
+        (EventKind::TaggingDelete, _) => "s3:ObjectTagging:Delete",
+        (EventKind::RetentionPut, _) => "s3:ObjectRetention:Put",
+        (EventKind::LegalHoldPut, _) => "s3:ObjectLegalHold:Put",
+        (EventKind::AclPut, _) => "s3:ObjectAcl:Put",
+        (EventKind::Transition, _) => "s3:LifecycleTransition",
+    }
+}
+
+/// An event's name, or a family of names such as `s3:ObjectCreated:*`. Stored as its text.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct EventPattern(String);
+
+impl EventPattern {
+    /// `None` unless S3 or MinIO knows the name or the family.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let pattern = Self(text.to_owned());
+        let mut names = SENT.iter().chain(&NEVER_SENT);
+        (text != "s3:*" && names.any(|name| pattern.matches(name))).then_some(pattern)
+    }
+
+    /// The text that was parsed.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
+    }
+
+    /// Whether it selects events with this name.
+    #[must_use]
+    pub fn matches(&self, name: &str) -> bool {
+        match self.0.strip_suffix('*') {
+            Some(family) => family.ends_with(':') && name.starts_with(family),
+            None => self.0 == name,
+        }
+    }
+
+    /// Whether it selects any event that Ringfort sends. Reads and restores, for example, have none.
+    #[must_use]
+    pub fn is_ever_sent(&self) -> bool {
+        self.overlaps(self)
+    }
+
+    /// Whether Ringfort sends an event that both select.
+    #[must_use]
+    pub fn overlaps(&self, other: &Self) -> bool {
+        SENT.iter()
+            .any(|name| self.matches(name) && other.matches(name))
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_family_selects_its_own_names_only() {
+        let removed = EventPattern::parse("s3:ObjectRemoved:*").unwrap();
+        assert!(removed.matches(name_of(EventKind::Delete, Cause::Client)));
+        assert!(removed.matches(name_of(EventKind::DeleteMarkerCreated, Cause::Replication)));
+        assert!(!removed.matches(name_of(EventKind::Delete, Cause::Lifecycle)));
+        assert!(removed.overlaps(&EventPattern::parse("s3:ObjectRemoved:Delete").unwrap()));
+        assert!(!removed.overlaps(&EventPattern::parse("s3:ObjectCreated:*").unwrap()));
+    }
+
+    #[test]
+    fn unknown_names_are_refused_and_unsent_ones_are_marked() {
+        for wrong in [
+            "",
+            "*",
+            "s3:*",
+            "s3:Object*",
+            "s3:ObjectCreated:P*",
+            "ObjectCreated:Put",
+        ] {
+            assert_eq!(EventPattern::parse(wrong), None, "{wrong}");
+        }
+        let is_sent = |text| EventPattern::parse(text).unwrap().is_ever_sent();
+        assert!(is_sent("s3:LifecycleTransition"));
+        assert!(!is_sent("s3:ObjectAccessed:*"));
+    }
+}

@@ -1,0 +1,126 @@
+//! MinIO's ListenBucketNotification: a line of JSON for each event, for as long as the client listens and is allowed to.
+
+use super::RequestContext;
+use super::admission::authorized_bucket;
+use crate::exchange::{Response, ResponseBody};
+use crate::rate_limits::Throttle;
+use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
+use ringfort_access::sts;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_feed::{Start, Watch, WatchError, s3_record};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::event::event_name;
+use ringfort_s3::listen::Listen;
+use ringfort_s3::sigv4::session_token;
+use ringfort_types::event::KeyEvent;
+use ringfort_types::form::ExtensionTag;
+use serde_json::json;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// What clients skip.
+const PING: &str = "{\"Records\":null}\n";
+/// How soon a listener notices that the gateway is stopping.
+const WAIT: Duration = Duration::from_millis(500);
+
+pub(super) async fn listen(
+    request: RequestContext,
+    pace: &mut Throttle,
+) -> Result<Response, OperationError> {
+    let (gateway, bucket) = (&request.gateway, authorized_bucket(&request, pace).await?);
+    let wanted = Listen::parse(&request.routed.query)?;
+    if !gateway.catalog().supports(ExtensionTag::BUCKET_FEED) {
+        let why = "Events need feature level 3: ringfort layout apply --level 3";
+        return Err(S3Error::with_message(ErrorCode::NotImplemented, why).into());
+    }
+    // Each listener counts as a request in progress, and they must leave room for others.
+    if gateway.requests.available_permits() < gateway.config().requests_max / 2 {
+        return Err(ErrorCode::SlowDown.into());
+    }
+    let watch = match gateway
+        .objects()
+        .feeds()
+        .watch(&bucket.name, Start::Now)
+        .await
+    {
+        Ok(watch) if watch.bucket().reference.id == bucket.reference.id => watch,
+        Err(WatchError::Catalog(error)) => return Err(error.into()),
+        Ok(_) | Err(_) => return Err(OperationError::BucketChanged),
+    };
+    let listener = Listener {
+        request,
+        wanted,
+        watch,
+    };
+    let lines = stream::unfold(listener, |mut listener| {
+        async move { Some((listener.next_lines().await?, listener)) }.boxed()
+    });
+    let lines = stream::iter([Bytes::from_static(PING.as_bytes())]).chain(lines);
+    let mut response = Response::new(ResponseBody::Endless(lines.boxed()));
+    let headers = response.headers_mut();
+    headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
+    headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-cache"));
+    // Otherwise nginx holds the lines back.
+    headers.insert("x-accel-buffering", HeaderValue::from_static("no"));
+    Ok(response)
+}
+
+struct Listener {
+    request: RequestContext,
+    wanted: Listen,
+    watch: Watch,
+}
+
+impl Listener {
+    /// `None` ends the answer, rather than go on after a gap.
+    async fn next_lines(&mut self) -> Option<Bytes> {
+        let ping_at = Instant::now() + self.wanted.ping;
+        let mut lines = String::new();
+        while lines.is_empty() {
+            if self.request.gateway.is_draining() {
+                return None;
+            }
+            match self.watch.next(WAIT).boxed().await {
+                Ok(events) => {
+                    let selected = events.iter().filter(|(it, _)| self.wanted.selects(it));
+                    lines.extend(selected.map(|(it, _)| line(self.watch.bucket(), it)));
+                }
+                Err(WatchError::Catalog(_)) => sleep(WAIT).await,
+                Err(why) => {
+                    tracing::info!(request_id = self.request.request_id, %why, "a listener's feed has ended");
+                    return None;
+                }
+            }
+            if lines.is_empty() && Instant::now() >= ping_at {
+                lines.push_str(PING);
+            }
+        }
+        self.authorize_again().boxed().await.ok()?;
+        Some(lines.into())
+    }
+
+    /// The key may have been deleted since, or a policy changed.
+    async fn authorize_again(&mut self) -> Result<(), OperationError> {
+        let request = &mut self.request;
+        if let Some(key) = &request.key {
+            let token = session_token(&request.parts)?;
+            request.key =
+                Some(sts::signer(request.gateway.identities(), &key.id, token.as_deref()).await?);
+        }
+        request
+            .authorize(self.watch.bucket(), &request.target())
+            .await
+    }
+}
+
+/// MinIO's record differs from AWS's: the name keeps its prefix, the key is not encoded, and the client is named in `source`.
+fn line(bucket: &Bucket, found: &KeyEvent) -> String {
+    let mut record = s3_record(bucket, "Config", found);
+    record["eventName"] = event_name(&found.event).into();
+    record["s3"]["object"]["key"] = found.key.as_str().into();
+    record["source"] = json!({"host": found.event.source.address, "port": "", "userAgent": ""});
+    format!("{}\n", json!({"Records": [record]}))
+}

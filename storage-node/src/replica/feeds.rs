@@ -1,0 +1,164 @@
+//! What one disk knows of all change feeds: its rows with unpublished events, and the logs that it has seen change (DESIGN 4.25).
+
+use super::{DiskReplica, node_error};
+use parking_lot::Mutex;
+use ringfort_engine::{Engine, EngineError};
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::layout::Layout;
+use ringfort_types::id::{BucketId, RowKey};
+use ringfort_wire::error::NodeError;
+use ringfort_wire::glance::outbox;
+use ringfort_wire::message::{
+    ChangeMark, DiskFeeds, ListOutboxesReply, ListOutboxesRequest, PendingEvents,
+};
+use std::collections::BTreeMap;
+use std::ops::Bound;
+
+/// Rows that are examined at a time.
+const PAGE: usize = 500;
+/// The most rows of one bucket that a survey examines.
+const SURVEYED_MAX: usize = 20_000;
+/// An event that is dated further ahead comes from a wrong clock, and may be of any age.
+const AHEAD_MS_MAX: u64 = 1_000;
+/// Sorts after every key, because keys are UTF-8.
+const AFTER_ALL_KEYS: &[u8] = &[0xff];
+
+/// Counts the changes to logs, and remembers the last count of each log.
+#[derive(Default)]
+pub(super) struct LogChanges(Mutex<(u64, BTreeMap<BucketId, u64>)>);
+
+impl LogChanges {
+    pub(super) fn note(&self, log: BucketId) {
+        let (count, logs) = &mut *self.0.lock();
+        *count += 1;
+        logs.insert(log, *count);
+    }
+
+    /// The count, and the logs that have changed since it was `seen`.
+    fn since(&self, seen: Option<u64>) -> (u64, Option<Vec<BucketId>>) {
+        let (count, logs) = &*self.0.lock();
+        let changed = seen.map(|seen| {
+            let logs = logs.iter().take_while(|_| seen < *count);
+            logs.filter(|(_, at)| **at > seen)
+                .map(|(log, _)| *log)
+                .collect()
+        });
+        (*count, changed)
+    }
+}
+
+impl DiskReplica {
+    /// Answers a survey. `layout` is the caller's, if this node has the same.
+    pub(crate) async fn survey_feeds(
+        &self,
+        layout: Option<&Layout>,
+        seen: Option<ChangeMark>,
+    ) -> Result<DiskFeeds, NodeError> {
+        let (engine, clock_ms) = (self.engine().clone(), self.inner.environment.now_ms());
+        let start = self.inner.start.id().0;
+        let seen = seen.filter(|it| it.start == start).map(|it| it.count);
+        let (count, changed_logs) = self.inner.log_changes.since(seen);
+        let scan = move || pending_events(&engine, clock_ms);
+        let pending = self.engine().scanning(scan).await.map_err(node_error)?;
+        Ok(DiskFeeds {
+            disk: self.id(),
+            clock_ms,
+            // Checked after the scan: a disk that has left a partition meanwhile may have dropped its rows.
+            votes: layout.map(|it| self.votes(it)).unwrap_or_default(),
+            pending,
+            mark: ChangeMark { start, count },
+            changed_logs,
+        })
+    }
+
+    pub(crate) async fn list_outboxes(
+        &self,
+        request: ListOutboxesRequest,
+    ) -> Result<ListOutboxesReply, NodeError> {
+        let (engine, clock_ms) = (self.engine().clone(), self.inner.environment.now_ms());
+        let scan = move || {
+            let after = request.after.as_ref().map_or(&[][..], |it| it.as_bytes());
+            let mut rows = engine.outbox_keys(Bound::Excluded((request.bucket, after)), PAGE)?;
+            rows.retain(|row| row.bucket == request.bucket);
+            let last = rows.last().filter(|_| rows.len() == PAGE);
+            let mut reply = ListOutboxesReply {
+                keys: Vec::new(),
+                examined_to: last.map(|row| row.key.clone()),
+            };
+            for row in rows {
+                let oldest = oldest_event(&engine, &row, clock_ms)?;
+                if oldest.is_some_and(|(_, time_ms)| time_ms < request.before_ms) {
+                    reply.keys.push(row.key);
+                }
+            }
+            Ok(reply)
+        };
+        self.engine().scanning(scan).await.map_err(node_error)
+    }
+
+    fn votes(&self, layout: &Layout) -> Vec<u8> {
+        let votes_in = |partition| {
+            let replica = self.inner.members.replica_in(partition)?;
+            let epoch = self.inner.members.epoch_of(replica, partition).ok()?;
+            let is_current = epoch == layout.row(partition)?.epoch;
+            Some(is_current && !self.engine().partition(partition).is_lost())
+        };
+        let count = layout.standard_partitions();
+        let mut votes = vec![0; count.div_ceil(8) as usize];
+        for number in (0..count).filter(|it| votes_in(PartitionId(*it)) == Some(true)) {
+            votes[number as usize / 8] |= 1 << (number % 8);
+        }
+        votes
+    }
+}
+
+fn pending_events(engine: &Engine, clock_ms: u64) -> Result<Vec<PendingEvents>, EngineError> {
+    let mut oldest = BTreeMap::new();
+    let mut page = engine.outbox_keys(Bound::Unbounded, PAGE)?;
+    let mut examined = 0;
+    loop {
+        for row in &page {
+            if let Some((partition, time_ms)) = oldest_event(engine, row, clock_ms)? {
+                let known = oldest
+                    .entry((row.bucket, Some(partition)))
+                    .or_insert(time_ms);
+                *known = time_ms.min(*known);
+            }
+        }
+        let Some(last) = page.last().filter(|_| page.len() == PAGE) else {
+            break;
+        };
+        examined = if page[0].bucket == last.bucket {
+            examined + PAGE
+        } else {
+            0
+        };
+        let mut after = last.key.as_bytes();
+        if examined >= SURVEYED_MAX {
+            oldest.insert((last.bucket, None), 0);
+            (after, examined) = (AFTER_ALL_KEYS, 0);
+        }
+        page = engine.outbox_keys(Bound::Excluded((last.bucket, after)), PAGE)?;
+    }
+    let pending = oldest
+        .into_iter()
+        .map(|((bucket, partition), oldest_ms)| PendingEvents {
+            bucket,
+            partition,
+            oldest_ms,
+        });
+    Ok(pending.collect())
+}
+
+/// The row's partition and the time of its oldest event, if it has any.
+fn oldest_event(
+    engine: &Engine,
+    key: &RowKey,
+    clock_ms: u64,
+) -> Result<Option<(PartitionId, u64)>, EngineError> {
+    Ok(engine.row(key)?.and_then(|row| {
+        let times = outbox(&row.state).into_iter().map(|event| event.time_ms);
+        let trusted = times.map(|it| if it > clock_ms + AHEAD_MS_MAX { 0 } else { it });
+        Some((row.partition, trusted.min()?))
+    }))
+}

@@ -1,0 +1,152 @@
+//! Holds the events that a consumer got against what clients were told, and against what is stored. Pure.
+
+use crate::recorded::line::Outcome;
+use crate::whole::run::Report;
+use ringfort_types::event::{EventKind, KeyEvent};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// A request, and what became of it.
+#[derive(Debug)]
+pub(super) struct Sent {
+    pub(super) key: String,
+    pub(super) kind: EventKind,
+    pub(super) etag: Option<String>,
+    /// Whether its success means that it has changed something.
+    pub(super) is_change: bool,
+    pub(super) called: u64,
+    pub(super) returned: Option<u64>,
+    pub(super) returned_ms: u64,
+    pub(super) outcome: Outcome,
+    pub(super) request_id: Option<String>,
+    /// The version that it has created.
+    pub(super) created: Option<String>,
+}
+
+/// A status has said that everything before a time was delivered, when the consumer had this many events.
+pub(super) struct Watermark {
+    pub(super) before_ms: u64,
+    pub(super) delivered: usize,
+}
+
+/// The first delivery of each event, with its place among all deliveries.
+type Firsts<'a> = [(usize, &'a KeyEvent)];
+
+pub(super) fn judge(
+    sent: &[Sent],
+    events: &[KeyEvent],
+    watermarks: &[Watermark],
+    stored: &BTreeSet<[String; 3]>,
+    report: &mut Report,
+) {
+    let mut seen = BTreeSet::new();
+    let firsts = events.iter().enumerate();
+    let firsts: Vec<_> = firsts
+        .filter(|(_, it)| seen.insert((&it.key, it.event.id)))
+        .collect();
+    let by_request: BTreeMap<_, _> = firsts
+        .iter()
+        .map(|(at, it)| (&it.event.source.request_id, *at))
+        .collect();
+    let acknowledged = sent.iter().filter(|it| it.outcome == Outcome::Ok);
+    let placed: Vec<_> = acknowledged
+        .map(|it| {
+            (
+                it,
+                it.request_id
+                    .as_ref()
+                    .and_then(|id| by_request.get(id).copied()),
+            )
+        })
+        .collect();
+    let missing = placed.iter().find(|(it, at)| it.is_change && at.is_none());
+    report.check("every acknowledged change has its event", none(missing));
+    report.check("no event is invented", check_sources(sent, &firsts));
+    report.check("events are in order per key", check_order(&placed, &firsts));
+    report.check(
+        "the events add up to what is stored",
+        check_replay(&firsts, stored),
+    );
+    let is_late = |(it, at): &&(&Sent, Option<usize>)| {
+        watermarks
+            .iter()
+            .any(|mark| it.returned_ms < mark.before_ms && *at >= Some(mark.delivered))
+    };
+    report.check(
+        "a watermark is never too late",
+        none(placed.iter().find(is_late)),
+    );
+}
+
+fn none(found: Option<impl std::fmt::Debug>) -> Result<(), String> {
+    found.map_or(Ok(()), |it| Err(format!("{it:?}")))
+}
+
+/// Each event has a request of its own that was not refused.
+fn check_sources(sent: &[Sent], firsts: &Firsts<'_>) -> Result<(), String> {
+    let mut unused: Vec<&Sent> = sent
+        .iter()
+        .filter(|it| matches!(it.outcome, Outcome::Ok | Outcome::Unknown))
+        .collect();
+    for (_, found @ KeyEvent { key, event }) in firsts {
+        let etag = event.object.as_ref().map(|it| &it.etag);
+        let fits = |it: &Sent, request_id| {
+            (it.key.as_str(), it.kind, it.request_id.as_ref())
+                == (key.as_str(), event.kind, request_id)
+                && it.etag.as_ref().is_none_or(|own| Some(own) == etag)
+        };
+        let answered = unused
+            .iter()
+            .position(|it| fits(it, Some(&event.source.request_id)));
+        let source = answered.or_else(|| unused.iter().position(|it| fits(it, None)));
+        unused.swap_remove(source.ok_or_else(|| format!("{found:?}"))?);
+    }
+    Ok(())
+}
+
+/// Ids grow, and a change that was acknowledged before another began comes first.
+fn check_order(placed: &[(&Sent, Option<usize>)], firsts: &Firsts<'_>) -> Result<(), String> {
+    let mut newest = BTreeMap::new();
+    none(
+        firsts
+            .iter()
+            .find(|(_, it)| newest.insert(&it.key, it.event.id) > Some(it.event.id)),
+    )?;
+    let pairs = placed
+        .iter()
+        .flat_map(|one| placed.iter().map(move |other| (one, other)));
+    let mut pairs = pairs
+        .filter(|((one, _), (other, _))| one.key == other.key && one.returned < Some(other.called));
+    none(pairs.find(|((_, one), (_, other))| other.is_some() && one > other))
+}
+
+/// This also covers the requests whose outcome was unknown.
+fn check_replay(firsts: &Firsts<'_>, stored: &BTreeSet<[String; 3]>) -> Result<(), String> {
+    let mut versions = BTreeMap::new();
+    for (_, found @ KeyEvent { key, event }) in firsts {
+        let name = (
+            key.to_string(),
+            event.version_id.clone().unwrap_or("null".to_owned()),
+        );
+        let etag = event
+            .object
+            .as_ref()
+            .map(|it| it.etag.clone())
+            .unwrap_or_default();
+        let was_there = match event.kind {
+            EventKind::Put | EventKind::DeleteMarkerCreated => {
+                versions.insert(name, etag);
+                continue;
+            }
+            EventKind::Delete => versions.remove(&name),
+            _ => versions.get(&name).cloned(),
+        };
+        if was_there != Some(etag) {
+            return Err(format!("{found:?} is about no version"));
+        }
+    }
+    let replayed: BTreeSet<_> = versions
+        .into_iter()
+        .map(|((key, id), etag)| [key, id, etag])
+        .collect();
+    none(replayed.symmetric_difference(stored).next())
+}

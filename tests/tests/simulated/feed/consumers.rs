@@ -1,0 +1,279 @@
+//! Subscriptions: where they begin and end, and what their status says.
+
+use super::*;
+use crate::lifecycle::set_day;
+use ringfort_catalog::RewriteAction;
+use ringfort_control::recover::Wanted;
+use ringfort_feed::{Gap, SubscriptionStatus, WatchError};
+use ringfort_objects::rewrite::RewriteOutcome;
+use ringfort_s3::event::event_name;
+use ringfort_s3::names::VersionId;
+use ringfort_wire::environment::WallClock as _;
+
+impl Store {
+    async fn status(&self) -> SubscriptionStatus {
+        let (gateway, bucket) = (self.gateway(1), self.bucket().await);
+        gateway
+            .objects()
+            .feeds()
+            .status(&bucket)
+            .await
+            .unwrap()
+            .subscriptions
+            .remove(0)
+    }
+}
+
+#[test]
+fn a_subscription_gets_later_changes_promptly_while_another_is_down() {
+    on_store(Versioning::Enabled, async |store| {
+        let silent = Writer::new(&store.cluster, 5);
+        silent.hold(is_for_log);
+        silent.delete("earlier").await.unwrap();
+        let (down, up) = (store.subscribe("down").await, store.subscribe("up").await);
+        down.set_down(true);
+        let (began_ms, mut expected) = (store.cluster.client_clock.now_ms(), Vec::new());
+        for (turn, pause_ms) in [0, 0, 500, 900, 1_100, 3_000, 0, 20_000]
+            .into_iter()
+            .enumerate()
+        {
+            pass_ms(pause_ms).await;
+            expected.push(store.send(turn % 2, Method::PUT, "k").await);
+            pass_ms(250).await;
+            assert_eq!(named(&up.events()), expected);
+        }
+        let status = store.status().await;
+        assert_eq!(status.last_error.as_deref(), Some("the sink is down"));
+        assert!(
+            status.delivered_before_ms <= began_ms && status.lag_ms > 20_000,
+            "{status:?}"
+        );
+        for feeds in [
+            store.gateway(0).objects().feeds(),
+            store.observer.objects.feeds(),
+        ] {
+            assert!(
+                feeds
+                    .find_behind()
+                    .await
+                    .iter()
+                    .any(|it| it.last_error == status.last_error)
+            );
+        }
+        store.stop_gateways();
+        down.set_down(false);
+        store.start_gateways();
+        pass_ms(20_000).await;
+        assert_eq!(named(&down.events()), expected);
+        let status = store.status().await;
+        assert_eq!((status.lag_ms, status.last_error), (0, None));
+        assert!(status.delivered_before_ms > store.cluster.client_clock.now_ms() - 3_000);
+        assert_eq!(store.gateway(0).objects().feeds().find_behind().await, []);
+    });
+}
+
+#[test]
+fn the_watermark_waits_for_an_event_in_an_outbox() {
+    on_store(Versioning::Enabled, async |store| {
+        store.subscribe("sink").await;
+        store.stop_gateways();
+        let silent = Writer::new(&store.cluster, 5);
+        silent.hold(is_for_log);
+        silent.delete("k").await.unwrap();
+        let acknowledged_ms = store.cluster.client_clock.now_ms();
+        pass_ms(10_000).await;
+        let status = store
+            .observer
+            .objects
+            .feeds()
+            .status(&*store.bucket().await)
+            .await
+            .unwrap();
+        assert!(status.published_before_ms.unwrap() <= acknowledged_ms);
+        assert!(status.subscriptions[0].delivered_before_ms <= acknowledged_ms);
+    });
+}
+
+#[test]
+fn the_last_events_outlive_their_bucket_and_then_nothing_stays() {
+    on_store(Versioning::Unversioned, async |store| {
+        store.send(0, Method::PUT, "k").await;
+        pass_ms(1_000).await;
+        store.stop_gateways();
+        let (sink, silent) = (
+            store.subscribe("sink").await,
+            Writer::new(&store.cluster, 5),
+        );
+        let (mut watch, catalog) = (store.watch(Start::Now).await, &store.observer.catalog);
+        silent.hold(is_for_log);
+        let deleted = silent.delete("k").await.unwrap();
+        catalog.delete_bucket(&*store.bucket().await).await.unwrap();
+        pass_ms(40_000).await;
+        store.start_gateways();
+        pass_ms(15_000).await;
+        assert_eq!(named(&sink.events()), [deleted]);
+        assert_eq!(watch.next(Duration::ZERO).await.unwrap().len(), 1);
+        assert_eq!(
+            watch.next(Duration::from_secs(5)).await,
+            Err(WatchError::Removed)
+        );
+        store.jump_ms(8 * 86_400_000);
+        pass_ms(60_000).await;
+        assert_eq!(catalog.feed_logs().await, Ok(Vec::new()));
+    });
+}
+
+#[test]
+fn a_subscription_behind_the_retention_reports_its_gap() {
+    on_store(Versioning::Enabled, async |store| {
+        store.change_feed(|feed| feed.retention_s = Some(10)).await;
+        let sink = store.subscribe("sink").await;
+        sink.set_down(true);
+        store.send(0, Method::PUT, "lost").await;
+        pass_ms(25_000).await;
+        sink.set_down(false);
+        let kept = store.send(0, Method::PUT, "kept").await;
+        pass_ms(10_000).await;
+        assert_eq!(
+            (named(&sink.events()), sink.gaps()),
+            (vec![kept], vec![Gap::Expired])
+        );
+        assert_eq!(store.status().await.gaps, 1);
+    });
+}
+
+#[test]
+fn a_recovery_is_reported_before_any_later_event() {
+    on_store(Versioning::Enabled, async |store| {
+        let (sink, cursor) = (
+            store.subscribe("sink").await,
+            store.watch(Start::Now).await.cursor(),
+        );
+        let before = store.send(0, Method::PUT, "before").await;
+        pass_ms(5_000).await;
+        let (remaining, lost) = store.cluster.machines.split_first().unwrap();
+        lost.iter().for_each(|it| it.lock().crash(true));
+        let wanted = Wanted {
+            nodes: lost.iter().map(|it| it.lock().id).collect(),
+            ..Wanted::default()
+        };
+        pass_ms(5_000).await;
+        let recoverer = Arc::clone(&remaining.lock().running.as_ref().unwrap().recoverer);
+        recoverer.carry_out(&wanted).await.unwrap();
+        pass_ms(30_000).await;
+        let after = store.send(0, Method::PUT, "after").await;
+        pass_ms(1_000).await;
+        assert_eq!(
+            (named(&sink.events()), sink.gaps()),
+            (vec![before, after], vec![Gap::Recovered])
+        );
+        let mut watch = store
+            .gateway(0)
+            .objects()
+            .feeds()
+            .watch(&name(), Start::At(cursor))
+            .await
+            .unwrap();
+        assert_eq!(
+            watch.next(Duration::ZERO).await,
+            Err(WatchError::Gap(Gap::Recovered))
+        );
+    });
+}
+
+#[test]
+fn lifecycle_rules_have_events_of_their_own_and_rewrites_have_none() {
+    on_store(Versioning::Enabled, async |store| {
+        set_day(&store.cluster, Duration::from_secs(4));
+        let mut client = Client::new(&store.cluster.clients(2), Duration::from_secs(60));
+        let put = S3Request {
+            body: "body".into(),
+            ..S3Request::new(Method::PUT, "/bucket/k")
+        };
+        let id = VersionId::Id(
+            client
+                .insist(put)
+                .await
+                .unwrap()
+                .header("x-amz-version-id")
+                .unwrap()
+                .to_owned(),
+        );
+        let (gateway, bucket, key) = (
+            store.gateway(0),
+            store.bucket().await,
+            ObjectKey::parse("k").unwrap(),
+        );
+        let object = gateway.objects().object(&System, &bucket, &key);
+        assert_ne!(
+            Box::pin(object.rewrite(&id, RewriteAction::Encrypt))
+                .await
+                .unwrap(),
+            RewriteOutcome::Unchanged
+        );
+        let rules = "<LifecycleConfiguration><Rule><Status>Enabled</Status>\
+            <Filter><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></Filter>\
+            <Transition><Days>0</Days><StorageClass>STANDARD_IA</StorageClass></Transition><Expiration><Days>5</Days></Expiration>\
+            <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>";
+        let set = S3Request {
+            query: &[("lifecycle", "")],
+            body: rules.into(),
+            ..S3Request::new(Method::PUT, "/bucket")
+        };
+        client.insist(set).await.unwrap();
+        pass_ms(60_000).await;
+        let events = drain(&mut store.watch(Start::Oldest).await).await;
+        let names: Vec<_> = events
+            .iter()
+            .map(|it| event_name(&it.event))
+            .take(4)
+            .collect();
+        let expired = [
+            "s3:LifecycleExpiration:DeleteMarkerCreated",
+            "s3:LifecycleExpiration:Delete",
+        ];
+        assert_eq!(
+            names,
+            [["s3:ObjectCreated:Put", "s3:LifecycleTransition"], expired].concat()
+        );
+    });
+}
+
+#[test]
+fn idle_feeds_send_no_messages_of_their_own() {
+    on_store(Versioning::Enabled, async |store| {
+        let sink = store.subscribe("sink").await;
+        let sent_while_idle = async || {
+            pass_ms(10_000).await;
+            let before = store.cluster.world.network.carried().sent;
+            pass_ms(3_000).await;
+            store.cluster.world.network.carried().sent - before
+        };
+        let with_one = sent_while_idle().await;
+        let mut client = Client::new(&store.cluster.clients(2), Duration::from_secs(60));
+        for number in 0..40 {
+            let (bucket, catalog) = (format!("idle{number}"), &store.observer.catalog);
+            client
+                .insist(S3Request::new(Method::PUT, &format!("/{bucket}")))
+                .await
+                .unwrap();
+            let found = catalog
+                .bucket_fresh(&BucketName::parse(&bucket).unwrap())
+                .await
+                .unwrap()
+                .unwrap();
+            catalog
+                .change_feed(&found, |feed| feed.requested = vec!["sink/all".to_owned()])
+                .await
+                .unwrap();
+            client
+                .insist(S3Request::new(Method::PUT, &format!("/{bucket}/k")))
+                .await
+                .unwrap();
+        }
+        let with_many = sent_while_idle().await;
+        assert_eq!(sink.events().len(), 40);
+        // One read of each would be 120 messages.
+        assert!(with_many < with_one + 120, "{with_one}, then {with_many}");
+    });
+}
