@@ -53,7 +53,7 @@ S3 = [
     ("ListObjectsV2", "GET /mine?list-type=2", "ListBucket"),
     ("ListObjectVersions", "GET /mine?versions", "ListBucketVersions"),
     ("ListMultipartUploads", "GET /mine?uploads", "ListBucketMultipartUploads"),
-    ("ListenBucketNotification", "GET /mine?events=s3%3AObjectCreated%3A%2A", "ListenBucketNotification"),
+    ("ListenBucketNotification", "GET /mine?events=s3%3AObjectCreated%3A%2A", "ListenBucketNotification ListBucket"),
     ("GetBucketLocation", "GET /mine?location", "GetBucketLocation"),
     ("PutBucketVersioning", "PUT /mine?versioning", "PutBucketVersioning", xml("VersioningConfiguration/Status", "Enabled")),
     ("GetBucketVersioning", "GET /mine?versioning", "GetBucketVersioning"),

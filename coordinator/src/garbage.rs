@@ -65,12 +65,23 @@ impl Coordinator {
     /// # Errors
     /// If listing or reading fails, or a record cannot be decoded. The caller may then draw no conclusions.
     pub async fn bucket_ids(&self) -> Result<HashSet<BucketId>, ReadError> {
-        let mut ids = self.ids_under(catalog::BUCKET_PREFIX).await?;
-        ids.extend(self.ids_under(catalog::FEED_PREFIX).await?);
+        let mut ids = self
+            .ids_under(catalog::BUCKET_PREFIX, &HashSet::new())
+            .await?;
+        let known = ids
+            .iter()
+            .map(|id| format!("{}{}", catalog::FEED_PREFIX, id.feed_log()))
+            .collect();
+        let of_feeds = self.ids_under(catalog::FEED_PREFIX, &known).await?;
+        ids.extend(of_feeds);
         Ok(ids)
     }
 
-    async fn ids_under(&self, prefix: &str) -> Result<HashSet<BucketId>, ReadError> {
+    async fn ids_under(
+        &self,
+        prefix: &str,
+        skipped: &HashSet<String>,
+    ) -> Result<HashSet<BucketId>, ReadError> {
         let mut ids = HashSet::new();
         let mut after = After::Start;
         loop {
@@ -83,7 +94,9 @@ impl Coordinator {
             };
             let page = self.list(BucketRef::SYSTEM, &query).await?;
             for entry in &page.entries {
-                ids.extend(self.bucket_id(entry).await?);
+                if !skipped.contains(entry.name()) {
+                    ids.extend(self.bucket_id(entry).await?);
+                }
             }
             let next = match page.next {
                 Some(next) => Some(next),

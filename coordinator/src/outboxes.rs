@@ -29,6 +29,17 @@ pub struct FeedSurvey {
 }
 
 impl FeedSurvey {
+    /// The median of the nodes' clocks, in milliseconds since 1970; the asker's own if none has answered.
+    #[must_use]
+    pub fn clock_ms(&self) -> u64 {
+        let mut clocks: Vec<u64> = self.disks.values().map(|it| it.clock_ms).collect();
+        clocks.sort_unstable();
+        clocks
+            .get(clocks.len() / 2)
+            .copied()
+            .unwrap_or(self.began_ms)
+    }
+
     /// Every change to the bucket that was acknowledged before this time had been published when the survey ended. `None` if a
     /// shard had no majority.
     #[must_use]

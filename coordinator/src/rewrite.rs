@@ -107,10 +107,10 @@ impl Coordinator {
         key: &RowKey,
         swap: &BodySwap<'_>,
     ) -> Result<SwapOutcome, WriteError> {
-        self.swap_body_and(bucket, key, swap, &|_| {}).await
+        self.swap_body_and(bucket, key, swap, &|_| true).await
     }
 
-    /// The same, and `then` completes the edit.
+    /// The same, and `then` completes the edit. If it returns `false`, that attempt writes nothing and is `Outdated`.
     ///
     /// # Errors
     /// As [`Coordinator::swap_body`].
@@ -119,12 +119,17 @@ impl Coordinator {
         bucket: BucketRef,
         key: &RowKey,
         swap: &BodySwap<'_>,
-        then: &(dyn Fn(&mut VersionEdit<'_>) + Sync),
+        then: &(dyn Fn(&mut VersionEdit<'_>) -> bool + Sync),
     ) -> Result<SwapOutcome, WriteError> {
         swap.check()
             .map_err(|why| WriteError::Corrupt(why.to_owned()))?;
         let edited = self.edit_versions(bucket, key, self.operation(None), |edit| {
-            swap.apply(edit).inspect(|_| then(edit))
+            let outcome = swap.apply(edit)?;
+            if then(edit) {
+                return Ok(outcome);
+            }
+            edit.cancel();
+            Ok(SwapOutcome::Outdated)
         });
         match Box::pin(edited).await? {
             Edited::Done(outcome) => Ok(outcome),

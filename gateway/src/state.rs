@@ -21,6 +21,8 @@ pub struct Gateway {
     config: GatewayConfig,
     pub(crate) verifier: Verifier,
     pub(crate) requests: Arc<Semaphore>,
+    /// Limits the clients that listen for events. Each also counts as a request.
+    pub(crate) listeners: Arc<Semaphore>,
     tasks: Arc<TaskRegistry>,
     /// Identifies this process.
     id: [u8; 16],
@@ -57,6 +59,7 @@ impl Gateway {
             catalog,
             verifier,
             requests: Arc::new(Semaphore::new(config.requests_max)),
+            listeners: Arc::new(Semaphore::new(config.requests_max.div_ceil(8))),
             tasks: Arc::default(),
             id,
             host_id: hex::encode(id),
@@ -82,6 +85,7 @@ impl Gateway {
             },
             verifier: Verifier::new(self.config.region.clone()),
             requests: Arc::clone(&self.requests),
+            listeners: Arc::clone(&self.listeners),
             tasks: Arc::clone(&self.tasks),
             id: self.id,
             host_id: self.host_id.clone(),

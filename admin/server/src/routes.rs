@@ -52,8 +52,8 @@ pub(crate) fn table() -> RouteTable {
         .add(Bucket(Right::ReadAccounts, "s3:ListBucket"), routes!(buckets::info))
         .add(Bucket(Right::ReadAccounts, "s3:GetLifecycleConfiguration"), routes!(lifecycle::rules))
         .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), routes!(lifecycle::preview))
-        .add(Bucket(Right::ReadAccounts, "s3:GetBucketNotification"), routes!(feed::show))
-        .add(Bucket(Right::InspectObjects, "s3:ListenBucketNotification"), routes!(feed::events))
+        .add(BucketAdmin(Right::ReadAccounts), routes!(feed::show))
+        .add(BucketAdmin(Right::InspectObjects), routes!(feed::events))
         .add(BucketAdmin(Right::ReadAccounts), routes!(policy::explain))
 
         .add(Operator(Right::ManageAccounts), routes!(buckets::create))

@@ -162,6 +162,10 @@ impl Catalog {
                 return Ok(false);
             };
             let next = overtaking(record, self.era());
+            if next.had_feed() {
+                // The recovery may have lost that register.
+                self.register_feed(&next).await?;
+            }
             if self.registers.swap(register, &found, Some(&next)).await? == CasOutcome::Done {
                 self.forget_bucket(&name);
                 return self.settled_bucket(&name).await.map(|_| true);

@@ -18,6 +18,7 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -269,7 +270,7 @@ impl Catalog {
         if !wanted.is_empty() {
             // Read before any change can be checked against the new generation.
             let start = self.feed_log(record.id).end(0).await?;
-            let began_ms = self.coordinator.environment().now_ms();
+            let began_ms = self.nodes_now_ms().await;
             feed.subscriptions
                 .extend(wanted.into_iter().map(|name| Subscription {
                     name,
@@ -285,12 +286,18 @@ impl Catalog {
         Ok(record)
     }
 
+    /// Watermarks are compared with these times, so one gateway's clock must not set them.
+    async fn nodes_now_ms(&self) -> u64 {
+        let survey = Box::pin(self.coordinator.survey_feeds(&BTreeMap::new())).await;
+        survey.map_or(0, |it| it.clock_ms())
+    }
+
     /// Copies a bucket's record to the register of its feed, unless that has a later one.
     pub(super) async fn register_feed(&self, bucket: &BucketRecord) -> Result<(), CatalogError> {
         let register = register_name(bucket.id.feed_log());
         let record = FeedRecord {
             bucket: bucket.clone(),
-            written_ms: self.coordinator.environment().now_ms(),
+            written_ms: self.nodes_now_ms().await,
             extensions: Extensions::new(),
         };
         for _ in 0..ATTEMPTS_MAX {

@@ -1,7 +1,7 @@
 //! The job that every gateway runs for all feeds.
 //!
 //! It asks each node one question a second: which buckets have events in outboxes, and which logs have changed? It reads a bucket
-//! only if the answer names it, or if a disk has restarted and cannot tell.
+//! only if the answer names it, if a disk has restarted and cannot tell, or once an hour.
 
 use crate::publisher::Publisher;
 use crate::{Feeds, SubscriptionKey, metrics};
@@ -24,6 +24,8 @@ use tokio::time::Instant;
 const SURVEY_EVERY: Duration = Duration::from_secs(1);
 /// The same while the cluster has no feed.
 const SURVEY_IDLE_EVERY: Duration = Duration::from_secs(5);
+/// How often all feeds are visited. Nothing else notices the removal of a bucket whose log is empty.
+const LIST_EVERY: Duration = Duration::from_hours(1);
 /// How long an event is left to the gateway that wrote it. Each sweep waits up to twice as long, so that gateways rarely meet.
 const GRACE_MS: u64 = 2_000;
 /// When a step of upkeep that has failed is tried again.
@@ -84,6 +86,7 @@ struct Job {
     /// Whether changes to logs may have been missed.
     needs_listing: bool,
     is_listing: bool,
+    listed: Option<Instant>,
     has_feeds: bool,
     sweeping: BTreeSet<BucketId>,
     visits: Queue<BucketId>,
@@ -108,7 +111,7 @@ impl Feeds {
                 biased;
                 () = tokio::time::sleep_until(next_survey) => {
                     job.tick(&self);
-                    let every = if job.has_feeds { SURVEY_EVERY } else { SURVEY_IDLE_EVERY };
+                    let every = if job.has_feeds || job.listed.is_none() { SURVEY_EVERY } else { SURVEY_IDLE_EVERY };
                     next_survey = pulse.after(Instant::now(), every);
                 }
                 Some(joined) = job.tasks.join_next() => match joined {
@@ -166,7 +169,7 @@ impl Job {
             }
             Done::Listed(logs) => {
                 self.is_listing = false;
-                self.needs_listing |= logs.is_err();
+                self.listed = logs.is_ok().then(Instant::now);
                 let logs = reported("list the feeds", logs).unwrap_or_default();
                 self.has_feeds |= !logs.is_empty();
                 self.visits.waiting.extend(logs);
@@ -213,6 +216,8 @@ impl Job {
                 .extend(said.changed_logs.iter().flatten());
             self.has_feeds |= !said.pending.is_empty() || said.mark.count > 0;
         }
+        self.needs_listing |=
+            !self.is_listing && self.listed.is_none_or(|it| it.elapsed() > LIST_EVERY);
         if self.needs_listing && !self.is_listing {
             (self.needs_listing, self.is_listing) = (false, true);
             let catalog = feeds.catalog().clone();
@@ -227,9 +232,7 @@ impl Job {
 
     fn start_sweeps(&mut self, feeds: &Feeds, survey: &FeedSurvey) {
         // Events are dated by the nodes' clocks, and this gateway's may be wrong.
-        let mut clocks: Vec<u64> = survey.disks.values().map(|it| it.clock_ms).collect();
-        clocks.sort_unstable();
-        let now_ms = clocks.get(clocks.len() / 2).copied().unwrap_or(0);
+        let now_ms = survey.clock_ms();
         let environment = feeds.catalog().coordinator().environment();
         let before_ms = now_ms.saturating_sub(GRACE_MS + environment.random_below(GRACE_MS));
         let mut overdue: Vec<_> = survey.overdue(before_ms).into_iter().collect();

@@ -149,6 +149,17 @@ impl Publisher {
         }
     }
 
+    /// Publishes a key's events, and waits for that. The next write drops them, even if a full disk refuses the clear.
+    pub(crate) async fn publish_now(self: &Arc<Self>, key: ObjectKey) -> Result<(), CatalogError> {
+        let snapshot = self.read(&key).await?;
+        let published = self
+            .append(&mut Unpublished::from([(key, Some(snapshot))]))
+            .boxed()
+            .await?;
+        self.clear_later(published);
+        Ok(())
+    }
+
     /// Publishes and clears the events of these keys, and waits for that.
     pub(crate) async fn flush(&self, keys: Vec<ObjectKey>) -> Result<(), CatalogError> {
         self.tail_of(&self.log(), &mut *self.tail.lock().await)

@@ -112,12 +112,12 @@ impl Recorder<'_> {
         self.publisher.submit(self.key.clone(), snapshot);
     }
 
-    /// Publishes and clears the key's events.
+    /// Publishes the key's events, so that the next proposal drops them.
     ///
     /// # Errors
     /// If the key or the log cannot be read or written.
     pub async fn make_room(&self) -> Result<(), CatalogError> {
-        self.publisher.flush(vec![self.key.clone()]).await
+        self.publisher.publish_now(self.key.clone()).await
     }
 
     fn creation(&self) -> EventKind {

@@ -94,8 +94,10 @@ impl Feeds {
 
     /// Turns off a feed whose last watcher has gone. Returns when to look again.
     async fn end_watch(&self, owner: &FeedOwner) -> Result<Option<u64>, CatalogError> {
-        let (until_ms, now_ms) = (owner.bucket.feed.watched_until_ms, self.now_ms());
-        if until_ms.is_some_and(|it| it <= now_ms) {
+        let until_ms = owner.bucket.feed.watched_until_ms;
+        if until_ms.is_some_and(|it| it <= self.now_ms()) {
+            // This gateway's clock may be ahead.
+            let now_ms = self.recent_survey().await.map_or(0, |it| it.clock_ms());
             let end = |feed: &mut FeedState| {
                 feed.watched_until_ms.take_if(|it| *it <= now_ms);
             };
@@ -104,7 +106,7 @@ impl Feeds {
                 .boxed()
                 .await?;
         }
-        Ok(until_ms)
+        Ok(until_ms.map(|it| it.max(self.now_ms() + 1)))
     }
 
     /// Forgets the empty log of a removed bucket, once its outboxes are empty too. Returns when to look again.

@@ -6,7 +6,6 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodySwap, Change, Seen, SwapOutcome, VersionEdit, WriteError};
 use ringfort_feed::{OutboxFull, Recorder};
 use ringfort_types::manifest::{KeyState, PartState};
-use std::sync::atomic::{AtomicBool, Ordering};
 
 /// A register's value, which may have an outbox.
 pub trait EventHolder: Sized {
@@ -66,13 +65,11 @@ impl<'a> ObjectHandle<'a> {
     ) -> Result<SwapOutcome, WriteError> {
         let (object, row) = (self.in_bucket(Some(bucket)), self.row());
         let recorder = object.recorder().filter(|_| swap.class_change.is_some());
-        let is_full = AtomicBool::new(false);
+        // With a full outbox, the next pass of the lifecycle rules tries again.
         let record = |edit: &mut VersionEdit<'_>| {
-            let recorded = recorder.as_ref().map_or(Ok(()), |it| it.record_edit(edit));
-            is_full.store(recorded.is_err(), Ordering::Relaxed);
-            if recorded.is_err() {
-                edit.cancel();
-            }
+            recorder
+                .as_ref()
+                .is_none_or(|it| it.record_edit(edit).is_ok())
         };
         let outcome = self
             .coordinator()
@@ -81,12 +78,7 @@ impl<'a> ObjectHandle<'a> {
         if let Some(recorder) = &recorder {
             recorder.publish(None);
         }
-        // The next pass of the lifecycle rules tries again.
-        Ok(if is_full.into_inner() {
-            SwapOutcome::Outdated
-        } else {
-            outcome
-        })
+        Ok(outcome)
     }
 }
 

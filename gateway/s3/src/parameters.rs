@@ -107,6 +107,9 @@ impl Parameters {
                 parsed.listing = ListSelection::of_objects(query)?;
             }
             Operation::ListMultipartUploads => parsed.listing = ListSelection::of_uploads(query),
+            Operation::ListenBucketNotification => {
+                parsed.listing.prefix = ListSelection::of_uploads(query).prefix;
+            }
             Operation::DeleteObject | Operation::DeleteObjects | Operation::PutObjectRetention => {
                 parsed.bypasses_governance = is_on(headers, BYPASS)?;
             }

@@ -18,7 +18,9 @@ use ringfort_s3::sigv4::session_token;
 use ringfort_types::event::KeyEvent;
 use ringfort_types::form::ExtensionTag;
 use serde_json::json;
+use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
 /// What clients skip.
@@ -36,10 +38,9 @@ pub(super) async fn listen(
         let why = "Events need feature level 3: ringfort layout apply --level 3";
         return Err(S3Error::with_message(ErrorCode::NotImplemented, why).into());
     }
-    // Each listener counts as a request in progress, and they must leave room for others.
-    if gateway.requests.available_permits() < gateway.config().requests_max / 2 {
-        return Err(ErrorCode::SlowDown.into());
-    }
+    let permit = Arc::clone(&gateway.listeners)
+        .try_acquire_owned()
+        .map_err(|_| ErrorCode::SlowDown)?;
     let watch = match gateway
         .objects()
         .feeds()
@@ -54,6 +55,7 @@ pub(super) async fn listen(
         request,
         wanted,
         watch,
+        _permit: permit,
     };
     let lines = stream::unfold(listener, |mut listener| {
         async move { Some((listener.next_lines().await?, listener)) }.boxed()
@@ -72,6 +74,7 @@ struct Listener {
     request: RequestContext,
     wanted: Listen,
     watch: Watch,
+    _permit: OwnedSemaphorePermit,
 }
 
 impl Listener {

@@ -97,16 +97,14 @@ impl DiskReplica {
     }
 
     fn votes(&self, layout: &Layout) -> Vec<u8> {
-        let votes_in = |partition| {
-            let replica = self.inner.members.replica_in(partition)?;
-            let epoch = self.inner.members.epoch_of(replica, partition).ok()?;
-            let is_current = epoch == layout.row(partition)?.epoch;
-            Some(is_current && !self.engine().partition(partition).is_lost())
-        };
-        let count = layout.standard_partitions();
-        let mut votes = vec![0; count.div_ceil(8) as usize];
-        for number in (0..count).filter(|it| votes_in(PartitionId(*it)) == Some(true)) {
-            votes[number as usize / 8] |= 1 << (number % 8);
+        let mut votes = vec![0; layout.standard_partitions().div_ceil(8) as usize];
+        for (partition, epoch) in self.inner.members.voting() {
+            if let Some(byte) = votes.get_mut(partition.0 as usize / 8)
+                && layout.row(partition).is_some_and(|row| row.epoch == epoch)
+                && !self.engine().partition(partition).is_lost()
+            {
+                *byte |= 1 << (partition.0 % 8);
+            }
         }
         votes
     }

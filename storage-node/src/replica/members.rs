@@ -253,6 +253,17 @@ impl Members {
         !self.seats.read().is_empty()
     }
 
+    /// The partitions in which this disk votes, and their epochs.
+    pub(super) fn voting(&self) -> Vec<(PartitionId, Epoch)> {
+        let seats = self.seats.read();
+        let voting = seats
+            .iter()
+            .filter(|(_, it)| it.standing == Standing::Votes);
+        voting
+            .map(|(partition, it)| (*partition, it.epoch))
+            .collect()
+    }
+
     /// The epoch that the named replica answers in.
     pub(super) fn epoch_of(&self, to: Replica, partition: PartitionId) -> Result<Epoch, NodeError> {
         self.seats().epoch_of(to, partition)

@@ -13,10 +13,10 @@ const SIGNED_IN: &str = "GET session, GET openapi.json, GET operations, POST pol
 /// `an_administrator_stays_in_its_account` covers what these handlers do.
 const ANY_ADMINISTRATOR: &str =
     "GET accounts, GET buckets, GET keys, POST keys, PUT keys/mine, DELETE keys/mine";
-const BY_S3_PERMISSION: &str = "GET buckets/mine, GET buckets/mine/lifecycle, POST buckets/mine/lifecycle/preview, \
-    GET buckets/mine/feed, GET buckets/mine/events";
+const BY_S3_PERMISSION: &str =
+    "GET buckets/mine, GET buckets/mine/lifecycle, POST buckets/mine/lifecycle/preview";
 const OWN_ADMINISTRATOR: &str = "GET identities/mine, POST identities/mine, GET roles/mine, POST roles/mine, GET roles/mine/mine, \
-    DELETE roles/mine/mine, POST buckets/mine/policy/explain";
+    DELETE roles/mine/mine, POST buckets/mine/policy/explain, GET buckets/mine/feed, GET buckets/mine/events";
 const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET traffic, GET layout, POST layout/plan, GET scrub, GET repair, \
     GET recovery, GET accounts, GET buckets, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \
     GET buckets/mine/feed, GET buckets/mine/lifecycle, POST buckets/mine/policy/explain, GET kms/keys, GET jobs, GET rewrites, GET imports, GET imports/mine";

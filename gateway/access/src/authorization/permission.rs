@@ -108,7 +108,8 @@ const fn table(operation: Operation) -> OperationPermissions {
         Operation::UntagResource => row(ManageBucket, &["UntagResource"]),
         Operation::ListObjectVersions => row(Read, &["ListBucketVersions"]),
         Operation::ListMultipartUploads => row(Read, &["ListBucketMultipartUploads"]),
-        Operation::ListenBucketNotification => row(Read, &["ListenBucketNotification"]),
+        // `s3:List*` includes the first, which must not show keys that a policy hides from listings.
+        Operation::ListenBucketNotification => row(Read, &["ListenBucketNotification", "ListBucket"]),
         Operation::GetObject | Operation::HeadObject => versioned(Read, &["GetObject"], &["GetObjectVersion"]),
         Operation::GetObjectAttributes => versioned(
             Read, &["GetObject", "GetObjectAttributes"], &["GetObjectVersion", "GetObjectVersionAttributes"],

@@ -173,7 +173,8 @@ impl FeedRun {
         stop: &watch::Receiver<bool>,
     ) -> Vec<Sent> {
         let mut random = Random::new(mix(mix(cluster.world.seed) ^ (number + 20)));
-        let (mut client, mut sent) = (Client::new(clients, PATIENCE), Vec::<Sent>::new());
+        let mut client = Client::new(clients, PATIENCE).expecting(&["MethodNotAllowed"]);
+        let mut sent = Vec::<Sent>::new();
         while !*stop.borrow() {
             let pause_ms = random.pick(&[5, 50, 300]);
             sleep(Duration::from_millis(random.between(0, pause_ms))).await;
@@ -230,7 +231,6 @@ impl FeedRun {
                 headers: &headers,
                 body: body.clone().into(),
             };
-            client = client.expecting(&["MethodNotAllowed"]);
             let exchange = client.ask(random.index(clients.gateways()), request).await;
             let (returned, outcome) = exchange.outcome(Conditional::IfNoneMatch);
             let header = |name| Some(exchange.answer.as_ref().ok()?.header(name)?.to_owned());
@@ -267,8 +267,8 @@ async fn stored_versions(clients: &Clients) -> Result<BTreeSet<[String; 3]>, Str
     loop {
         let query = [
             ("versions", ""),
-            ("key-marker", &markers[0]),
-            ("version-id-marker", &markers[1]),
+            ("key-marker", markers[0].as_str()),
+            ("version-id-marker", markers[1].as_str()),
         ];
         let count = if markers[0].is_empty() {
             1

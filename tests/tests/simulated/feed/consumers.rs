@@ -240,18 +240,10 @@ fn lifecycle_rules_have_events_of_their_own_and_rewrites_have_none() {
 }
 
 #[test]
-fn idle_feeds_send_no_messages_of_their_own() {
+fn idle_feeds_cost_one_question_a_second_for_each_node() {
     on_store(Versioning::Enabled, async |store| {
-        let sink = store.subscribe("sink").await;
-        let sent_while_idle = async || {
-            pass_ms(10_000).await;
-            let before = store.cluster.world.network.carried().sent;
-            pass_ms(3_000).await;
-            store.cluster.world.network.carried().sent - before
-        };
-        let with_one = sent_while_idle().await;
         let mut client = Client::new(&store.cluster.clients(2), Duration::from_secs(60));
-        for number in 0..40 {
+        for number in 0..10 {
             let (bucket, catalog) = (format!("idle{number}"), &store.observer.catalog);
             client
                 .insist(S3Request::new(Method::PUT, &format!("/{bucket}")))
@@ -271,9 +263,16 @@ fn idle_feeds_send_no_messages_of_their_own() {
                 .await
                 .unwrap();
         }
-        let with_many = sent_while_idle().await;
-        assert_eq!(sink.events().len(), 40);
-        // One read of each would be 120 messages.
-        assert!(with_many < with_one + 120, "{with_one}, then {with_many}");
+        let (sink, process) = (Sink::new("sink"), Writer::new(&store.cluster, 5));
+        process.objects.feeds().register(sink.clone());
+        tokio::spawn(process.objects.feeds().clone().run());
+        pass_ms(10_000).await;
+        assert_eq!(sink.events().len(), 10);
+        process.line.sent.store(0, Ordering::Relaxed);
+        pass_ms(10_000).await;
+        assert_eq!(
+            process.line.sent.load(Ordering::Relaxed),
+            10 * store.cluster.machines.len()
+        );
     });
 }

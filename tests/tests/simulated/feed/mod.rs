@@ -26,6 +26,7 @@ use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::Request;
 use ringfort_wire::transport::{BoxFuture, Lane, Outcome, Transport};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -199,6 +200,7 @@ struct Writer {
 struct HeldLine {
     line: Arc<dyn Transport>,
     holds: watch::Sender<Filter>,
+    sent: AtomicUsize,
 }
 
 impl Transport for HeldLine {
@@ -210,6 +212,7 @@ impl Transport for HeldLine {
         payload: Payload,
         deadline: Duration,
     ) -> BoxFuture<Outcome> {
+        self.sent.fetch_add(1, Ordering::Relaxed);
         let (line, mut holds) = (Arc::clone(&self.line), self.holds.subscribe());
         Box::pin(async move {
             if holds.wait_for(|holds| !holds(&request)).await.is_err() {
@@ -239,11 +242,19 @@ fn is_append(request: &Request) -> bool {
 
 impl Writer {
     fn new(cluster: &Cluster, number: u8) -> Self {
-        let (_, known) = watch::channel(cluster.layout());
+        let known = cluster.machines[0]
+            .lock()
+            .running
+            .as_ref()
+            .unwrap()
+            .process
+            .layouts
+            .subscribe();
         let id = NodeId::from_u128(u128::from(GATEWAYS_FROM + number));
         let line = Arc::new(HeldLine {
             line: cluster.world.network.line(id, Life::default()),
-            holds: watch::Sender::new(|_| false),
+            holds: watch::Sender::<Filter>::new(|_| false),
+            sent: AtomicUsize::new(0),
         });
         let environment = cluster.client_clock.environment(100 + u64::from(number));
         let coordinator = Coordinator::new(

@@ -1,6 +1,6 @@
 //! For every S3 operation: the events that it adds to its bucket's feed.
 
-use super::client::{as_root, request};
+use super::client::{as_root, request, statement};
 use super::examples::{create_source, example, operations, prepare};
 use ringfort_feed::{Start, Watch};
 use ringfort_s3::event::event_name;
@@ -105,5 +105,21 @@ fn each_removed_version_has_one_event_and_a_missing_one_has_none() {
         root.must(delete).await;
         assert_eq!(root.status(put.header("if-none-match", "*")).await, 412);
         assert_eq!(next_events(&mut watch).await, []);
+    });
+}
+
+#[test]
+fn a_listener_needs_the_permission_to_list_its_prefix() {
+    as_root(async |root| {
+        let listen = prepare(&root, ListenBucketNotification, "bucket").await;
+        let elsewhere = serde_json::json!({"StringNotLike": {"s3:prefix": "home/*"}});
+        let policy = [
+            statement("Allow", "s3:List*", None),
+            statement("Deny", "s3:ListBucket", Some(elsewhere)),
+        ];
+        let user = root.user("user").await;
+        root.set_policy(&user, &policy).await;
+        assert_eq!(user.status(listen.clone()).await, 403);
+        assert_eq!(user.status(listen.parameter("prefix", "home/")).await, 200);
     });
 }

@@ -50,6 +50,7 @@ const LISTINGS: &[Operation] = &[
     ListObjectsV2,
     ListObjectVersions,
     ListMultipartUploads,
+    ListenBucketNotification,
 ];
 
 #[rustfmt::skip]
@@ -76,7 +77,7 @@ pub(super) fn inputs() -> Vec<Input> {
         Input { name: "x-amz-object-lock-legal-hold", ..keyword("s3:object-lock-legal-hold", &["ON"], "OFF", NEW_OBJECTS) },
         Input { name: "x-amz-object-lock-mode", ..keyword("s3:object-lock-mode", &["COMPLIANCE"], "GOVERNANCE", NEW_OBJECTS) },
         Input { place: Query, ..text(keyword("s3:prefix", &["a b/"], "c/", LISTINGS)) },
-        Input { place: Query, ..text(keyword("s3:delimiter", &["/"], "-", LISTINGS)) },
+        Input { place: Query, ..text(keyword("s3:delimiter", &["/"], "-", &LISTINGS[..4])) },
         Input { place: Query, ..keyword("s3:max-keys", &["10", "010", "+10", "10.0", "1e1"], "5", &LISTINGS[..3]) },
         Input { place: Query, name: "tagKeys", ..text(keyword("aws:TagKeys", &["team"], "other", &[UntagResource])) },
         Input { place: Document,
