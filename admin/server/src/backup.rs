@@ -14,7 +14,7 @@ use ringfort_admin::backup::{
 };
 use ringfort_catalog::{
     BackupEntry, Bucket, BucketBackup, Catalog, CatalogError, CreateOutcome, IdentityError,
-    IdentityKind, KeyTerms, KnownIds, NewKey, RateLimit,
+    IdentityKind, KeyTerms, KnownIds, NewKey, ROOT_ACCOUNT, RateLimit,
 };
 use ringfort_coordinator::{
     AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionQuery,
@@ -329,6 +329,19 @@ pub(crate) async fn restore(
                 let made = catalog.restore_policy(&policy).await;
                 let what = format!("policy/{}", policy.name);
                 note_made(&caller, made, &policy.account, "CreatePolicy", &what)
+            }
+            Ok(BackupEntry::Destination(saved)) => {
+                let made = catalog
+                    .restore_destination(&saved)
+                    .await
+                    .map_err(Into::into);
+                note_made(
+                    &caller,
+                    made,
+                    ROOT_ACCOUNT,
+                    "RestoreDestination",
+                    saved.label(),
+                )
             }
             Ok(BackupEntry::Account(account, quota)) => match quotas::why_none(catalog) {
                 None => match catalog.set_account_quota(&account, quota).await {

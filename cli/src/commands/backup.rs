@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use file::{BackupHeader, BackupWriter, BucketHead, Object, Register, Section};
 use ringfort_admin::backup::{RestoreRequest, SavedRegister};
 use ringfort_admin::client::AdminError;
-use ringfort_catalog::BackupEntry;
+use ringfort_catalog::{BackupEntry, DESTINATIONS_PREFIX};
 use ringfort_kms::SecretKey;
 use ringfort_ring::layout::Layout;
 use ringfort_s3::names::VersionId;
@@ -157,7 +157,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
             .map_err(Failure::failed)?;
         for register in page.registers {
             let record = of_hex(&register.record)?;
-            if register.name.starts_with("key/")
+            if (register.name.starts_with("key/") || register.name.starts_with(DESTINATIONS_PREFIX))
                 && let Err(why) = BackupEntry::read(&register.name, &record)
             {
                 anstream::eprintln!(
@@ -418,7 +418,13 @@ async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
         .iter()
         .any(|it| it.name.starts_with("kms/") && it.name != "kms/master");
     registers.retain(|register| {
-        let kinds = ["bucket/", "key/", "account/", "identity/"];
+        let kinds = [
+            "bucket/",
+            "key/",
+            "account/",
+            "identity/",
+            DESTINATIONS_PREFIX,
+        ];
         kinds.iter().any(|kind| register.name.starts_with(kind))
     });
     let client = args.admin.client()?;

@@ -210,14 +210,14 @@ impl Catalog {
         Ok(record)
     }
 
-    /// An access key's record for a backup, which must restore without this cluster's master key.
-    pub(super) async fn unseal_for_backup(
+    /// A record for a backup, which must restore without this cluster's master key.
+    pub(super) async fn unseal_for_backup<T: Credential>(
         &self,
         register: &str,
         stored: &[u8],
     ) -> Result<Vec<u8>, CatalogError> {
         // A backup also keeps records that this release cannot read.
-        let Ok(record) = record::decode::<KeyRecord>(stored) else {
+        let Ok(record) = record::decode::<T>(stored) else {
             return Ok(stored.to_vec());
         };
         match self.unseal(register, record).await {

@@ -15,6 +15,7 @@ mod bucket_tags;
 mod buckets;
 mod closed_buckets;
 mod credentials;
+mod destinations;
 mod emptiness;
 mod error;
 pub mod failure;
@@ -52,6 +53,9 @@ pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
 pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARDS_MAX};
 pub use closed_buckets::BucketImport;
+pub use destinations::{
+    DESTINATIONS_PREFIX, Definition, Destination, DestinationBackup, Destinations, Offer,
+};
 pub use error::CatalogError;
 pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StoredProgress};
 pub use feed_state::{FeedOwner, FeedState, Subscription};

@@ -1,9 +1,10 @@
 //! The system bucket's registers as stored in a backup, and what another cluster can restore from them.
 
 use super::buckets::to_bucket;
+use super::destinations::{DESTINATIONS_PREFIX, DestinationBackup};
 use super::identities::{Entity, Identity, IdentityKind, KeyTerms, ManagedPolicy};
 use super::quota::{self, Quota};
-use super::record::{self, BucketRecord, KeyRecord};
+use super::record::{self, BucketRecord, KeyRecord, SecretRecord};
 use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, RateLimit};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -28,6 +29,8 @@ pub enum BackupEntry {
     Identity(IdentityKind, Box<Identity>),
     /// A managed policy.
     Policy(Box<ManagedPolicy>),
+    /// A destination that an operator has defined.
+    Destination(Box<DestinationBackup>),
 }
 
 /// A bucket without its contents.
@@ -82,6 +85,10 @@ impl BackupEntry {
                 owner: Some(record.owner),
             };
             return Ok(Self::Key(Box::new(key), terms, rate_limit));
+        }
+        if name.starts_with(DESTINATIONS_PREFIX) {
+            let saved = DestinationBackup::read(name, value)?;
+            return Ok(Self::Destination(Box::new(saved)));
         }
         if let Some(entity) = Entity::read(name, value) {
             return match entity.map_err(|why| why.to_string())? {
@@ -154,8 +161,11 @@ impl Catalog {
                         return Ok(None);
                     };
                     let bytes = if name.starts_with("key/") {
-                        let plain = self.unseal_for_backup(&name, &stored).await?;
+                        let plain = self.unseal_for_backup::<KeyRecord>(&name, &stored).await?;
                         self.with_bucket_owners(&plain).await?
+                    } else if name.starts_with(DESTINATIONS_PREFIX) {
+                        self.unseal_for_backup::<SecretRecord>(&name, &stored)
+                            .await?
                     } else {
                         stored.to_vec()
                     };

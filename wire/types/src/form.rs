@@ -97,6 +97,10 @@ extension_tags! {
     UPLOAD_KEY = 3 / 80;
     /// The secret of a catalog record, sealed under the master key.
     SEALED_SECRET = 3 / 90;
+    /// The name of a destination, and the accounts that it is offered to.
+    DESTINATION = 3 / 190;
+    /// The event notifications of a bucket.
+    NOTIFICATIONS = 3 / 191;
 }
 
 impl ExtensionTag {
