@@ -10,6 +10,7 @@ mod feeds;
 mod foreign;
 mod kms;
 mod nodes;
+mod replication;
 
 pub use foreign::foreign_caller;
 pub use kms::{diagnose_keys, keys_unchecked};
@@ -27,6 +28,7 @@ pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     nodes::look(status, &mut findings);
     disks::look(status, &mut findings);
     feeds::look(status, &mut findings);
+    replication::look(status, &mut findings);
     findings.sort_by_key(|finding| (!finding.is_problem, rank(&finding.code)));
     findings
 }

@@ -25,6 +25,7 @@ pub mod quota;
 pub mod rate_limit;
 pub mod recovery;
 pub mod relocation;
+pub mod replication;
 pub mod rewrite;
 pub mod rights;
 pub mod role;

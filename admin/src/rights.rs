@@ -57,6 +57,8 @@ rights! {
     Restore,
     /// Copy buckets from another store into any account but the operators'.
     Import,
+    /// Define remotes, and copy any bucket to them.
+    ManageReplication,
     /// Give up lost data.
     Recover,
 }

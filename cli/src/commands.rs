@@ -28,7 +28,9 @@ mod ready;
 mod rebuild;
 mod recover;
 mod reference;
+mod remote;
 mod repair;
+mod replication;
 mod rewrite;
 mod role;
 mod scrub;
@@ -93,6 +95,12 @@ pub(crate) enum Command {
     /// Move in from MinIO or another S3 store, with versions, locks and users
     #[command(subcommand)]
     Import(import::ImportCommand),
+    /// Define the other S3 stores to which buckets can be replicated
+    #[command(subcommand)]
+    Remote(remote::RemoteCommand),
+    /// Keep copies of buckets in another Ringfort or any S3 store
+    #[command(subcommand)]
+    Replication(replication::ReplicationCommand),
     /// Encrypt existing objects, or rewrap their keys after a rotation
     #[command(subcommand)]
     Rewrite(rewrite::RewriteCommand),
@@ -158,6 +166,8 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::UnsafeRecover(args) => recover::run(args).await,
         Command::Backup(command) => backup::run(command).await,
         Command::Import(command) => import::run(command).await,
+        Command::Remote(command) => remote::run(command).await,
+        Command::Replication(command) => Box::pin(replication::run(command)).await,
         Command::Rewrite(command) => rewrite::run(command).await,
         Command::Key(command) => key::run(command).await,
         Command::Kms(command) => kms::run(command).await,

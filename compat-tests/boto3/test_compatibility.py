@@ -67,11 +67,6 @@ SETTINGS = [
         None,
     ),
     (
-        "BucketReplication",
-        {"ReplicationConfiguration": {"Role": "r", "Rules": [{"Status": "Enabled", "Destination": DESTINATION}]}},
-        None,
-    ),
-    (
         "BucketRequestPayment",
         {"RequestPaymentConfiguration": {"Payer": "Requester"}},
         {"RequestPaymentConfiguration": {"Payer": "BucketOwner"}},
@@ -217,6 +212,9 @@ def use_locks(it):
     it.yes("GetObjectRetention", **named)
     it.yes("PutObjectLegalHold", **named, LegalHold={"Status": "OFF"})
     it.yes("GetObjectLegalHold", **named)
+    # An enabled rule needs a remote: see faults/test_replication.py.
+    rule = {"Prefix": "", "Status": "Disabled", "Destination": DESTINATION}
+    it.setting("BucketReplication", bucket, {"ReplicationConfiguration": {"Role": "remote", "Rules": [rule]}}, None)
 
 
 def use_bucket(it, bucket):

@@ -38,6 +38,8 @@ HARMLESS = policy(Effect="Deny", Principal="*", Action="s3:GetObjectTorrent", Re
 TAGS = xml("Tagging/TagSet/Tag", xml("Key", "a") + xml("Value", "b"))
 CORS = xml("CORSConfiguration/CORSRule", xml("AllowedOrigin", "*") + xml("AllowedMethod", "GET"))
 LIFECYCLE = xml("LifecycleConfiguration/Rule", xml("Status", "Enabled") + xml("Filter") + xml("Expiration/Days", "9"))
+NOWHERE = xml("Prefix") + xml("Status", "Disabled") + xml("Destination/Bucket", "arn:aws:s3:::other")
+REPLICATION = xml("ReplicationConfiguration", xml("Role", "remote") + xml("Rule", NOWHERE))
 RETENTION = xml("Retention", xml("Mode", "GOVERNANCE") + xml("RetainUntilDate", "2099-01-01T00:00:00Z"))
 PARTS = xml("CompleteMultipartUpload/Part", xml("PartNumber", "1") + xml("ETag", hashlib.md5(b"x").hexdigest()))
 PRIVATE, SOURCE = {"x-amz-acl": "private"}, {"x-amz-copy-source": "mine/source"}
@@ -142,6 +144,7 @@ S3 = [
     ("DeleteBucketMetricsConfiguration", "DELETE /mine?metrics&id=a", "PutMetricsConfiguration"),
     ("GetBucketNotificationConfiguration", "GET /mine?notification", "GetBucketNotification"),
     ("PutBucketNotificationConfiguration", "PUT /mine?notification", "PutBucketNotification", xml("NotificationConfiguration")),
+    ("PutBucketReplication", "PUT /mine?replication", "PutReplicationConfiguration", REPLICATION),
     ("GetBucketReplication", "GET /mine?replication", "GetReplicationConfiguration"),
     ("DeleteBucketReplication", "DELETE /mine?replication", "PutReplicationConfiguration"),
     ("GetBucketRequestPayment", "GET /mine?requestPayment", "GetBucketRequestPayment"),
@@ -283,7 +286,7 @@ def test_s3(server, ownership):
             assert is_denied(operation, *answer), (row, who, answer)
 
         answer = ask(server.session(Action=permissions), *row)
-        is_absent = answer[0] == 404 and re.search("NoSuchConfiguration|ReplicationConfigurationNotFound", answer[1])
+        is_absent = answer[0] == 404 and "NoSuchConfiguration" in answer[1]
         assert is_absent or answer[0] < 300 and "<Error>" not in answer[1], (row, answer)
         for who in ("admin", *(["read-only"] if is_read else [])):
             again = ask(server.callers[who], *row)

@@ -120,6 +120,14 @@ def test_early_warnings(tmp_path):
     assert not fires_by_rates("RingfortNotMonitored", {'up{job="ringfort"}': 1}, tmp_path)
 
 
+def test_replication_alerts(tmp_path):
+    lag, stalled, parked = (f'ringfort_bucket_replication_{it}{{job="ringfort"}}' for it in ("lag_seconds", "stalled_links", "parked_keys"))
+    assert fires_by_rates("RingfortReplicationBehind", {lag: 1000}, tmp_path)
+    assert not fires_by_rates("RingfortReplicationBehind", {lag: 1}, tmp_path)
+    assert fires_by_rates("RingfortReplicationFails", {stalled: 0, parked: 1}, tmp_path)
+    assert not fires_by_rates("RingfortReplicationFails", {stalled: 0, parked: 0}, tmp_path)
+
+
 def test_every_alert_has_a_cause_here():
     source = Path(__file__).read_text()
     assert not [name for name in alerts() if f'"{name}"' not in source]

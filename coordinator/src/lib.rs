@@ -35,6 +35,7 @@ mod read_repair;
 mod readiness;
 mod retry_budget;
 mod rewrite;
+mod sealed_transfer;
 mod spread;
 #[cfg(test)]
 mod tests;

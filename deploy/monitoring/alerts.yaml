@@ -97,6 +97,22 @@ groups:
           summary: "{{ $labels.instance }} finds too few fragments to rebuild some chunks"
           description: Bring back the nodes that are out. `ringfort verify --objects` names the objects that cannot be read.
 
+      - alert: RingfortReplicationBehind
+        expr: max(ringfort_bucket_replication_lag_seconds{job="ringfort"}) > 900
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The copy of a bucket is {{ $value | humanizeDuration }} behind"
+          description: "`ringfort replication status` names it. Check the remote, and its bandwidth limit."
+
+      - alert: RingfortReplicationFails
+        expr: max(ringfort_bucket_replication_stalled_links{job="ringfort"} + ringfort_bucket_replication_parked_keys{job="ringfort"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: The replication of a bucket or of some keys is failing or paused
+          description: "`ringfort replication status` says why."
+
       - alert: RingfortGarbageWaits
         expr: max(ringfort_gc_partitions_waiting{job="ringfort"}) > 0
         for: 2d

@@ -36,7 +36,7 @@ pub struct GatewayConfig {
     pub oidc_audiences: Vec<String>,
     /// Where encryption keys come from.
     pub kms: KmsConfig,
-    /// How imports reach their sources.
+    /// How imports reach their sources, and replication its remotes.
     pub source_client: SourceClient,
     /// Connections served at once. One more evicts an unauthenticated or idle one.
     pub connections_max: usize,

@@ -43,6 +43,7 @@ const STATUSES_OF_ALL: [u16; 6] = [400, 403, 404, 500, 501, 503];
 /// Describes each metric to the recorder. Call once per process, after the recorder is installed.
 pub fn describe() {
     ringfort_import::metrics::describe();
+    ringfort_replication::metrics::describe();
     describe_counter!(
         REQUESTS,
         "Completed requests. An error in the body of a 200 counts with its own status. Labels: `operation`, `status`."

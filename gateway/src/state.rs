@@ -7,6 +7,7 @@ use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
 use ringfort_objects::Objects;
+use ringfort_replication::Replicator;
 use ringfort_s3::sigv4::Verifier;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
@@ -16,6 +17,7 @@ pub struct Gateway {
     coordinator: Arc<Coordinator>,
     catalog: Catalog,
     objects: Objects,
+    replicator: Replicator,
     rate_limits: Arc<RateLimits>,
     identities: Arc<IdentityService>,
     config: GatewayConfig,
@@ -50,6 +52,7 @@ impl Gateway {
             objects: Objects::new(catalog.clone())
                 .with_lifecycle_day(config.lifecycle_day)
                 .with_default_encryption(config.default_encryption.clone()),
+            replicator: Replicator::new(catalog.clone(), config.source_client.clone()),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
             identities: IdentityService::new(
                 catalog.clone(),
@@ -76,6 +79,7 @@ impl Gateway {
             coordinator: Arc::clone(&self.coordinator),
             catalog: self.catalog.clone(),
             objects: self.objects.clone(),
+            replicator: self.replicator.clone(),
             rate_limits: Arc::clone(&self.rate_limits),
             identities: Arc::clone(&self.identities),
             config: GatewayConfig {
@@ -123,6 +127,12 @@ impl Gateway {
     #[must_use]
     pub fn objects(&self) -> &Objects {
         &self.objects
+    }
+
+    /// Replication to other stores.
+    #[must_use]
+    pub fn replicator(&self) -> &Replicator {
+        &self.replicator
     }
 
     /// The limits on requests and bytes per second.

@@ -186,7 +186,7 @@ async fn restore_bucket(
         }
         Err(error) => return Some(error.to_string()),
     }
-    None
+    crate::replication::note_restored(catalog, saved.name.as_str()).await
 }
 
 /// Writes what was created to the audit log. Returns the reason if the creation failed.

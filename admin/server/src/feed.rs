@@ -15,6 +15,7 @@ use ringfort_catalog::{Bucket, CatalogError, FeedState};
 use ringfort_feed::{Cursor, Start, SubscriptionStatus, WatchError};
 use ringfort_s3::event::event_name;
 use ringfort_s3::names::BucketName;
+use ringfort_s3::replication::ReplicationTarget;
 use ringfort_types::event::KeyEvent;
 use serde::Deserialize;
 use std::cmp::Reverse;
@@ -115,6 +116,8 @@ pub(crate) async fn events(
 pub(crate) async fn behind(state: &AdminState) -> Vec<SubscriptionInfo> {
     let mut behind = state.feeds.find_behind().boxed().await;
     behind.retain(|it| it.last_error.is_some() || it.lag_ms >= LAG_SHOWN_MS);
+    // Replication reports its own.
+    behind.retain(|it| it.name.split('/').next() != Some(ReplicationTarget::SUBSCRIPTION_KIND));
     behind.sort_by_key(|it| Reverse(it.lag_ms));
     behind
         .into_iter()

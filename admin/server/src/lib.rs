@@ -29,6 +29,7 @@ mod quotas;
 mod rate_limits;
 mod recovery;
 mod repair;
+mod replication;
 mod rewrite;
 mod roles;
 mod route_table;

@@ -4,6 +4,7 @@ use crate::auth::rule::Rule::{
     AccountInPath, Bucket, BucketAdmin, Operator, OwnAccount, Public, SignedIn,
 };
 use crate::auth::{oidc, sign_in};
+use crate::replication;
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
@@ -89,6 +90,17 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::InspectObjects), routes!(import::report))
         .add_with(Limits::RESTORE, Operator(Right::Import), routes!(import::start))
         .add(Operator(Right::Import), routes!(import::change))
+
+        .add(Operator(Right::ReadCluster), routes!(replication::list_remotes))
+        .add(Operator(Right::ManageReplication), routes!(replication::add_remote))
+        .add(Operator(Right::ManageReplication), routes!(replication::test_remote))
+        .add(Operator(Right::ManageReplication), routes!(replication::remove_remote))
+        .add(Operator(Right::ReadCluster), routes!(replication::list))
+        .add(Operator(Right::ReadCluster), routes!(replication::show))
+        .add(Operator(Right::ManageReplication), routes!(replication::add))
+        .add(Operator(Right::ManageReplication), routes!(replication::change))
+        .add(Operator(Right::InspectObjects), routes!(replication::parked))
+        .add(Operator(Right::InspectObjects), routes!(replication::compare))
 
         .add(Operator(Right::SetLimits), routes!(quotas::set_of_account))
         .add(Operator(Right::SetLimits), routes!(quotas::set_of_bucket))

@@ -27,6 +27,18 @@ pub(crate) async fn status(State(state): State<AdminState>) -> Json<ClusterStatu
 
 /// Asks all nodes, and builds the status from those that answer.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
+    let (status, links) = tokio::join!(
+        Box::pin(gather_nodes(state)),
+        crate::replication::for_status(state)
+    );
+    ClusterStatus {
+        bucket_replication_error: links.as_ref().err().cloned(),
+        bucket_replication: links.unwrap_or_default(),
+        ..status
+    }
+}
+
+async fn gather_nodes(state: &AdminState) -> ClusterStatus {
     let coordinator = &state.coordinator;
     let readiness = coordinator.readiness();
     let mut status = match coordinator.layout() {

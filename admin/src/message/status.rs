@@ -5,6 +5,7 @@ use crate::capacity::CapacityState;
 use crate::health::{
     BadDisk, ControlState, DiskHealthState, FeatureState, NodeWatchState, ReplicationState,
 };
+use crate::replication::LinkInfo;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -41,6 +42,12 @@ pub struct ClusterStatus {
     /// Disks that an operator has to look at.
     #[serde(default)]
     pub bad_disks: Vec<BadDisk>,
+    /// The replication of buckets to other stores.
+    #[serde(default)]
+    pub bucket_replication: Vec<LinkInfo>,
+    /// Why that could not be read.
+    #[serde(default)]
+    pub bucket_replication_error: Option<String>,
     /// Who decides the layout.
     #[serde(default)]
     pub control: ControlState,

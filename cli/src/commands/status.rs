@@ -92,6 +92,12 @@ fn print_status(status: &ClusterStatus) {
             bad.why
         );
     }
+    for link in &status.bucket_replication {
+        anstream::println!("remote copy {}", link.sentence());
+    }
+    if let Some(why) = &status.bucket_replication_error {
+        anstream::println!("remote copy unknown: {why}");
+    }
     anstream::println!("control set {}", deciding(&status.control));
     anstream::println!();
     let header = [

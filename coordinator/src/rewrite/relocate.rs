@@ -137,7 +137,7 @@ impl Coordinator {
 }
 
 /// A sealed inline body has the same frames as a chunk. Only its salt moves into a digest.
-fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Option<([u8; 32], Bytes)> {
+pub(crate) fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Option<([u8; 32], Bytes)> {
     let (salt, frames): (&Salt, _) = inline.split_first_chunk()?;
     let seal = ChunkSeal {
         salt: *salt,

@@ -73,6 +73,8 @@ pub struct Bucket {
     pub policy: Option<Arc<BucketPolicy>>,
     /// Who else may use it.
     pub sharing: Sharing,
+    /// Whether another Ringfort has replicated into it.
+    pub has_replicas: bool,
     /// Set if an import has created it.
     pub import: Option<BucketImport>,
     /// Its change feed.
@@ -338,6 +340,10 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         quota: record.quota().map_err(corrupt)?,
         rate_limit: record.rate_limit().map_err(corrupt)?,
         policy: record.policy().map_err(corrupt)?.map(Arc::new),
+        has_replicas: record
+            .extensions
+            .bytes(ExtensionTag::BUCKET_REPLICAS)
+            .is_some(),
         sharing: record.sharing().map_err(corrupt)?,
         import: record.import().map_err(corrupt)?,
         feed: record.feed().map_err(corrupt)?,

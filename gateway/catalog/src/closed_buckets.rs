@@ -48,10 +48,16 @@ impl Bucket {
         self.closed_by().is_some()
     }
 
+    /// Whether its versions may have the dates of another store.
+    #[must_use]
+    pub fn has_foreign_versions(&self) -> bool {
+        self.import.is_some() || self.has_replicas
+    }
+
     /// Whether its versions may have the ids of another store.
     #[must_use]
     pub fn has_original_ids(&self) -> bool {
-        self.import.is_some() && self.versioning != Versioning::Unversioned
+        self.has_foreign_versions() && self.versioning != Versioning::Unversioned
     }
 
     /// A version's date in listings: whole seconds, as in S3. An imported bucket keeps the milliseconds that its clients knew.

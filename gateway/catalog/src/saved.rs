@@ -152,6 +152,7 @@ impl Catalog {
         let (mut names, is_truncated) = self.registers.names("", after, limit).await?;
         let next = names.last().cloned().filter(|_| is_truncated);
         names.retain(|name| !name.starts_with(crate::sign_outs::PREFIX));
+        names.retain(|name| !name.starts_with(crate::replication::PREFIX));
         names.retain(|name| !crate::import_jobs::is_page(name));
         names.retain(|name| !name.starts_with(ringfort_types::catalog::FEED_PREFIX));
         let read: Vec<Option<RegisterBackup>> = stream::iter(names)

@@ -6,6 +6,7 @@ use crate::Bucket;
 pub(crate) fn subscriptions(bucket: &Bucket) -> Vec<String> {
     let by_setting: [fn(&Bucket) -> Vec<String>; _] = [
         // One line for each setting.
+        crate::replication::subscriptions,
         |bucket| bucket.feed.requested.clone(),
     ];
     by_setting.iter().flat_map(|names| names(bucket)).collect()

@@ -57,6 +57,11 @@ impl Catalog {
                     "An Object Lock configuration is present on this bucket, so the versioning state cannot be changed.",
                 ));
             }
+            if record.extensions.bytes(ExtensionTag::REPLICATION).is_some() {
+                return Err(CatalogError::InvalidState(
+                    "A replication configuration is present on this bucket, so you cannot change the versioning state. To change the versioning state, first delete the replication configuration.",
+                ));
+            }
             Ok(Some(raising(record).with_versioning(versioning)))
         })
         .await

@@ -34,7 +34,7 @@ pub const SUBRESOURCES: &[&str] = &[
 /// The name of MinIO's `quota.json` among the documents.
 pub(crate) const QUOTA: &str = "quota";
 
-/// Settings that Ringfort lacks, and what their documents contain if they are in use.
+/// Settings that are not imported, and what their documents contain if they are in use.
 const UNSUPPORTED: [(&str, &[&str]); 8] = [
     ("accelerate", &[">Enabled<"]),
     ("analytics", &["<Id>"]),
@@ -117,7 +117,7 @@ impl BucketPlan {
         let mut settings = vec![(Setting::BucketEncryption, encryption.as_ref().map(encode))];
         for &setting in Setting::ALL
             .iter()
-            .filter(|it| **it != Setting::BucketEncryption)
+            .filter(|it| ![Setting::BucketEncryption, Setting::Replication].contains(it))
         {
             let name = setting.spec().sub_resource;
             let parsed = source.read(name, |document| setting.parse(document));

@@ -273,7 +273,7 @@ impl ObjectHandle<'_> {
         }
     }
 
-    fn check_customer_keys_allowed(&self) -> Result<(), S3Error> {
+    pub(crate) fn check_customer_keys_allowed(&self) -> Result<(), S3Error> {
         let setting = self.bucket.settings.encryption.as_deref();
         if setting.is_some_and(|it| it.blocks_customer_keys == Some(true)) {
             let message = "The bucket blocks uploads with customer-provided keys (SSE-C).";

@@ -259,7 +259,8 @@ impl Round<'_, KeyState> {
         let now_ms = self.seen.written_ms(self.now_ms, 0);
         let newest = self.seen.state.and_then(|state| state.versions().newest);
         let before_ms = newest.map_or(0, |newest| newest.made_ms);
-        let is_misdated = self.bucket.import.is_some() && before_ms > now_ms + CLOCK_SKEW_MS_MAX;
+        let is_misdated =
+            self.bucket.has_foreign_versions() && before_ms > now_ms + CLOCK_SKEW_MS_MAX;
         Version {
             id: self.seen.ballot,
             is_null: self.bucket.versioning != Versioning::Enabled,

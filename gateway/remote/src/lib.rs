@@ -1,7 +1,7 @@
 //! The client for other S3 stores.
 //!
-//! Every call retries what may pass, and ends within minutes. A listing or a body is complete, or it ends with an error. Signed
-//! requests go only to the configured endpoint, or from one AWS region to another. Requests are path-style, and only read.
+//! Calls retry what may pass, unless that could add a version twice, and end within minutes of a stall. A listing or a body is complete, or it ends with an error. Signed
+//! requests go only to the configured endpoint, or from one AWS region to another. Requests are path-style.
 
 mod bucket;
 mod config;
@@ -13,6 +13,7 @@ mod retry;
 mod store;
 #[cfg(test)]
 mod tests;
+mod write;
 mod xml;
 
 pub use config::{Clock, Credentials, RemoteConfig};
@@ -22,3 +23,4 @@ pub use listing::{
 };
 pub use object::{ObjectBody, ObjectHead, ObjectRef};
 pub use store::{IMPORTING_HEADER, RemoteStore};
+pub use write::{BucketVersioning, Payload, StoredObject};

@@ -1,7 +1,7 @@
 //! Builds and signs requests.
 
 use crate::config::Route;
-use crate::{Credentials, ObjectRef, RemoteError};
+use crate::{Credentials, ObjectRef, Payload, RemoteError};
 use aws_sigv4::http_request::{
     PayloadChecksumKind, PercentEncodingMode, SignableBody, SignableRequest, SigningSettings,
     UriPathNormalizationMode, sign,
@@ -29,7 +29,8 @@ pub(crate) struct S3Request {
     pub(crate) bucket: String,
     /// Path and query, encoded.
     pub(crate) target: String,
-    headers: Vec<(&'static str, String)>,
+    headers: Vec<(String, String)>,
+    pub(crate) payload: Option<Payload>,
 }
 
 impl S3Request {
@@ -40,6 +41,7 @@ impl S3Request {
             bucket: String::new(),
             target: format!("/{}", utf8_percent_encode(path, PATH)),
             headers: Vec::new(),
+            payload: None,
         }
     }
 
@@ -74,8 +76,8 @@ impl S3Request {
         }
     }
 
-    pub(crate) fn header(mut self, name: &'static str, value: impl Into<String>) -> Self {
-        self.headers.push((name, value.into()));
+    pub(crate) fn header(mut self, name: &str, value: impl Into<String>) -> Self {
+        self.headers.push((name.to_owned(), value.into()));
         self
     }
 
@@ -111,7 +113,7 @@ impl S3Request {
         let headers = self
             .headers
             .iter()
-            .map(|(name, value)| (*name, value.as_str()));
+            .map(|(name, value)| (name.as_str(), value.as_str()));
         // This header stays unsigned, because proxies change it.
         let mut builder = Request::builder()
             .method(&self.method)
@@ -121,10 +123,13 @@ impl S3Request {
             builder = builder.header(name, value);
         }
         let mut request = builder.body(Bytes::new()).map_err(unsendable)?;
-        let signed =
-            SignableRequest::new(self.method.as_str(), url, headers, SignableBody::Bytes(&[]))
-                .and_then(|signable| sign(signable, &parameters.into()))
-                .map_err(unsendable)?;
+        let body = match self.payload {
+            Some(_) => SignableBody::UnsignedPayload,
+            None => SignableBody::Bytes(&[]),
+        };
+        let signed = SignableRequest::new(self.method.as_str(), url, headers, body)
+            .and_then(|signable| sign(signable, &parameters.into()))
+            .map_err(unsendable)?;
         signed.into_parts().0.apply_to_request_http1x(&mut request);
         Ok(request)
     }

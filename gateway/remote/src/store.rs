@@ -23,7 +23,7 @@ use tokio::time::timeout;
 pub const IMPORTING_HEADER: &str = "x-ringfort-importing";
 
 /// For the headers of a response, and again for a document. A listing on spinning disks can be this slow.
-const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
+pub(crate) const RESPONSE_TIMEOUT: Duration = Duration::from_secs(60);
 const DOCUMENT_BYTES_MAX: usize = 64 << 20;
 const ERROR_BYTES_MAX: usize = 1 << 20;
 const ERROR_TEXT_CHARS_MAX: usize = 300;
@@ -101,19 +101,27 @@ impl RemoteStore {
         parse: impl Fn(Bytes) -> Result<T, RemoteError>,
     ) -> Result<T, RemoteError> {
         self.retry(|| async {
-            let (head, body) = self.attempt(request).await?.into_parts();
-            let body = read_document(body, DOCUMENT_BYTES_MAX).await?;
-            if body.is_empty() && head.status == 200 && !head.headers.contains_key("content-length")
-            {
-                return Err(Failure::cut_short());
-            }
-            if root_name(&body).as_deref() == Some("Error") {
-                let error = Element::parse(&body).map_err(Failure::Transient)?;
-                return Err(refusal(&head, &error));
-            }
+            let (_, body) = self.attempt_document(request).await?;
             parse(body).map_err(Failure::Transient)
         })
         .await
+    }
+
+    /// Returns the headers and the whole body of a response that is no error.
+    pub(crate) async fn attempt_document(
+        &self,
+        request: &S3Request,
+    ) -> Result<(HeaderMap, Bytes), Failure> {
+        let (head, body) = self.attempt(request).await?.into_parts();
+        let body = read_document(body, DOCUMENT_BYTES_MAX).await?;
+        if body.is_empty() && head.status == 200 && !head.headers.contains_key("content-length") {
+            return Err(Failure::cut_short());
+        }
+        if root_name(&body).as_deref() == Some("Error") {
+            let error = Element::parse(&body).map_err(Failure::Transient)?;
+            return Err(refusal(&head, &error));
+        }
+        Ok((head.headers, body))
     }
 
     pub(crate) async fn retry<T, F>(&self, attempt: impl Fn() -> F) -> Result<T, RemoteError>
@@ -148,7 +156,10 @@ impl RemoteStore {
             let signed = request
                 .sign(&route, &shared.credentials, now_ms)
                 .map_err(Failure::Permanent)?;
-            let response = shared.http.open(signed, RESPONSE_TIMEOUT).await?;
+            let response = match &request.payload {
+                Some(payload) => payload.send(&*shared.http, signed).await?,
+                None => shared.http.open(signed, RESPONSE_TIMEOUT).await?,
+            };
             if header(response.headers(), "server").is_some_and(|name| name.starts_with("MinIO")) {
                 self.mark_as_minio();
             }
@@ -196,7 +207,7 @@ impl RemoteStore {
         )))
     }
 
-    fn route(&self, bucket: &str) -> Route {
+    pub(crate) fn route(&self, bucket: &str) -> Route {
         let routes = self.0.bucket_routes.lock();
         routes
             .get(bucket)

@@ -41,8 +41,6 @@ pub enum SettingScope {
 enum UnsetResponse {
     /// 200, with this root element and content.
     Document(&'static str, &'static str),
-    /// S3's error for it, with the code's default message or a custom one.
-    Error(ErrorCode, Option<&'static str>),
     /// An empty list with this root, or an error if a parameter names a specific entry.
     List {
         root: &'static str,
@@ -79,8 +77,6 @@ impl Configuration {
         };
         match self.absence {
             UnsetResponse::Document(root, inner) => Ok(written(root, inner)),
-            UnsetResponse::Error(code, None) => Err(S3Error::new(code)),
-            UnsetResponse::Error(code, Some(message)) => Err(S3Error::with_message(code, message)),
             UnsetResponse::List {
                 root,
                 inner,
@@ -149,15 +145,6 @@ const fn document(
     row(sub_resource, operation, SettingScope::Bucket, absence)
 }
 
-const fn error(
-    sub_resource: &'static str,
-    operation: &'static str,
-    code: ErrorCode,
-) -> Configuration {
-    let absence = UnsetResponse::Error(code, None);
-    row(sub_resource, operation, SettingScope::Bucket, absence)
-}
-
 /// Settings of which a bucket may have several, each with an id.
 const fn list(
     sub_resource: &'static str,
@@ -197,8 +184,6 @@ static TABLE: &[Configuration] = &[
         .deleted_by("DeleteBucketMetricsConfiguration"),
     document("notification", "GetBucketNotificationConfiguration", "NotificationConfiguration", "")
         .put_by("PutBucketNotificationConfiguration"),
-    error("replication", "GetBucketReplication", ErrorCode::ReplicationConfigurationNotFoundError)
-        .deleted_by("DeleteBucketReplication"),
     document("requestPayment", "GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")
         .put_by("PutBucketRequestPayment"),
     row("annotation", "ListObjectAnnotations", SettingScope::Object, UnsetResponse::List {
@@ -237,23 +222,6 @@ mod tests {
             assert!(leaves(&xml).is_empty(), "{xml}");
             assert!(xml.contains(&format!("<{root} xmlns=")), "{xml}");
         }
-    }
-
-    #[test]
-    fn a_setting_that_s3_misses_by_an_error_is_a_404() {
-        for row in TABLE {
-            match row.absent(&Query::default()) {
-                Ok(_) => {}
-                Err(error) if row.of == SettingScope::Object => {
-                    assert_eq!(error.code, ErrorCode::InvalidRequest);
-                }
-                Err(error) => assert_eq!(error.status(), 404, "{}", row.sub_resource),
-            }
-        }
-        assert_eq!(
-            bucket("replication"),
-            Err(ErrorCode::ReplicationConfigurationNotFoundError)
-        );
     }
 
     #[test]

@@ -36,6 +36,7 @@ pub mod public_access_block;
 pub mod query;
 pub mod query_headers;
 pub mod range;
+pub mod replication;
 pub mod route;
 pub mod settings;
 mod sha256;

@@ -4,6 +4,7 @@
 
 use super::configuration::Configuration;
 use super::error::{ErrorCode, S3Error};
+use super::replication::ReplicaOperation;
 use super::settings::Setting;
 
 macro_rules! operations {
@@ -18,6 +19,8 @@ macro_rules! operations {
             PutSetting(Setting),
             /// Removes a bucket setting.
             DeleteSetting(Setting),
+            /// A request of another Ringfort that replicates into the bucket.
+            Replica(ReplicaOperation),
             /// A read of a setting that Ringfort does not support.
             GetConfiguration(&'static Configuration),
             /// A write of such a setting, which may only restate the current value.
@@ -32,7 +35,7 @@ macro_rules! operations {
         }
 
         impl Operation {
-            /// Every operation except those on unsupported settings and features.
+            /// Every operation of S3 except those on unsupported settings and features.
             pub fn served() -> impl Iterator<Item = Self> {
                 let of_setting = |&it| [Self::GetSetting(it), Self::PutSetting(it), Self::DeleteSetting(it)];
                 [$(Self::$name),+].into_iter().chain(Setting::ALL.iter().flat_map(of_setting))
@@ -46,6 +49,7 @@ macro_rules! operations {
                     Self::GetSetting(setting) => setting.spec().operations[0],
                     Self::PutSetting(setting) => setting.spec().operations[1],
                     Self::DeleteSetting(setting) => setting.spec().operations[2],
+                    Self::Replica(operation) => operation.name(),
                     Self::GetConfiguration(configuration) => configuration.operation,
                     Self::PutConfiguration(configuration) => match configuration.put {
                         Some(name) => name,
@@ -159,6 +163,7 @@ impl Operation {
                 | Self::AbortMultipartUpload
                 | Self::PutSetting(_)
                 | Self::DeleteSetting(_)
+                | Self::Replica(_)
                 | Self::PutConfiguration(_)
                 | Self::DeleteConfiguration(_)
         )
@@ -229,6 +234,7 @@ impl Operation {
                 | Self::ListTagsForResource
                 | Self::TagResource
                 | Self::UntagResource
+                | Self::Replica(_)
                 | Self::Unsupported { .. }
         )
     }

@@ -12,6 +12,7 @@ use super::host::{UnknownHost, bucket_label, is_upload, lists_objects};
 use super::names::{self, BucketName, VersionId};
 use super::operation::Operation;
 use super::query::{Query, TARGET_BYTES_MAX};
+use super::replication::{REPLICA_PARAMETER, ReplicaOperation};
 use super::settings::Setting;
 use super::sub_resource::{has_unknown_sub_resource, not_served, sub_resource};
 use http::header::{ALLOW, HOST};
@@ -360,6 +361,10 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
         (Some("retention"), "PUT") => Ok(Operation::PutObjectRetention),
         (Some("legal-hold"), "GET") => Ok(Operation::GetObjectLegalHold),
         (Some("legal-hold"), "PUT") => Ok(Operation::PutObjectLegalHold),
+        (Some(name @ REPLICA_PARAMETER), "POST") => {
+            let known = query.get(name).and_then(ReplicaOperation::find);
+            Ok(known.map_or(Operation::Unsupported { name }, Operation::Replica))
+        }
         (Some("uploads"), "POST") => Ok(Operation::CreateMultipartUpload),
         (Some("uploadId"), "PUT") if has_part && is_copy => Ok(Operation::UploadPartCopy),
         (Some("uploadId"), "PUT") if has_part => Ok(Operation::UploadPart),

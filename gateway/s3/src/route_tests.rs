@@ -221,12 +221,6 @@ fn row_179_a_served_sub_resource_with_another_method_never_means_the_base_operat
 fn a_setting_that_nothing_has_is_read_as_absent_removed_with_success_and_never_changed() {
     for (target, get, put, delete) in [
         (
-            "/bkt?replication",
-            "GetBucketReplication",
-            "",
-            "DeleteBucketReplication",
-        ),
-        (
             "/bkt?requestPayment",
             "GetBucketRequestPayment",
             "PutBucketRequestPayment",
@@ -254,7 +248,7 @@ fn a_setting_that_nothing_has_is_read_as_absent_removed_with_success_and_never_c
         }
     }
     // A bucket's setting asked of an object, or of the service, is nothing that S3 knows.
-    for target in ["/bkt/k?replication", "/?replication", "/bkt?annotation"] {
+    for target in ["/bkt/k?inventory", "/?inventory", "/bkt?annotation"] {
         assert!(
             matches!(op("GET", target), Ok(Operation::Unsupported { .. })),
             "{target}"

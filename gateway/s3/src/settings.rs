@@ -7,6 +7,7 @@ use crate::cors::Cors;
 use crate::encryption::BucketEncryption;
 use crate::error::{ErrorCode, S3Error};
 use crate::public_access_block::PublicAccessBlock;
+use crate::replication::Replication;
 use crate::website::Website;
 use crate::xml;
 use ringfort_types::extensions::{Extension, Extensions, encode};
@@ -148,6 +149,19 @@ bucket_settings! {
             actions: ["GetEncryptionConfiguration", "PutEncryptionConfiguration", "PutEncryptionConfiguration"],
             controls_access: true,
             missing: ErrorCode::ServerSideEncryptionConfigurationNotFoundError,
+        },
+    }
+    replication: Replication {
+        read: xml::replication::read_replication,
+        write: xml::replication::write_replication,
+        spec: SettingSpec {
+            tag: ExtensionTag::REPLICATION,
+            sub_resource: "replication",
+            resource_type: "REPLICATION",
+            operations: ["GetBucketReplication", "PutBucketReplication", "DeleteBucketReplication"],
+            actions: ["GetReplicationConfiguration", "PutReplicationConfiguration", "PutReplicationConfiguration"],
+            controls_access: true,
+            missing: ErrorCode::ReplicationConfigurationNotFoundError,
         },
     }
     access_block: PublicAccessBlock {

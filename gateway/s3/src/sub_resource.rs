@@ -5,6 +5,7 @@
 use super::error::S3Error;
 use super::operation::Operation;
 use super::query::Query;
+use super::replication::REPLICA_PARAMETER;
 
 /// Sub-resources that Ringfort serves, at least for some methods.
 pub(super) const SERVED: &[&str] = &[
@@ -20,6 +21,8 @@ pub(super) const SERVED: &[&str] = &[
     "object-lock",
     "ownershipControls",
     "part",
+    "replication",
+    REPLICA_PARAMETER,
     "retention",
     "tagging",
     "uploadId",
@@ -52,7 +55,6 @@ pub(super) const NOT_SERVED: &[&str] = &[
     "metrics",
     "notification",
     "renameObject",
-    "replication",
     "requestPayment",
     "restore",
     "select",

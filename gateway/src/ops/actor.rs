@@ -8,6 +8,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_objects::{Actor, BodyTransfer, Invocation, ObjectHandle, RetryStatus};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::operation::Operation;
+use ringfort_s3::replication::ReplicaOperation;
 use ringfort_types::event::{Cause, EventSource};
 use ringfort_types::id::InvocationDigest;
 use ringfort_types::manifest::Extensions;
@@ -59,7 +60,12 @@ impl Actor for RequestContext {
 
     fn event_source(&self) -> EventSource {
         EventSource {
-            cause: Cause::Client,
+            cause: match self.routed.operation {
+                // That is a new version of this cluster's own, which has to be sent back.
+                Operation::Replica(ReplicaOperation::Reinstate) => Cause::Operator,
+                Operation::Replica(_) => Cause::Replication,
+                _ => Cause::Client,
+            },
             principal: self
                 .key
                 .as_ref()

@@ -8,17 +8,21 @@ use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_import::IMPORTING_HEADER;
+use ringfort_replication::incarnation;
 use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::replication::INCARNATION_HEADER;
 use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
 use ringfort_types::form::ExtensionTag;
 
 /// Says whether objects have versions.
-pub(super) fn get_bucket_versioning(bucket: &Bucket) -> Response {
+pub(super) fn get_bucket_versioning(request: &RequestContext, bucket: &Bucket) -> Response {
     let mut response = xml(versioning(bucket.versioning.status()));
     if bucket.is_closed() {
         put_header(response.headers_mut(), IMPORTING_HEADER, "true");
     }
+    let incarnation = incarnation(request.gateway.catalog(), bucket);
+    put_header(response.headers_mut(), INCARNATION_HEADER, &incarnation);
     response
 }
 

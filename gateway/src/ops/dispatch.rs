@@ -6,7 +6,7 @@ use super::{
     bucket_versioning, complete_multipart_upload, copy_object, create_multipart_upload,
     delete_bucket, delete_object, delete_objects, get_object, get_object_attributes, get_part,
     head_bucket, list_multipart_uploads, list_object_versions, list_objects, list_parts,
-    object_lock, object_tagging, resource_tags, upload_part_copy,
+    object_lock, object_tagging, replication, resource_tags, upload_part_copy,
 };
 use crate::exchange::Response;
 use bytes::Bytes;
@@ -16,6 +16,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
+use ringfort_s3::settings::Setting;
 use std::sync::Arc;
 
 /// The operations on a bucket or an object that stream no body.
@@ -30,9 +31,10 @@ pub(super) fn dispatch<'a>(
         Operation::GetBucketLocation => {
             ready(Ok(bucket_configuration::get_bucket_location(bucket))).boxed()
         }
-        Operation::GetBucketVersioning => {
-            ready(Ok(bucket_versioning::get_bucket_versioning(bucket))).boxed()
-        }
+        Operation::GetBucketVersioning => ready(Ok(bucket_versioning::get_bucket_versioning(
+            request, bucket,
+        )))
+        .boxed(),
         Operation::PutBucketVersioning => {
             bucket_versioning::put_bucket_versioning(request, bucket, document).boxed()
         }
@@ -90,6 +92,9 @@ pub(super) fn dispatch<'a>(
         }
         Operation::GetSetting(setting) => {
             ready(bucket_settings::get(request, bucket, setting)).boxed()
+        }
+        Operation::PutSetting(Setting::Replication) => {
+            replication::put_bucket_replication(request, bucket, document).boxed()
         }
         Operation::PutSetting(setting) => {
             bucket_settings::put(request, bucket, setting, document).boxed()
@@ -160,6 +165,7 @@ pub(super) fn dispatch<'a>(
         | Operation::CreateBucket
         | Operation::PutObject
         | Operation::PostObject
+        | Operation::Replica(_)
         | Operation::UploadPart => ready(Err(ErrorCode::InternalError.into())).boxed(),
         Operation::Unsupported { .. } => ready(Err(ErrorCode::NotImplemented.into())).boxed(),
     }

@@ -13,6 +13,7 @@ use http::header::{CONTENT_LENGTH, HeaderValue, RANGE};
 use http::{HeaderMap, StatusCode};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_objects::history::replication_status;
 use ringfort_objects::{KeyUse, object_encryption};
 use ringfort_s3::condition::{ReadCondition, ReadVerdict, evaluate_read, failed, range_counts};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -22,6 +23,7 @@ use ringfort_s3::headers::ResponseOverrides;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::paging::part_number;
 use ringfort_s3::range::{Extent, resolve_range};
+use ringfort_s3::replication::STATUS_HEADER;
 use ringfort_s3::stored_checksums;
 use ringfort_types::manifest::{ObjectHead, PartSummary, StoredChecksum};
 use std::ops::Range;
@@ -103,6 +105,9 @@ pub(super) async fn get_object(
         .await?;
     request.put_encryption(object_encryption(head).as_ref(), response.headers_mut());
     request.put_found_version(bucket, &found, response.headers_mut());
+    if let Some(status) = replication_status(bucket, object.key.as_str(), head) {
+        put_header(response.headers_mut(), STATUS_HEADER, status);
+    }
     // As on S3, omitted if a version is named, even the newest.
     if request.routed.version.is_none() {
         let expiration = object

@@ -45,6 +45,7 @@ mod object_headers;
 mod object_lock;
 mod object_tagging;
 mod put_object;
+mod replication;
 mod resource_tags;
 mod sharing;
 mod upload_access;
@@ -326,7 +327,7 @@ async fn run_inner(
     }
     let bucket = authorized_bucket(request, pace).await?;
     incoming.set_throttle(pace);
-    if matches!(operation, Operation::PutObject | Operation::UploadPart) {
+    if operation.streams_body() || matches!(operation, Operation::Replica(_)) {
         return upload(request, bucket, incoming).await;
     }
     let document = document(request, incoming).await?;
@@ -345,6 +346,10 @@ async fn upload(
     for _ in 0..ATTEMPTS_MAX {
         let done = if request.routed.operation == Operation::PutObject {
             put_object::put_object(request, &bucket, &mut incoming)
+                .boxed()
+                .await
+        } else if let Operation::Replica(operation) = request.routed.operation {
+            replication::receive_replica(request, &bucket, operation, &mut incoming)
                 .boxed()
                 .await
         } else {

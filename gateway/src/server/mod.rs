@@ -74,6 +74,10 @@ impl Gateway {
         jobs.spawn("import", shutdown, move || {
             run_imports(catalog.clone(), objects.clone(), client.clone(), id)
         });
+        let replicator = self.replicator().clone();
+        let consumer = Arc::new(replicator.clone());
+        self.objects().feeds().register(consumer);
+        jobs.spawn("replication", shutdown, move || replicator.clone().run());
     }
 
     /// Renews the Vault token, if there is one. A node that serves no S3 needs only this task.

@@ -12,6 +12,7 @@ mod model;
 mod older_versions;
 mod policies;
 mod rebuilds;
+mod replication;
 mod requests;
 mod rewrites;
 mod simulation;

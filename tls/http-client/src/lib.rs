@@ -34,13 +34,22 @@ pub trait HttpClient: Send + Sync {
         let response = self.send(request, limits);
         Box::pin(async { Ok(response.await?.map(|body| stream::iter([Ok(body)]).boxed())) })
     }
+
+    /// Like `open`, with a body that is read as it is sent. The caller sets `Content-Length`, and limits the time.
+    fn upload(&self, request: Request<BodyStream>) -> ResponseFuture<'_, BodyStream> {
+        let (head, body) = request.into_parts();
+        Box::pin(async move {
+            let request = Request::from_parts(head, read_body(body, usize::MAX).await?);
+            self.open(request, Duration::from_hours(24)).await
+        })
+    }
 }
 
 /// An exchange in progress. Dropping it closes its connection.
 pub type ResponseFuture<'a, Body = Bytes> =
     Pin<Box<dyn Future<Output = Result<Response<Body>, HttpError>> + Send + 'a>>;
 
-/// A response body that is still arriving.
+/// A body that is still arriving.
 pub type BodyStream = BoxStream<'static, Result<Bytes, HttpError>>;
 
 /// Reads a body to its end.

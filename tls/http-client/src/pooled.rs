@@ -6,7 +6,9 @@ use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use http::header::{PROXY_AUTHORIZATION, USER_AGENT};
 use http::{HeaderValue, Request, Response};
-use http_body_util::{BodyExt, Full};
+use http_body_util::combinators::UnsyncBoxBody;
+use http_body_util::{BodyExt, Full, StreamBody};
+use hyper::body::Frame;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
 use hyper_util::client::proxy::matcher::Matcher;
@@ -33,7 +35,8 @@ const POOL_LIFETIME_UNTRUSTED: Duration = Duration::from_secs(1);
 const HEADERS_MAX: usize = 2048;
 const AGENT: &str = concat!("ringfort/", env!("CARGO_PKG_VERSION"));
 
-type HyperClient = Client<HttpsConnector<ProxyConnector>, Full<Bytes>>;
+type RequestBody = UnsyncBoxBody<Bytes, HttpError>;
+type HyperClient = Client<HttpsConnector<ProxyConnector>, RequestBody>;
 
 /// Whether requests go through a proxy.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -68,7 +71,7 @@ impl HttpClient for PooledClient {
     fn send(&self, request: Request<Bytes>, limits: Limits) -> ResponseFuture<'_> {
         Box::pin(async move {
             let exchange = async {
-                let (head, body) = self.start(request).await?.into_parts();
+                let (head, body) = self.start(request.map(whole)).await?.into_parts();
                 let body = read_body(body, limits.body_bytes_max).await?;
                 Ok(Response::from_parts(head, body))
             };
@@ -84,11 +87,21 @@ impl HttpClient for PooledClient {
         head_timeout: Duration,
     ) -> ResponseFuture<'_, BodyStream> {
         Box::pin(async move {
-            timeout(head_timeout, self.start(request))
+            timeout(head_timeout, self.start(request.map(whole)))
                 .await
                 .map_err(|_| HttpError::TimedOut)?
         })
     }
+
+    fn upload(&self, request: Request<BodyStream>) -> ResponseFuture<'_, BodyStream> {
+        let request =
+            request.map(|body| RequestBody::new(StreamBody::new(body.map_ok(Frame::data))));
+        Box::pin(self.start(request))
+    }
+}
+
+fn whole(body: Bytes) -> RequestBody {
+    RequestBody::new(Full::new(body).map_err(|never| match never {}))
 }
 
 impl Default for PooledClient {
@@ -111,7 +124,10 @@ impl PooledClient {
         }
     }
 
-    async fn start(&self, mut request: Request<Bytes>) -> Result<Response<BodyStream>, HttpError> {
+    async fn start(
+        &self,
+        mut request: Request<RequestBody>,
+    ) -> Result<Response<BodyStream>, HttpError> {
         let uri = request.uri();
         let (Some(scheme @ ("http" | "https")), Some(host)) = (uri.scheme_str(), uri.host()) else {
             let why = "the URL must start with http:// or https://";
@@ -133,7 +149,7 @@ impl PooledClient {
         {
             headers.insert(PROXY_AUTHORIZATION, credentials.clone());
         }
-        let response = self.pool(route)?.request(request.map(Full::new)).await;
+        let response = self.pool(route)?.request(request).await;
         let response = response.map_err(|error| classify(&error, error.is_connect()));
         if matches!(response, Err(HttpError::Untrusted(_)))
             && let Some(pool) = self.pools.lock().get_mut(&route)

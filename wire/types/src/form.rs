@@ -89,6 +89,12 @@ extension_tags! {
     REMOVED_ALIASES = 3 / 132;
     /// Whether a bucket is being imported, or was.
     BUCKET_IMPORT = 3 / 133;
+    /// The replication rules of a bucket.
+    REPLICATION = 3 / 200;
+    /// Present once a bucket may hold replicas.
+    BUCKET_REPLICAS = 3 / 201;
+    /// Whether an object is a replica, and which targets have it.
+    REPLICATION_STATE = 3 / 202;
     /// How a client named the KMS key of an object or an upload.
     KMS_LABEL = 3 / 70;
     /// The default encryption of a bucket.

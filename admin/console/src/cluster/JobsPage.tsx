@@ -10,6 +10,7 @@ import { Badge, Bar, Notice, type Tone } from "../ui/status";
 import { FilteredTable } from "../ui/Table";
 import { Imports } from "./Imports";
 import { useLive } from "./queries";
+import { Replication } from "./Replication";
 import { Rewrites } from "./Rewrites";
 
 type Process = Received<"ProcessJobs">;
@@ -63,6 +64,7 @@ export function JobsPage() {
       }
     >
       <Imports />
+      <Replication />
       <Rewrites />
       <Loaded query={jobs}>
         {({ processes }) => (

@@ -24,6 +24,7 @@ const SECTIONS: &[(&[&str], &str)] = &[
         &["feed_"],
         "Change feeds\n\n`subscription` is a consumer's kind and target, such as `notify/orders`, and covers all buckets.",
     ),
+    (&["bucket_replication_"], "Replication to other stores"),
     (&["disk_", "scrub_"], "Disks\n\n`disk` is the disk's id."),
     (
         &["replication_", "nodes", "slow_"],

@@ -4,6 +4,7 @@
 use ringfort_s3::configuration::Configuration;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::parameters::Parameters;
+use ringfort_s3::replication::ReplicaOperation;
 use ringfort_s3::settings::Setting;
 use std::slice::from_ref;
 
@@ -19,10 +20,13 @@ impl Permission {
     /// The permission with this name, such as `s3:GetObject`, if any operation needs it.
     pub fn find(name: &str) -> Option<Self> {
         let name = name.strip_prefix("s3:")?;
-        let operations = Operation::served().flat_map(|operation| {
-            let of = |names_version| needed(operation, names_version, &Parameters::default());
-            of(false).into_iter().chain(of(true))
-        });
+        let of_replicas = ReplicaOperation::ALL.map(Operation::Replica);
+        let operations = Operation::served()
+            .chain(of_replicas)
+            .flat_map(|operation| {
+                let of = |names_version| needed(operation, names_version, &Parameters::default());
+                of(false).into_iter().chain(of(true))
+            });
         let mut all = operations.chain([BYPASS]);
         all.find(|permission| permission.name.eq_ignore_ascii_case(name))
     }
@@ -132,6 +136,8 @@ const fn table(operation: Operation) -> OperationPermissions {
         | Operation::UploadPartCopy | Operation::CompleteMultipartUpload => row(Write, &["PutObject"]),
         Operation::AbortMultipartUpload => row(Write, &["AbortMultipartUpload"]),
         Operation::ListParts => row(Read, &["ListMultipartUploadParts"]),
+        // A replica brings its own id and date, which no plain writer may choose.
+        Operation::Replica(operation) => row(Administer, operation.actions()),
         Operation::GetPart => row(Read, &["GetObject"]),
         Operation::GetConfiguration(_) | Operation::PutConfiguration(_) | Operation::DeleteConfiguration(_)
         | Operation::Unsupported { .. } => row(Read, &[]),
@@ -203,7 +209,6 @@ fn of_setting(setting: &Configuration, level: AccessLevel) -> Permission {
         "inventory" => ("GetInventoryConfiguration", "PutInventoryConfiguration"),
         "metrics" => ("GetMetricsConfiguration", "PutMetricsConfiguration"),
         "notification" => ("GetBucketNotification", "PutBucketNotification"),
-        "replication" => ("GetReplicationConfiguration", "PutReplicationConfiguration"),
         _ => {
             let write = setting.put.or(setting.delete);
             (setting.operation, write.unwrap_or(setting.operation))

@@ -65,6 +65,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         quota: Default::default(),
         rate_limit: Default::default(),
         policy: None,
+        has_replicas: false,
         import: None,
         feed: Default::default(),
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),

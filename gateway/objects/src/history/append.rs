@@ -19,6 +19,8 @@ pub(super) struct Append<'a> {
     pub(super) version: &'a ForeignVersion,
     /// `None` for a delete marker.
     pub(super) object: Option<NewObject>,
+    /// Otherwise it gets a new id, as a client's version does.
+    pub(super) keeps_id: bool,
 }
 
 impl Mutation for Append<'_> {
@@ -62,8 +64,8 @@ impl Mutation for Append<'_> {
 impl Append<'_> {
     fn original_id(&self) -> Option<&str> {
         match &self.version.id {
-            VersionId::Null => None,
-            VersionId::Id(id) => Some(id),
+            VersionId::Id(id) if self.keeps_id => Some(id),
+            VersionId::Id(_) | VersionId::Null => None,
         }
     }
 
@@ -106,7 +108,7 @@ impl Append<'_> {
     ) -> Result<Change<KeyState, R>, S3Error> {
         let version = Version {
             id: round.seen.ballot,
-            is_null: self.version.id == VersionId::Null,
+            is_null: self.keeps_id && self.version.id == VersionId::Null,
             made_ms: self.version.modified_ms,
         };
         let mut body = InlineBody::None;

@@ -5,7 +5,6 @@ use bytes::Bytes;
 use futures_util::stream::BoxStream;
 use ringfort_catalog::failure::OperationError;
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::lock::Lock;
 use ringfort_s3::checksum::{ChecksumAlgorithm, PartChecksum, combine};
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::etag::ETag;
@@ -13,7 +12,6 @@ use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::payload::BodyDigests;
 use ringfort_s3::stored_checksums::{to_algorithm, to_type};
-use ringfort_types::locks::lock;
 use ringfort_types::manifest::{Extensions, StoredChecksum};
 
 const PARTS_MAX: u16 = 10_000;
@@ -114,8 +112,6 @@ impl ForeignObject {
             Some("its metadata exceeds 16 KiB")
         } else if !self.checksum.as_ref().is_none_or(is_verifiable) {
             Some("the type of its checksum does not fit its parts")
-        } else if lock(&self.labels) != Lock::default() {
-            Some("a lock can be set only after its version is stored")
         } else {
             None
         }

@@ -66,6 +66,7 @@ impl HistoryHandle<'_> {
         let append = Append {
             version,
             object: None,
+            keeps_id: true,
         };
         self.commit(append, PendingChunks::default()).await
     }
@@ -108,6 +109,7 @@ impl HistoryHandle<'_> {
             Append {
                 version,
                 object: Some(object),
+                keeps_id: true,
             },
             chunks,
         )
@@ -192,14 +194,16 @@ impl HistoryHandle<'_> {
         }
     }
 
-    fn check<E>(
+    pub(super) fn check<E>(
         &self,
         version: &ForeignVersion,
         object: Option<&ForeignObject>,
     ) -> Result<(), AppendError<E>> {
-        Importer
+        self.0
+            .actor
             .check_writable(self.0.bucket)
             .map_err(OperationError::from)?;
+        let is_locked = |object: &ForeignObject| lock(&object.labels) != Lock::default();
         let needs_versioning = object.is_none() || version.id != VersionId::Null;
         let defect = if self.0.key.as_str().contains('\0') {
             Some("its key contains a NUL character")
@@ -209,13 +213,15 @@ impl HistoryHandle<'_> {
             Some("it has a version id or is a delete marker, but its bucket has no versioning")
         } else if version.modified_ms > MODIFIED_MS_MAX {
             Some("its date is after the year 9999")
+        } else if self.0.bucket.is_closed() && object.is_some_and(is_locked) {
+            Some("a lock can be set only after its version is stored")
         } else {
             object.and_then(ForeignObject::defect)
         };
         defect.map_or(Ok(()), |why| Err(AppendError::Invalid(why.to_owned())))
     }
 
-    async fn commit<E>(
+    pub(super) async fn commit<E>(
         &self,
         mut append: Append<'_>,
         chunks: PendingChunks,

@@ -22,6 +22,8 @@ pub struct HistoryEntry {
     pub position: Ballot,
     /// Its date, in milliseconds since 1970.
     pub modified_ms: u64,
+    /// Whether its id comes from another store.
+    pub has_original_id: bool,
     /// `None` for a delete marker.
     pub object: Option<ObjectSummary>,
 }
@@ -55,10 +57,13 @@ impl Objects {
         let after = after_key.map_or(After::Start, |key| After::Prefix(format!("{key}\0")));
         let (mut after, mut keys) = (Some(AfterVersion::Key(after)), Vec::new());
         while let Some(from) = after.take_if(|_| keys.is_empty()) {
-            after = self.add_page(bucket, prefix, from, &mut keys).await?;
+            after = self
+                .add_page(bucket, (prefix, from), usize::MAX, &mut keys)
+                .await?;
         }
         if let Some(AfterVersion::Version(key, position)) = &after {
-            self.add_older(bucket, key, *position, &mut keys).await?;
+            self.add_older(bucket, (key, *position), usize::MAX, &mut keys)
+                .await?;
         }
         for history in &mut keys {
             history.versions.reverse();
@@ -69,18 +74,22 @@ impl Objects {
         })
     }
 
-    /// Adds the versions of one key that are below a position.
+    /// Adds the versions of one key that are below a position, until it has `limit`.
     async fn add_older(
         &self,
         bucket: &Bucket,
-        key: &ObjectKey,
-        position: Ballot,
+        (key, position): (&ObjectKey, Ballot),
+        limit: usize,
         keys: &mut Vec<KeyHistory>,
     ) -> Result<(), ReadError> {
         let mut after = Some(AfterVersion::Version(key.clone(), position));
         while let Some(from) = after {
+            let left = limit.saturating_sub(keys.last().map_or(0, |it| it.versions.len()));
+            if left == 0 {
+                break;
+            }
             after = self
-                .add_page(bucket, &format!("{key}\0"), from, keys)
+                .add_page(bucket, (&format!("{key}\0"), from), left, keys)
                 .await?;
         }
         Ok(())
@@ -90,15 +99,15 @@ impl Objects {
     async fn add_page(
         &self,
         bucket: &Bucket,
-        prefix: &str,
-        after: AfterVersion,
+        (prefix, after): (&str, AfterVersion),
+        limit: usize,
         keys: &mut Vec<KeyHistory>,
     ) -> Result<Option<AfterVersion>, ReadError> {
         let query = VersionQuery {
             prefix: prefix.to_owned(),
             after,
             delimiter: None,
-            limit: self.coordinator().scan_page(),
+            limit: self.coordinator().scan_page().min(limit),
         };
         let page = self
             .coordinator()
@@ -119,6 +128,7 @@ impl Objects {
             let entry = HistoryEntry {
                 id: VersionId::of(version, original_id.as_deref()),
                 position: version.id,
+                has_original_id: original_id.is_some(),
                 modified_ms: version.made_ms,
                 object: object.map(|(summary, _)| summary),
             };
@@ -143,13 +153,18 @@ impl Objects {
 impl HistoryHandle<'_> {
     /// All versions of the key, oldest first.
     pub async fn versions(&self) -> Result<Vec<HistoryEntry>, OperationError> {
+        self.newest_versions(usize::MAX).await
+    }
+
+    /// The newest `limit` versions of the key, oldest first.
+    pub async fn newest_versions(&self, limit: usize) -> Result<Vec<HistoryEntry>, OperationError> {
         let (handle, mut keys) = (self.0, Vec::new());
         // No such key exists, but the row of another key's version may have that name.
         if !handle.key.as_str().contains('\0') {
             let top = Ballot::last_at(Timestamp::MAX);
             handle
                 .objects
-                .add_older(handle.bucket, handle.key, top, &mut keys)
+                .add_older(handle.bucket, (handle.key, top), limit, &mut keys)
                 .await?;
         }
         Ok(keys.into_iter().flat_map(|it| it.versions).rev().collect())

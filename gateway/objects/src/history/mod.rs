@@ -1,12 +1,16 @@
 //! A key's versions as a history that can be made equal to another store's (DESIGN 4.24).
 //!
-//! A history grows only at its newest end. Nothing here reloads a bucket that has changed, so raising its generation stops every
-//! writer that began before.
+//! A history grows only at its newest end. An importer never reloads a bucket that has changed, so raising its generation stops
+//! every importer that began before.
 
 mod append;
 mod foreign;
 mod handle;
 mod list;
+mod receive;
+mod replica;
+mod selection;
+mod send;
 #[cfg(test)]
 mod tests;
 mod transfer;
@@ -14,3 +18,8 @@ mod transfer;
 pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion};
 pub use handle::HistoryHandle;
 pub use list::{HistoryEntry, HistoryPage, KeyHistory};
+pub use replica::{
+    ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState, short_digest,
+};
+pub(crate) use selection::awaits_replication;
+pub use selection::{Candidate, replication_status, target_id};

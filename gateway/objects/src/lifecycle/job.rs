@@ -373,6 +373,7 @@ mod tests {
                 quota: Default::default(),
                 rate_limit: Default::default(),
                 policy: None,
+                has_replicas: false,
                 import: None,
                 feed: Default::default(),
                 sharing: Sharing::new(ObjectOwnership::default(), ""),

@@ -1,7 +1,7 @@
 //! Restores one key, with a copy of an earlier version or with a delete marker.
 
 use crate::hidden_upload::end_hidden_upload;
-use crate::history::HistoryEntry;
+use crate::history::{HistoryEntry, ReplicationState};
 use crate::quota::UsageDelta;
 use crate::{Mutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, Round};
 use futures_util::FutureExt as _;
@@ -95,7 +95,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Copies the stored bytes, so it needs no key, not even with SSE-C. The lock stays with the source.
-    async fn copy_version(
+    pub(crate) async fn copy_version(
         &self,
         source: ObjectVersion,
     ) -> Result<(NewObject, PendingChunks), OperationError> {
@@ -120,6 +120,7 @@ impl ObjectHandle<'_> {
         };
         object.head.extensions.set(RESTORED_FROM, Some(&origin));
         set_lock(&mut object.head.extensions, &Lock::default());
+        ReplicationState::default().store(&mut object.head.extensions);
         Ok((object, chunks))
     }
 }

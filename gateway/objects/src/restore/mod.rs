@@ -122,7 +122,7 @@ impl Objects {
             format!("a restore needs feature level {level}: ringfort layout apply --level {level}")
         } else if request.to_ms > now_ms {
             format!("choose a time in the past: it is now {}", iso8601(now_ms))
-        } else if request.to_ms < bucket.created_ms && bucket.import.is_none() {
+        } else if request.to_ms < bucket.created_ms && !bucket.has_foreign_versions() {
             format!(
                 "choose a time after the bucket was created, at {}",
                 iso8601(bucket.created_ms)

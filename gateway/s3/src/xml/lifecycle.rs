@@ -87,7 +87,7 @@ pub fn write_lifecycle(lifecycle: &Lifecycle) -> String {
     document.finish()
 }
 
-fn write_filter(document: &mut Document, filter: &Filter) {
+pub(super) fn write_filter(document: &mut Document, filter: &Filter) {
     let around: &[&str] = match filter.place {
         FilterPlace::Rule => &[],
         FilterPlace::Filter => &["Filter"],

@@ -223,7 +223,7 @@ impl RuleBuilder {
         }))
     }
 
-    fn filter(&mut self) -> Result<Filter, S3Error> {
+    pub(super) fn filter(&mut self) -> Result<Filter, S3Error> {
         let prefix = self.texts.remove("Prefix");
         let (plain, joined) = (&self.plain, &self.joined);
         let place = match (self.has_filter(), self.has_and, &prefix) {

@@ -18,6 +18,7 @@ pub mod read_create_bucket;
 pub mod read_delete;
 pub mod read_setting;
 pub mod read_versioning;
+pub mod replication;
 pub mod tagging;
 pub mod website;
 pub mod write;

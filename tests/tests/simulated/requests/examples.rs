@@ -53,6 +53,7 @@ fn prerequisites(operation: Operation) -> &'static [Operation] {
         GetSetting(Setting::Cors) => &[PutSetting(Setting::Cors)],
         GetSetting(Setting::Website) => &[PutSetting(Setting::Website)],
         GetSetting(Setting::BucketEncryption) => &[PutSetting(Setting::BucketEncryption)],
+        GetSetting(Setting::Replication) => &[PutSetting(Setting::Replication)],
         GetBucketPolicy => &[PutBucketPolicy],
         GetSetting(Setting::PublicAccessBlock) => &[PutSetting(Setting::PublicAccessBlock)],
         GetBucketTagging => &[PutBucketTagging],
@@ -106,6 +107,11 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
             "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault><SSEAlgorithm>AES256</SSEAlgorithm>\
              </ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>"),
         DeleteSetting(Setting::BucketEncryption) => bucket("DELETE", "encryption"),
+        GetSetting(Setting::Replication) => bucket("GET", "replication"),
+        PutSetting(Setting::Replication) => bucket("PUT", "replication").body(
+            "<ReplicationConfiguration><Role>remote</Role><Rule><Prefix/><Status>Disabled</Status>\
+             <Destination><Bucket>arn:aws:s3:::other</Bucket></Destination></Rule></ReplicationConfiguration>"),
+        DeleteSetting(Setting::Replication) => bucket("DELETE", "replication"),
         GetObjectLockConfiguration => bucket("GET", "object-lock"),
         PutObjectLockConfiguration => bucket("PUT", "object-lock").body(
             "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>"),
@@ -164,6 +170,7 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
         GetConfiguration(it) => setting("GET", it),
         PutConfiguration(it) => setting("PUT", it).body(&it.absent(&Query::default()).unwrap()),
         DeleteConfiguration(it) => setting("DELETE", it),
+        Replica(_) => unreachable!("only another Ringfort sends it"),
         Unsupported { name } => unreachable!("{name} never succeeds"),
     }
 }

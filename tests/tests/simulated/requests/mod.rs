@@ -6,6 +6,7 @@ mod client;
 mod encryption;
 mod events;
 mod examples;
+mod replicas;
 mod rights;
 mod spellings;
 mod uploads;

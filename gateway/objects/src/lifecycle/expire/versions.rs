@@ -5,6 +5,7 @@
 
 use super::{Expiry, is_due, is_removable};
 use crate::ATTEMPTS_MAX;
+use crate::history::awaits_replication;
 use ringfort_catalog::Removed;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
@@ -259,6 +260,11 @@ impl Expiry<'_> {
                 continue;
             };
             let id = VersionId::of(listed.version, found.original_id());
+            let head = found.head.as_deref();
+            if head.is_some_and(|head| awaits_replication(self.bucket, key.as_str(), head)) {
+                position.pass(listed, true);
+                continue;
+            }
             let tags = found.head.map(|head| labels::tags(&head.extensions));
             let expiry = self.noncurrent_expiry(key, listed, tags.as_ref(), position.behind);
             let is_removed = is_due(expiry, edit.seen()) && edit.remove(listed.version.id)?.is_ok();

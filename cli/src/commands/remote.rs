@@ -1,0 +1,167 @@
+//! `ringfort remote`: the other S3 stores to which buckets can be replicated.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{bytes, print_json, print_table, printable};
+use crate::commands::quota::{self, Limit};
+use crate::commands::replication::failure;
+use crate::failure::Failure;
+use crate::input::text;
+use crate::secrets;
+use clap::{Args, Subcommand};
+use ringfort_admin::replication::{AddRemote, RemoteDefinition, RemoteInfo};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// What to do.
+#[derive(Subcommand)]
+pub(crate) enum RemoteCommand {
+    /// Test another S3 store, and offer it to accounts
+    Add(Box<AddArgs>),
+    /// List the remotes
+    List(AdminArgs),
+    /// Check that a remote answers, and accepts its key
+    Test(NameArgs),
+    /// Forget a remote to which no bucket is replicated. Its data stays
+    Remove(NameArgs),
+}
+
+#[derive(Args)]
+pub(crate) struct NameArgs {
+    /// The remote's name
+    name: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    remote: NameArgs,
+    /// Its S3 endpoint as the gateways reach it, such as https://s3.example:9000
+    url: String,
+    /// Its access key. Whoever may use the remote can write wherever this key can
+    #[arg(long, env = "RINGFORT_REMOTE_ACCESS_KEY")]
+    remote_access_key: String,
+    /// A file with that key's secret [default: RINGFORT_REMOTE_SECRET_KEY]
+    #[arg(long)]
+    remote_secret_key_file: Option<PathBuf>,
+    /// Its region [default: what the remote says]
+    #[arg(long)]
+    remote_region: Option<String>,
+    /// Further certificate authorities to trust for it, in PEM
+    #[arg(long)]
+    remote_ca_file: Option<PathBuf>,
+    /// The accounts that may use it
+    #[arg(long, value_delimiter = ',', default_value = "root")]
+    account: Vec<String>,
+    /// Offer it to every account
+    #[arg(long, conflicts_with = "account")]
+    all_accounts: bool,
+    /// The most that each gateway sends to it per second, such as 20MiB [default: none]
+    #[arg(long, value_parser = quota::size)]
+    bandwidth: Option<Limit>,
+    /// Let rules replicate the deletion of versions for good
+    #[arg(long)]
+    allow_version_deletes: bool,
+    /// Replace the whole definition of a remote with this name
+    #[arg(long)]
+    replace: bool,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
+    match command {
+        RemoteCommand::Add(args) => {
+            let (NameArgs { name, admin }, request) = (&args.remote, args.request()?);
+            let added = admin.client()?.add_remote(name, &request).await;
+            show(admin, &added.map_err(failure)?, "was tested and defined")?;
+        }
+        RemoteCommand::Test(NameArgs { name, admin }) => {
+            let tested = admin.client()?.test_remote(&name).await.map_err(failure)?;
+            show(&admin, &tested, "answers, and accepts its key")?;
+        }
+        RemoteCommand::List(admin) => {
+            let list = admin.client()?.remotes().await.map_err(failure)?;
+            if admin.json {
+                print_json(&list)?;
+            } else {
+                let header = [
+                    "REMOTE",
+                    "ENDPOINT",
+                    "KEY",
+                    "ACCOUNTS",
+                    "BANDWIDTH",
+                    "VERSION DELETES",
+                ];
+                print_table(&header, list.remotes.into_iter().map(row).collect());
+            }
+        }
+        RemoteCommand::Remove(NameArgs { name, admin }) => {
+            let removed = admin
+                .client()?
+                .remove_remote(&name)
+                .await
+                .map_err(failure)?;
+            if admin.json {
+                print_json(&removed)?;
+            } else {
+                anstream::println!("removed the remote {}", printable(&name));
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl AddArgs {
+    fn request(&self) -> Result<AddRemote, Failure> {
+        let missing =
+            "give the remote's secret key: --remote-secret-key-file, or RINGFORT_REMOTE_SECRET_KEY";
+        let secret_key = match &self.remote_secret_key_file {
+            Some(path) => secrets::read_secret(path)?,
+            None => secrets::variable(&secrets::environment, "RINGFORT_REMOTE_SECRET_KEY")?
+                .ok_or_else(|| Failure::usage(missing))?,
+        };
+        let ca_file = self.remote_ca_file.as_deref();
+        let ca_pem = ca_file.map(|path| text::read("certificate", path));
+        Ok(AddRemote {
+            definition: RemoteDefinition {
+                endpoint: text::unquote(&self.url).to_owned(),
+                region: self.remote_region.clone(),
+                access_key: self.remote_access_key.clone(),
+                secret_key,
+                ca_pem: ca_pem.transpose()?,
+                bandwidth: self.bandwidth.and_then(|it| it.0),
+                allows_version_deletes: self.allow_version_deletes,
+            },
+            accounts: (!self.all_accounts).then(|| self.account.clone()),
+            replace: self.replace,
+        })
+    }
+}
+
+fn show(admin: &AdminArgs, remote: &RemoteInfo, outcome: &str) -> Result<(), Failure> {
+    if admin.json {
+        return print_json(remote);
+    }
+    let endpoint = printable(&remote.endpoint);
+    anstream::println!("the remote {} at {endpoint} {outcome}", remote.name);
+    Ok(())
+}
+
+fn row(remote: RemoteInfo) -> Vec<String> {
+    let deletes = if remote.allows_version_deletes {
+        "allowed"
+    } else {
+        "-"
+    };
+    vec![
+        remote.name,
+        remote.endpoint,
+        remote.access_key,
+        remote.accounts.map_or("all".to_owned(), |it| it.join(", ")),
+        remote
+            .bandwidth
+            .map_or("-".to_owned(), |it| format!("{}/s", bytes(it))),
+        deletes.to_owned(),
+    ]
+}

@@ -1,0 +1,283 @@
+//! `ringfort replication`: sets up, follows and compares the copies of buckets at remotes.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
+use crate::commands::output::{moment, print_json, printable};
+use crate::commands::rewrite::retry_outages;
+use crate::failure::{FAILED, Failure};
+use clap::{Args, Subcommand};
+use ringfort_admin::client::{AdminClient, AdminError};
+use ringfort_admin::replication::{
+    AddReplication, ChangeLinks, CompareRequest, DifferenceKind, LinkAction, LinkInfo, LinkList,
+    LinkState, ParkedKeyInfo,
+};
+use serde::Serialize;
+use serde_json::json;
+use std::process::ExitCode;
+use std::time::Duration;
+
+const POLL_EVERY: Duration = Duration::from_millis(250);
+
+/// What to do.
+#[derive(Subcommand)]
+pub(crate) enum ReplicationCommand {
+    /// Replicate a bucket: create the target, enable versioning on both sides, and add a rule
+    Add(Box<AddArgs>),
+    /// Show until when everything has arrived, and the keys that keep failing. Exit code 1 if something fails or is paused
+    Status {
+        /// Only this bucket
+        bucket: Option<String>,
+        /// Wait until everything that was written before this command has arrived, or something fails
+        #[arg(long)]
+        wait: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Compare a bucket's versions with its copies. Exit code 1 if a copy lacks something, or has another current version
+    Compare(LinkArgs),
+    /// Try the keys that keep failing now
+    Retry(LinkArgs),
+    /// Go on after `unsafe-recover`, which pauses replication
+    Resume(LinkArgs),
+    /// Look at every key again, and send what the target lacks
+    Resync(LinkArgs),
+    /// Stop replicating a bucket. The copy stays
+    Remove(LinkArgs),
+}
+
+#[derive(Args)]
+pub(crate) struct LinkArgs {
+    /// The bucket
+    bucket: String,
+    /// Only this target: REMOTE or REMOTE/BUCKET [default: all]
+    #[arg(long)]
+    to: Option<String>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct AddArgs {
+    /// The bucket
+    bucket: String,
+    /// The target: REMOTE/BUCKET, or REMOTE for a bucket of the same name
+    #[arg(long)]
+    to: String,
+    /// Only keys that begin with this
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Only objects with this tag, as KEY=VALUE; repeatable. Delete markers are then left out
+    #[arg(long, value_parser = tag)]
+    tag: Vec<(String, String)>,
+    /// Leave out the versions that exist already
+    #[arg(long)]
+    skip_existing: bool,
+    /// Leave out delete markers, so that deleted objects stay current at the target
+    #[arg(long)]
+    skip_delete_markers: bool,
+    /// Also replicate the deletion of versions for good. The remote must be a Ringfort, added with --allow-version-deletes
+    #[arg(long)]
+    version_deletes: bool,
+    /// The storage class of replicas
+    #[arg(long)]
+    storage_class: Option<String>,
+    /// The target's KMS key for SSE-KMS objects
+    #[arg(long)]
+    kms_key: Option<String>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+fn tag(text: &str) -> Result<(String, String), &'static str> {
+    let (key, value) = text.split_once('=').ok_or("write it as KEY=VALUE")?;
+    Ok((key.to_owned(), value.to_owned()))
+}
+
+pub(super) fn failure(error: AdminError) -> Failure {
+    match error {
+        AdminError::Refused {
+            status: 400,
+            problem,
+        } => Failure::usage(printable(&problem.message)),
+        error => needs_upgrade(error),
+    }
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure> {
+    let (args, action) = match command {
+        ReplicationCommand::Add(args) => return add(*args).await,
+        ReplicationCommand::Status {
+            bucket,
+            wait,
+            admin,
+        } => return status(&admin, bucket.as_deref(), wait).await,
+        ReplicationCommand::Compare(args) => return compare(&args).await,
+        ReplicationCommand::Retry(args) => (args, LinkAction::Retry),
+        ReplicationCommand::Resume(args) => (args, LinkAction::Resume),
+        ReplicationCommand::Resync(args) => (args, LinkAction::Resync),
+        ReplicationCommand::Remove(args) => (args, LinkAction::Remove),
+    };
+    let (client, target) = (args.admin.client()?, args.to);
+    let request = ChangeLinks { action, target };
+    let changed = client.change_links(&args.bucket, &request).await;
+    show(&args.admin, &changed.map_err(failure)?)
+}
+
+async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
+    let request = AddReplication {
+        target: args.to,
+        prefix: args.prefix.unwrap_or_default(),
+        tags: args.tag.into_iter().collect(),
+        skip_existing: args.skip_existing,
+        skip_delete_markers: args.skip_delete_markers,
+        version_deletes: args.version_deletes,
+        storage_class: args.storage_class,
+        kms_key: args.kms_key,
+    };
+    let client = args.admin.client()?;
+    let added = client.add_replication(&args.bucket, &request).await;
+    show(&args.admin, &added.map_err(failure)?)
+}
+
+fn show(admin: &AdminArgs, list: &LinkList) -> Result<ExitCode, Failure> {
+    if admin.json {
+        print_json(list)?;
+    } else if list.links.is_empty() {
+        anstream::println!("the bucket is no longer replicated");
+    } else {
+        list.links.iter().for_each(print_link);
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_link(link: &LinkInfo) {
+    anstream::println!("{}", link.sentence());
+    if let Some(error) = &link.error {
+        anstream::println!("  {}", printable(error));
+    }
+}
+
+fn needs_attention(link: &LinkInfo) -> bool {
+    matches!(link.state, LinkState::Failing | LinkState::Paused) || link.parked_keys > 0
+}
+
+#[derive(Serialize)]
+struct LinkReport {
+    #[serde(flatten)]
+    link: LinkInfo,
+    parked: Vec<ParkedKeyInfo>,
+}
+
+async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<ExitCode, Failure> {
+    let client = admin.client()?;
+    let mut links = client.links(bucket).await.map_err(failure)?.links;
+    if wait {
+        // The cluster's clock counts, not this machine's.
+        let began_ms = Some(client.status().await.map_err(failure)?.at_ms);
+        while !links.iter().any(needs_attention)
+            && links.iter().any(|it| it.arrived_before_ms < began_ms)
+        {
+            tokio::time::sleep(POLL_EVERY).await;
+            links = retry_outages(|| client.links(bucket)).await?.links;
+        }
+    }
+    let (has_failed, mut reports) = (links.iter().any(needs_attention), Vec::new());
+    for link in links {
+        let parked = parked_keys(&client, &link).await?;
+        reports.push(LinkReport { link, parked });
+    }
+    if admin.json {
+        print_json(&json!({ "links": reports }))?;
+    } else if reports.is_empty() {
+        anstream::println!("nothing is replicated: `ringfort replication add` sets it up");
+    } else {
+        for LinkReport { link, parked } in &reports {
+            print_link(link);
+            for it in parked {
+                let (key, error) = (printable(&it.key), printable(&it.error));
+                anstream::println!("  {key}, since {}: {error}", moment(it.since_ms));
+            }
+        }
+    }
+    Ok(ExitCode::from(if has_failed { FAILED } else { 0 }))
+}
+
+/// Empty for an operator who may not see the names of objects.
+async fn parked_keys(client: &AdminClient, link: &LinkInfo) -> Result<Vec<ParkedKeyInfo>, Failure> {
+    let (mut keys, mut next) = (Vec::new(), (link.parked_keys > 0).then(String::new));
+    while let Some(after) = next {
+        let page = match client.parked_keys(link, &after).await {
+            Err(AdminError::Refused { status: 403, .. }) => break,
+            page => page.map_err(failure)?,
+        };
+        keys.extend(page.keys);
+        next = page.next;
+    }
+    keys.sort_by(|one, other| one.key.cmp(&other.key));
+    Ok(keys)
+}
+
+async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
+    let client = args.admin.client()?;
+    let mut links = client
+        .links(Some(&args.bucket))
+        .await
+        .map_err(failure)?
+        .links;
+    let named = args.to.as_ref();
+    links.retain(|it| named.is_none_or(|to| *to == it.remote || *to == it.target()));
+    if links.is_empty() {
+        let why = "the bucket is not replicated there: see `ringfort replication status`";
+        return Err(Failure::failed(why));
+    }
+    let (mut has_faults, mut reports) = (false, Vec::new());
+    for link in links {
+        let mut request = CompareRequest {
+            target: link.target(),
+            after: None,
+        };
+        let (mut keys, mut faults, mut differences) = (0, 0_u64, Vec::new());
+        loop {
+            let page = client.compare_replica(&args.bucket, &request).await;
+            let page = page.map_err(failure)?;
+            for difference in page.differences {
+                faults += u64::from(difference.kind.is_fault());
+                if args.admin.json {
+                    differences.push(difference);
+                } else {
+                    let what = in_words(difference.kind);
+                    anstream::println!("{}: {what}", printable(&difference.key));
+                }
+            }
+            keys += page.keys;
+            request.after = page.next;
+            if request.after.is_none() {
+                break;
+            }
+        }
+        has_faults |= faults > 0;
+        let (bucket, target) = (link.bucket, request.target);
+        if !args.admin.json {
+            anstream::println!(
+                "{bucket} to {target}: {keys} keys compared, {faults} missing or different"
+            );
+        }
+        reports.push(
+            json!({ "bucket": bucket, "target": target, "keys": keys, "differences": differences }),
+        );
+    }
+    if args.admin.json {
+        print_json(&json!({ "comparisons": reports }))?;
+    }
+    Ok(ExitCode::from(if has_faults { FAILED } else { 0 }))
+}
+
+const fn in_words(kind: DifferenceKind) -> &'static str {
+    match kind {
+        DifferenceKind::Missing => "MISSING: the target lacks a version",
+        DifferenceKind::Current => "DIFFERENT: another version is current there",
+        DifferenceKind::Extra => "note: the target has more versions",
+        DifferenceKind::Order => "note: older versions are in another order",
+    }
+}

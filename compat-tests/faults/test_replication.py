@@ -1,0 +1,220 @@
+"""Replication between real stores, checked through boto3. With `-s`, the long test prints its figures."""
+
+import itertools
+import select
+import socket
+import socketserver
+import threading
+import time
+from concurrent.futures import ThreadPoolExecutor
+from contextlib import contextmanager, suppress
+
+import pytest
+from harness import import_data, peers
+from harness.clients import error_of
+from harness.import_data import AWKWARD_KEYS, PATH_LIKE_KEYS, numbered_key
+from harness.imports import describe, histories, in_parallel, running_target, unequal, version_differences
+from harness.process import wait_until
+
+# MinIO has its own dates, checksums and storage classes.
+NOT_AT_MINIO = ["last-modified", "x-amz-storage-class", *(f"x-amz-checksum-{it}" for it in ("type", "crc32", "crc64nvme", "sha1", "sha256"))]
+
+
+@pytest.fixture
+def first(tmp_path):
+    with running_target(tmp_path / "first") as store:
+        yield store
+
+
+@pytest.fixture
+def second(tmp_path):
+    with running_target(tmp_path / "second") as store:
+        yield store
+
+
+class Line(socketserver.ThreadingTCPServer):
+    """Forwards connections on loopback. While it is cut, nothing moves, and afterwards those connections are closed."""
+
+    daemon_threads, request_queue_size = True, 256
+
+    def __init__(self, port):
+        super().__init__(("127.0.0.1", 0), None)
+        self.port, self.address, self.is_cut = port, f"127.0.0.1:{self.server_address[1]}", False
+
+    def finish_request(self, client, _):
+        with suppress(OSError), socket.create_connection(("127.0.0.1", self.port)) as store:
+            while not self.is_cut:
+                for side in select.select([client, store], [], [], 0.1)[0]:
+                    if not (data := side.recv(1 << 16)):
+                        return
+                    (store if side is client else client).sendall(data)
+            wait_until(lambda: not self.is_cut, "the end of the cut", 600)
+
+
+@contextmanager
+def line_to(address):
+    with Line(int(address.rpartition(":")[2])) as line:
+        threading.Thread(target=line.serve_forever).start()
+        try:
+            yield line
+        finally:
+            line.is_cut = False
+            line.shutdown()
+
+
+def add_remote(store, name, address, keys, *more):
+    secret = store.folder / f"{name}.secret"
+    secret.write_text(keys.secret_key)
+    return store.ringfort("remote", "add", name, f"http://{address}", "--remote-access-key", keys.access_key, "--remote-secret-key-file", secret, *more)
+
+
+def links(store, *words):
+    return store.ringfort("replication", "status", *words, codes=(0, 1))["links"]
+
+
+def catch_up(store):
+    now_ms = time.time() * 1000
+    try:
+        wait_until(lambda: all((it["arrived_before_ms"] or 0) > now_ms for it in links(store)), "replication", 150, 0.5)
+    except AssertionError as error:
+        raise AssertionError(links(store)) from error
+
+
+def assert_same_history(source, copy, bucket):
+    source, copy = source.s3(), copy.s3()
+    assert not (unequal(bucket, histories(source, bucket), histories(copy, bucket)) or version_differences(source, copy, bucket))
+
+
+def assert_same_versions(source, copy, bucket):
+    """For a store with its own ids and dates."""
+
+    def facts(s3, key, history):
+        versions = [describe(s3, Bucket=bucket, Key=key, VersionId=it[0]) for it in history["Versions"]]
+        versions = [{name: value for name, value in it.items() if name not in NOT_AT_MINIO} for it in versions]
+        for it in versions:
+            if "x-amz-server-side-encryption" in it:
+                del it["etag"]
+        # A write whose answer was lost may be there twice.
+        return [it for it, _ in itertools.groupby(versions)], any(it[1] for it in history["Versions"])
+
+    here, there = histories(source, bucket), histories(copy, bucket)
+    assert here.keys() == there.keys()
+    for key, ours, theirs in in_parallel(lambda key: (key, facts(source, key, here[key]), facts(copy, key, there[key])), here):
+        assert ours == theirs, key
+
+
+def test_a_bucket_is_replicated_to_another_ringfort(first, second):
+    s3 = first.s3()
+    import_data.fill_versions(s3, "photos", AWKWARD_KEYS + PATH_LIKE_KEYS)
+    add_remote(first, "second", second.endpoint, second.keys(), "--bandwidth", "50MiB")
+    first.ringfort("remote", "test", "second")
+    assert second.keys().secret_key not in str(first.ringfort("remote", "list"))
+    first.ringfort("replication", "add", "photos", "--to", "second")
+    rules = s3.get_bucket_replication(Bucket="photos")["ReplicationConfiguration"]
+    assert rules["Rules"][0]["Destination"] == {"Bucket": "arn:ringfort:s3:second::photos"}
+    s3.put_bucket_replication(Bucket="photos", ReplicationConfiguration=rules)
+    suspended = {"Bucket": "photos", "VersioningConfiguration": {"Status": "Suspended"}}
+    assert error_of(s3.put_bucket_versioning, **suspended) == (409, "InvalidBucketState")
+    s3.put_object(Bucket="photos", Key="new", Body=b"new")
+
+    (link,) = first.ringfort("replication", "status", "--wait")["links"]
+    assert (link["state"], link["is_exact"]) == ("following", True)
+    assert [it["bucket"] for it in first.ringfort("status", codes=(0, 1))["bucket_replication"]] == ["photos"]
+    assert_same_history(first, second, "photos")
+    assert [it.s3().head_object(Bucket="photos", Key="new")["ReplicationStatus"] for it in (first, second)] == ["COMPLETED", "REPLICA"]
+    second.s3().put_object(Bucket="photos", Key="new", Body=b"other")
+    (comparison,) = first.ringfort("replication", "compare", "photos", codes=(1,))["comparisons"]
+    assert comparison["differences"] == [{"key": "new", "kind": "current"}]
+    first.ringfort("replication", "remove", "photos")
+    first.ringfort("remote", "remove", "second")
+
+
+@contextmanager
+def writing(s3, bucket):
+    """Yields the acknowledged objects: when, in milliseconds, and their ETags, which all differ."""
+    stop, acknowledged = threading.Event(), []
+
+    def work():
+        for number in itertools.count():
+            key = numbered_key(number % 40)
+            etag = s3.put_object(Bucket=bucket, Key=key, Body=b"write %d" % number)["ETag"]
+            acknowledged.append((time.time() * 1000, etag))
+            if number % 7 == 0:
+                s3.delete_object(Bucket=bucket, Key=key)
+            elif number % 7 == 1:
+                s3.put_object_tagging(Bucket=bucket, Key=key, Tagging={"TagSet": [{"Key": "number", "Value": str(number)}]})
+            if stop.wait(0.15):
+                return
+
+    with ThreadPoolExecutor(1) as pool:
+        writer = pool.submit(work)
+        try:
+            yield acknowledged
+        finally:
+            stop.set()
+        writer.result()
+
+
+def test_a_cut_line_a_lost_cluster_and_the_way_back(first, second, tmp_path):
+    s3 = first.s3()
+    import_data.fill_versions(s3, "photos", AWKWARD_KEYS + [numbered_key(it) for it in range(20)])
+    import_data.fill_locked(s3, "locked")
+    with peers.minio(tmp_path / "minio") as minio, line_to(second.endpoint) as to_second, line_to(minio.address) as to_minio:
+        copies = {"second": second.s3(), "minio": minio.client()}
+        add_remote(first, "second", to_second.address, second.keys())
+        add_remote(first, "minio", to_minio.address, minio)
+        for bucket, remote in itertools.product(("photos", "locked"), copies):
+            first.ringfort("replication", "add", bucket, "--to", remote)
+        catch_up(first)
+
+        def watch(seconds):
+            """Checks the time in the status again and again, and returns the last lags in seconds."""
+            end = time.monotonic() + seconds
+            while True:
+                lags = {}
+                for link in links(first, "photos"):
+                    pages = copies[link["remote"]].get_paginator("list_object_versions").paginate(Bucket="photos")
+                    arrived = {it["ETag"] for page in pages for it in page.get("Versions", [])}
+                    assert not [it for it in list(acknowledged) if it[0] < link["arrived_before_ms"] and it[1] not in arrived], link
+                    lags[link["remote"]] = round(link["lag_ms"] / 1000, 1)
+                if time.monotonic() > end:
+                    return lags
+                time.sleep(1)
+
+        with writing(s3, "photos") as acknowledged:
+            print("lag:", watch(8))
+            to_second.is_cut = True
+            print("lag with one line cut:", lags := watch(10))
+            assert lags["minio"] < lags["second"]
+            to_minio.is_cut = True
+            print("lag with both cut:", lags := watch(60))
+            assert min(lags.values()) > 55
+            to_second.is_cut = to_minio.is_cut = False
+            mended = time.monotonic()
+            wait_until(lambda: max(watch(0).values()) < 10, "the backlog", 150, 1)
+            print(f"caught up in {time.monotonic() - mended:.0f} s, after {len(acknowledged)} writes")
+        s3.put_object_legal_hold(Bucket="locked", Key="released", LegalHold={"Status": "OFF"})
+        catch_up(first)
+        for bucket in ("photos", "locked"):
+            first.ringfort("replication", "compare", bucket)
+            assert_same_history(first, second, bucket)
+            assert_same_versions(s3, copies["minio"], bucket)
+
+    first.process.kill()
+    with writing(second.s3(), "photos"), running_target(tmp_path / "rebuilt") as rebuilt:
+        add_remote(second, "rebuilt", rebuilt.endpoint, rebuilt.keys())
+        for bucket in ("photos", "locked"):
+            second.ringfort("replication", "add", bucket, "--to", "rebuilt")
+        catch_up(second)
+    # It was killed under writes, and goes on where it stopped.
+    try:
+        rebuilt.start()
+        catch_up(second)
+        add_remote(rebuilt, "second", second.endpoint, second.keys())
+        rebuilt.ringfort("replication", "add", "photos", "--to", "second")
+        rebuilt.s3().put_object(Bucket="photos", Key=numbered_key(0), Body=b"back home")
+        catch_up(rebuilt)
+        for bucket in ("photos", "locked"):
+            assert_same_history(second, rebuilt, bucket)
+    finally:
+        rebuilt.process.kill()

@@ -1,0 +1,146 @@
+//! What the catalog keeps for replication: a bucket's rules, whether it holds replicas, and registers whose contents `ringfort-replication`
+//! defines.
+
+use crate::bucket_register::raising;
+use crate::buckets::ATTEMPTS_MAX;
+use crate::record::Record;
+use crate::registers::CasOutcome;
+use crate::{Bucket, Catalog, CatalogError};
+use ringfort_s3::replication::{Replication, ReplicationTarget};
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::extensions::encode;
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::manifest::Extensions;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+
+/// Backups leave these registers out: they describe objects, which a restore does not bring back.
+pub(crate) const PREFIX: &str = "replication/";
+
+/// A value in one of replication's registers.
+pub trait ReplicationRecord:
+    Serialize + DeserializeOwned + Clone + PartialEq + Send + Sync
+{
+}
+
+#[derive(Clone, PartialEq, Serialize, Deserialize)]
+struct Stored<T> {
+    value: T,
+    extensions: Extensions,
+}
+
+impl<T: ReplicationRecord> Record for Stored<T> {
+    fn extensions(&self) -> &Extensions {
+        &self.extensions
+    }
+}
+
+impl Catalog {
+    /// Replaces a bucket's replication rules; `None` removes them.
+    ///
+    /// # Errors
+    /// `InvalidState` unless its versioning is enabled; `Busy` if its rules are no longer those of `bucket`; as
+    /// [`Catalog::set_setting`].
+    pub async fn set_replication(
+        &self,
+        bucket: &Bucket,
+        rules: Option<&Replication>,
+    ) -> Result<(), CatalogError> {
+        let (before, encoded) = (bucket.settings.replication.as_deref(), rules.map(encode));
+        self.change_rules(bucket, |record| {
+            let stored = record.extensions.bytes(ExtensionTag::REPLICATION);
+            if stored == encoded.as_deref() {
+                return Ok(None);
+            }
+            if stored != before.map(encode).as_deref() {
+                return Err(CatalogError::Busy);
+            }
+            if rules.is_some() && record.versioning() != Ok(Versioning::Enabled) {
+                let why = "Versioning has been suspended meanwhile.";
+                return Err(CatalogError::InvalidState(why));
+            }
+            let mut next = raising(record);
+            next.extensions
+                .set_bytes(ExtensionTag::REPLICATION, encoded.clone());
+            Ok(Some(next))
+        })
+        .await
+    }
+
+    /// Lets a bucket's versions have the ids of another store, for good. Once this returns, every gateway looks for them.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_setting`].
+    pub async fn admit_replicas(&self, bucket: &Bucket) -> Result<(), CatalogError> {
+        self.set_setting(bucket, ExtensionTag::BUCKET_REPLICAS, Some(Vec::new()))
+            .await
+    }
+
+    /// The names of the records below `folder`, without it, in byte order.
+    ///
+    /// # Errors
+    /// If the registers could not be listed.
+    pub async fn replication_records(&self, folder: &str) -> Result<Vec<String>, CatalogError> {
+        if !self.supports(ExtensionTag::REPLICATION) {
+            return Ok(Vec::new());
+        }
+        let prefix = format!("{PREFIX}{folder}");
+        let mut names = self.registers.all_names(&prefix).await?;
+        for name in &mut names {
+            name.drain(..prefix.len());
+        }
+        Ok(names)
+    }
+
+    /// A record, if it exists.
+    ///
+    /// # Errors
+    /// If the register could not be read.
+    pub async fn replication_record<T: ReplicationRecord>(
+        &self,
+        name: &str,
+    ) -> Result<Option<T>, CatalogError> {
+        let register = format!("{PREFIX}{name}");
+        let found = self.registers.read::<Stored<T>>(&register).await?;
+        Ok(found.record.map(|stored| stored.value))
+    }
+
+    /// Lets `change` create, change or remove a record atomically, and returns its result. It may be called several times.
+    ///
+    /// # Errors
+    /// If the register could not be read or changed.
+    pub async fn update_replication_record<T: ReplicationRecord, R>(
+        &self,
+        name: &str,
+        change: impl Fn(&mut Option<T>) -> R,
+    ) -> Result<R, CatalogError> {
+        let register = format!("{PREFIX}{name}");
+        for _ in 0..ATTEMPTS_MAX {
+            let found = self.registers.read::<Stored<T>>(&register).await?;
+            let stored = found.record.clone();
+            let (mut value, extensions) = stored.map(|it| (it.value, it.extensions)).unzip();
+            let result = change(&mut value);
+            let next = value.map(|value| Stored {
+                value,
+                extensions: extensions.unwrap_or_default(),
+            });
+            if next == found.record
+                || self
+                    .registers
+                    .swap(&register, &found, next.as_ref())
+                    .await?
+                    == CasOutcome::Done
+            {
+                return Ok(result);
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+}
+
+/// One for each target of the bucket's rules.
+pub(crate) fn subscriptions(bucket: &Bucket) -> Vec<String> {
+    let rules = bucket.settings.replication.iter();
+    let targets = rules.flat_map(|it| it.targets());
+    targets.map(ReplicationTarget::subscription).collect()
+}

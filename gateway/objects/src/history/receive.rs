@@ -1,0 +1,348 @@
+//! Changes the history of a key in an open bucket, for another Ringfort that replicates into it (DESIGN 4.26).
+//!
+//! Locks bind replicas as they bind clients. Nothing here removes or replaces a version, or weakens a retention.
+
+use super::append::Append;
+use super::{
+    AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, ReplicaBody,
+    ReplicaLabels, ReplicaObject, ReplicationState,
+};
+use crate::{BodySource, NewObject, ObjectHandle, PendingChunks};
+use bytes::{Bytes, BytesMut};
+use futures_util::stream::{self, BoxStream};
+use futures_util::{FutureExt as _, StreamExt as _};
+use ringfort_catalog::failure::OperationError;
+use ringfort_kms::{Envelope, Scheme};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::lock::Lock;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::headers::ObjectHeaders;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::{object_lock, storage_class};
+use ringfort_types::data_key::StoredKey;
+use ringfort_types::extensions::encode;
+use ringfort_types::labels;
+use ringfort_types::locks::{lock, set_lock};
+use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, Extensions, ObjectHead};
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::sync::mpsc;
+
+/// The most that tags, checksums and a KMS key's name may add to a key's value.
+const LABEL_BYTES_MAX: usize = 16 << 10;
+
+type Part = Result<ForeignPart<OperationError>, OperationError>;
+
+impl ObjectHandle<'_> {
+    /// Appends a replica of a delete marker, and returns its position.
+    ///
+    /// # Errors
+    /// `PreconditionFailed` if the history is not what the sender has read.
+    pub async fn receive_marker(&self, version: &ForeignVersion) -> Result<Ballot, OperationError> {
+        self.check_null_is_free(version).await?;
+        Ok(HistoryHandle(*self).append_marker(version).await?)
+    }
+
+    /// Appends a replica of an object, with its lock, and returns its position.
+    ///
+    /// # Errors
+    /// As [`Self::receive_marker`]; `BadDigest` if the bytes are not those described.
+    pub async fn receive_object(
+        &self,
+        version: &ForeignVersion,
+        replica: &ReplicaObject,
+        source: &mut impl BodySource,
+    ) -> Result<Ballot, OperationError> {
+        self.check_null_is_free(version).await?;
+        let mut object = ForeignObject {
+            size: replica.size,
+            etag: replica.etag.clone(),
+            part_count: replica.parts.len().try_into().unwrap_or(u16::MAX),
+            headers: ObjectHeaders {
+                headers: replica.headers.clone(),
+                metadata: replica.metadata.clone(),
+            },
+            labels: self.labels_of_replica(version, replica)?,
+            ..ForeignObject::default()
+        };
+        let (encryption, is_etag_opaque) = match &replica.body {
+            ReplicaBody::Sealed { envelope } => {
+                let receiving = self.receive_sealed(version, (replica, object), envelope, source);
+                return receiving.boxed().await;
+            }
+            ReplicaBody::Plain {
+                encryption,
+                is_etag_opaque,
+            } => (encryption.clone(), *is_etag_opaque),
+        };
+        (object.encryption, object.is_etag_opaque) = (encryption, is_etag_opaque);
+        object.checksum = replica.checksums.first().cloned();
+        let mut sizes: Vec<u64> = replica.parts.iter().map(|part| part.size).collect();
+        if sizes.is_empty() {
+            sizes.push(replica.size);
+        }
+        let (history, (parts, received)) = (HistoryHandle(*self), mpsc::channel(1));
+        let appending = history.append_object(version, object, stream_of(received));
+        let splitting = async {
+            split(source, sizes, parts).await?;
+            std::future::pending().await
+        };
+        tokio::select! {
+            biased;
+            appended = appending.boxed() => Ok(appended?),
+            // An append cannot reach its commit without all bytes, and is safe to cancel until then.
+            failed = splitting => failed,
+        }
+    }
+
+    /// Gives a version the tags and the lock that it has at the sender, if its labels are at this revision. So a delayed request
+    /// changes nothing. Returns the revision that it has found, unless the version is gone.
+    ///
+    /// # Errors
+    /// `InvalidRequest` for a lock in a bucket without object lock.
+    pub async fn receive_labels(
+        &self,
+        (id, revision): (&VersionId, u64),
+        labels: &ReplicaLabels,
+        may_release: bool,
+    ) -> Result<Option<u64>, OperationError> {
+        self.check_labels(labels, 0)?;
+        let found = AtomicU64::new(revision);
+        let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {
+            let mut state = ReplicationState::of(&head.extensions);
+            found.store(state.revision, Ordering::Relaxed);
+            if state.revision != revision {
+                return Ok(false);
+            }
+            state.revision = revision.wrapping_add(1);
+            state.store(&mut head.extensions);
+            let labels = labels.keeping_hold(lock(&head.extensions), may_release);
+            labels.apply(&mut head.extensions);
+            Ok(true)
+        });
+        match changed.await {
+            Ok(_) => Ok(Some(found.load(Ordering::Relaxed))),
+            Err(OperationError::Refused(error)) if error.status() == 404 => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Appends a copy of a version that was written here, and that an older replica at `after` has hidden. The copy has its date,
+    /// but an id of its own, so it is replicated like any new version.
+    ///
+    /// # Errors
+    /// As [`Self::receive_marker`].
+    pub async fn reinstate(&self, hidden: Ballot, after: Ballot) -> Result<Ballot, OperationError> {
+        let read = self
+            .coordinator()
+            .read_version(self.bucket.reference, self.key, hidden);
+        let state = read.await?.unwrap_or_default();
+        let (found, id) = Option::zip(state.versions().newest, VersionId::of_state(&state))
+            .ok_or(AppendError::Outdated)?;
+        let (object, chunks) = match state.head {
+            Some(_) => {
+                let source = self.find(Some(&id), true).await?;
+                Some(self.copy_version(source).boxed().await?)
+            }
+            None => None,
+        }
+        .unzip();
+        let version = ForeignVersion {
+            id,
+            modified_ms: found.made_ms,
+            after: Some(after),
+        };
+        let append = Append {
+            version: &version,
+            object,
+            keeps_id: false,
+        };
+        let history = HistoryHandle(*self);
+        Ok(history.commit(append, chunks.unwrap_or_default()).await?)
+    }
+
+    /// A null version would replace the one that the key has, whatever its lock. None can appear later: versioning is enabled, and
+    /// the append names the newest version.
+    async fn check_null_is_free(&self, version: &ForeignVersion) -> Result<(), OperationError> {
+        if version.id == VersionId::Null {
+            let versions = self.state().await?.versions();
+            if versions.null_version().is_some() || versions.newest.map(|it| it.id) != version.after
+            {
+                return Err(AppendError::Outdated.into());
+            }
+        }
+        Ok(())
+    }
+
+    fn labels_of_replica(
+        &self,
+        version: &ForeignVersion,
+        replica: &ReplicaObject,
+    ) -> Result<Extensions, S3Error> {
+        let other_bytes = encode(&(&replica.checksums, &replica.body)).len();
+        self.check_labels(&replica.labels, other_bytes)?;
+        let mut extensions = Extensions::new();
+        let class = replica.storage_class.as_deref().map(storage_class::parse);
+        if let Some(class) = class.transpose()?.flatten() {
+            labels::set_storage_class(&mut extensions, class);
+        }
+        replica.labels.apply(&mut extensions);
+        if let Some(default) = self.bucket.lock.and_then(|it| it.default) {
+            // It counts from the arrival, or an old date would end it early.
+            let begun = object_lock::begin(&default, self.now_ms().max(version.modified_ms));
+            let mut locked = lock(&extensions);
+            let running = locked.retention.filter(|it| it.until_ms > self.now_ms());
+            locked.retention = running.or(Some(begun));
+            set_lock(&mut extensions, &locked);
+        }
+        let state = ReplicationState {
+            received: Some(ReplicaLabels::of(&extensions).digest()),
+            ..ReplicationState::default()
+        };
+        state.store(&mut extensions);
+        Ok(extensions)
+    }
+
+    fn check_labels(&self, labels: &ReplicaLabels, other_bytes: usize) -> Result<(), S3Error> {
+        if encode(labels).len() + other_bytes > LABEL_BYTES_MAX {
+            return Err(ErrorCode::MetadataTooLarge.into());
+        }
+        if self.bucket.lock.is_none() && labels.lock_after(Lock::default()) != Lock::default() {
+            return Err(object_lock::refuse_unlocked_bucket());
+        }
+        Ok(())
+    }
+
+    /// Stores the ciphertext of an SSE-C object as it is.
+    async fn receive_sealed(
+        &self,
+        version: &ForeignVersion,
+        (replica, object): (&ReplicaObject, ForeignObject),
+        envelope: &[u8],
+        source: &mut impl BodySource,
+    ) -> Result<Ballot, OperationError> {
+        let history = HistoryHandle(*self);
+        history.check::<OperationError>(version, Some(&object))?;
+        self.check_customer_keys_allowed()?;
+        // Any other envelope would name a key of this cluster, and have it opened for a body that it does not belong to.
+        let is_customers =
+            Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer);
+        let mut sizes = replica.parts.iter().map(|part| part.size);
+        let total = sizes.try_fold(0, u64::checked_add);
+        if !is_customers || (!replica.parts.is_empty() && total != Some(replica.size)) {
+            let why = "its key or its parts are not those of an SSE-C object";
+            return Err(AppendError::Invalid(why.to_owned()).into());
+        }
+        let owner = self.open_hidden_upload(&version.id).await?;
+        let key = StoredKey::Wrapped(envelope.to_vec());
+        let storing = self.store_sealed((replica, &object.labels), owner, key, source);
+        let (body, chunks) = self.while_open(owner, storing.boxed()).await?;
+        let head = ObjectHead {
+            version: Ballot::ZERO,
+            owner,
+            modified_ms: 0,
+            size: object.size,
+            etag: object.etag,
+            headers: object.headers.headers,
+            metadata: object.headers.metadata,
+            checksums: replica.checksums.clone(),
+            part_count: object.part_count,
+            body,
+            extensions: object.labels,
+        };
+        let inline = Bytes::new();
+        let append = Append {
+            version,
+            object: Some(NewObject { head, inline }),
+            keeps_id: true,
+        };
+        Ok(history.commit(append, chunks).await?)
+    }
+
+    async fn store_sealed(
+        &self,
+        (replica, extensions): (&ReplicaObject, &Extensions),
+        owner: BodyOwner,
+        key: StoredKey,
+        source: &mut impl BodySource,
+    ) -> Result<(BodyPlace, PendingChunks), OperationError> {
+        let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
+        let mut writer = coordinator
+            .body_writer(owner.clone(), 0, None)
+            .in_class(labels::storage_class(extensions));
+        let (mut received, mut left) = (BytesMut::new(), replica.size);
+        while let Some(bytes) = source.next_bytes().await? {
+            received.extend_from_slice(&bytes);
+            let stored = writer.import_sealed(&mut received).await?;
+            let rest = stored.and_then(|stored| left.checked_sub(stored));
+            left = rest.ok_or_else(|| AppendError::mismatch("chunks"))?;
+        }
+        if left > 0 || !received.is_empty() {
+            return Err(AppendError::mismatch("length").into());
+        }
+        if replica.size == 0 && replica.parts.is_empty() {
+            return Ok((BodyPlace::sealed_inline(key), PendingChunks::default()));
+        }
+        let body = writer.finish().await?;
+        let list = BodyList {
+            chunks: body.chunks().to_vec(),
+            parts: replica.parts.clone(),
+        };
+        let placed = coordinator.body_place(&owner, list, Some(key)).await?;
+        let place = placed.place().clone();
+        let chunks = PendingChunks {
+            body: Some(body),
+            list: Some(placed),
+        };
+        Ok((place, chunks))
+    }
+}
+
+/// Cuts one stream of bytes into parts. It stops without an error if their reader does, which then has the error.
+async fn split(
+    source: &mut impl BodySource,
+    sizes: Vec<u64>,
+    parts: mpsc::Sender<Part>,
+) -> Result<(), OperationError> {
+    let mut rest = Bytes::new();
+    for size in sizes {
+        let (pieces, received) = mpsc::channel(2);
+        let bytes = stream_of(received);
+        if parts.send(Ok(ForeignPart { size, bytes })).await.is_err() {
+            return Ok(());
+        }
+        let mut left = size;
+        while left > 0 {
+            if rest.is_empty() {
+                let next = source.next_bytes().await?;
+                rest = next.ok_or(ErrorCode::IncompleteBody)?;
+            }
+            let piece = rest.split_to(rest.len().min(left.try_into().unwrap_or(usize::MAX)));
+            left -= piece.len() as u64;
+            if pieces.send(Ok(piece)).await.is_err() {
+                return Ok(());
+            }
+        }
+    }
+    Ok(())
+}
+
+fn stream_of<T: Send + 'static>(mut receiver: mpsc::Receiver<T>) -> BoxStream<'static, T> {
+    stream::poll_fn(move |context| receiver.poll_recv(context)).boxed()
+}
+
+impl From<AppendError<Self>> for OperationError {
+    fn from(error: AppendError<Self>) -> Self {
+        let code = match error {
+            AppendError::Source(error) | AppendError::Store(error) => return error,
+            AppendError::Mismatch(_) => ErrorCode::BadDigest,
+            AppendError::Invalid(_) => ErrorCode::InvalidRequest,
+            AppendError::Outdated => ErrorCode::PreconditionFailed,
+        };
+        let why = match error {
+            AppendError::Mismatch(why) | AppendError::Invalid(why) => why,
+            _ => "the key has other versions by now".to_owned(),
+        };
+        S3Error::with_message(code, format!("The replica was not stored: {why}.")).into()
+    }
+}

@@ -1,0 +1,225 @@
+//! Versions as they travel between two Ringforts, and what an object records about its replication (DESIGN 4.26). Pure.
+
+use ringfort_ring::register::lock::{Lock, Mode, Retention};
+use ringfort_s3::encryption::ManagedEncryption;
+use ringfort_types::extensions::{Extension, encode};
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::labels::{self, Tags};
+use ringfort_types::locks::{lock, set_lock};
+use ringfort_types::manifest::{Extensions, PartSummary, StoredChecksum};
+use serde::{Deserialize, Serialize};
+
+const STATE: Extension<ReplicationState> = Extension::new(ExtensionTag::REPLICATION_STATE);
+
+/// An object without its bytes. Its layout is sent between clusters.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ReplicaObject {
+    /// Its length in bytes.
+    pub size: u64,
+    /// Its ETag, without quotes.
+    pub etag: String,
+    /// Its standard headers.
+    pub headers: Vec<(String, String)>,
+    /// Its user metadata.
+    pub metadata: Vec<(String, String)>,
+    /// Its checksums, which are sealed if the body is.
+    pub checksums: Vec<StoredChecksum>,
+    /// Empty if it was put in one piece.
+    pub parts: Vec<PartSummary>,
+    /// `None` is `STANDARD`.
+    pub storage_class: Option<String>,
+    /// Its tags and lock.
+    pub labels: ReplicaLabels,
+    /// How its bytes travel.
+    pub body: ReplicaBody,
+}
+
+/// How a replica's bytes travel.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum ReplicaBody {
+    /// As plaintext, which the receiver encrypts with its own keys.
+    Plain {
+        /// `None`: as the receiving bucket's default says.
+        encryption: Option<ManagedEncryption>,
+        /// Whether the ETag may say nothing about the bytes.
+        is_etag_opaque: bool,
+    },
+    /// As stored, because only the customer has the key.
+    Sealed {
+        /// The data key, wrapped by the customer's.
+        envelope: Vec<u8>,
+    },
+}
+
+/// What can change about a version, and is replicated.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaLabels {
+    /// Its tags.
+    pub tags: Tags,
+    /// Its retention.
+    pub retention: Option<Retention>,
+    /// Its legal hold.
+    pub legal_hold: Option<bool>,
+}
+
+impl ReplicaLabels {
+    /// Those of an object.
+    #[must_use]
+    pub fn of(extensions: &Extensions) -> Self {
+        let Lock {
+            retention,
+            legal_hold,
+        } = lock(extensions);
+        Self {
+            tags: labels::tags(extensions),
+            retention,
+            legal_hold,
+        }
+    }
+
+    /// Differs if they do. It is stored. Its lowest bit says whether the legal hold is on.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        (short_digest(&encode(self)) << 1) | u64::from(self.legal_hold == Some(true))
+    }
+
+    /// Stands for the digest `known` while these labels may or may not have replaced those. It equals no digest.
+    #[must_use]
+    pub fn digest_in_doubt(&self, known: u64) -> u64 {
+        (known | self.digest()) & 1
+    }
+
+    /// Whether a target whose labels had this digest may have got a legal hold from here.
+    #[must_use]
+    pub const fn has_hold(digest: u64) -> bool {
+        digest & 1 == 1
+    }
+
+    /// The same, for a copy that has the lock `held`. Only a hold that replication has set is released.
+    #[must_use]
+    pub fn keeping_hold(&self, held: Lock, may_release: bool) -> Self {
+        let is_kept = held.legal_hold == Some(true) && !may_release;
+        Self {
+            legal_hold: self.legal_hold.filter(|is_on| *is_on || !is_kept),
+            ..self.clone()
+        }
+    }
+
+    /// The lock of a copy that had `held`. Replication never weakens a retention, not even one in governance mode.
+    #[must_use]
+    pub fn lock_after(&self, held: Lock) -> Lock {
+        let is_as_strong = |next: &Retention| {
+            held.retention.is_none_or(|held| {
+                next.until_ms >= held.until_ms
+                    && (next.mode == Mode::Compliance || held.mode == Mode::Governance)
+            })
+        };
+        Lock {
+            retention: self.retention.filter(is_as_strong).or(held.retention),
+            legal_hold: self.legal_hold.or(held.legal_hold),
+        }
+    }
+
+    /// Gives an object these labels, in such a way that they are not sent on.
+    pub(super) fn apply(&self, extensions: &mut Extensions) {
+        let before = Self::of(extensions).digest();
+        labels::set_tags(extensions, &self.tags);
+        set_lock(extensions, &self.lock_after(lock(extensions)));
+        let (after, mut state) = (Self::of(extensions), ReplicationState::of(extensions));
+        let delivered = state.deliveries.iter_mut().map(|it| &mut it.labels);
+        for digest in delivered.chain([&mut state.received]).flatten() {
+            // A lock that was set here, and that the sender lacks, must still be sent.
+            if *digest == before || after == *self {
+                *digest = after.digest();
+            }
+        }
+        state.store(extensions);
+    }
+}
+
+/// 64 bits of a hash.
+#[must_use]
+pub fn short_digest(bytes: &[u8]) -> u64 {
+    let mut digest = [0; 8];
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(bytes).finalize_xof().fill(&mut digest);
+    u64::from_le_bytes(digest)
+}
+
+/// What an object records about its replication. Changing it is no event.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicationState {
+    /// Set for a replica: the digest of the labels that it last received.
+    pub received: Option<u64>,
+    /// How often other stores have sent labels for it.
+    pub revision: u64,
+    /// One for each target that has been tried.
+    pub deliveries: Vec<ReplicaDelivery>,
+}
+
+/// What one target has of an object.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicaDelivery {
+    /// Identifies the target.
+    pub target: u64,
+    /// The digest of the labels that it has; `None` until it has the object.
+    pub labels: Option<u64>,
+    /// The copy's version id, unless the target is a Ringfort or has no versions.
+    pub version_id: Option<String>,
+    /// The copy's ETag, unless the target is a Ringfort.
+    pub etag: String,
+    /// Whether the last try has failed.
+    pub has_failed: bool,
+    /// Whether it is not sent, because a newer version had arrived before a rule selected it.
+    pub is_skipped: bool,
+}
+
+impl ReplicationState {
+    /// That of an object.
+    #[must_use]
+    pub fn of(extensions: &Extensions) -> Self {
+        extensions.get(STATE).ok().flatten().unwrap_or_default()
+    }
+
+    /// Records it. If it is empty, nothing is stored.
+    pub fn store(&self, extensions: &mut Extensions) {
+        extensions.set(STATE, Some(self).filter(|it| **it != Self::default()));
+    }
+
+    /// What is known about one target.
+    #[must_use]
+    pub fn delivery(&self, target: u64) -> Option<&ReplicaDelivery> {
+        self.deliveries.iter().find(|it| it.target == target)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_replicated_retention_only_grows_stronger() {
+        let retention = |mode, until_ms| Some(Retention { mode, until_ms });
+        let (soft, hard) = (Mode::Governance, Mode::Compliance);
+        for (held, sent, is_taken) in [
+            (None, retention(soft, 1), true),
+            (retention(soft, 5), retention(hard, 5), true),
+            (retention(hard, 5), retention(hard, 6), true),
+            (retention(soft, 5), retention(soft, 4), false),
+            (retention(soft, 5), None, false),
+            (retention(hard, 5), retention(soft, 9), false),
+        ] {
+            let labels = ReplicaLabels {
+                tags: Tags::new(),
+                retention: sent,
+                legal_hold: None,
+            };
+            let after = labels.lock_after(Lock {
+                retention: held,
+                legal_hold: Some(true),
+            });
+            assert_eq!(after.retention, if is_taken { sent } else { held });
+            assert_eq!(after.legal_hold, Some(true));
+        }
+    }
+}

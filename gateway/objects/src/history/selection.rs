@@ -1,0 +1,93 @@
+//! Which versions a bucket's replication rules select, and whether they have arrived. Pure.
+
+use super::{ReplicaLabels, ReplicationState, short_digest};
+use crate::object_encryption;
+use ringfort_catalog::Bucket;
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::encryption::SseAlgorithm;
+use ringfort_s3::replication::{Replication, ReplicationRule, ReplicationTarget};
+use ringfort_types::labels;
+use ringfort_types::manifest::ObjectHead;
+
+/// Identifies a target in the state of an object.
+#[must_use]
+pub fn target_id(target: &ReplicationTarget) -> u64 {
+    short_digest(target.to_string().as_bytes())
+}
+
+/// A version, as rules see it.
+#[derive(Clone, Copy)]
+pub struct Candidate<'a> {
+    /// Its key.
+    pub key: &'a str,
+    /// Its stored id.
+    pub position: Ballot,
+    /// `None` for a delete marker.
+    pub head: Option<&'a ObjectHead>,
+    /// Whether an event shows that it is no existing object, whatever the clocks say.
+    pub is_new: bool,
+}
+
+impl Candidate<'_> {
+    /// The rule that replicates it to a target.
+    #[must_use]
+    pub fn rule<'r>(
+        self,
+        rules: &'r Replication,
+        target: &ReplicationTarget,
+    ) -> Option<&'r ReplicationRule> {
+        let tags = self.head.map(|head| labels::tags(&head.extensions));
+        let rule = rules.rule_for(target, self.key, &tags.unwrap_or_default())?;
+        let is_selected = match self.head {
+            None => rule.replicates_markers(),
+            Some(head) if rule.kms_objects == Some(false) => {
+                object_encryption(head).is_none_or(|it| it.algorithm != SseAlgorithm::Kms)
+            }
+            Some(_) => true,
+        };
+        let is_recent = self.is_new || self.position.time.ms() >= rule.floor_ms();
+        (is_selected && is_recent).then_some(rule)
+    }
+}
+
+/// The value of an object's `x-amz-replication-status`. With several targets, it is `COMPLETED` once all have the object.
+#[must_use]
+pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Option<&'static str> {
+    if !bucket.has_replicas && bucket.settings.replication.is_none() {
+        return None;
+    }
+    let state = ReplicationState::of(&head.extensions);
+    if state.received.is_some() {
+        return Some("REPLICA");
+    }
+    let rules = bucket.settings.replication.as_deref()?;
+    let candidate = Candidate {
+        key,
+        position: head.version,
+        head: Some(head),
+        is_new: false,
+    };
+    let labels = Some(ReplicaLabels::of(&head.extensions).digest());
+    let of_target = |target| match state.delivery(target_id(target)) {
+        // The rules may have changed since it was tried.
+        Some(delivery) if delivery.labels != labels && candidate.rule(rules, target).is_none() => {
+            None
+        }
+        Some(delivery) if delivery.is_skipped => None,
+        Some(delivery) if delivery.labels == labels => Some("COMPLETED"),
+        Some(delivery) if delivery.has_failed => Some("FAILED"),
+        Some(_) => Some("PENDING"),
+        None => candidate.rule(rules, target).map(|_| "PENDING"),
+    };
+    let statuses: Vec<_> = rules.targets().into_iter().filter_map(of_target).collect();
+    let mut worst_first = ["FAILED", "PENDING", "COMPLETED"].into_iter();
+    worst_first.find(|it| statuses.contains(it))
+}
+
+/// Whether a target still waits for this object. As on S3, lifecycle rules then leave it alone.
+pub(crate) fn awaits_replication(bucket: &Bucket, key: &str, head: &ObjectHead) -> bool {
+    matches!(
+        replication_status(bucket, key, head),
+        Some("PENDING" | "FAILED")
+    )
+}

@@ -1,0 +1,85 @@
+//! Reads a version for replication, and records what became of it.
+
+use super::{ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState};
+use crate::{KeyUse, ObjectHandle, ObjectVersion, object_encryption};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::BodyStream;
+use ringfort_kms::{Envelope, Scheme};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_types::labels;
+
+impl ObjectHandle<'_> {
+    /// Describes a version that was found with its body, and unlocks it unless only the customer can.
+    pub async fn describe_replica(
+        &self,
+        version: &mut ObjectVersion,
+    ) -> Result<ReplicaObject, OperationError> {
+        let is_customers = |envelope: &&[u8]| {
+            Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer)
+        };
+        let envelope = version.head.body.envelope().filter(is_customers);
+        let (body, parts) = if let Some(envelope) = envelope.map(<[u8]>::to_vec) {
+            let list = self.coordinator().body_list(&version.head.body).await?;
+            (ReplicaBody::Sealed { envelope }, list.parts)
+        } else {
+            self.unlock(version, None, KeyUse::Body).await?;
+            let body = ReplicaBody::Plain {
+                encryption: object_encryption(&version.head),
+                // A rewrite or an import may have kept an opaque ETag. A checksum verifies the bytes as well.
+                is_etag_opaque: version.cipher.hides_digests
+                    || !version.head.checksums.is_empty()
+                    || self.bucket.has_original_ids(),
+            };
+            (body, self.parts_of(version).await?)
+        };
+        let head = &version.head;
+        Ok(ReplicaObject {
+            size: head.size,
+            etag: head.etag.clone(),
+            headers: head.headers.clone(),
+            metadata: head.metadata.clone(),
+            checksums: head.checksums.clone(),
+            parts,
+            storage_class: labels::storage_class(&head.extensions).map(str::to_owned),
+            labels: ReplicaLabels::of(&head.extensions),
+            body,
+        })
+    }
+
+    /// The bytes of a [`ReplicaBody::Sealed`], and how many there are.
+    pub async fn read_sealed(
+        &self,
+        version: &ObjectVersion,
+    ) -> Result<(u64, BodyStream), OperationError> {
+        let coordinator = self.coordinator();
+        Ok(coordinator
+            .export_sealed(&version.head, &version.inline)
+            .await?)
+    }
+
+    /// Changes what the object at a position records about its replication, unless it is gone.
+    pub async fn record_replication(
+        &self,
+        position: Ballot,
+        change: impl Fn(&mut ReplicationState) + Send + Sync,
+    ) -> Result<(), OperationError> {
+        let operation = self.coordinator().operation(None);
+        let edited = self.commit_edit(operation, &WriteCondition::None, |edit| {
+            edit.prefetch_to_amend(position)?;
+            let Some(mut head) = edit.version(position)?.and_then(|state| state.head) else {
+                return Ok(());
+            };
+            let before = ReplicationState::of(&head.extensions);
+            let mut state = before.clone();
+            change(&mut state);
+            if state == before {
+                return Ok(());
+            }
+            state.store(&mut head.extensions);
+            // The lock stays as it is, so it cannot object.
+            edit.amend(position, *head).map(drop)
+        });
+        edited.await.map(drop)
+    }
+}

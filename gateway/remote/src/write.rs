@@ -1,0 +1,319 @@
+//! Writes objects and settings. Bodies are streamed, so the signature does not cover them: their MD5 is signed instead.
+//!
+//! A call that adds a version is tried once, because a second try could add another. After `Unavailable` it may have had its
+//! effect, or may yet have it. All other calls are retried.
+
+use crate::request::S3Request;
+use crate::retry::Failure;
+use crate::store::{RESPONSE_TIMEOUT, header};
+use crate::xml::Element;
+use crate::{ObjectRef, RemoteError, RemoteStore};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use http::{HeaderMap, Method, Request, Response};
+use parking_lot::Mutex;
+use quick_xml::escape::escape;
+use ringfort_http_client::{BodyStream, HttpClient, HttpError};
+use std::sync::Arc;
+use tokio::time::{Instant, timeout_at};
+
+/// The body of a request.
+#[derive(Clone)]
+pub struct Payload {
+    /// How many bytes it has.
+    pub length: u64,
+    /// Their MD5, unless the receiver verifies them in another way.
+    pub md5: Option<[u8; 16]>,
+    /// Reads them from the start, once for each attempt.
+    pub open: Arc<dyn Fn() -> BodyStream + Send + Sync>,
+}
+
+/// What a store says about an object that it has stored.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct StoredObject {
+    /// `None` if the bucket has no versions.
+    pub version_id: Option<String>,
+    /// The ETag without its quotes.
+    pub etag: String,
+}
+
+/// A bucket's answer to GetBucketVersioning.
+#[derive(Clone, Debug, Default)]
+pub struct BucketVersioning {
+    /// Whether versioning is enabled.
+    pub is_enabled: bool,
+    /// The headers of the response.
+    pub headers: HeaderMap,
+}
+
+impl Payload {
+    /// A body that is in memory.
+    #[must_use]
+    pub fn of(bytes: impl Into<Bytes>) -> Self {
+        let bytes = bytes.into();
+        let mut md5 = fast_md5::Md5::new();
+        md5.update(&bytes);
+        Self {
+            length: bytes.len() as u64,
+            md5: Some(md5.finalize()),
+            open: Arc::new(move || stream::iter([Ok(bytes.clone())]).boxed()),
+        }
+    }
+
+    /// Sends a signed request with this body. It times out only if nothing moves.
+    pub(crate) async fn send(
+        &self,
+        http: &dyn HttpClient,
+        request: Request<Bytes>,
+    ) -> Result<Response<BodyStream>, HttpError> {
+        let moved = Arc::new(Mutex::new(Instant::now()));
+        let shared = Arc::clone(&moved);
+        let body = (self.open)().inspect_ok(move |_| *shared.lock() = Instant::now());
+        let mut response = http.upload(request.map(|_| body.boxed()));
+        loop {
+            let last = *moved.lock();
+            match timeout_at(last + RESPONSE_TIMEOUT, &mut response).await {
+                Ok(response) => return response,
+                Err(_) if *moved.lock() == last => return Err(HttpError::TimedOut),
+                Err(_) => {}
+            }
+        }
+    }
+}
+
+impl StoredObject {
+    /// Reads it from the headers of a response.
+    #[must_use]
+    pub fn of(headers: &HeaderMap) -> Self {
+        let etag = header(headers, "etag").unwrap_or_default();
+        Self {
+            version_id: header(headers, "x-amz-version-id")
+                .filter(|id| !["", "null"].contains(id))
+                .map(str::to_owned),
+            etag: etag.trim_matches('"').to_owned(),
+        }
+    }
+}
+
+impl S3Request {
+    fn with(mut self, method: Method, payload: Payload) -> Self {
+        self = self.header("content-length", payload.length.to_string());
+        if let Some(md5) = payload.md5 {
+            self = self.header("content-md5", STANDARD.encode(md5));
+        }
+        (self.method, self.payload) = (method, Some(payload));
+        self
+    }
+
+    fn delete(mut self) -> Self {
+        self.method = Method::DELETE;
+        self
+    }
+
+    fn headers(self, headers: &HeaderMap) -> Self {
+        headers.iter().fold(self, |request, (name, value)| {
+            request.header(name.as_str(), String::from_utf8_lossy(value.as_bytes()))
+        })
+    }
+}
+
+impl RemoteStore {
+    /// GetBucketVersioning.
+    ///
+    /// # Errors
+    /// See [`RemoteError`]. A missing bucket is an error, but a store without versions is not.
+    pub async fn bucket_versioning(&self, bucket: &str) -> Result<BucketVersioning, RemoteError> {
+        let request = S3Request::bucket(bucket).query("versioning", "");
+        let (headers, body) = match self.retry(|| self.attempt_document(&request)).await {
+            Err(error) if error.is_not_implemented() => return Ok(BucketVersioning::default()),
+            answer => answer?,
+        };
+        Ok(BucketVersioning {
+            is_enabled: Element::parse(&body)?.text_of("Status") == Some("Enabled"),
+            headers,
+        })
+    }
+
+    /// CreateBucket, in the region that requests are signed for. Succeeds if the bucket is ours already.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn create_bucket(&self, bucket: &str, has_lock: bool) -> Result<(), RemoteError> {
+        let document = match self.route(bucket).region.as_str() {
+            "us-east-1" => String::new(),
+            region => format!(
+                "<CreateBucketConfiguration><LocationConstraint>{region}</LocationConstraint></CreateBucketConfiguration>"
+            ),
+        };
+        let mut request = S3Request::bucket(bucket).with(Method::PUT, Payload::of(document));
+        if has_lock {
+            request = request.header("x-amz-bucket-object-lock-enabled", "true");
+        }
+        match self.fetch(&request, Ok).await {
+            Err(RemoteError::Refused { code, .. }) if code == "BucketAlreadyOwnedByYou" => Ok(()),
+            outcome => outcome.map(drop),
+        }
+    }
+
+    /// Enables a bucket's versioning.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn enable_versioning(&self, bucket: &str) -> Result<(), RemoteError> {
+        let document = "<VersioningConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Status>Enabled</Status></VersioningConfiguration>";
+        let request = S3Request::bucket(bucket).query("versioning", "");
+        let request = request.with(Method::PUT, Payload::of(document));
+        self.fetch(&request, Ok).await.map(drop)
+    }
+
+    /// Replaces the document of a subresource such as `tagging`.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn put_object_setting(
+        &self,
+        object: ObjectRef<'_>,
+        subresource: &str,
+        document: String,
+    ) -> Result<(), RemoteError> {
+        let request = S3Request::object(object).query(subresource, "");
+        let request = request.with(Method::PUT, Payload::of(document));
+        self.fetch(&request, Ok).await.map(drop)
+    }
+
+    /// A POST that is safe to repeat, for the routes that a store has beside S3. Returns the body of the response.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn post_object(
+        &self,
+        object: ObjectRef<'_>,
+        query: &[(&str, &str)],
+        payload: Payload,
+    ) -> Result<Bytes, RemoteError> {
+        let mut request = S3Request::object(object).with(Method::POST, payload);
+        for (name, value) in query {
+            request = request.query(name, value);
+        }
+        self.fetch(&request, Ok).await
+    }
+
+    /// PutObject, tried once.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn put_object(
+        &self,
+        object: ObjectRef<'_>,
+        headers: &HeaderMap,
+        payload: Payload,
+    ) -> Result<StoredObject, RemoteError> {
+        let request = S3Request::object(object).headers(headers);
+        let (headers, _) = self.once(&request.with(Method::PUT, payload)).await?;
+        with_etag(StoredObject::of(&headers))
+    }
+
+    /// DeleteObject, tried once.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn delete_object(&self, object: ObjectRef<'_>) -> Result<(), RemoteError> {
+        let request = S3Request::object(object).delete();
+        self.once(&request).await.map(drop)
+    }
+
+    /// CreateMultipartUpload. Returns the upload's id.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn create_upload(
+        &self,
+        object: ObjectRef<'_>,
+        headers: &HeaderMap,
+    ) -> Result<String, RemoteError> {
+        let request = S3Request::object(object).query("uploads", "");
+        let request = request.headers(headers).with(Method::POST, Payload::of(""));
+        self.fetch(&request, |body| {
+            Element::parse(&body)?.required("UploadId", |id| Some(id.to_owned()))
+        })
+        .await
+    }
+
+    /// UploadPart. Returns the part's ETag.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn upload_part(
+        &self,
+        object: ObjectRef<'_>,
+        upload: &str,
+        number: usize,
+        payload: Payload,
+    ) -> Result<String, RemoteError> {
+        let request = S3Request::object(object)
+            .query("partNumber", &number.to_string())
+            .query("uploadId", upload)
+            .with(Method::PUT, payload);
+        let (headers, _) = self.retry(|| self.attempt_document(&request)).await?;
+        Ok(with_etag(StoredObject::of(&headers))?.etag)
+    }
+
+    /// CompleteMultipartUpload with the ETags of parts 1, 2 and so on, tried once.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn complete_upload(
+        &self,
+        object: ObjectRef<'_>,
+        upload: &str,
+        etags: &[String],
+    ) -> Result<StoredObject, RemoteError> {
+        let parts = etags.iter().zip(1..).map(|(etag, number): (_, usize)| {
+            let etag = escape(etag.as_str());
+            format!("<Part><PartNumber>{number}</PartNumber><ETag>\"{etag}\"</ETag></Part>")
+        });
+        let parts: String = parts.collect();
+        let document = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+        let request = S3Request::object(object).query("uploadId", upload);
+        let request = request.with(Method::POST, Payload::of(document));
+        let (headers, body) = self.once(&request).await?;
+        let result = Element::parse_as(&body, "CompleteMultipartUploadResult")?;
+        Ok(StoredObject {
+            etag: result.required("ETag", |it| Some(it.trim_matches('"').to_owned()))?,
+            ..StoredObject::of(&headers)
+        })
+    }
+
+    /// AbortMultipartUpload, tried once.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn abort_upload(
+        &self,
+        object: ObjectRef<'_>,
+        upload: &str,
+    ) -> Result<(), RemoteError> {
+        let request = S3Request::object(object).query("uploadId", upload);
+        self.once(&request.delete()).await.map(drop)
+    }
+
+    async fn once(&self, request: &S3Request) -> Result<(HeaderMap, Bytes), RemoteError> {
+        let answer = Box::pin(self.attempt_document(request)).await;
+        answer.map_err(|failure| {
+            let (Failure::Permanent(error)
+            | Failure::Transient(error)
+            | Failure::Throttled(error, _)) = failure;
+            error
+        })
+    }
+}
+
+/// A proxy's page with status 200 must not pass for a stored object.
+fn with_etag(stored: StoredObject) -> Result<StoredObject, RemoteError> {
+    if stored.etag.is_empty() {
+        return Err(RemoteError::protocol("a stored object has no ETag"));
+    }
+    Ok(stored)
+}

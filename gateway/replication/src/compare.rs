@@ -1,0 +1,200 @@
+//! Compares a page of a bucket's keys with the target's listing. Reads no bodies, and changes nothing.
+
+use crate::key::{KeyTask, KeyWork};
+use crate::link::Link;
+use crate::plain::is_copy;
+use crate::plan::{Reason, rename_null};
+use crate::protocol::Entry;
+use crate::{ReplicationError, Replicator};
+use futures_util::FutureExt as _;
+use ringfort_admin::replication::{ComparePage, CompareRequest, Difference, DifferenceKind};
+use ringfort_import::diff::{HistoryDiff, VersionSummary};
+use ringfort_objects::history::KeyHistory;
+use ringfort_remote::{ListedVersion, StoredObject};
+use ringfort_ring::ballot::Ballot;
+use std::collections::{BTreeMap, HashSet};
+
+/// Consecutive keys, and the last of the page unless it is the last page.
+type Page = (Vec<KeyHistory>, Option<String>);
+
+impl Replicator {
+    /// Compares the next keys of a bucket with its copy.
+    pub async fn compare(
+        &self,
+        bucket: &str,
+        request: &CompareRequest,
+    ) -> Result<ComparePage, ReplicationError> {
+        let bucket = self.bucket(bucket).await?;
+        let targets = Self::select(&bucket, Some(&request.target))?;
+        let [target] = &targets[..] else {
+            let why = "the bucket has several targets there: name one as REMOTE/BUCKET";
+            return Err(ReplicationError::invalid(why));
+        };
+        let link = self.open_link(&bucket, target).await?;
+        Ok(link.compare(request.after.as_deref()).boxed().await?.0)
+    }
+}
+
+impl Link {
+    /// The next keys here that a rule covers.
+    pub(crate) async fn page(&self, after: Option<&str>) -> Result<Page, ReplicationError> {
+        let page = self.objects.histories(&self.bucket, self.prefix(), after);
+        let mut page = page.boxed().await?;
+        let last = page.keys.last().filter(|_| page.is_truncated);
+        let next = last.map(|it| it.key.as_str().to_owned());
+        page.keys
+            .retain(|it| self.rules_of(it.key.as_str()).next().is_some());
+        Ok((page.keys, next))
+    }
+
+    /// The next keys of which the target lacks something.
+    pub(crate) async fn behind(&self, after: Option<&str>) -> Result<Page, ReplicationError> {
+        let (page, behind) = self.compare(after).await?;
+        Ok((behind, page.next))
+    }
+
+    async fn compare(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(ComparePage, Vec<KeyHistory>), ReplicationError> {
+        let (here, next_here) = self.page(after).await?;
+        let store = self.store();
+        let mut listing = store.list_histories(&self.target.bucket, self.prefix(), after);
+        let mut there = listing.next_page().boxed().await?.unwrap_or_default();
+        // A short page may be the last, or one that a store has cut short.
+        let more = listing.next_page().boxed().await?;
+        let next_there = more.as_ref().and_then(|it| Some(it.last()?.key.clone()));
+        there.extend(more.unwrap_or_default());
+        let next = next_here.into_iter().chain(next_there).min();
+        let is_in_page = |key: &str| next.as_deref().is_none_or(|last| key <= last);
+        there.retain(|it| is_in_page(&it.key) && self.rules_of(&it.key).next().is_some());
+        let mut there: BTreeMap<_, _> = there.into_iter().map(|it| (it.key, it.versions)).collect();
+        let (mut page, mut behind) = (ComparePage::default(), Vec::new());
+        for history in here {
+            if !is_in_page(history.key.as_str()) {
+                break;
+            }
+            let key = history.key.as_str().to_owned();
+            let listed = there.remove(&key).unwrap_or_default();
+            let work = KeyWork::new(history.key.clone(), Reason::Check);
+            let task = KeyTask::new(self, &work);
+            let kind = if self.is_exact() {
+                task.compare_histories(&history, &listed).await?
+            } else {
+                task.compare_current(&history, listed.last()).await?
+            };
+            page.keys += 1;
+            page.differences
+                .extend(kind.map(|kind| Difference { key, kind }));
+            if kind.is_some_and(DifferenceKind::is_fault) {
+                behind.push(history);
+            }
+        }
+        let kind = DifferenceKind::Extra;
+        page.keys += there.len() as u64;
+        let extra = there.into_keys().map(|key| Difference { key, kind });
+        page.differences.extend(extra);
+        page.next = next;
+        Ok((page, behind))
+    }
+}
+
+impl KeyTask<'_> {
+    async fn compare_histories(
+        &self,
+        history: &KeyHistory,
+        listed: &[ListedVersion],
+    ) -> Result<Option<DifferenceKind>, ReplicationError> {
+        let mut source: Vec<Entry> = history.versions.iter().map(Entry::from).collect();
+        let target: Vec<Entry> = listed.iter().map(to_entry).collect();
+        rename_null(&mut source, &target);
+        let target: Vec<_> = target.iter().map(summary).collect();
+        let (present, mut common) = (target.iter().collect::<HashSet<_>>(), Vec::new());
+        let floor_ms = self.link.rules_of(self.key()).map(|it| it.floor_ms()).min();
+        let last_common = source.iter().rposition(|it| present.contains(&summary(it)));
+        for (index, (entry, version)) in source.iter().zip(&history.versions).enumerate() {
+            if present.contains(&summary(entry)) {
+                common.push(summary(entry));
+            } else if Some(entry.position.time.ms()) >= floor_ms {
+                let head = self.head(version).await?;
+                let is_owed = match head.as_deref() {
+                    Some(head) => !self.is_skipped(head),
+                    None => version.object.is_none() && Some(index) > last_common,
+                };
+                if is_owed && self.rule(version.position, head.as_deref()).is_some() {
+                    return Ok(Some(DifferenceKind::Missing));
+                }
+            }
+        }
+        let diff = HistoryDiff::new(&common, &target);
+        Ok(if !common.is_empty() && common.last() != target.last() {
+            Some(DifferenceKind::Current)
+        } else if !diff.deleted.is_empty() {
+            Some(DifferenceKind::Extra)
+        } else {
+            (!diff.displaced.is_empty()).then_some(DifferenceKind::Order)
+        })
+    }
+
+    async fn compare_current(
+        &self,
+        history: &KeyHistory,
+        listed: Option<&ListedVersion>,
+    ) -> Result<Option<DifferenceKind>, ReplicationError> {
+        let listed = listed.filter(|it| !it.is_delete_marker);
+        let there = listed.map(|it| StoredObject {
+            version_id: it.version_id.clone().filter(|id| id != "null"),
+            etag: it.etag.clone(),
+        });
+        for version in history.versions.iter().rev() {
+            let is_same = match (&version.object, listed) {
+                (Some(here), Some(it)) => here.size == it.size && here.etag == it.etag,
+                (here, listed) => here.is_none() && listed.is_none(),
+            };
+            let head = if is_same {
+                None
+            } else {
+                self.head(version).await?
+            };
+            let is_selected = self.rule(version.position, head.as_deref()).is_some();
+            let delivery = head.as_deref().and_then(|it| self.delivery(it));
+            // An encrypted object has another ETag there.
+            let has_copy = Option::zip(delivery.as_ref(), there.as_ref())
+                .is_some_and(|(delivery, there)| is_copy(delivery, there));
+            if has_copy || (is_same && (is_selected || version.object.is_some())) {
+                return Ok(None);
+            }
+            if is_selected || delivery.is_some() {
+                return Ok(Some(match listed {
+                    Some(_) => DifferenceKind::Current,
+                    None => DifferenceKind::Missing,
+                }));
+            }
+        }
+        Ok(listed.map(|_| DifferenceKind::Extra))
+    }
+}
+
+fn to_entry(listed: &ListedVersion) -> Entry {
+    Entry {
+        id: listed.version_id.as_deref().unwrap_or("null").to_owned(),
+        position: Ballot::ZERO,
+        modified_ms: listed.modified_ms,
+        object: (!listed.is_delete_marker).then(|| (listed.size, listed.etag.clone())),
+        is_replica: false,
+    }
+}
+
+/// Listings show whole seconds. Two null versions with the same contents count as one, whatever their dates.
+fn summary(entry: &Entry) -> VersionSummary<'_> {
+    let seconds = if entry.id == "null" {
+        0
+    } else {
+        entry.modified_ms / 1000
+    };
+    let object = entry
+        .object
+        .as_ref()
+        .map(|(size, etag)| (*size, etag.as_str()));
+    VersionSummary::new(&entry.id, seconds * 1000, object)
+}

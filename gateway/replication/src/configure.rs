@@ -1,0 +1,278 @@
+//! Sets a bucket's rules, for S3's API and for the operator's commands.
+
+use crate::link::Link;
+use crate::protocol::{Entry, Message};
+use crate::record::{Life, LinkName};
+use crate::{ReplicationError, Replicator};
+use futures_util::FutureExt as _;
+use ringfort_admin::replication::{AddReplication, LinkAction};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_remote::RemoteError;
+use ringfort_s3::lifecycle::{Filter, FilterPlace};
+use ringfort_s3::names::BucketName;
+use ringfort_s3::replication::{ARN_PREFIX, Replication, ReplicationRule, ReplicationTarget};
+use ringfort_s3::versioning::Versioning;
+use ringfort_s3::xml::replication::{read_replication, write_replication};
+use std::sync::Arc;
+
+impl Replicator {
+    /// PutBucketReplication. Each new target is tested first.
+    pub async fn put_rules(
+        &self,
+        bucket: &Arc<Bucket>,
+        rules: Replication,
+    ) -> Result<(), ReplicationError> {
+        if bucket.versioning != Versioning::Enabled {
+            return Err(ReplicationError::invalid(
+                "Versioning must be 'Enabled' on the bucket to apply a replication configuration",
+            ));
+        }
+        let before = bucket.settings.replication.clone().unwrap_or_default();
+        for target in rules.targets() {
+            let deletes = deletes_versions(&rules, target);
+            if before.targets().contains(target) && deletes == deletes_versions(&before, target) {
+                continue;
+            }
+            let link = self.open_target(bucket, target).await?;
+            let link =
+                link.ok_or_else(|| ReplicationError::invalid("Destination bucket must exist."))?;
+            if !link.versioning.is_enabled {
+                let why = "Destination bucket must have versioning enabled.";
+                return Err(ReplicationError::invalid(why));
+            }
+            link.test(&rules).boxed().await?;
+        }
+        self.store_rules(bucket, Some(rules)).await
+    }
+
+    /// Adds a rule, or replaces the one with the same target and filter. Creates the target, and enables versioning on both sides.
+    pub async fn add_rule(
+        &self,
+        bucket: &str,
+        request: &AddReplication,
+    ) -> Result<(), ReplicationError> {
+        let bucket = self.bucket(bucket).await?;
+        bucket.check_open().map_err(OperationError::from)?;
+        let target = ReplicationTarget::parse(&request.target).unwrap_or(ReplicationTarget {
+            remote: request.target.clone(),
+            bucket: bucket.name.as_str().to_owned(),
+        });
+        let rules = with_rule(&bucket, &target, request)?;
+        let remote = self.remote(&target.remote, &bucket.owner).boxed().await?;
+        let store = &remote.store;
+        if self.open_target(&bucket, &target).await?.is_none() {
+            let created = store.create_bucket(&target.bucket, bucket.lock.is_some());
+            created.boxed().await?;
+        }
+        let link = self.open_link(&bucket, &target).await?;
+        if !link.versioning.is_enabled {
+            match store.enable_versioning(&target.bucket).boxed().await {
+                // Such a store keeps only the current versions.
+                Err(error) if error.is_not_implemented() => {}
+                outcome => outcome?,
+            }
+        }
+        link.test(&rules).boxed().await?;
+        let enabled = self.catalog.set_versioning(&bucket, Versioning::Enabled);
+        enabled.boxed().await?;
+        self.store_rules(&bucket, Some(rules)).await
+    }
+
+    /// Carries out an operator's action on a bucket's links: on all of them, or on those that `target` names.
+    pub async fn change_links(
+        &self,
+        bucket: &str,
+        target: Option<&str>,
+        action: LinkAction,
+    ) -> Result<(), ReplicationError> {
+        let bucket = self.bucket(bucket).await?;
+        let (targets, era) = (Self::select(&bucket, target)?, self.era());
+        if action == LinkAction::Remove {
+            let mut rules =
+                Arc::unwrap_or_clone(bucket.settings.replication.clone().unwrap_or_default());
+            rules.rules.retain(|it| !targets.contains(&it.target));
+            let rules = Some(rules).filter(|it| !it.rules.is_empty());
+            return self.store_rules(&bucket, rules).await;
+        }
+        for target in &targets {
+            let Some(life) = Life::of(&bucket, target) else {
+                continue;
+            };
+            self.update(&LinkName::new(&bucket, target), |record| {
+                record.enter(life, era);
+                match action {
+                    LinkAction::Resume if record.is_paused(era) => {
+                        (record.era, record.wants_copy) = (Some(era), true);
+                    }
+                    LinkAction::Resync => record.wants_copy = true,
+                    LinkAction::Retry => record.wants_retry = true,
+                    LinkAction::Resume | LinkAction::Remove => {}
+                }
+            })
+            .await?;
+        }
+        Ok(())
+    }
+
+    /// Starts the links of a bucket that got its rules from a backup.
+    pub async fn note_restored(&self, bucket: &str) -> Result<(), ReplicationError> {
+        let (bucket, now_ms) = (self.bucket(bucket).await?, self.now_ms());
+        let rules = bucket.settings.replication.clone().unwrap_or_default();
+        for target in rules.targets() {
+            let name = LinkName::new(&bucket, target);
+            self.update(&name, |it| it.configured_ms = now_ms).await?;
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn bucket(&self, name: &str) -> Result<Arc<Bucket>, ReplicationError> {
+        let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
+        let found = self.catalog.bucket_fresh(&name).boxed().await?;
+        Ok(found.ok_or(CatalogError::NoSuchBucket)?)
+    }
+
+    /// The bucket's targets that are named `REMOTE` or `REMOTE/BUCKET`, or all. There is at least one.
+    pub(crate) fn select(
+        bucket: &Bucket,
+        named: Option<&str>,
+    ) -> Result<Vec<ReplicationTarget>, ReplicationError> {
+        let rules = bucket.settings.replication.iter();
+        let mut targets: Vec<_> = rules.flat_map(|it| it.targets()).cloned().collect();
+        targets.retain(|it| named.is_none_or(|name| name == it.remote || name == it.to_string()));
+        if targets.is_empty() {
+            return Err(ReplicationError::NotFound(format!(
+                "the bucket is not replicated to {}: see `ringfort replication status`",
+                named.unwrap_or("any remote")
+            )));
+        }
+        Ok(targets)
+    }
+
+    /// `None` if the target does not exist.
+    async fn open_target(
+        &self,
+        bucket: &Arc<Bucket>,
+        target: &ReplicationTarget,
+    ) -> Result<Option<Link>, ReplicationError> {
+        match self.open_link(bucket, target).boxed().await {
+            Err(ReplicationError::Remote(error)) if error.is_not_found() => Ok(None),
+            link => link.map(Some),
+        }
+    }
+
+    /// The records come first, because gateways find links by them.
+    async fn store_rules(
+        &self,
+        bucket: &Bucket,
+        mut rules: Option<Replication>,
+    ) -> Result<(), ReplicationError> {
+        if let Some(rules) = &mut rules {
+            let now_ms = self.now_ms();
+            rules.date_rules(bucket.settings.replication.as_deref(), now_ms);
+            for target in rules.targets() {
+                let name = LinkName::new(bucket, target);
+                self.update(&name, |it| it.configured_ms = now_ms).await?;
+            }
+        }
+        let stored = self.catalog.set_replication(bucket, rules.as_ref());
+        Ok(stored.boxed().await?)
+    }
+}
+
+impl Link {
+    /// Checks that the target can take what the bucket may hold.
+    async fn test(&self, rules: &Replication) -> Result<(), ReplicationError> {
+        let deletes_versions = deletes_versions(rules, &self.target);
+        if deletes_versions && !self.remote.definition.allows_version_deletes {
+            return Err(ReplicationError::invalid(
+                "Deleting versions for good is replicated only if an operator allows it: ringfort remote add --replace --allow-version-deletes",
+            ));
+        }
+        if deletes_versions && !self.is_exact() {
+            let why = "Deleting versions for good can be replicated only to another Ringfort.";
+            return Err(ReplicationError::invalid(why));
+        }
+        if self.bucket.lock.is_some() {
+            let lock = self
+                .store()
+                .bucket_setting(&self.target.bucket, "object-lock");
+            match lock.boxed().await {
+                // Then the first locked object tells.
+                Ok(Some(_)) | Err(RemoteError::Refused { status: 403, .. }) => {}
+                Ok(None) => {
+                    let why = "Destination bucket must have Object Lock enabled, because the source bucket has.";
+                    return Err(ReplicationError::invalid(why));
+                }
+                Err(error) => return Err(error.into()),
+            }
+        }
+        if self.is_exact() {
+            // The remote's key may have rights only below a prefix.
+            let prefix = rules.rules_to(&self.target).next().map(|it| it.prefix());
+            let key = prefix.filter(|it| !it.is_empty()).unwrap_or("test");
+            self.call::<Vec<Entry>>(key, Message::List(1), None).await?;
+        }
+        Ok(())
+    }
+}
+
+fn deletes_versions(rules: &Replication, target: &ReplicationTarget) -> bool {
+    rules
+        .rules_to(target)
+        .any(|it| it.version_deletes == Some(true))
+}
+
+/// The bucket's rules with one more, validated like a client's document.
+fn with_rule(
+    bucket: &Bucket,
+    target: &ReplicationTarget,
+    request: &AddReplication,
+) -> Result<Replication, ReplicationError> {
+    let mut rules = match bucket.settings.replication.as_deref() {
+        Some(rules) => rules.clone(),
+        None => Replication {
+            role: format!("arn:aws:iam:::role/{}", target.remote),
+            rules: Vec::new(),
+        },
+    };
+    let prefix = Some(request.prefix.clone()).filter(|it| !it.is_empty());
+    let is_joined = request.tags.len() + usize::from(prefix.is_some()) > 1;
+    let filter = Filter {
+        place: if is_joined {
+            FilterPlace::And
+        } else {
+            FilterPlace::Filter
+        },
+        prefix,
+        tags: request.tags.clone().into_iter().collect(),
+        ..Filter::default()
+    };
+    rules
+        .rules
+        .retain(|it| it.target != *target || it.filter != filter);
+    let highest = rules.rules.iter().filter_map(|it| it.priority).max();
+    let priority = highest.unwrap_or(0).saturating_add(1);
+    rules.rules.push(ReplicationRule {
+        id: format!("{}-{priority}", target.remote),
+        priority: Some(priority),
+        is_enabled: true,
+        filter,
+        arn: format!("{ARN_PREFIX}{}::{}", target.remote, target.bucket),
+        target: target.clone(),
+        storage_class: request.storage_class.clone(),
+        kms_key: request.kms_key.clone(),
+        delete_markers: Some(!request.skip_delete_markers && request.tags.is_empty()),
+        version_deletes: request.version_deletes.then_some(true),
+        existing_objects: Some(!request.skip_existing),
+        kms_objects: None,
+        replica_modifications: Some(true),
+        since_ms: 0,
+    });
+    read_replication(write_replication(&rules).as_bytes()).map_err(|error| {
+        ReplicationError::Invalid(format!(
+            "check the target's name, the filter and the storage class: {}",
+            error.message
+        ))
+    })
+}

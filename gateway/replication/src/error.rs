@@ -1,0 +1,52 @@
+//! Why replication, or a request about it, has failed.
+
+use ringfort_catalog::CatalogError;
+use ringfort_catalog::failure::OperationError;
+use ringfort_remote::RemoteError;
+use ringfort_s3::error::{ErrorCode, S3Error};
+
+/// A failure, as a sentence for an operator. It contains no secret.
+#[derive(Debug, thiserror::Error)]
+pub enum ReplicationError {
+    /// Somebody has to change the request, a setting or an object.
+    #[error("{0}")]
+    Invalid(String),
+    /// There is no such remote or link.
+    #[error("{0}")]
+    NotFound(String),
+    /// The remote has failed or refused.
+    #[error(transparent)]
+    Remote(#[from] RemoteError),
+    /// This cluster has failed or refused.
+    #[error("{}", .0.describe())]
+    Local(OperationError),
+}
+
+impl ReplicationError {
+    pub(crate) fn invalid(why: impl Into<String>) -> Self {
+        Self::Invalid(why.into())
+    }
+}
+
+impl From<OperationError> for ReplicationError {
+    fn from(error: OperationError) -> Self {
+        Self::Local(error)
+    }
+}
+
+impl From<CatalogError> for ReplicationError {
+    fn from(error: CatalogError) -> Self {
+        Self::Local(error.into())
+    }
+}
+
+impl From<ReplicationError> for OperationError {
+    fn from(error: ReplicationError) -> Self {
+        let code = match error {
+            ReplicationError::Local(error) => return error,
+            ReplicationError::Remote(RemoteError::Unavailable(_)) => ErrorCode::ServiceUnavailable,
+            _ => ErrorCode::InvalidRequest,
+        };
+        S3Error::with_message(code, error.to_string()).into()
+    }
+}

@@ -1,0 +1,178 @@
+//! Brings a key up to date in another Ringfort, with the ids and dates of its versions.
+//!
+//! Every append names the version that it follows. So a request that is repeated or delayed cannot double or reorder versions.
+
+use crate::key::KeyTask;
+use crate::plan::{self, Reason};
+use crate::protocol::{Entry, Message, Place, VERSIONS_MAX};
+use crate::{ReplicationError, metrics};
+use ::metrics::counter;
+use futures_util::FutureExt as _;
+use ringfort_objects::history::{HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::encryption::SseAlgorithm;
+use std::collections::HashSet;
+use std::sync::Arc;
+
+/// How often labels are sent before the target's revision is taken for unsettled.
+const REVISIONS_MAX: usize = 5;
+
+impl KeyTask<'_> {
+    /// `is_whole`: compare all versions, not only the newest.
+    pub(crate) async fn sync_exact(&mut self, is_whole: bool) -> Result<(), ReplicationError> {
+        let (link, key) = (self.link, self.key());
+        let (versions, limit) = self.window(is_whole).await?;
+        let mut target: Vec<Entry> = link.call(key, Message::List(limit), None).await?;
+        let mut source: Vec<Entry> = versions.iter().map(Entry::from).collect();
+        plan::rename_null(&mut source, &target);
+        let present: HashSet<String> = target.iter().map(|it| it.id.clone()).collect();
+        let mut sent = HashSet::new();
+        for index in plan::unsent(&source, &target, self.work.reason) {
+            let place = Place {
+                id: source[index].id.clone(),
+                modified_ms: source[index].modified_ms,
+                after: target.last().map(|it| it.position),
+            };
+            let is_current = index + 1 == source.len();
+            let appending = self.append(&versions[index], place, is_current);
+            if let Some(position) = appending.boxed().await? {
+                counter!(metrics::SENT).increment(1);
+                sent.insert(index);
+                target.push(Entry {
+                    position,
+                    is_replica: true,
+                    ..source[index].clone()
+                });
+            }
+        }
+        if let Some((hidden, after)) = plan::hidden(&source, &target) {
+            if versions.len() == limit && limit < VERSIONS_MAX {
+                // That write may be known here, before the window.
+                return Box::pin(self.sync_exact(true)).await;
+            }
+            let message = Message::Reinstate { hidden, after };
+            link.call::<Ballot>(key, message, None).await?;
+        }
+        for (index, (version, entry)) in versions.iter().zip(&source).enumerate() {
+            if self.has_changed(version.position) && !sent.contains(&index) {
+                let is_present = present.contains(&entry.id);
+                let sending = self.send_labels(version, &entry.id, is_present);
+                sending.boxed().await?;
+            }
+        }
+        if link.replicates_deletes(key) {
+            for (id, etag) in &self.work.removed {
+                let message = Message::Remove(id.clone(), etag.clone());
+                link.call::<bool>(key, message, None).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns its position at the target, unless it is not to be sent.
+    async fn append(
+        &mut self,
+        entry: &HistoryEntry,
+        place: Place,
+        is_current: bool,
+    ) -> Result<Option<Ballot>, ReplicationError> {
+        let (link, key, position) = (self.link, self.key(), entry.position);
+        if !self.is_due(position) {
+            return Ok(None);
+        }
+        if entry.object.is_none() {
+            return match self.rule(position, None) {
+                Some(_) => link.call(key, Message::Marker(place), None).await.map(Some),
+                None => Ok(None),
+            };
+        }
+        let Some(mut version) = self.find(entry).await? else {
+            return Ok(None);
+        };
+        let state = ReplicationState::of(&version.head.extensions);
+        let has_arrived = state
+            .delivery(link.id())
+            .is_some_and(|it| it.labels.is_some());
+        // The target's own lifecycle rules may have removed an older version.
+        let is_settled = state.received.is_some() || (has_arrived && !is_current);
+        let rule = self.rule(position, Some(&version.head));
+        let Some(rule) = rule.filter(|_| self.work.reason == Reason::Copy || !is_settled) else {
+            return Ok(None);
+        };
+        self.sending = Some(position);
+        let object = self.object();
+        let mut replica = Box::new(object.describe_replica(&mut version).boxed().await?);
+        replica.storage_class = rule.storage_class.clone().or(replica.storage_class.take());
+        let version = Arc::new(version);
+        let body = match &mut replica.body {
+            ReplicaBody::Sealed { .. } => {
+                let (length, _) = object.read_sealed(&version).boxed().await?;
+                self.payload(&version, None, length)
+            }
+            ReplicaBody::Plain { encryption, .. } => {
+                let kms = encryption.as_mut();
+                if let Some(kms) = kms.filter(|it| it.algorithm == SseAlgorithm::Kms) {
+                    kms.key_id = rule.kms_key.clone().or(kms.key_id.take());
+                }
+                self.payload(&version, Some(0..replica.size), replica.size)
+            }
+        };
+        let labels = replica.labels.digest();
+        let message = Message::Object(place, replica);
+        let appended = link.call(key, message, Some(body)).await?;
+        self.record(position, |it| it.labels = Some(labels)).await?;
+        self.sending = None;
+        Ok(Some(appended))
+    }
+
+    /// Sends an object's tags and lock, unless they are those that the target last sent or got.
+    async fn send_labels(
+        &mut self,
+        entry: &HistoryEntry,
+        id: &str,
+        is_present: bool,
+    ) -> Result<(), ReplicationError> {
+        let Some(head) = self.head(entry).await? else {
+            return Ok(());
+        };
+        let (state, labels) = (
+            ReplicationState::of(&head.extensions),
+            ReplicaLabels::of(&head.extensions),
+        );
+        let delivered = state.delivery(self.link.id()).and_then(|it| it.labels);
+        let (known, digest) = (delivered.or(state.received), labels.digest());
+        let may_send = state.received.is_none() || self.link.sends_modifications(self.key());
+        if known == Some(digest) || !may_send {
+            return Ok(());
+        }
+        if known.is_none() && !is_present {
+            return self.skip(&head).await;
+        }
+        self.sending = Some(entry.position);
+        if let Some(known) = known {
+            let doubtful = Some(labels.digest_in_doubt(known));
+            self.record(entry.position, |it| it.labels = doubtful)
+                .await?;
+        }
+        let mut revision = 0;
+        for _ in 0..REVISIONS_MAX {
+            let message = Message::Labels {
+                id: id.to_owned(),
+                revision,
+                labels: labels.clone(),
+                may_release: known.is_some_and(ReplicaLabels::has_hold),
+            };
+            let found: Option<u64> = self.link.call(self.key(), message, None).await?;
+            let Some(other) = found.filter(|it| *it != revision) else {
+                self.record(entry.position, |it| it.labels = Some(digest))
+                    .await?;
+                self.sending = None;
+                return Ok(());
+            };
+            revision = other;
+        }
+        Err(ReplicationError::invalid(
+            "its labels keep changing at the target",
+        ))
+    }
+}

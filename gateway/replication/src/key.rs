@@ -1,0 +1,284 @@
+//! The work on one key, whichever store is the target: its versions, their bytes, and what they record.
+
+use crate::link::Link;
+use crate::plan::Reason;
+use crate::protocol::VERSIONS_MAX;
+use crate::remotes::Remote;
+use crate::{ReplicationError, metrics};
+use ::metrics::counter;
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_catalog::failure::OperationError;
+use ringfort_http_client::{BodyStream, HttpError};
+use ringfort_objects::history::{
+    Candidate, HistoryEntry, ReplicaDelivery, ReplicationState, target_id,
+};
+use ringfort_objects::{ObjectHandle, ObjectVersion, System};
+use ringfort_remote::Payload;
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::replication::ReplicationRule;
+use ringfort_s3::versioning::id_text;
+use ringfort_types::event::{Event, EventKind};
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::ObjectHead;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// How many versions are listed at first, besides those that events name.
+const WINDOW_MIN: usize = 16;
+
+/// What is known to be left to do for a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyWork {
+    pub(crate) key: ObjectKey,
+    pub(crate) reason: Reason,
+    /// The versions that have changed; `None`: any may have.
+    pub(crate) changed: Option<BTreeSet<Ballot>>,
+    /// The first version that is known to be no existing object.
+    pub(crate) first_new: Option<Ballot>,
+    /// The ids of versions to remove, each with the ETag that it must have, if any.
+    pub(crate) removed: BTreeMap<String, Option<String>>,
+}
+
+impl KeyWork {
+    pub(crate) fn new(key: ObjectKey, reason: Reason) -> Self {
+        Self {
+            key,
+            reason,
+            changed: (reason == Reason::Change).then(BTreeSet::new),
+            first_new: None,
+            removed: BTreeMap::new(),
+        }
+    }
+
+    pub(crate) fn add_event(&mut self, event: &Event, replicates_deletes: bool) {
+        if let Some(changed) = &mut self.changed {
+            changed.insert(event.version);
+        }
+        match event.kind {
+            EventKind::Put
+            | EventKind::Post
+            | EventKind::Copy
+            | EventKind::CompleteMultipartUpload
+            | EventKind::DeleteMarkerCreated => self.note_new(Some(event.version)),
+            EventKind::Delete if replicates_deletes => self.note_removed(event),
+            _ => {}
+        }
+    }
+
+    fn note_new(&mut self, version: Option<Ballot>) {
+        self.first_new = self.first_new.into_iter().chain(version).min();
+    }
+
+    fn note_removed(&mut self, event: &Event) {
+        let id = event.version_id.clone().filter(|id| id != "null");
+        if let (None, Some(object)) = (&id, &event.object) {
+            // The target's null version may be another than ours, which then has an id there.
+            let etag = Some(object.etag.clone());
+            self.removed.insert("null".to_owned(), etag);
+        }
+        let id = id.unwrap_or_else(|| id_text(event.version));
+        self.removed.insert(id, None);
+    }
+
+    /// Adds the work that a parked key has left.
+    pub(crate) fn add_parked(&mut self, parked: Self) {
+        (self.reason, self.changed) = (self.reason.max(parked.reason), None);
+        self.note_new(parked.first_new);
+        self.removed.extend(parked.removed);
+    }
+}
+
+/// One attempt at a key.
+pub(crate) struct KeyTask<'a> {
+    pub(crate) link: &'a Link,
+    pub(crate) work: &'a KeyWork,
+    /// The object that is being sent.
+    pub(crate) sending: Option<Ballot>,
+}
+
+impl<'a> KeyTask<'a> {
+    pub(crate) const fn new(link: &'a Link, work: &'a KeyWork) -> Self {
+        Self {
+            link,
+            work,
+            sending: None,
+        }
+    }
+
+    pub(crate) fn key(&self) -> &'a str {
+        self.work.key.as_str()
+    }
+
+    pub(crate) fn object(&self) -> ObjectHandle<'a> {
+        let link = self.link;
+        link.objects.object(&System, &link.bucket, &self.work.key)
+    }
+
+    /// The key's newest versions, from before the first that has changed, and how many were asked for. So an event costs the same,
+    /// however long the history is.
+    pub(crate) async fn window(
+        &self,
+        is_whole: bool,
+    ) -> Result<(Vec<HistoryEntry>, usize), ReplicationError> {
+        let history = self.link.objects.history(&self.link.bucket, &self.work.key);
+        let changed = self.work.changed.as_ref().filter(|_| !is_whole);
+        let mut limit = changed.map_or(VERSIONS_MAX, |it| WINDOW_MIN + it.len());
+        loop {
+            let versions = history.newest_versions(limit).boxed().await?;
+            let oldest = versions.first().map(|it| &it.position);
+            if versions.len() < limit || oldest < changed.and_then(BTreeSet::first) {
+                return Ok((versions, limit));
+            }
+            if limit == VERSIONS_MAX {
+                let why = format!("it has {VERSIONS_MAX} versions or more: delete some");
+                return Err(ReplicationError::Invalid(why));
+            }
+            limit = (limit * 8).min(VERSIONS_MAX);
+        }
+    }
+
+    /// Whether a version is so recent that earlier work on the key may not have covered it.
+    pub(crate) fn is_due(&self, position: Ballot) -> bool {
+        let changed = self.work.changed.as_ref();
+        changed.is_none_or(|it| it.first().is_some_and(|first| position >= *first))
+    }
+
+    pub(crate) fn has_changed(&self, position: Ballot) -> bool {
+        let changed = self.work.changed.as_ref();
+        changed.is_none_or(|it| it.contains(&position))
+    }
+
+    /// The rule that selects a version.
+    pub(crate) fn rule(
+        &self,
+        position: Ballot,
+        head: Option<&ObjectHead>,
+    ) -> Option<&'a ReplicationRule> {
+        let candidate = Candidate {
+            key: self.key(),
+            position,
+            head,
+            is_new: self.work.first_new.is_some_and(|first| position >= first),
+        };
+        candidate.rule(&self.link.rules, &self.link.target)
+    }
+
+    /// `None` for a delete marker, and for a version that has been removed since it was listed.
+    pub(crate) async fn head(
+        &self,
+        entry: &HistoryEntry,
+    ) -> Result<Option<Box<ObjectHead>>, ReplicationError> {
+        if entry.object.is_none() {
+            return Ok(None);
+        }
+        let history = self.link.objects.history(&self.link.bucket, &self.work.key);
+        Ok(history.head(entry.position).boxed().await?)
+    }
+
+    /// An object with its body, unless it has been removed since it was listed.
+    pub(crate) async fn find(
+        &self,
+        entry: &HistoryEntry,
+    ) -> Result<Option<ObjectVersion>, ReplicationError> {
+        match self.object().find(Some(&entry.id), true).boxed().await {
+            Err(OperationError::Refused(error)) if error.status() == 404 => Ok(None),
+            found => Ok(Some(found?)),
+        }
+    }
+
+    /// Changes what an object records about this target. It forgets the targets that no rule names any more.
+    pub(crate) async fn record(
+        &self,
+        position: Ballot,
+        change: impl Fn(&mut ReplicaDelivery) + Send + Sync,
+    ) -> Result<(), ReplicationError> {
+        let (target, object) = (self.link.id(), self.object());
+        let rules = self.link.rules.rules.iter();
+        let known: BTreeSet<u64> = rules.map(|it| target_id(&it.target)).collect();
+        let recorded = object.record_replication(position, |state| {
+            let mut delivery = state.delivery(target).cloned().unwrap_or_default();
+            (delivery.target, delivery.has_failed, delivery.is_skipped) = (target, false, false);
+            change(&mut delivery);
+            let deliveries = &mut state.deliveries;
+            deliveries.retain(|it| it.target != target && known.contains(&it.target));
+            deliveries.push(delivery);
+        });
+        Ok(recorded.boxed().await?)
+    }
+
+    /// Notes that an object which the target lacks stays behind. Sending it would make it current.
+    pub(crate) async fn skip(&self, head: &ObjectHead) -> Result<(), ReplicationError> {
+        if self.rule(head.version, Some(head)).is_none() || self.is_skipped(head) {
+            return Ok(());
+        }
+        self.record(head.version, |it| it.is_skipped = true).await
+    }
+
+    pub(crate) fn is_skipped(&self, head: &ObjectHead) -> bool {
+        let state = ReplicationState::of(&head.extensions);
+        state
+            .delivery(self.link.id())
+            .is_some_and(|it| it.is_skipped)
+    }
+
+    /// A range of an unlocked version, or else the stored bytes of an SSE-C object, at the remote's pace.
+    pub(crate) fn payload(
+        &self,
+        version: &Arc<ObjectVersion>,
+        range: Option<Range<u64>>,
+        length: u64,
+    ) -> Payload {
+        let (link, key, version) = (self.link, self.work.key.clone(), Arc::clone(version));
+        let source = Arc::new((link.objects.clone(), Arc::clone(&link.bucket), key));
+        let remote = Arc::clone(&link.remote);
+        let open = move || {
+            let (source, version, range) =
+                (Arc::clone(&source), Arc::clone(&version), range.clone());
+            let body = async move {
+                let object = source.0.object(&System, &source.1, &source.2);
+                let body = match range {
+                    Some(range) if range.is_empty() => return Ok(stream::empty().boxed()),
+                    Some(range) => object.read(&version, range).await?,
+                    None => object.read_sealed(&version).await?.1,
+                };
+                Ok::<_, OperationError>(body.err_into::<OperationError>().boxed())
+            };
+            let body = stream::once(body.boxed()).try_flatten().map_err(|error| {
+                HttpError::Unreachable(format!("cannot read it here: {}", error.describe()))
+            });
+            paced(body.boxed(), Arc::clone(&remote))
+        };
+        Payload {
+            length,
+            md5: None,
+            open: Arc::new(open),
+        }
+    }
+}
+
+/// Under a limit, bytes go out in small pieces, so that no transfer falls silent for long.
+fn paced(body: BodyStream, remote: Arc<Remote>) -> BodyStream {
+    let piece_bytes = remote.definition.bandwidth.map_or(1 << 20, |it| it / 64);
+    let piece_bytes = usize::try_from(piece_bytes.clamp(1, 1 << 20)).unwrap_or(1);
+    let pieces = body.map_ok(move |mut bytes| {
+        stream::iter(std::iter::from_fn(move || {
+            let piece = bytes.split_to(piece_bytes.min(bytes.len()));
+            (!piece.is_empty()).then_some(Ok::<_, HttpError>(piece))
+        }))
+    });
+    let paced = pieces.try_flatten().and_then(move |piece: Bytes| {
+        let remote = Arc::clone(&remote);
+        async move {
+            if let Some(limiter) = &remote.limiter {
+                limiter.take(piece.len()).await;
+            }
+            counter!(metrics::SENT_BYTES).increment(piece.len() as u64);
+            Ok(piece)
+        }
+    });
+    paced.boxed()
+}

@@ -1,0 +1,68 @@
+//! Keeps copies of buckets in other S3 stores (DESIGN 4.26).
+//!
+//! A *link* is a bucket together with one target of its rules. Its events (`worker`), its passes over all keys and its parked keys
+//! only say which keys to look at. One gateway at a time does that, in a `turn`. What it sends follows from the key's history in
+//! both stores, so every step is safe to repeat: `exact` speaks to another Ringfort, and `plain` to any other store.
+//!
+//! Nothing is removed at a target because it is absent here.
+
+mod compare;
+mod configure;
+mod error;
+mod exact;
+mod key;
+mod link;
+pub mod metrics;
+mod parked;
+mod plain;
+mod plan;
+mod protocol;
+mod record;
+mod remotes;
+mod status;
+mod turn;
+mod worker;
+
+pub use error::ReplicationError;
+pub use link::incarnation;
+pub use protocol::receive;
+
+use parking_lot::Mutex;
+use ringfort_catalog::Catalog;
+use ringfort_import::SourceClient;
+use ringfort_objects::Objects;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A process's part in replication. Cheap to clone.
+#[derive(Clone)]
+pub struct Replicator {
+    catalog: Catalog,
+    objects: Objects,
+    client: SourceClient,
+    /// By name. All links to a remote share its connections and its limits.
+    remotes: Arc<Mutex<BTreeMap<String, Arc<remotes::Remote>>>>,
+}
+
+impl Replicator {
+    /// Replicates the buckets of this catalog, and reaches remotes through `client`.
+    #[must_use]
+    pub fn new(catalog: Catalog, client: SourceClient) -> Self {
+        Self {
+            // Not the gateway's own, whose feed holds this as a consumer.
+            objects: Objects::new(catalog.clone()),
+            catalog,
+            client,
+            remotes: Arc::default(),
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.catalog.coordinator().environment().now_ms()
+    }
+
+    fn era(&self) -> ringfort_ring::id::Era {
+        let layout = self.catalog.coordinator().layout();
+        layout.map(|layout| layout.era).unwrap_or_default()
+    }
+}

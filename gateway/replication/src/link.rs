@@ -1,0 +1,116 @@
+//! A bucket together with one target.
+
+use crate::remotes::Remote;
+use crate::{ReplicationError, Replicator};
+use futures_util::FutureExt as _;
+use ringfort_catalog::{Bucket, Catalog};
+use ringfort_objects::Objects;
+use ringfort_objects::history::target_id;
+use ringfort_remote::{BucketVersioning, ObjectRef, RemoteStore};
+use ringfort_s3::replication::{
+    INCARNATION_HEADER, Replication, ReplicationRule, ReplicationTarget,
+};
+use std::sync::Arc;
+
+/// Identifies a bucket to those who replicate into it. It changes if the bucket is created again, or the cluster is recovered.
+#[must_use]
+pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
+    let layout = catalog.coordinator().layout();
+    let era = layout.map(|layout| layout.era).unwrap_or_default();
+    format!("{}.{}", bucket.reference.id, era.0)
+}
+
+/// A link whose target has just answered.
+pub(crate) struct Link {
+    pub(crate) objects: Objects,
+    pub(crate) bucket: Arc<Bucket>,
+    pub(crate) rules: Arc<Replication>,
+    pub(crate) target: ReplicationTarget,
+    pub(crate) remote: Arc<Remote>,
+    pub(crate) versioning: BucketVersioning,
+}
+
+impl Replicator {
+    pub(crate) async fn open_link(
+        &self,
+        bucket: &Arc<Bucket>,
+        target: &ReplicationTarget,
+    ) -> Result<Link, ReplicationError> {
+        let remote = self.remote(&target.remote, &bucket.owner).boxed().await?;
+        let versioning = remote.store.bucket_versioning(&target.bucket);
+        let versioning = versioning.boxed().await?;
+        let link = Link {
+            objects: self.objects.clone(),
+            bucket: Arc::clone(bucket),
+            rules: bucket.settings.replication.clone().unwrap_or_default(),
+            target: target.clone(),
+            remote,
+            versioning,
+        };
+        if link.incarnation() == Some(&incarnation(&self.catalog, bucket)) {
+            let why = "Destination bucket cannot be the same as the source bucket.";
+            return Err(ReplicationError::invalid(why));
+        }
+        Ok(link)
+    }
+}
+
+impl Link {
+    pub(crate) fn store(&self) -> &RemoteStore {
+        &self.remote.store
+    }
+
+    /// `None` unless the target is a Ringfort.
+    pub(crate) fn incarnation(&self) -> Option<&str> {
+        let headers = &self.versioning.headers;
+        headers.get(INCARNATION_HEADER)?.to_str().ok()
+    }
+
+    /// Whether the target keeps ids, dates and order.
+    pub(crate) fn is_exact(&self) -> bool {
+        self.incarnation().is_some()
+    }
+
+    pub(crate) fn id(&self) -> u64 {
+        target_id(&self.target)
+    }
+
+    pub(crate) fn at<'a>(&'a self, key: &'a str, version_id: Option<&'a str>) -> ObjectRef<'a> {
+        ObjectRef {
+            bucket: &self.target.bucket,
+            key,
+            version_id,
+        }
+    }
+
+    /// The rules that can apply to a key.
+    pub(crate) fn rules_of(&self, key: &str) -> impl Iterator<Item = &ReplicationRule> {
+        let rules = self.rules.rules_to(&self.target);
+        rules.filter(move |rule| rule.covers(key))
+    }
+
+    /// The longest prefix that all its keys have.
+    pub(crate) fn prefix(&self) -> &str {
+        let prefixes = self.rules.rules_to(&self.target).map(|it| it.prefix());
+        let common = prefixes.reduce(|mut common, prefix| {
+            while !prefix.starts_with(common) {
+                common = &common[..common.floor_char_boundary(common.len() - 1)];
+            }
+            common
+        });
+        common.unwrap_or_default()
+    }
+
+    /// Whether changes to the labels of this key's replicas are replicated.
+    pub(crate) fn sends_modifications(&self, key: &str) -> bool {
+        self.rules_of(key)
+            .any(|it| it.replica_modifications == Some(true))
+    }
+
+    /// Whether deleting a version of this key for good is replicated. The operator can withdraw that at any time.
+    pub(crate) fn replicates_deletes(&self, key: &str) -> bool {
+        let rule = self.rules.rule_for(&self.target, key, &Vec::new());
+        self.remote.definition.allows_version_deletes
+            && rule.is_some_and(|it| it.version_deletes == Some(true))
+    }
+}

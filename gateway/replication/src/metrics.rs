@@ -1,0 +1,50 @@
+//! The metrics of replication.
+
+use metrics::{counter, describe_counter, describe_gauge, gauge};
+use ringfort_admin::replication::{LinkInfo, LinkState};
+use std::time::Duration;
+
+pub(crate) const SENT: &str = "ringfort_bucket_replication_sent_total";
+pub(crate) const SENT_BYTES: &str = "ringfort_bucket_replication_sent_bytes_total";
+pub(crate) const FAILED: &str = "ringfort_bucket_replication_failed_total";
+const LAG: &str = "ringfort_bucket_replication_lag_seconds";
+const PARKED: &str = "ringfort_bucket_replication_parked_keys";
+const STALLED: &str = "ringfort_bucket_replication_stalled_links";
+
+/// Describes them, and starts them at zero.
+pub fn describe() {
+    for (name, text) in [
+        (SENT, "Versions and delete markers sent to remotes."),
+        (SENT_BYTES, "Bytes of bodies sent to remotes."),
+        (
+            FAILED,
+            "Failed tries to replicate a key or to reach a remote; `ringfort replication status` has the reason.",
+        ),
+    ] {
+        describe_counter!(name, text);
+        counter!(name).increment(0);
+    }
+    for (name, text) in [
+        (
+            LAG,
+            "The longest time since a replicated bucket's copy was last known to be complete. First copies and parked keys do not count.",
+        ),
+        (PARKED, "Keys whose replication keeps failing."),
+        (
+            STALLED,
+            "Pairs of a bucket and a target whose replication is failing or paused.",
+        ),
+    ] {
+        describe_gauge!(name, text);
+    }
+    set_gauges(&[]);
+}
+
+pub(crate) fn set_gauges(links: &[&LinkInfo]) {
+    let number = |count: u64| f64::from(u32::try_from(count).unwrap_or(u32::MAX));
+    let lag_ms = links.iter().filter_map(|it| it.lag_ms).max();
+    let is_stalled = |it: &&&LinkInfo| matches!(it.state, LinkState::Failing | LinkState::Paused);
+    gauge!(LAG).set(Duration::from_millis(lag_ms.unwrap_or(0)));
+    gauge!(PARKED).set(number(links.iter().map(|it| it.parked_keys).sum()));
+    gauge!(STALLED).set(number(links.iter().filter(is_stalled).count() as u64));
+}

@@ -1,0 +1,409 @@
+//! Brings a key up to date in any S3 store: it sends the versions oldest first, and makes the current one equal.
+//!
+//! The target chooses its own ids and dates, so each object here records what it became there. A write whose outcome is unknown may
+//! leave a second copy, or land after its successor; the next look at the key puts the right version on top again.
+
+use crate::key::KeyTask;
+use crate::{ReplicationError, metrics};
+use ::metrics::counter;
+use futures_util::{FutureExt as _, TryStreamExt as _};
+use http::{HeaderMap, HeaderValue};
+use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
+use ringfort_catalog::failure::OperationError;
+use ringfort_objects::ObjectVersion;
+use ringfort_objects::history::{
+    HistoryEntry, ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState,
+};
+use ringfort_remote::{ObjectHead as RemoteHead, Payload, StoredObject};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::lock::Lock;
+use ringfort_s3::encryption::{KMS_KEY_ID, SSE_HEADER, SseAlgorithm};
+use ringfort_s3::headers::{ObjectHeaders, write_stored};
+use ringfort_s3::object_lock;
+use ringfort_s3::replication::ReplicationRule;
+use ringfort_s3::storage_class::STORAGE_CLASS;
+use ringfort_s3::tags::TAGGING;
+use ringfort_s3::xml::object_lock::{write_legal_hold, write_retention};
+use ringfort_s3::xml::tagging::write_tagging;
+use ringfort_types::manifest::ObjectHead;
+use std::ops::Range;
+use std::sync::Arc;
+
+const PART_BYTES_MIN: u64 = 5 << 20;
+const PART_BYTES_MAX: u64 = 5 << 30;
+/// For an object whose own parts S3 would refuse. The largest then has 5,120.
+const PART_BYTES: u64 = 1 << 30;
+
+/// Whether an object at the target is the copy that was recorded.
+pub(crate) fn is_copy(delivery: &ReplicaDelivery, there: &StoredObject) -> bool {
+    delivery.labels.is_some()
+        && match &delivery.version_id {
+            Some(_) => delivery.version_id == there.version_id,
+            None => delivery.etag == there.etag,
+        }
+}
+
+impl KeyTask<'_> {
+    pub(crate) async fn sync_plain(&mut self) -> Result<(), ReplicationError> {
+        let (versions, _) = self.window(false).await?;
+        let (mut pending, last_sent) = self.pending(&versions).await?;
+        if !pending.is_empty() || last_sent.is_some() {
+            let current = self.head_there(None).await?;
+            let stored = current.as_ref().map(|it| StoredObject::of(&it.headers));
+            let is_known = Option::zip(last_sent.as_ref(), stored.as_ref())
+                .is_some_and(|((_, delivery), stored)| is_copy(delivery, stored));
+            if pending.is_empty() && !is_known {
+                pending.extend(last_sent.map(|(entry, _)| entry));
+            }
+            let mut skipped = 0;
+            if let Some(current) = current.as_ref().filter(|_| !is_known) {
+                skipped = self.adopt(&pending, current).boxed().await?;
+            }
+            self.send_all(&pending[skipped..], current.is_some())
+                .await?;
+        }
+        for entry in &versions {
+            if self.has_changed(entry.position) {
+                self.update_labels(entry).boxed().await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The selected versions after the last object that was sent, and that object.
+    async fn pending<'v>(
+        &self,
+        versions: &'v [HistoryEntry],
+    ) -> Result<
+        (
+            Vec<&'v HistoryEntry>,
+            Option<(&'v HistoryEntry, ReplicaDelivery)>,
+        ),
+        ReplicationError,
+    > {
+        let (mut pending, mut last_sent) = (Vec::new(), None);
+        for entry in versions.iter().rev() {
+            let head = self.head(entry).await?;
+            if let Some(delivery) = head.as_deref().and_then(|it| self.delivery(it)) {
+                last_sent = Some((entry, delivery));
+                break;
+            }
+            // A marker records nothing, so it counts whenever it is the last that is selected.
+            let is_open = match (&entry.object, &head) {
+                (None, _) => true,
+                (Some(_), head) => head.is_some() && self.is_due(entry.position),
+            };
+            if is_open && self.rule(entry.position, head.as_deref()).is_some() {
+                pending.push(entry);
+            }
+        }
+        pending.reverse();
+        Ok((pending, last_sent))
+    }
+
+    /// Records the target's current object as the copy of the first pending one, if it is the same: an earlier try has stored it.
+    /// Returns how many pending versions that settles.
+    async fn adopt(
+        &self,
+        pending: &[&HistoryEntry],
+        current: &RemoteHead,
+    ) -> Result<usize, ReplicationError> {
+        let Some(index) = pending.iter().position(|it| it.object.is_some()) else {
+            return Ok(0);
+        };
+        let Some(head) = self.head(pending[index]).await? else {
+            return Ok(0);
+        };
+        let is_same = (current.length, &current.etag) == (head.size, &head.etag)
+            && (head.body.envelope().is_none() || current.headers.contains_key(SSE_HEADER))
+            && ObjectHeaders::from_request(&current.headers)
+                .is_ok_and(|it| it.headers == head.headers && it.metadata == head.metadata);
+        if !is_same {
+            return Ok(0);
+        }
+        let (stored, labels) = (
+            StoredObject::of(&current.headers),
+            ReplicaLabels::of(&head.extensions),
+        );
+        self.put_labels(&labels, false, stored.version_id.as_deref(), current)
+            .await?;
+        self.record_copy(head.version, &stored, &labels).await?;
+        Ok(index + 1)
+    }
+
+    async fn send_all(
+        &mut self,
+        pending: &[&HistoryEntry],
+        mut exists: bool,
+    ) -> Result<(), ReplicationError> {
+        for entry in pending {
+            if entry.object.is_some() {
+                exists |= self.send_object(entry).boxed().await?;
+            } else if std::mem::take(&mut exists) {
+                let there = self.link.at(self.key(), None);
+                self.link.store().delete_object(there).boxed().await?;
+                counter!(metrics::SENT).increment(1);
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns whether it still exists, and a rule still selects it.
+    async fn send_object(&mut self, entry: &HistoryEntry) -> Result<bool, ReplicationError> {
+        let Some(mut version) = self.find(entry).await? else {
+            return Ok(false);
+        };
+        let Some(rule) = self.rule(entry.position, Some(&version.head)) else {
+            return Ok(false);
+        };
+        self.sending = Some(entry.position);
+        let replica = self.object().describe_replica(&mut version).boxed().await?;
+        let now_ms = self.link.objects.coordinator().environment().now_ms();
+        let (headers, version) = (headers_of(&replica, rule, now_ms)?, Arc::new(version));
+        let (store, there) = (self.link.store(), self.link.at(self.key(), None));
+        let stored = if let Some(parts) = parts_of(&replica) {
+            let upload = store.create_upload(there, &headers).boxed().await?;
+            let sent = self.send_parts(&version, &upload, parts).boxed().await;
+            if sent.is_err()
+                && let Err(error) = store.abort_upload(there, &upload).boxed().await
+            {
+                tracing::debug!(%error, "cannot abort an upload at a remote");
+            }
+            sent?
+        } else {
+            let body = self.verified(&version, 0..replica.size).await?;
+            store.put_object(there, &headers, body).boxed().await?
+        };
+        if headers.contains_key(SSE_HEADER) {
+            self.confirm_encrypted(&stored).boxed().await?;
+        }
+        counter!(metrics::SENT).increment(1);
+        self.record_copy(entry.position, &stored, &replica.labels)
+            .await?;
+        self.sending = None;
+        Ok(true)
+    }
+
+    /// A store may ignore the request for encryption. Its plaintext copy is then deleted.
+    async fn confirm_encrypted(&self, stored: &StoredObject) -> Result<(), ReplicationError> {
+        let id = stored.version_id.as_deref();
+        let head = self.head_there(id).await?;
+        if head.is_none_or(|it| it.headers.contains_key(SSE_HEADER)) {
+            return Ok(());
+        }
+        let there = self.link.at(self.key(), id);
+        self.link.store().delete_object(there).boxed().await?;
+        Err(ReplicationError::invalid(
+            "it is encrypted, but the target does not encrypt its copy",
+        ))
+    }
+
+    async fn send_parts(
+        &self,
+        version: &Arc<ObjectVersion>,
+        upload: &str,
+        parts: Vec<Range<u64>>,
+    ) -> Result<StoredObject, ReplicationError> {
+        let (store, there) = (self.link.store(), self.link.at(self.key(), None));
+        let mut etags = Vec::new();
+        for range in parts {
+            let body = self.verified(version, range).await?;
+            let sent = store.upload_part(there, upload, etags.len() + 1, body);
+            etags.push(sent.boxed().await?);
+        }
+        Ok(store.complete_upload(there, upload, &etags).boxed().await?)
+    }
+
+    /// Reads the range once beforehand: every store checks `Content-MD5`, and object lock demands it.
+    async fn verified(
+        &self,
+        version: &Arc<ObjectVersion>,
+        range: Range<u64>,
+    ) -> Result<Payload, OperationError> {
+        let (mut md5, length) = (fast_md5::Md5::new(), range.end - range.start);
+        if length > 0 {
+            let mut body = self.object().read(version, range.clone()).boxed().await?;
+            while let Some(bytes) = body.try_next().await? {
+                for piece in bytes.chunks(256 << 10) {
+                    md5.update(piece);
+                    // Clients share this thread.
+                    tokio::task::yield_now().await;
+                }
+            }
+        }
+        Ok(Payload {
+            md5: Some(md5.finalize()),
+            ..self.payload(version, Some(range), length)
+        })
+    }
+
+    async fn update_labels(&mut self, entry: &HistoryEntry) -> Result<(), ReplicationError> {
+        let Some(head) = self.head(entry).await? else {
+            return Ok(());
+        };
+        let labels = ReplicaLabels::of(&head.extensions);
+        let digest = Some(labels.digest());
+        let Some(delivery) = self.delivery(&head) else {
+            return self.skip(&head).await;
+        };
+        let Some(known) = delivery.labels.filter(|it| Some(*it) != digest) else {
+            return Ok(());
+        };
+        self.sending = Some(entry.position);
+        let doubtful = Some(labels.digest_in_doubt(known));
+        self.record(entry.position, |it| it.labels = doubtful)
+            .await?;
+        let id = delivery.version_id.as_deref();
+        if let Some(there) = self.head_there(id).await?
+            && is_copy(&delivery, &StoredObject::of(&there.headers))
+        {
+            self.put_labels(&labels, ReplicaLabels::has_hold(known), id, &there)
+                .await?;
+        }
+        self.record(entry.position, |it| it.labels = digest).await?;
+        self.sending = None;
+        Ok(())
+    }
+
+    /// Writes only what differs, because not every store has tags or locks.
+    async fn put_labels(
+        &self,
+        labels: &ReplicaLabels,
+        may_release: bool,
+        version_id: Option<&str>,
+        there: &RemoteHead,
+    ) -> Result<(), ReplicationError> {
+        let (store, object) = (self.link.store(), self.link.at(self.key(), version_id));
+        let mut tags = store.object_tags(object).boxed().await?;
+        tags.sort();
+        let held = object_lock::from_headers(&there.headers, 0).unwrap_or_default();
+        let now_ms = self.link.objects.coordinator().environment().now_ms();
+        let lock = running(
+            labels.keeping_hold(held, may_release).lock_after(held),
+            now_ms,
+        );
+        let retention = lock.retention.filter(|it| Some(*it) != held.retention);
+        let hold = lock.legal_hold.filter(|it| Some(*it) != held.legal_hold);
+        for (subresource, document) in [
+            ("retention", retention.as_ref().map(write_retention)),
+            ("legal-hold", hold.map(write_legal_hold)),
+            (
+                "tagging",
+                (tags != labels.tags).then(|| write_tagging(&labels.tags)),
+            ),
+        ] {
+            if let Some(document) = document {
+                let put = store.put_object_setting(object, subresource, document);
+                put.boxed().await?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn record_copy(
+        &self,
+        position: Ballot,
+        stored: &StoredObject,
+        labels: &ReplicaLabels,
+    ) -> Result<(), ReplicationError> {
+        self.record(position, |it| {
+            it.labels = Some(labels.digest());
+            it.version_id.clone_from(&stored.version_id);
+            it.etag.clone_from(&stored.etag);
+        })
+        .await
+    }
+
+    /// What the target has of an object, if it has got it.
+    pub(crate) fn delivery(&self, head: &ObjectHead) -> Option<ReplicaDelivery> {
+        let state = ReplicationState::of(&head.extensions);
+        let delivery = state.delivery(self.link.id());
+        delivery.filter(|it| it.labels.is_some()).cloned()
+    }
+
+    async fn head_there(&self, id: Option<&str>) -> Result<Option<RemoteHead>, ReplicationError> {
+        let there = self.link.at(self.key(), id);
+        match self.link.store().head_object(there, None).boxed().await {
+            Err(error) if error.is_not_found() => Ok(None),
+            head => Ok(Some(head?)),
+        }
+    }
+}
+
+/// Stores refuse a retention that has ended.
+fn running(lock: Lock, now_ms: u64) -> Lock {
+    Lock {
+        retention: lock.retention.filter(|it| it.until_ms > now_ms),
+        ..lock
+    }
+}
+
+fn headers_of(
+    replica: &ReplicaObject,
+    rule: &ReplicationRule,
+    now_ms: u64,
+) -> Result<HeaderMap, ReplicationError> {
+    let ReplicaBody::Plain { encryption, .. } = &replica.body else {
+        return Err(ReplicationError::invalid(
+            "it is encrypted with a customer's key (SSE-C), which only another Ringfort can receive: copy it with a client that has the key, and delete the version or exclude it from the rules",
+        ));
+    };
+    let mut headers = HeaderMap::new();
+    write_stored(&replica.headers, &replica.metadata, &mut headers);
+    headers.remove("x-amz-missing-meta");
+    if headers
+        .values()
+        .any(|it| std::str::from_utf8(it.as_bytes()).is_err())
+    {
+        return Err(ReplicationError::invalid(
+            "it has metadata that is not UTF-8, which only another Ringfort can receive",
+        ));
+    }
+    let lock = running(replica.labels.lock_after(Lock::default()), now_ms);
+    object_lock::write_headers(&lock, &mut headers);
+    let escape = |text: &String| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
+    let tags = replica.labels.tags.iter();
+    let tags = tags.map(|(key, value)| format!("{}={}", escape(key), escape(value)));
+    let tags = tags.collect::<Vec<_>>().join("&");
+    let algorithm = encryption.as_ref().map(|it| it.algorithm);
+    let kms_key = rule.kms_key.as_deref();
+    for (name, value) in [
+        (TAGGING, Some(tags.as_str()).filter(|it| !it.is_empty())),
+        (STORAGE_CLASS, rule.storage_class.as_deref()),
+        (SSE_HEADER, algorithm.map(SseAlgorithm::name)),
+        (
+            KMS_KEY_ID,
+            kms_key.filter(|_| algorithm == Some(SseAlgorithm::Kms)),
+        ),
+    ] {
+        if let Some(value) = value {
+            let value = HeaderValue::from_str(value)
+                .map_err(|_| ReplicationError::Invalid(format!("{name} cannot be sent")))?;
+            headers.insert(name, value);
+        }
+    }
+    Ok(headers)
+}
+
+/// `None`: it is sent in one piece. With its own parts, the copy gets the same ETag.
+fn parts_of(replica: &ReplicaObject) -> Option<Vec<Range<u64>>> {
+    let mut sizes: Vec<u64> = replica.parts.iter().map(|part| part.size).collect();
+    let are_allowed = sizes.split_last().is_some_and(|(last, others)| {
+        let is_allowed = |size| (PART_BYTES_MIN..=PART_BYTES_MAX).contains(size);
+        *last <= PART_BYTES_MAX && others.iter().all(is_allowed)
+    });
+    if !are_allowed {
+        if replica.size <= PART_BYTES_MAX {
+            return None;
+        }
+        sizes = (0..replica.size.div_ceil(PART_BYTES))
+            .map(|_| PART_BYTES)
+            .collect();
+    }
+    let ranges = sizes.into_iter().scan(0, |start, size| {
+        let range = *start..replica.size.min(*start + size);
+        *start = range.end;
+        Some(range)
+    });
+    Some(ranges.collect())
+}

@@ -1,0 +1,117 @@
+//! Decides what to do about one key, from its histories in two Ringforts. Pure. Histories are oldest first.
+
+use crate::protocol::Entry;
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::versioning::id_text;
+use serde::{Deserialize, Serialize};
+use std::collections::HashSet;
+
+/// Why a key is looked at. Each reason includes the work of those before it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub(crate) enum Reason {
+    /// A periodic comparison has found the target behind.
+    Check,
+    /// It has changed.
+    Change,
+    /// The target may have nothing of it, not even the versions that are replicas here.
+    Copy,
+}
+
+/// Gives the source's null version an id if the target has another null version, which it must not replace.
+pub(crate) fn rename_null(source: &mut [Entry], target: &[Entry]) {
+    let is_null = |entry: &Entry| entry.id == VersionId::Null.as_str();
+    let Some(null) = source.iter_mut().find(|it| is_null(it)) else {
+        return;
+    };
+    let name = id_text(null.position);
+    let is_rival = |it: &Entry| is_null(it) && it.object != null.object;
+    if target.iter().any(|it| it.id == name || is_rival(it)) {
+        null.id = name;
+    }
+}
+
+/// The indices of the source's versions that may have to be appended.
+///
+/// A gap is never filled: the target has removed that version on purpose, and appending it would make it current. But a version
+/// that was written here is no gap if only the target's own versions follow it, because the two stores then wrote concurrently.
+pub(crate) fn unsent(source: &[Entry], target: &[Entry], reason: Reason) -> Vec<usize> {
+    let ids: HashSet<&str> = target.iter().map(|it| it.id.as_str()).collect();
+    let is_there = |entry: &Entry| ids.contains(entry.id.as_str());
+    let last_common = source.iter().rposition(is_there);
+    let last_own = source.iter().rposition(|it| is_there(it) && !it.is_replica);
+    let is_unsent = |index: &usize| match (reason, source[*index].is_replica) {
+        (Reason::Change | Reason::Copy, false) => Some(*index) > last_own,
+        (Reason::Check, false) | (Reason::Copy, true) => Some(*index) > last_common,
+        (Reason::Check | Reason::Change, true) => false,
+    };
+    (0..source.len()).filter(is_unsent).collect()
+}
+
+/// The positions of the target's own write that should be current, and of the older replica that hides it. Of two concurrent
+/// writes, the later date wins in both stores.
+pub(crate) fn hidden(source: &[Entry], target: &[Entry]) -> Option<(Ballot, Ballot)> {
+    let newest = target.last().filter(|it| it.is_replica)?;
+    let own = target.iter().rfind(|it| !it.is_replica)?;
+    let before = &source[..source.iter().position(|it| it.id == newest.id)?];
+    let is_concurrent = before.iter().all(|it| it.id != own.id);
+    let is_later = (own.modified_ms, &own.id) > (newest.modified_ms, &newest.id);
+    (is_concurrent && is_later).then_some((own.position, newest.position))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each word is an id, which ends with its date. A `+` before it marks a replica.
+    fn history(words: &str) -> Vec<Entry> {
+        let entry = |word: &str| Entry {
+            id: word.trim_start_matches('+').to_owned(),
+            position: Ballot::ZERO,
+            modified_ms: word.bytes().last().map_or(0, u64::from),
+            object: None,
+            is_replica: word.starts_with('+'),
+        };
+        words.split_whitespace().map(entry).collect()
+    }
+
+    #[test]
+    fn versions_follow_the_last_that_the_target_has() {
+        for (source, target, reason, expected) in [
+            ("a1 a2 a3", "+a1", Reason::Change, &[1, 2][..]),
+            ("a1 a2 a3", "+a2", Reason::Copy, &[2]),
+            ("a1 +b2", "b2", Reason::Change, &[0]),
+            ("a1 +b2", "b2", Reason::Check, &[]),
+            ("+b1 a2", "", Reason::Change, &[1]),
+            ("+b1 a2", "", Reason::Copy, &[0, 1]),
+            ("+b1 +b2 a3", "b2", Reason::Copy, &[2]),
+        ] {
+            let found = unsent(&history(source), &history(target), reason);
+            assert_eq!(found, expected, "{source} | {target}");
+        }
+    }
+
+    #[test]
+    fn only_a_later_concurrent_write_is_reinstated() {
+        for (source, target, expected) in [
+            ("a1", "b2 +a1", true),
+            ("a1 +b2", "b2 +a1", true),
+            ("a3", "b2 +a3", false),
+            ("+b2 a2", "b2 +a2", false),
+            ("a1", "+a1 b2", false),
+        ] {
+            let found = hidden(&history(source), &history(target));
+            assert_eq!(found.is_some(), expected, "{source} | {target}");
+        }
+    }
+
+    #[test]
+    fn a_null_version_does_not_replace_another() {
+        let (mut source, mut target) = (history("null"), history("null"));
+        rename_null(&mut source, &target);
+        assert_eq!(source[0].id, "null");
+        target[0].object = Some((1, "other".to_owned()));
+        rename_null(&mut source, &target);
+        assert_eq!(unsent(&source, &target, Reason::Copy), [0]);
+    }
+}

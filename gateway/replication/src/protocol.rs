@@ -1,0 +1,249 @@
+//! What one Ringfort says to another, and how the other answers.
+//!
+//! ```text
+//! POST /BUCKET/KEY?ringfort-replica=OPERATION&length=N&digest=HEX
+//!
+//! | message, N bytes of postcard | the bytes of an object, if any |
+//! ```
+//!
+//! The signature covers the message through its BLAKE3 digest, and the message covers the bytes through their checksums. The
+//! response is postcard too. These layouts never change: another needs another operation.
+
+use crate::ReplicationError;
+use crate::link::Link;
+use bytes::{Bytes, BytesMut};
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _};
+use ringfort_catalog::Catalog;
+use ringfort_catalog::failure::OperationError;
+use ringfort_objects::history::{ForeignVersion, HistoryEntry, ReplicaLabels, ReplicaObject};
+use ringfort_objects::{BodySource, ObjectHandle, Objects};
+use ringfort_remote::{Payload, RemoteError};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::VersionId;
+use ringfort_s3::query::Query;
+use ringfort_s3::replication::{REPLICA_PARAMETER, ReplicaOperation};
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::extensions::encode;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Enough for 10,000 parts with sealed checksums.
+const MESSAGE_BYTES_MAX: usize = 2 << 20;
+/// The most versions of a key that are listed.
+pub(crate) const VERSIONS_MAX: usize = 500_000;
+
+/// A request.
+#[derive(Serialize, Deserialize)]
+pub(crate) enum Message {
+    /// Answered with so many of the newest [`Entry`]s, oldest first.
+    List(usize),
+    /// Answered with its position.
+    Object(Place, Box<ReplicaObject>),
+    /// Answered with its position.
+    Marker(Place),
+    /// Answered with the revision that the version's labels had, if it exists. They change only if that is `revision`.
+    Labels {
+        id: String,
+        revision: u64,
+        labels: ReplicaLabels,
+        may_release: bool,
+    },
+    /// Names a version, and perhaps the ETag that it must have.
+    Remove(String, Option<String>),
+    /// Answered with the position of the copy.
+    Reinstate { hidden: Ballot, after: Ballot },
+}
+
+/// Where a version goes.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct Place {
+    pub(crate) id: String,
+    pub(crate) modified_ms: u64,
+    /// The position of the receiver's newest version.
+    pub(crate) after: Option<Ballot>,
+}
+
+/// A version in either store.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Entry {
+    pub(crate) id: String,
+    pub(crate) position: Ballot,
+    pub(crate) modified_ms: u64,
+    /// Size and ETag; `None` for a delete marker.
+    pub(crate) object: Option<(u64, String)>,
+    /// Whether it was written in another store first.
+    pub(crate) is_replica: bool,
+}
+
+impl From<&HistoryEntry> for Entry {
+    fn from(entry: &HistoryEntry) -> Self {
+        Self {
+            id: entry.id.as_str().to_owned(),
+            position: entry.position,
+            modified_ms: entry.modified_ms,
+            object: entry.object.as_ref().map(|it| (it.size, it.etag.clone())),
+            is_replica: entry.has_original_id,
+        }
+    }
+}
+
+impl Message {
+    const fn operation(&self) -> ReplicaOperation {
+        match self {
+            Self::List(_) => ReplicaOperation::List,
+            Self::Object(..) => ReplicaOperation::Object,
+            Self::Marker(_) => ReplicaOperation::Marker,
+            Self::Labels { .. } => ReplicaOperation::Labels,
+            Self::Remove(..) => ReplicaOperation::Remove,
+            Self::Reinstate { .. } => ReplicaOperation::Reinstate,
+        }
+    }
+}
+
+impl Place {
+    fn parse(&self) -> Result<ForeignVersion, S3Error> {
+        Ok(ForeignVersion {
+            id: VersionId::parse(&self.id)?,
+            modified_ms: self.modified_ms,
+            after: self.after,
+        })
+    }
+}
+
+impl Link {
+    /// Sends a message about a key, followed by `body`.
+    pub(crate) async fn call<T: DeserializeOwned>(
+        &self,
+        key: &str,
+        message: Message,
+        body: Option<Payload>,
+    ) -> Result<T, ReplicationError> {
+        let (encoded, body) = (
+            Bytes::from(encode(&message)),
+            body.unwrap_or_else(|| Payload::of("")),
+        );
+        let (length, digest) = (encoded.len().to_string(), blake3::hash(&encoded).to_hex());
+        let query = [
+            (REPLICA_PARAMETER, message.operation().name()),
+            ("length", length.as_str()),
+            ("digest", digest.as_str()),
+        ];
+        let payload = Payload {
+            length: encoded.len() as u64 + body.length,
+            md5: None,
+            open: Arc::new(move || {
+                let first = stream::iter([Ok(encoded.clone())]);
+                first.chain((body.open)()).boxed()
+            }),
+        };
+        let answer = self
+            .store()
+            .post_object(self.at(key, None), &query, payload);
+        let answer = answer.boxed().await?;
+        match postcard::take_from_bytes(&answer) {
+            Ok((answer, [])) => Ok(answer),
+            _ => Err(RemoteError::Protocol("it is not a Ringfort's answer".to_owned()).into()),
+        }
+    }
+}
+
+/// Carries out another Ringfort's request, which the caller has authorized as `operation`, and returns the answer.
+///
+/// # Errors
+/// `BucketChanged` before any of the body is read, if the bucket has to be looked up again.
+pub async fn receive(
+    (catalog, objects): (&Catalog, &Objects),
+    object: ObjectHandle<'_>,
+    (operation, query): (ReplicaOperation, &Query),
+    body: &mut impl BodySource,
+) -> Result<Vec<u8>, OperationError> {
+    if object.bucket.versioning != Versioning::Enabled {
+        return Err(refuse("Destination bucket must have versioning enabled."));
+    }
+    if !object.bucket.has_replicas {
+        catalog.admit_replicas(object.bucket).boxed().await?;
+        return Err(OperationError::BucketChanged);
+    }
+    let (message, rest) = read_message(query, body).await?;
+    if message.operation() != operation {
+        return Err(refuse("The message is not that of the operation."));
+    }
+    Ok(match message {
+        Message::List(limit) => {
+            let history = objects.history(object.bucket, object.key);
+            let versions = history.newest_versions(limit.min(VERSIONS_MAX));
+            let versions = versions.boxed().await?;
+            encode(&versions.iter().map(Entry::from).collect::<Vec<_>>())
+        }
+        Message::Object(place, replica) => {
+            let (version, mut body) = (place.parse()?, Remainder(Some(rest), body));
+            let received = object.receive_object(&version, &replica, &mut body);
+            encode(&received.boxed().await?)
+        }
+        Message::Marker(place) => encode(&object.receive_marker(&place.parse()?).boxed().await?),
+        Message::Labels {
+            id,
+            revision,
+            labels,
+            may_release,
+        } => {
+            let id = VersionId::parse(&id)?;
+            let received = object.receive_labels((&id, revision), &labels, may_release);
+            encode(&received.boxed().await?)
+        }
+        Message::Remove(id, etag) => {
+            let id = VersionId::parse(&id)?;
+            let condition = etag.map_or(WriteCondition::None, |it| WriteCondition::if_match(&it));
+            match object.delete(Some(&id), &condition, false).boxed().await {
+                Err(OperationError::Refused(error)) if matches!(error.status(), 404 | 412) => {}
+                outcome => drop(outcome?),
+            }
+            encode(&true)
+        }
+        Message::Reinstate { hidden, after } => {
+            encode(&object.reinstate(hidden, after).boxed().await?)
+        }
+    })
+}
+
+/// Also returns what has been read beyond it.
+async fn read_message(
+    query: &Query,
+    body: &mut impl BodySource,
+) -> Result<(Message, Bytes), OperationError> {
+    let length = query.get("length").and_then(|it| it.parse().ok());
+    let length = length.filter(|it| (1..=MESSAGE_BYTES_MAX).contains(it));
+    let length = length.ok_or_else(|| refuse("The message has no valid length."))?;
+    let mut received = BytesMut::new();
+    while received.len() < length {
+        let bytes = body.next_bytes().await?;
+        received.extend_from_slice(&bytes.ok_or(ErrorCode::IncompleteBody)?);
+    }
+    let encoded = received.split_to(length);
+    if query.get("digest") != Some(blake3::hash(&encoded).to_hex().as_str()) {
+        return Err(ErrorCode::BadDigest.into());
+    }
+    let message =
+        postcard::from_bytes(&encoded).map_err(|_| refuse("The message is malformed."))?;
+    Ok((message, received.freeze()))
+}
+
+/// A body of which some has been read already.
+struct Remainder<'a, S>(Option<Bytes>, &'a mut S);
+
+impl<S: BodySource> BodySource for Remainder<'_, S> {
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
+        match self.0.take().filter(|it| !it.is_empty()) {
+            Some(bytes) => Ok(Some(bytes)),
+            None => self.1.next_bytes().await,
+        }
+    }
+}
+
+fn refuse(message: &'static str) -> OperationError {
+    S3Error::with_message(ErrorCode::InvalidRequest, message).into()
+}

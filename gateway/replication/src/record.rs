@@ -1,0 +1,218 @@
+//! What the catalog keeps about a link. Pure.
+
+use ringfort_catalog::{Bucket, ReplicationRecord};
+use ringfort_jobs::Lease;
+use ringfort_objects::history::short_digest;
+use ringfort_ring::id::{Era, Generation};
+use ringfort_s3::names::BucketName;
+use ringfort_s3::replication::ReplicationTarget;
+use ringfort_types::catalog::first_generation;
+use ringfort_types::extensions::encode;
+use ringfort_types::id::BucketId;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+/// The folder of the links' records.
+pub(crate) const LINKS: &str = "link/";
+pub(crate) const MINUTE_MS: u64 = 60_000;
+/// How often both sides are compared.
+pub(crate) const CHECK_EVERY_MS: u64 = 24 * 60 * MINUTE_MS;
+
+/// Names a link: `BUCKET/REMOTE/BUCKET`.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct LinkName {
+    pub(crate) bucket: BucketName,
+    pub(crate) target: ReplicationTarget,
+}
+
+impl LinkName {
+    pub(crate) fn new(bucket: &Bucket, target: &ReplicationTarget) -> Self {
+        Self {
+            bucket: bucket.name.clone(),
+            target: target.clone(),
+        }
+    }
+
+    pub(crate) fn parse(text: &str) -> Option<Self> {
+        let (bucket, target) = text.split_once('/')?;
+        Some(Self {
+            bucket: BucketName::parse(bucket).ok()?,
+            target: ReplicationTarget::parse(target)?,
+        })
+    }
+
+    pub(crate) fn register(&self) -> String {
+        format!("{LINKS}{self}")
+    }
+}
+
+impl fmt::Display for LinkName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.bucket.as_str(), self.target)
+    }
+}
+
+/// Tells a link from an earlier one with the same name.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Life {
+    pub(crate) bucket: BucketId,
+    since: Generation,
+}
+
+impl Life {
+    /// `None` if no rule of the bucket names the target.
+    pub(crate) fn of(bucket: &Bucket, target: &ReplicationTarget) -> Option<Self> {
+        Some(Self {
+            bucket: bucket.reference.id,
+            since: bucket.feed.subscription(&target.subscription())?.since,
+        })
+    }
+}
+
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct LinkRecord {
+    /// `None` until the first turn.
+    pub(crate) life: Option<Life>,
+    /// In any other era it is paused.
+    pub(crate) era: Option<Era>,
+    /// When its rules were last set, in milliseconds since 1970.
+    pub(crate) configured_ms: u64,
+    pub(crate) lease: Lease,
+    /// Requests for the next turn.
+    pub(crate) wants_copy: bool,
+    pub(crate) wants_retry: bool,
+    /// Only the holder of the lease changes it.
+    pub(crate) progress: Progress,
+}
+
+impl ReplicationRecord for LinkRecord {}
+
+impl LinkRecord {
+    /// Starts afresh if it is the record of another life. A recovery may have lost the record, so the era follows from the life.
+    pub(crate) fn enter(&mut self, life: Life, era: Era) {
+        if self.life != Some(life) {
+            self.life = Some(life);
+            self.era = (life.since >= first_generation(era)).then_some(era);
+            self.progress = Progress::default();
+        }
+    }
+
+    pub(crate) fn is_paused(&self, era: Era) -> bool {
+        self.era != Some(era)
+    }
+
+    /// Whether the target has got everything that existed before these rules.
+    pub(crate) fn is_copied(&self, rules: u64) -> bool {
+        !self.wants_copy && self.progress.rules == Some(rules) && !self.progress.is_copying()
+    }
+
+    /// Whether it needs a turn even without events.
+    pub(crate) fn has_work(&self, rules: u64, now_ms: u64) -> bool {
+        let progress = &self.progress;
+        !self.is_copied(rules)
+            || self.wants_retry
+            || self.lease != Lease::default()
+            || progress.pass.is_some()
+            || progress.error.is_some()
+            || progress.is_retry_due(now_ms)
+            || progress.is_settling_due(now_ms)
+            || is_due(progress.check_ms, now_ms)
+    }
+}
+
+/// How far a link has got, apart from its place in the feed. Times are in milliseconds since 1970.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Progress {
+    /// The [digest](rules_digest) of the rules for which the last copy began.
+    pub(crate) rules: Option<u64>,
+    /// The target's incarnation at that time; `None` unless it is a Ringfort.
+    pub(crate) incarnation: Option<String>,
+    pub(crate) pass: Option<Pass>,
+    /// When a pass or the parked keys last had a step.
+    pub(crate) stepped_ms: u64,
+    /// When the next comparison begins.
+    pub(crate) check_ms: u64,
+    /// Until when a write with an unknown outcome may land.
+    pub(crate) doubt_ms: u64,
+    /// When the copy began, and when to ask next whether all replicas here have been compared since.
+    pub(crate) settling: Option<(u64, u64)>,
+    pub(crate) parked_keys: u64,
+    /// Nothing that was acknowledged before this time is held up by a parked key.
+    pub(crate) parked_since_ms: Option<u64>,
+    /// When the parked keys are tried next, after how many rounds, and after which of them.
+    pub(crate) retry_ms: u64,
+    pub(crate) retry_rounds: u32,
+    pub(crate) retry_after: Option<String>,
+    /// Why the last turn failed.
+    pub(crate) error: Option<String>,
+}
+
+/// A walk over all keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Pass {
+    /// Otherwise it only repairs what a comparison finds.
+    pub(crate) is_copy: bool,
+    pub(crate) after: Option<String>,
+    pub(crate) keys: u64,
+}
+
+impl Pass {
+    /// Whether it is a copy that has yet to reach this key. Older versions go first, so work on that key must do the copy's too.
+    pub(crate) fn will_copy(&self, key: &str) -> bool {
+        self.is_copy && self.after.as_deref() < Some(key)
+    }
+}
+
+impl Progress {
+    pub(crate) fn is_copying(&self) -> bool {
+        self.pass.as_ref().is_some_and(|it| it.is_copy)
+    }
+
+    pub(crate) fn is_retry_due(&self, now_ms: u64) -> bool {
+        self.parked_keys > 0 && is_due(self.retry_ms, now_ms)
+    }
+
+    pub(crate) fn is_settling_due(&self, now_ms: u64) -> bool {
+        self.settling
+            .is_some_and(|(_, at_ms)| is_due(at_ms, now_ms))
+    }
+
+    /// Begins a copy if the rules or the target are not those of the last one, or else a comparison that is due.
+    pub(crate) fn begin_pass(&mut self, rules: u64, incarnation: Option<&str>, now_ms: u64) {
+        let is_copy = self.rules != Some(rules) || self.incarnation.as_deref() != incarnation;
+        if is_copy {
+            (self.rules, self.incarnation) = (Some(rules), incarnation.map(str::to_owned));
+            self.settling = Some((now_ms, now_ms + MINUTE_MS));
+        } else if self.pass.is_some() || !is_due(self.check_ms, now_ms) {
+            return;
+        }
+        self.check_ms = now_ms + CHECK_EVERY_MS;
+        if self.doubt_ms > now_ms {
+            self.check_ms = self.check_ms.min(self.doubt_ms);
+        }
+        self.pass = Some(Pass {
+            is_copy,
+            ..Pass::default()
+        });
+    }
+
+    /// Notes that a write to a store without exact histories may land late. The comparison waits until it has.
+    pub(crate) fn doubt(&mut self, now_ms: u64) {
+        if self.incarnation.is_none() {
+            self.doubt_ms = now_ms + 5 * MINUTE_MS;
+            self.check_ms = self.check_ms.min(self.doubt_ms);
+        }
+    }
+}
+
+/// A time that is too far ahead comes from a wrong clock.
+const fn is_due(at_ms: u64, now_ms: u64) -> bool {
+    at_ms <= now_ms || at_ms > now_ms + 2 * CHECK_EVERY_MS
+}
+
+/// Changes if the rules for a target do.
+pub(crate) fn rules_digest(bucket: &Bucket, target: &ReplicationTarget) -> u64 {
+    let all = bucket.settings.replication.iter();
+    let rules: Vec<_> = all.flat_map(|it| it.rules_to(target)).collect();
+    short_digest(&encode(&rules))
+}

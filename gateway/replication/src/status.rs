@@ -1,0 +1,131 @@
+//! What replication says about links and parked keys.
+
+use crate::record::{LINKS, Life, LinkName, LinkRecord, rules_digest};
+use crate::turn::PAUSED;
+use crate::{ReplicationError, Replicator};
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_admin::replication::{LinkInfo, LinkState, ParkedKeyInfo, ParkedPage};
+use ringfort_catalog::Bucket;
+use ringfort_s3::replication::ReplicationTarget;
+use std::sync::Arc;
+
+const READS_AT_ONCE: usize = 16;
+const PARKED_PER_PAGE: usize = 100;
+
+/// A link that a bucket's rules name.
+pub(crate) struct Surveyed {
+    pub(crate) bucket: Arc<Bucket>,
+    pub(crate) record: LinkRecord,
+    pub(crate) info: LinkInfo,
+}
+
+impl Replicator {
+    /// All links, by bucket.
+    pub async fn links(&self) -> Result<Vec<LinkInfo>, ReplicationError> {
+        let names = self.catalog.replication_records(LINKS).boxed().await?;
+        let names = names.iter().filter_map(|it| LinkName::parse(it));
+        let surveys = names.map(|name| async move { self.survey(&name).await }.boxed());
+        let surveys: Vec<_> = surveys.collect();
+        let found = stream::iter(surveys).buffered(READS_AT_ONCE).boxed();
+        let found: Vec<Option<Surveyed>> = found.try_collect().await?;
+        Ok(found.into_iter().flatten().map(|it| it.info).collect())
+    }
+
+    /// The links of one bucket.
+    pub async fn links_of(&self, bucket: &str) -> Result<Vec<LinkInfo>, ReplicationError> {
+        let (bucket, mut links) = (self.bucket(bucket).await?, Vec::new());
+        let rules = bucket.settings.replication.clone().unwrap_or_default();
+        for target in rules.targets() {
+            let surveyed = self.survey(&LinkName::new(&bucket, target)).boxed().await?;
+            links.extend(surveyed.map(|it| it.info));
+        }
+        Ok(links)
+    }
+
+    /// A page of the keys that keep failing on their way to `REMOTE/BUCKET`.
+    pub async fn parked_keys(
+        &self,
+        bucket: &str,
+        target: &str,
+        after: Option<&str>,
+    ) -> Result<ParkedPage, ReplicationError> {
+        let bucket = self.bucket(bucket).await?;
+        let targets = Self::select(&bucket, Some(target))?;
+        let parked = self.parked(&LinkName::new(&bucket, &targets[0]));
+        parked.load().await?;
+        let (mut hashes, mut page) = (parked.after(after), ParkedPage::default());
+        if hashes.len() > PARKED_PER_PAGE {
+            hashes.truncate(PARKED_PER_PAGE);
+            page.next = hashes.last().map(|it| it.0.clone());
+        }
+        for (hash, since_ms) in hashes {
+            let key = parked.get(&hash).await?;
+            let key = key.filter(|it| it.life.bucket == bucket.reference.id);
+            page.keys.extend(key.map(|it| ParkedKeyInfo {
+                key: it.work.key.as_str().to_owned(),
+                since_ms,
+                error: it.error,
+            }));
+        }
+        Ok(page)
+    }
+
+    /// `None` if no rule names the link.
+    pub(crate) async fn survey(
+        &self,
+        name: &LinkName,
+    ) -> Result<Option<Surveyed>, ReplicationError> {
+        let bucket = self.catalog.bucket_fresh(&name.bucket).boxed().await?;
+        let life = bucket.as_ref().and_then(|it| Life::of(it, &name.target));
+        let Some((bucket, life)) = bucket.zip(life) else {
+            return Ok(None);
+        };
+        // In this order: a turn records its parked keys before the feed's time passes them.
+        let (delivered_ms, feed_error) = self.feed_status(&bucket, &name.target).await?;
+        let register = name.register();
+        let record = self.catalog.replication_record::<LinkRecord>(&register);
+        let mut record = record.boxed().await?.unwrap_or_default();
+        record.enter(life, self.era());
+        let progress = &record.progress;
+        let is_paused = record.is_paused(self.era());
+        let is_copied = record.is_copied(rules_digest(&bucket, &name.target));
+        let others_ms = Some(delivered_ms).filter(|_| is_copied && !is_paused);
+        let (state, error) = match progress.error.clone().or(feed_error) {
+            _ if is_paused => (LinkState::Paused, Some(PAUSED.to_owned())),
+            Some(error) => (LinkState::Failing, Some(error)),
+            None if is_copied => (LinkState::Following, None),
+            None => (LinkState::Copying, None),
+        };
+        let copy = progress.pass.as_ref().filter(|it| it.is_copy);
+        let info = LinkInfo {
+            bucket: bucket.name.as_str().to_owned(),
+            remote: name.target.remote.clone(),
+            target_bucket: name.target.bucket.clone(),
+            state,
+            is_exact: progress.rules.map(|_| progress.incarnation.is_some()),
+            arrived_before_ms: others_ms.map(|it| it.min(progress.parked_since_ms.unwrap_or(it))),
+            lag_ms: others_ms.map(|it| self.now_ms().saturating_sub(it)),
+            copied_keys: copy.map(|it| it.keys),
+            parked_keys: progress.parked_keys,
+            error,
+        };
+        Ok(Some(Surveyed {
+            bucket,
+            record,
+            info,
+        }))
+    }
+
+    /// The time before which all changes have had their turn, and why the feed is stuck, if it is.
+    pub(crate) async fn feed_status(
+        &self,
+        bucket: &Bucket,
+        target: &ReplicationTarget,
+    ) -> Result<(u64, Option<String>), ReplicationError> {
+        let status = self.objects.feeds().status(bucket).boxed().await?;
+        let name = target.subscription();
+        let found = status.subscriptions.into_iter().find(|it| it.name == name);
+        Ok(found.map_or((0, None), |it| (it.delivered_before_ms, it.last_error)))
+    }
+}

@@ -1,0 +1,463 @@
+//! One turn at a link, under its lease: a delivery of events, and a step of the retries and of the pass.
+//!
+//! A turn ends well only if each of its keys is up to date or parked, and the link's record says so. Only then does the feed's
+//! cursor move, which is why the time in the status is never too late.
+
+use crate::key::{KeyTask, KeyWork};
+use crate::link::Link;
+use crate::parked::{ParkedKey, ParkedKeys, hash_of};
+use crate::plan::Reason;
+use crate::record::{Life, LinkName, LinkRecord, MINUTE_MS, Progress, rules_digest};
+use crate::remotes::KEYS_AT_ONCE;
+use crate::{ReplicationError, Replicator, metrics};
+use ::metrics::counter;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, ready};
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_jobs::{Claimant, Lease};
+use ringfort_remote::RemoteError;
+use ringfort_types::event::{Cause, EventKind, KeyEvent};
+use ringfort_wire::message::ClusterHealthRequest;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use tokio::sync::OnceCell;
+use tokio::time::{Instant, sleep};
+
+const LEASE_MS: u64 = 15_000;
+const RENEW_EVERY: Duration = Duration::from_secs(4);
+/// A step begins no more keys after this long. A turn with events makes one only if there was none for as long.
+const STEP_MS: u64 = 2_000;
+const ATTEMPTS_MAX: usize = 3;
+const RETRY_FIRST_MS: u64 = 5_000;
+const RETRY_MAX_MS: u64 = 10 * MINUTE_MS;
+const ERROR_CHARS_MAX: usize = 500;
+
+pub(crate) const PAUSED: &str = "it is paused, because a recovery may have lost versions that the target still has: see `ringfort replication compare`, then run `ringfort replication resume`";
+
+/// How a turn has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum TurnEnd {
+    /// Another turn is under way.
+    Busy,
+    /// Nothing is left, or the link is gone.
+    Idle,
+    /// A pass or a round of retries goes on.
+    More,
+}
+
+impl Replicator {
+    /// Takes a turn at a link of this bucket, if it is free.
+    pub(crate) async fn take_turn(
+        &self,
+        bucket: &Arc<Bucket>,
+        name: &LinkName,
+        events: &[KeyEvent],
+    ) -> Result<TurnEnd, ReplicationError> {
+        let Some(life) = Life::of(bucket, &name.target) else {
+            return Ok(TurnEnd::Idle);
+        };
+        let holder = self.catalog.coordinator().environment().random_id();
+        let Some((mut progress, was_cut)) = self.claim(name, life, holder).await? else {
+            return Ok(TurnEnd::Busy);
+        };
+        let parked = self.parked(name);
+        let work = async {
+            if was_cut || progress.parked_keys > 0 || progress.rules.is_none() {
+                parked.load().await?;
+            }
+            let outcome = self.work(bucket, (name, life), &parked, events, &mut progress);
+            let outcome = outcome.boxed().await;
+            (progress.parked_keys, progress.parked_since_ms) = parked.summary();
+            outcome
+        };
+        let outcome = tokio::select! {
+            biased;
+            outcome = work => outcome,
+            // The key's next look settles whatever this cancels.
+            lost = self.keep_lease(name, holder) => return Err(lost),
+        };
+        if was_cut || outcome.is_err() {
+            progress.doubt(self.now_ms());
+        }
+        progress.error = outcome.as_ref().err().map(shorten);
+        self.as_holder(name, holder, |record| {
+            record.lease = Lease::default();
+            if record.life == Some(life) {
+                record.progress = progress.clone();
+            }
+        })
+        .await?;
+        outcome.inspect_err(|_| counter!(metrics::FAILED).increment(1))?;
+        let has_more = progress.pass.is_some() || progress.retry_after.is_some();
+        Ok(if has_more {
+            TurnEnd::More
+        } else {
+            TurnEnd::Idle
+        })
+    }
+
+    /// Returns the progress, and whether the last turn ended without saving it; `None` if the link is busy.
+    async fn claim(
+        &self,
+        name: &LinkName,
+        life: Life,
+        holder: [u8; 16],
+    ) -> Result<Option<(Progress, bool)>, ReplicationError> {
+        let (claimant, era) = (self.claimant(holder), self.era());
+        self.update(name, |record| {
+            record.enter(life, era);
+            if record.is_paused(era) {
+                return Err(ReplicationError::invalid(PAUSED));
+            }
+            if claimant.is_blocked_by(record.lease) {
+                return Ok(None);
+            }
+            if std::mem::take(&mut record.wants_copy) {
+                record.progress.rules = None;
+            }
+            if std::mem::take(&mut record.wants_retry) {
+                let progress = &mut record.progress;
+                (progress.retry_ms, progress.retry_rounds) = (0, 0);
+                progress.retry_after = None;
+            }
+            let last = std::mem::replace(&mut record.lease, claimant.lease());
+            Ok(Some((record.progress.clone(), last != Lease::default())))
+        })
+        .await?
+    }
+
+    /// Returns only if the lease is lost.
+    async fn keep_lease(&self, name: &LinkName, holder: [u8; 16]) -> ReplicationError {
+        let mut renewed = Instant::now();
+        loop {
+            sleep(RENEW_EVERY).await;
+            let lease = self.claimant(holder).lease();
+            match self.as_holder(name, holder, |it| it.lease = lease).await {
+                Ok(()) => renewed = Instant::now(),
+                Err(ReplicationError::Local(_))
+                    if renewed.elapsed() + RENEW_EVERY < Duration::from_millis(LEASE_MS) => {}
+                Err(error) => return error,
+            }
+        }
+    }
+
+    async fn as_holder(
+        &self,
+        name: &LinkName,
+        holder: [u8; 16],
+        change: impl Fn(&mut LinkRecord) + Send + Sync,
+    ) -> Result<(), ReplicationError> {
+        let changed = self.update(name, |record| {
+            (record.lease.holder == holder).then(|| change(record))
+        });
+        let lost = || ReplicationError::invalid("another gateway has taken over");
+        changed.await?.ok_or_else(lost)
+    }
+
+    /// Changes a link's record, which it creates if necessary.
+    pub(crate) async fn update<R: Send>(
+        &self,
+        name: &LinkName,
+        change: impl Fn(&mut LinkRecord) -> R + Send + Sync,
+    ) -> Result<R, ReplicationError> {
+        let register = name.register();
+        let change = |slot: &mut Option<LinkRecord>| change(slot.get_or_insert_default());
+        let updated = self.catalog.update_replication_record(&register, change);
+        Ok(updated.boxed().await?)
+    }
+
+    fn claimant(&self, holder: [u8; 16]) -> Claimant {
+        Claimant {
+            holder,
+            now_ms: self.now_ms(),
+            lease_ms: LEASE_MS,
+        }
+    }
+
+    async fn work(
+        &self,
+        bucket: &Arc<Bucket>,
+        (name, life): (&LinkName, Life),
+        parked: &ParkedKeys<'_>,
+        events: &[KeyEvent],
+        progress: &mut Progress,
+    ) -> Result<(), ReplicationError> {
+        let turn = Turn {
+            replicator: self,
+            link: self.open_link(bucket, &name.target).await?,
+            life,
+            parked,
+            delivered_before_ms: OnceCell::new(),
+            has_doubt: AtomicBool::new(false),
+        };
+        let now_ms = self.now_ms();
+        if let Some((since_ms, _)) = progress
+            .settling
+            .filter(|_| progress.is_settling_due(now_ms))
+        {
+            progress.settling = Some((since_ms, now_ms + 5 * MINUTE_MS));
+            if self.has_settled_since(since_ms).boxed().await {
+                (progress.settling, progress.check_ms) = (None, now_ms);
+            }
+        }
+        let rules = rules_digest(bucket, &name.target);
+        progress.begin_pass(rules, turn.link.incarnation(), now_ms);
+        if progress.parked_keys == 0 {
+            (progress.retry_ms, progress.retry_rounds) = (now_ms + RETRY_FIRST_MS, 0);
+            progress.retry_after = None;
+        }
+        turn.deliver(events, progress).boxed().await?;
+        let is_step_due = events.is_empty() || now_ms.abs_diff(progress.stepped_ms) >= STEP_MS;
+        if is_step_due && (progress.pass.is_some() || progress.is_retry_due(now_ms)) {
+            if progress.is_retry_due(now_ms) {
+                turn.retry_step(progress).boxed().await?;
+            }
+            turn.pass_step(progress).boxed().await?;
+            progress.stepped_ms = self.now_ms();
+        }
+        if turn.has_doubt.load(Ordering::Relaxed) {
+            progress.doubt(self.now_ms());
+        }
+        Ok(())
+    }
+
+    /// Whether all nodes have compared their rows since this time, and agree. Until then, a write that failed before the feed began
+    /// may still be chosen, without an event.
+    async fn has_settled_since(&self, since_ms: u64) -> bool {
+        let coordinator = self.catalog.coordinator();
+        let Some(layout) = coordinator.layout() else {
+            return false;
+        };
+        for node in layout.control_ids().0 {
+            let reply = coordinator.ask_node(node, ClusterHealthRequest {}).await;
+            if let Some(health) = reply.ok().and_then(|it| it.seen) {
+                let seen = health.replication;
+                return seen.partitions_short == 0
+                    && seen.uncompared.is_empty()
+                    && seen.differing.is_empty()
+                    && seen.compared_ms > Some(since_ms);
+            }
+        }
+        false
+    }
+}
+
+struct Turn<'a> {
+    replicator: &'a Replicator,
+    link: Link,
+    life: Life,
+    parked: &'a ParkedKeys<'a>,
+    delivered_before_ms: OnceCell<u64>,
+    /// Whether a write had an unknown outcome.
+    has_doubt: AtomicBool,
+}
+
+type Done<'a> = BoxFuture<'a, Result<(), ReplicationError>>;
+
+impl Turn<'_> {
+    async fn deliver(
+        &self,
+        events: &[KeyEvent],
+        progress: &Progress,
+    ) -> Result<(), ReplicationError> {
+        let (link, mut keys) = (&self.link, BTreeMap::new());
+        for KeyEvent { key, event } in events {
+            let replicates_deletes =
+                link.replicates_deletes(key.as_str()) && event.source.cause != Cause::Lifecycle;
+            let is_ignored = match event.kind {
+                EventKind::AclPut | EventKind::Transition => true,
+                // Any other store needs its current version put right, and cannot send anything back.
+                _ if !link.is_exact() => false,
+                _ if event.source.cause == Cause::Replication => true,
+                kind => kind == EventKind::Delete && !replicates_deletes,
+            };
+            if is_ignored || link.rules_of(key.as_str()).next().is_none() {
+                continue;
+            }
+            let reason = match &progress.pass {
+                Some(pass) if pass.will_copy(key.as_str()) => Reason::Copy,
+                _ => Reason::Change,
+            };
+            keys.entry(key.as_str())
+                .or_insert_with(|| KeyWork::new(key.clone(), reason))
+                .add_event(event, replicates_deletes && link.is_exact());
+        }
+        let tasks = keys.into_values().map(|it| self.settle(it, None).boxed());
+        let tasks: Vec<Done<'_>> = tasks.collect();
+        let done = stream::iter(tasks).buffer_unordered(KEYS_AT_ONCE);
+        done.try_collect::<()>().boxed().await
+    }
+
+    async fn retry_step(&self, progress: &mut Progress) -> Result<(), ReplicationError> {
+        let hashes = self.parked.after(progress.retry_after.as_deref());
+        let pass = &progress.pass.clone().unwrap_or_default();
+        let tasks = hashes.into_iter().map(|(hash, since_ms)| {
+            let name = hash.clone();
+            let task = async move {
+                match self.parked.get(&hash).await? {
+                    Some(mut key) if key.life.bucket == self.life.bucket => {
+                        if pass.will_copy(key.work.key.as_str()) {
+                            key.work.reason = Reason::Copy;
+                        }
+                        self.settle(key.work, Some(since_ms)).boxed().await
+                    }
+                    stale => Ok(self.parked.remove(&hash, stale.as_ref()).await?),
+                }
+            };
+            (name, task.boxed())
+        });
+        let tasks = tasks.collect();
+        if step(tasks, &mut progress.retry_after, &mut 0).await? {
+            let delay_ms = (RETRY_FIRST_MS << progress.retry_rounds.min(16)).min(RETRY_MAX_MS);
+            progress.retry_ms = self.replicator.now_ms() + delay_ms;
+            progress.retry_rounds = progress.retry_rounds.saturating_add(1);
+            progress.retry_after = None;
+        }
+        Ok(())
+    }
+
+    async fn pass_step(&self, progress: &mut Progress) -> Result<(), ReplicationError> {
+        let (link, Some(pass)) = (&self.link, &mut progress.pass) else {
+            return Ok(());
+        };
+        let after = pass.after.as_deref();
+        let (reason, (keys, next)) = if pass.is_copy {
+            (Reason::Copy, link.page(after).boxed().await?)
+        } else {
+            (Reason::Check, link.behind(after).boxed().await?)
+        };
+        let tasks = keys.into_iter().map(|history| {
+            let dates = history.versions.iter().map(|it| it.modified_ms);
+            let (since_ms, name) = (dates.min().unwrap_or(0), history.key.as_str().to_owned());
+            let work = KeyWork::new(history.key, reason);
+            (name, self.settle(work, Some(since_ms)).boxed())
+        });
+        let tasks = tasks.collect();
+        if step(tasks, &mut pass.after, &mut pass.keys).await? {
+            match next {
+                Some(next) => pass.after = Some(next),
+                None => progress.pass = None,
+            }
+        }
+        Ok(())
+    }
+
+    /// Brings a key up to date, or parks it. `since_ms` is the time of the oldest change in question, unless those are events.
+    async fn settle(
+        &self,
+        mut work: KeyWork,
+        since_ms: Option<u64>,
+    ) -> Result<(), ReplicationError> {
+        let hash = hash_of(&work.key);
+        let earlier = self.parked.get(&hash).await?;
+        if let Some(earlier) = earlier
+            .as_ref()
+            .filter(|it| it.life.bucket == self.life.bucket)
+        {
+            work.add_parked(earlier.work.clone());
+        }
+        let Some(error) = self.attempt(&work).boxed().await? else {
+            return Ok(self.parked.remove(&hash, earlier.as_ref()).await?);
+        };
+        counter!(metrics::FAILED).increment(1);
+        let since_ms = match since_ms {
+            Some(since_ms) => since_ms,
+            None => self.delivered_before_ms().await?,
+        };
+        work.changed = None;
+        let key = ParkedKey {
+            life: self.life,
+            work,
+            error: shorten(&error),
+            failed_ms: self.replicator.now_ms(),
+        };
+        self.parked.park(key, since_ms).await
+    }
+
+    /// Returns why the key has failed, if it has. An error means that the whole link has.
+    async fn attempt(&self, work: &KeyWork) -> Result<Option<ReplicationError>, ReplicationError> {
+        let link = &self.link;
+        if link.rules_of(work.key.as_str()).next().is_none() {
+            return Ok(None);
+        }
+        let _slot = link.remote.slots.acquire().await;
+        let (mut task, mut attempts) = (KeyTask::new(link, work), 0);
+        let error = loop {
+            let outcome = if link.is_exact() {
+                task.sync_exact(attempts > 0).boxed().await
+            } else {
+                task.sync_plain().boxed().await
+            };
+            let Err(error) = outcome else {
+                return Ok(None);
+            };
+            match &error {
+                ReplicationError::Local(OperationError::BucketChanged) => return Err(error),
+                ReplicationError::Remote(RemoteError::Refused { status: 412, .. })
+                | ReplicationError::Local(_) => {}
+                ReplicationError::Remote(remote) => {
+                    // Only if the bucket still answers is the key to blame.
+                    let probe = link.store().bucket_versioning(&link.target.bucket);
+                    probe.boxed().await?;
+                    if matches!(remote, RemoteError::Refused { .. }) {
+                        break error;
+                    }
+                    self.has_doubt.store(true, Ordering::Relaxed);
+                }
+                ReplicationError::Invalid(_) | ReplicationError::NotFound(_) => break error,
+            }
+            attempts += 1;
+            if attempts == ATTEMPTS_MAX {
+                break error;
+            }
+        };
+        if let Some(position) = task.sending
+            && let Err(error) = task.record(position, |it| it.has_failed = true).await
+        {
+            tracing::debug!(%error, "cannot mark a version as failed; its key is parked all the same");
+        }
+        Ok(Some(error))
+    }
+
+    /// The feed's time before this turn's events. Unlike their own dates, it does not depend on the writers' clocks.
+    async fn delivered_before_ms(&self) -> Result<u64, ReplicationError> {
+        let read = || async {
+            let status = self
+                .replicator
+                .feed_status(&self.link.bucket, &self.link.target);
+            Ok::<_, ReplicationError>(status.await?.0)
+        };
+        self.delivered_before_ms
+            .get_or_try_init(read)
+            .await
+            .copied()
+    }
+}
+
+/// Runs tasks for a while, and moves the cursor past them in order. Returns whether it has run all.
+async fn step(
+    tasks: Vec<(String, Done<'_>)>,
+    cursor: &mut Option<String>,
+    count: &mut u64,
+) -> Result<bool, ReplicationError> {
+    let (names, tasks): (Vec<String>, Vec<Done<'_>>) = tasks.into_iter().unzip();
+    let (mut names, end) = (
+        names.into_iter(),
+        Instant::now() + Duration::from_millis(STEP_MS),
+    );
+    let begun = stream::iter(tasks).take_while(move |_| ready(Instant::now() < end));
+    let mut done = begun.buffered(KEYS_AT_ONCE).boxed();
+    while done.try_next().await?.is_some() {
+        *cursor = names.next();
+        *count += 1;
+    }
+    Ok(names.len() == 0)
+}
+
+fn shorten(error: &ReplicationError) -> String {
+    error.to_string().chars().take(ERROR_CHARS_MAX).collect()
+}

@@ -1,0 +1,210 @@
+//! What gives links their turns: the feed, for events, and a job on every gateway, for passes and retries.
+
+use crate::record::{LINKS, Life, LinkName, LinkRecord, MINUTE_MS, rules_digest};
+use crate::turn::{PAUSED, TurnEnd};
+use crate::{ReplicationError, Replicator, metrics};
+use futures_util::future::BoxFuture;
+use futures_util::stream::{self, FuturesUnordered};
+use futures_util::{FutureExt as _, StreamExt as _};
+use ringfort_admin::replication::LinkInfo;
+use ringfort_catalog::Bucket;
+use ringfort_feed::{Consumer, Delivery, Gap};
+use ringfort_jobs::report;
+use ringfort_s3::replication::ReplicationTarget;
+use ringfort_types::event::KeyEvent;
+use ringfort_wire::link::Pulse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+const SURVEY_EVERY: Duration = Duration::from_secs(5);
+/// How many known links a round surveys. So idle links cost the same, however many there are.
+const SURVEYS_MAX: usize = 32;
+/// How often events ask for a link that is busy. The job leaves a longer gap between its turns.
+const POLL_EVERY: Duration = Duration::from_millis(40);
+const TURN_GAP: Duration = Duration::from_millis(100);
+/// A record is written before its rules, so it must be this old before it is taken for abandoned.
+const ABANDONED_MS: u64 = 10 * MINUTE_MS;
+
+impl Consumer for Replicator {
+    fn kind(&self) -> &'static str {
+        ReplicationTarget::SUBSCRIPTION_KIND
+    }
+
+    fn deliver<'a>(&'a self, delivery: Delivery<'a>) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let name = link_name(delivery.bucket, delivery.name)?;
+            loop {
+                match self
+                    .turn_at(&name, Some(delivery.bucket), delivery.events)
+                    .await
+                {
+                    Ok(TurnEnd::Busy) => sleep(POLL_EVERY).await,
+                    Ok(TurnEnd::Idle | TurnEnd::More) => return Ok(()),
+                    Err(error) => return Err(error.to_string()),
+                }
+            }
+        })
+    }
+
+    fn accept_gap<'a>(
+        &'a self,
+        bucket: &'a Arc<Bucket>,
+        name: &'a str,
+        _gap: Gap,
+    ) -> BoxFuture<'a, Result<(), String>> {
+        Box::pin(async move {
+            let (name, era) = (link_name(bucket, name)?, self.era());
+            let Some(life) = Life::of(bucket, &name.target) else {
+                return Ok(());
+            };
+            let is_paused = self.update(&name, |record| {
+                record.enter(life, era);
+                // A copy finds what the missing events would have told.
+                record.wants_copy = true;
+                record.is_paused(era)
+            });
+            match is_paused.await {
+                Ok(false) => Ok(()),
+                Ok(true) => Err(PAUSED.to_owned()),
+                Err(error) => Err(error.to_string()),
+            }
+        })
+    }
+}
+
+fn link_name(bucket: &Bucket, subscription: &str) -> Result<LinkName, String> {
+    let target = subscription.split_once('/');
+    let target = target.and_then(|(_, target)| ReplicationTarget::parse(target));
+    let target = target.ok_or_else(|| format!("{subscription} names no target"))?;
+    Ok(LinkName::new(bucket, &target))
+}
+
+/// What the job has last seen of each link, by its name. `None`: no rule names it.
+#[derive(Default)]
+struct Survey {
+    links: BTreeMap<String, Option<LinkInfo>>,
+    /// Where the next round begins.
+    offset: usize,
+}
+
+impl Replicator {
+    /// The background job. Never returns. The future is boxed, so that it is compiled in this crate.
+    #[must_use]
+    pub fn run(self) -> BoxFuture<'static, ()> {
+        async move { self.watch_links().await }.boxed()
+    }
+
+    async fn watch_links(&self) {
+        let pulse = &Pulse::new(self.now_ms());
+        let round = move |mut survey: Survey| async move {
+            pulse.wait(SURVEY_EVERY).await;
+            let due = self.survey_round(&mut survey).boxed().await;
+            let due = due.map_err(report::error).unwrap_or_default();
+            report::pass_finished();
+            Some((due, survey))
+        };
+        let mut rounds = stream::unfold(Survey::default(), round).boxed();
+        let (mut busy, mut tasks) = (
+            BTreeSet::new(),
+            FuturesUnordered::<BoxFuture<'_, String>>::new(),
+        );
+        loop {
+            tokio::select! {
+                biased;
+                Some(name) = tasks.next() => busy.retain(|it: &String| *it != name),
+                Some(due) = rounds.next() => {
+                    for name in due {
+                        if busy.insert(name.to_string()) {
+                            tasks.push(self.work_on(name).boxed());
+                        }
+                    }
+                }
+            }
+        }
+    }
+
+    /// Surveys all new links and some known ones, and returns those that have work.
+    async fn survey_round(&self, survey: &mut Survey) -> Result<Vec<LinkName>, ReplicationError> {
+        let names = self.catalog.replication_records(LINKS).boxed().await?;
+        survey.links.retain(|it, _| names.binary_search(it).is_ok());
+        survey.offset = (survey.offset + SURVEYS_MAX) % names.len().max(1);
+        let mut due = Vec::new();
+        for (index, text) in names.iter().enumerate() {
+            let is_next = (index + survey.offset) % names.len() < SURVEYS_MAX;
+            let name = LinkName::parse(text);
+            let Some(name) = name.filter(|_| is_next || !survey.links.contains_key(text)) else {
+                continue;
+            };
+            match self.look_at(&name).boxed().await {
+                Ok((info, has_work)) => {
+                    survey.links.insert(text.clone(), info);
+                    due.extend(has_work.then_some(name));
+                }
+                Err(error) => report::error(format!("{name}: {error}")),
+            }
+        }
+        metrics::set_gauges(&survey.links.values().flatten().collect::<Vec<_>>());
+        Ok(due)
+    }
+
+    async fn look_at(&self, name: &LinkName) -> Result<(Option<LinkInfo>, bool), ReplicationError> {
+        let Some(found) = self.survey(name).await? else {
+            self.forget(name).await?;
+            return Ok((None, false));
+        };
+        let rules = rules_digest(&found.bucket, &name.target);
+        let has_work =
+            !found.record.is_paused(self.era()) && found.record.has_work(rules, self.now_ms());
+        Ok((Some(found.info), has_work))
+    }
+
+    /// Deletes the records of a link that no rule names. A later link with its name begins with a copy, so it needs none of them.
+    async fn forget(&self, name: &LinkName) -> Result<(), ReplicationError> {
+        let (register, now_ms) = (name.register(), self.now_ms());
+        let is_old = |it: &LinkRecord| it.configured_ms.abs_diff(now_ms) > ABANDONED_MS;
+        let record = self.catalog.replication_record(&register).boxed().await?;
+        if record.as_ref().is_some_and(is_old) {
+            let parked = self.parked(name);
+            parked.load().await?;
+            for (hash, _) in parked.after(None) {
+                let key = parked.get(&hash).await?;
+                parked.remove(&hash, key.as_ref()).await?;
+            }
+            let remove = |slot: &mut Option<LinkRecord>| drop(slot.take_if(|it| is_old(it)));
+            let removed = self.catalog.update_replication_record(&register, remove);
+            removed.boxed().await?;
+        }
+        Ok(())
+    }
+
+    /// Takes turns until the link has no more work, or somebody else is doing it. Returns its name.
+    async fn work_on(&self, name: LinkName) -> String {
+        loop {
+            match self.turn_at(&name, None, &[]).await {
+                Ok(TurnEnd::More) => sleep(TURN_GAP).await,
+                Ok(TurnEnd::Busy | TurnEnd::Idle) => break,
+                Err(error) => {
+                    tracing::warn!(link = %name, %error, "replication was interrupted; trying again");
+                    break;
+                }
+            }
+        }
+        name.to_string()
+    }
+
+    /// Takes a turn with the bucket's current rules. `origin` is the bucket of the events, whose name another may have by now.
+    async fn turn_at(
+        &self,
+        name: &LinkName,
+        origin: Option<&Arc<Bucket>>,
+        events: &[KeyEvent],
+    ) -> Result<TurnEnd, ReplicationError> {
+        let bucket = self.catalog.bucket_fresh(&name.bucket).boxed().await?;
+        match bucket.filter(|it| origin.is_none_or(|old| old.reference.id == it.reference.id)) {
+            Some(bucket) => self.take_turn(&bucket, name, events).boxed().await,
+            None => Ok(TurnEnd::Idle),
+        }
+    }
+}

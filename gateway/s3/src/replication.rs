@@ -1,0 +1,222 @@
+//! A bucket's replication rules (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/replication-add-config.html>), and the
+//! operations by which one Ringfort writes replicas into another.
+
+use crate::lifecycle::{Filter, FilterPlace};
+use ringfort_types::labels::Tags;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::fmt;
+
+/// Says whether a version has been replicated, or is a replica.
+pub const STATUS_HEADER: &str = "x-amz-replication-status";
+/// Sent with a bucket's versioning state by a Ringfort that accepts replicas. It changes if the bucket may have lost versions.
+pub const INCARNATION_HEADER: &str = "x-ringfort-bucket-incarnation";
+/// Selects a [`ReplicaOperation`] in a POST to a key.
+pub const REPLICA_PARAMETER: &str = "ringfort-replica";
+/// The start of a destination's ARN that names its remote: `arn:ringfort:s3:REMOTE::BUCKET`.
+pub const ARN_PREFIX: &str = "arn:ringfort:s3:";
+
+/// All rules of a bucket. Stored in the bucket's record, so adding a field requires a new stored form.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Replication {
+    /// Its last segment names the remote of destinations that name none.
+    pub role: String,
+    /// In the order of the document.
+    pub rules: Vec<ReplicationRule>,
+}
+
+/// One rule. A switch is `None` if the document leaves it out.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ReplicationRule {
+    /// Unique in its bucket.
+    pub id: String,
+    /// Among matching rules with the same target, the highest decides.
+    pub priority: Option<u32>,
+    /// A disabled rule has no effect.
+    pub is_enabled: bool,
+    /// A prefix and tags.
+    pub filter: Filter,
+    /// The destination, as the document spells it.
+    pub arn: String,
+    /// What that means.
+    pub target: ReplicationTarget,
+    /// The storage class of replicas.
+    pub storage_class: Option<String>,
+    /// The KMS key of replicas of SSE-KMS objects.
+    pub kms_key: Option<String>,
+    /// Whether delete markers are replicated.
+    pub delete_markers: Option<bool>,
+    /// Whether deleting a version for good is.
+    pub version_deletes: Option<bool>,
+    /// Whether versions from before `since_ms` are.
+    pub existing_objects: Option<bool>,
+    /// Whether SSE-KMS objects are. Unlike on AWS, they are by default.
+    pub kms_objects: Option<bool>,
+    /// Whether changes to the tags and locks of replicas are.
+    pub replica_modifications: Option<bool>,
+    /// When the rule took effect, in milliseconds since 1970.
+    pub since_ms: u64,
+}
+
+/// A bucket at a remote.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct ReplicationTarget {
+    /// The remote's name.
+    pub remote: String,
+    /// The bucket's name there.
+    pub bucket: String,
+}
+
+impl ReplicationTarget {
+    /// The first word in the names of replication's subscriptions to a feed.
+    pub const SUBSCRIPTION_KIND: &str = "replicate";
+
+    /// Reads `REMOTE/BUCKET`.
+    #[must_use]
+    pub fn parse(text: &str) -> Option<Self> {
+        let (remote, bucket) = text.split_once('/')?;
+        Some(Self {
+            remote: remote.to_owned(),
+            bucket: bucket.to_owned(),
+        })
+    }
+
+    /// The name of its subscription to the source's feed.
+    #[must_use]
+    pub fn subscription(&self) -> String {
+        format!("{}/{self}", Self::SUBSCRIPTION_KIND)
+    }
+}
+
+impl fmt::Display for ReplicationTarget {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}/{}", self.remote, self.bucket)
+    }
+}
+
+impl Replication {
+    /// The targets of the enabled rules.
+    #[must_use]
+    pub fn targets(&self) -> BTreeSet<&ReplicationTarget> {
+        let enabled = self.rules.iter().filter(|rule| rule.is_enabled);
+        enabled.map(|rule| &rule.target).collect()
+    }
+
+    /// The enabled rules with this target.
+    pub fn rules_to(&self, target: &ReplicationTarget) -> impl Iterator<Item = &ReplicationRule> {
+        let rules = self.rules.iter();
+        rules.filter(move |rule| rule.is_enabled && rule.target == *target)
+    }
+
+    /// The rule that decides for a version with these tags.
+    #[must_use]
+    pub fn rule_for(
+        &self,
+        target: &ReplicationTarget,
+        key: &str,
+        tags: &Tags,
+    ) -> Option<&ReplicationRule> {
+        self.rules_to(target)
+            .filter(|rule| rule.covers(key) && rule.filter.tags.iter().all(|it| tags.contains(it)))
+            .max_by_key(|rule| rule.priority)
+    }
+
+    /// Dates the rules. One that selects the same objects as an enabled rule in `before` keeps that rule's date.
+    pub fn date_rules(&mut self, before: Option<&Self>, now_ms: u64) {
+        for rule in &mut self.rules {
+            let earlier = before.into_iter().flat_map(|it| it.rules_to(&rule.target));
+            let same = earlier.filter(|it| it.filter == rule.filter);
+            rule.since_ms = same.map(|it| it.since_ms).min().unwrap_or(now_ms);
+        }
+    }
+}
+
+impl ReplicationRule {
+    /// The prefix of its keys.
+    #[must_use]
+    pub fn prefix(&self) -> &str {
+        self.filter.prefix.as_deref().unwrap_or_default()
+    }
+
+    /// Whether the key has that prefix.
+    #[must_use]
+    pub fn covers(&self, key: &str) -> bool {
+        key.starts_with(self.prefix())
+    }
+
+    /// Whether it replicates delete markers. Rules in the first version of the API always do.
+    #[must_use]
+    pub fn replicates_markers(&self) -> bool {
+        self.delete_markers
+            .unwrap_or(self.filter.place == FilterPlace::Rule)
+    }
+
+    /// It leaves out versions that were stored before this time.
+    #[must_use]
+    pub fn floor_ms(&self) -> u64 {
+        if self.existing_objects == Some(true) {
+            0
+        } else {
+            self.since_ms
+        }
+    }
+}
+
+/// What another Ringfort asks of a key here.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum ReplicaOperation {
+    /// Lists its newest versions.
+    List,
+    /// Appends an object.
+    Object,
+    /// Appends a delete marker.
+    Marker,
+    /// Changes a version's tags and lock.
+    Labels,
+    /// Removes a version.
+    Remove,
+    /// Makes a version current again that an older replica has hidden.
+    Reinstate,
+}
+
+impl ReplicaOperation {
+    /// All of them.
+    pub const ALL: [Self; 6] = [
+        Self::List,
+        Self::Object,
+        Self::Marker,
+        Self::Labels,
+        Self::Remove,
+        Self::Reinstate,
+    ];
+
+    /// Its name in the query, in logs and in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::List => "ListReplicas",
+            Self::Object => "ReplicateObject",
+            Self::Marker => "ReplicateDeleteMarker",
+            Self::Labels => "ReplicateLabels",
+            Self::Remove => "ReplicateDelete",
+            Self::Reinstate => "ReinstateVersion",
+        }
+    }
+
+    /// The policy actions that it needs.
+    #[must_use]
+    pub const fn actions(self) -> &'static [&'static str] {
+        match self {
+            Self::List | Self::Object | Self::Reinstate => &["ReplicateObject"],
+            Self::Marker => &["ReplicateDelete"],
+            Self::Labels => &["ReplicateObject", "ReplicateTags"],
+            Self::Remove => &["ReplicateDelete", "DeleteObjectVersion"],
+        }
+    }
+
+    /// The operation with this name.
+    #[must_use]
+    pub fn find(name: &str) -> Option<Self> {
+        Self::ALL.into_iter().find(|it| it.name() == name)
+    }
+}

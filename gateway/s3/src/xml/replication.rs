@@ -1,0 +1,352 @@
+//! Reads and writes the document of replication rules
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketReplication.html>).
+
+use super::OTHER_BYTES_MAX;
+use super::lifecycle::write_filter;
+use super::lifecycle_rule::{RuleBuilder, invalid};
+use super::read::{ElementEvent, malformed, set_once, walk};
+use super::write::Document;
+use crate::encryption::{ManagedEncryption, SseAlgorithm};
+use crate::error::{ErrorCode, S3Error};
+use crate::lifecycle::FilterPlace;
+use crate::names::BucketName;
+use crate::operation::not_implemented;
+use crate::replication::{ARN_PREFIX, Replication, ReplicationRule, ReplicationTarget};
+use crate::storage_class;
+use std::collections::{BTreeMap, BTreeSet};
+
+const ROOT: &str = "ReplicationConfiguration";
+const RULES_MAX: usize = 1_000;
+const TARGETS_MAX: usize = 16;
+const ID_CHARS_MAX: usize = 255;
+const ROLE_BYTES_MAX: usize = 2_048;
+
+const MARKERS: &str = "DeleteMarkerReplication";
+/// MinIO's element.
+const VERSION_DELETES: &str = "DeleteReplication";
+const EXISTING: &str = "ExistingObjectReplication";
+const CRITERIA: &str = "SourceSelectionCriteria";
+const KMS_OBJECTS: &str = "SseKmsEncryptedObjects";
+const MODIFICATIONS: &str = "ReplicaModifications";
+const ENCRYPTION: &str = "EncryptionConfiguration";
+const KMS_KEY: &str = "ReplicaKmsKeyID";
+
+/// Reads the body of PutBucketReplication. The rules are not dated yet.
+///
+/// # Errors
+/// S3's error for a malformed document or invalid rules; `NotImplemented` for options that Ringfort lacks.
+pub fn read_replication(body: &[u8]) -> Result<Replication, S3Error> {
+    if body.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let (mut role, mut drafts, mut draft) = (None, Vec::new(), Draft::default());
+    walk(body, OTHER_BYTES_MAX, ROOT, |event| match event {
+        ElementEvent::Open(_) => Ok(()),
+        ElementEvent::Close(["Role"], text) => set_once(&mut role, text),
+        ElementEvent::Close(["Rule"], _) => {
+            drafts.push(std::mem::take(&mut draft));
+            Ok(())
+        }
+        ElementEvent::Close(["Rule", path @ ..], text) => draft.take(path, text),
+        ElementEvent::Close(..) => Err(malformed()),
+    })?;
+    let role = role.filter(|it| it.len() <= ROLE_BYTES_MAX);
+    let role = role.ok_or_else(malformed)?;
+    if !(1..=RULES_MAX).contains(&drafts.len()) {
+        return Err(malformed());
+    }
+    let rules = drafts.into_iter().zip(1..);
+    let rules = rules.map(|(draft, number)| draft.finish(&role, number));
+    let rules = rules.collect::<Result<_, _>>()?;
+    let replication = Replication { role, rules };
+    check_replication(&replication)?;
+    Ok(replication)
+}
+
+/// Checks that the rules agree with each other.
+///
+/// # Errors
+/// S3's error.
+pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
+    let (mut ids, mut priorities, mut prefixes) = (BTreeSet::new(), BTreeSet::new(), Vec::new());
+    for rule in &replication.rules {
+        if !ids.insert(&rule.id) {
+            let message = "Rule Id must be unique";
+            return Err(S3Error::invalid_argument(message, "ID", &rule.id));
+        }
+        match rule.priority {
+            Some(priority) if !priorities.insert(priority) => {
+                return Err(invalid(format!("Found duplicate priority {priority}")));
+            }
+            Some(_) => {}
+            None => prefixes.push(rule.prefix()),
+        }
+    }
+    if !priorities.is_empty() && !prefixes.is_empty() {
+        return Err(wrong_schema("Prefix cannot be used"));
+    }
+    prefixes.sort_unstable();
+    if let Some([one, other]) = prefixes.windows(2).find(|two| two[1].starts_with(two[0])) {
+        return Err(invalid(format!(
+            "Found overlapping prefixes '{one}' and '{other}'"
+        )));
+    }
+    if replication.targets().len() > TARGETS_MAX {
+        return Err(invalid(format!(
+            "A bucket can be replicated to at most {TARGETS_MAX} destinations."
+        )));
+    }
+    Ok(())
+}
+
+/// What the document says of a rule.
+#[derive(Default)]
+struct Draft {
+    filter: RuleBuilder,
+    /// Text by its path below the rule.
+    texts: BTreeMap<String, String>,
+}
+
+impl Draft {
+    fn take(&mut self, path: &[&str], text: String) -> Result<(), S3Error> {
+        match path {
+            ["Filter" | "Prefix", ..] => return self.filter.take(path, text),
+            [
+                "Destination",
+                name @ ("Account" | "AccessControlTranslation" | "Metrics" | "ReplicationTime"),
+                ..,
+            ] => return Err(not_implemented(*name)),
+            ["ID" | "Priority" | "Status" | "Destination" | CRITERIA]
+            | [MARKERS | VERSION_DELETES | EXISTING]
+            | [MARKERS | VERSION_DELETES | EXISTING, "Status"]
+            | [CRITERIA, KMS_OBJECTS | MODIFICATIONS]
+            | [CRITERIA, KMS_OBJECTS | MODIFICATIONS, "Status"]
+            | ["Destination", "Bucket" | "StorageClass" | ENCRYPTION]
+            | ["Destination", ENCRYPTION, KMS_KEY] => {}
+            _ => return Err(malformed()),
+        }
+        match self.texts.insert(path.join("/"), text) {
+            None => Ok(()),
+            Some(_) => Err(malformed()),
+        }
+    }
+
+    fn text(&self, path: &[&str]) -> Option<&str> {
+        self.texts.get(&path.join("/")).map(|text| text.trim())
+    }
+
+    /// The `Status` of an element, if the element is there.
+    fn switch(&self, path: &[&str]) -> Result<Option<bool>, S3Error> {
+        match self.text(&[path, &["Status"]].concat()) {
+            Some("Enabled") => Ok(Some(true)),
+            Some("Disabled") => Ok(Some(false)),
+            None if self.text(path).is_none() => Ok(None),
+            _ => Err(malformed()),
+        }
+    }
+
+    fn finish(mut self, role: &str, number: usize) -> Result<ReplicationRule, S3Error> {
+        let filter = self.filter.filter()?;
+        if filter.size_above.or(filter.size_below).is_some() {
+            return Err(malformed());
+        }
+        let id = self.text(&["ID"]).filter(|id| !id.is_empty());
+        let priority = self.text(&["Priority"]).map(str::parse).transpose();
+        let arn = self
+            .text(&["Destination", "Bucket"])
+            .ok_or_else(malformed)?;
+        let owned = |path: &[&str]| self.text(path).map(str::to_owned);
+        let rule = ReplicationRule {
+            id: id.map_or_else(|| format!("unnamed-rule-{number}"), str::to_owned),
+            priority: priority.map_err(|_| malformed())?,
+            is_enabled: self.switch(&[])?.ok_or_else(malformed)?,
+            filter,
+            arn: arn.to_owned(),
+            target: parse_target(arn, role)?,
+            storage_class: owned(&["Destination", "StorageClass"]),
+            kms_key: owned(&["Destination", ENCRYPTION, KMS_KEY]),
+            delete_markers: self.switch(&[MARKERS])?,
+            version_deletes: self.switch(&[VERSION_DELETES])?,
+            existing_objects: self.switch(&[EXISTING])?,
+            kms_objects: self.switch(&[CRITERIA, KMS_OBJECTS])?,
+            replica_modifications: self.switch(&[CRITERIA, MODIFICATIONS])?,
+            since_ms: 0,
+        };
+        check_rule(&rule)?;
+        Ok(rule)
+    }
+}
+
+fn parse_target(arn: &str, role: &str) -> Result<ReplicationTarget, S3Error> {
+    let named = arn.strip_prefix(ARN_PREFIX);
+    let named = named.and_then(|rest| rest.split_once("::"));
+    let of_role = role.trim().rsplit(['/', ':']).next();
+    let (remote, bucket) = named
+        .or(of_role.zip(arn.strip_prefix("arn:aws:s3:::")))
+        .filter(|(_, bucket)| BucketName::parse(bucket).is_ok())
+        .ok_or_else(|| S3Error::invalid_argument("Invalid ARN", "Bucket", arn))?;
+    Ok(ReplicationTarget {
+        remote: remote.to_owned(),
+        bucket: bucket.to_owned(),
+    })
+}
+
+fn check_rule(rule: &ReplicationRule) -> Result<(), S3Error> {
+    if rule.id.chars().count() > ID_CHARS_MAX {
+        let message = "ID length should not exceed allowed limit of 255";
+        return Err(S3Error::invalid_argument(message, "ID", &rule.id));
+    }
+    let has_filter = rule.filter.place != FilterPlace::Rule;
+    for (name, is_set) in [
+        (MARKERS, rule.delete_markers.is_some()),
+        ("Priority", rule.priority.is_some()),
+    ] {
+        match (has_filter, is_set) {
+            (true, false) => return Err(wrong_schema(&format!("{name} must be specified"))),
+            (false, true) => return Err(wrong_schema(&format!("{name} cannot be used"))),
+            _ => {}
+        }
+    }
+    let deletes = rule.replicates_markers() || rule.version_deletes == Some(true);
+    if deletes && !rule.filter.tags.is_empty() {
+        return Err(invalid(
+            "Delete marker replication is not supported if any Tag filter is specified. Please refer to S3 Developer Guide for more information.",
+        ));
+    }
+    if rule.kms_objects == Some(true) && rule.kms_key.is_none() {
+        return Err(invalid(
+            "ReplicaKmsKeyID must be specified if SseKmsEncryptedObjects tag is present.",
+        ));
+    }
+    ManagedEncryption::new(SseAlgorithm::Kms, rule.kms_key.as_deref())?;
+    let class = rule.storage_class.as_deref().map(storage_class::parse);
+    class.transpose().map(drop).map_err(|_| malformed())
+}
+
+fn wrong_schema(what: &str) -> S3Error {
+    invalid(format!(
+        "{what} for this version of Cross Region Replication configuration schema. Please refer to S3 Developer Guide for more information."
+    ))
+}
+
+/// Writes the rules as they were set.
+#[must_use]
+pub fn write_replication(replication: &Replication) -> String {
+    let mut document = Document::new(ROOT);
+    document.text("Role", &replication.role);
+    for rule in &replication.rules {
+        document.open("Rule");
+        document.text("ID", &rule.id);
+        if let Some(priority) = rule.priority {
+            document.value("Priority", priority);
+        }
+        write_filter(&mut document, &rule.filter);
+        document.word("Status", status(rule.is_enabled));
+        if rule.kms_objects.or(rule.replica_modifications).is_some() {
+            document.open(CRITERIA);
+            write_switch(&mut document, KMS_OBJECTS, rule.kms_objects);
+            write_switch(&mut document, MODIFICATIONS, rule.replica_modifications);
+            document.close(CRITERIA);
+        }
+        write_switch(&mut document, EXISTING, rule.existing_objects);
+        document.open("Destination");
+        document.text("Bucket", &rule.arn);
+        document.optional("StorageClass", rule.storage_class.as_deref());
+        if let Some(key) = &rule.kms_key {
+            document.open(ENCRYPTION);
+            document.text(KMS_KEY, key);
+            document.close(ENCRYPTION);
+        }
+        document.close("Destination");
+        write_switch(&mut document, MARKERS, rule.delete_markers);
+        write_switch(&mut document, VERSION_DELETES, rule.version_deletes);
+        document.close("Rule");
+    }
+    document.finish()
+}
+
+fn write_switch(document: &mut Document, name: &str, switch: Option<bool>) {
+    if let Some(is_on) = switch {
+        document.open(name);
+        document.word("Status", status(is_on));
+        document.close(name);
+    }
+}
+
+const fn status(is_on: bool) -> &'static str {
+    if is_on { "Enabled" } else { "Disabled" }
+}
+
+/// The targets in one line.
+#[must_use]
+pub fn summarize(replication: &Replication) -> String {
+    let targets = replication.targets().into_iter().map(ToString::to_string);
+    targets.collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    const V1: &str = "<Prefix>a</Prefix>";
+    const V2: &str = "<Priority>1</Priority><Filter/><DeleteMarkerReplication><Status>Enabled</Status></DeleteMarkerReplication>";
+    const TAG: &str = "<Filter><Tag><Key>k</Key><Value>v</Value></Tag></Filter>";
+
+    fn document(rules: &[&str]) -> String {
+        let rules = rules.iter().map(|rule| {
+            format!("<Rule>{rule}<Status>Enabled</Status><Destination><Bucket>arn:aws:s3:::copy</Bucket></Destination></Rule>")
+        });
+        let rules: String = rules.collect();
+        format!("<{ROOT}><Role>arn:aws:iam::1:role/far</Role>{rules}</{ROOT}>")
+    }
+
+    #[test]
+    fn rules_read_back_and_the_highest_priority_decides() {
+        let tagged = V2
+            .replace("<Filter/>", TAG)
+            .replace(">1<", ">2<")
+            .replace("Enabled", "Disabled");
+        let read = read_replication(document(&[V2, &tagged]).as_bytes()).unwrap();
+        let written = write_replication(&read);
+        assert_eq!(read_replication(written.as_bytes()).unwrap(), read);
+        let target = ReplicationTarget::parse("far/copy").unwrap();
+        let priority = |tags| read.rule_for(&target, "key", &tags).unwrap().priority;
+        assert_eq!(priority(Vec::new()), Some(1));
+        assert_eq!(priority(vec![("k".into(), "v".into())]), Some(2));
+        assert_eq!(
+            parse_target("arn:ringfort:s3:far::copy", "").unwrap(),
+            target
+        );
+    }
+
+    #[test]
+    fn invalid_rules_get_the_errors_of_s3() {
+        use ErrorCode::{InvalidArgument, InvalidRequest, MalformedXML, NotImplemented};
+        let with_option = |option: &str| {
+            document(&[V1]).replace("</Destination>", &format!("{option}</Destination>"))
+        };
+        for (document, code) in [
+            (document(&[]), MalformedXML),
+            (document(&[""]), MalformedXML),
+            (document(&[V2, V2]), InvalidRequest),
+            (document(&[V1, V2]), InvalidRequest),
+            (document(&[V1, "<Prefix>ab</Prefix>"]), InvalidRequest),
+            (
+                document(&["<Priority>1</Priority><Filter/>"]),
+                InvalidRequest,
+            ),
+            (document(&[&V2.replace("<Filter/>", TAG)]), InvalidRequest),
+            (document(&[&V2.replace("Enabled", "On")]), MalformedXML),
+            (
+                document(&[V1]).replace("arn:aws:s3:::", ""),
+                InvalidArgument,
+            ),
+            (with_option("<StorageClass>X</StorageClass>"), MalformedXML),
+            (with_option("<ReplicationTime/>"), NotImplemented),
+        ] {
+            let error = read_replication(document.as_bytes()).unwrap_err();
+            assert_eq!(error.code, code, "{document}");
+        }
+    }
+}

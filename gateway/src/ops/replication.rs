@@ -1,0 +1,57 @@
+//! PutBucketReplication (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketReplication.html>), and the requests of
+//! another Ringfort that replicates into a bucket.
+
+use super::RequestContext;
+use crate::exchange::{RequestBody, Response, ResponseBody, empty};
+use futures_util::FutureExt as _;
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_objects::BodySource as _;
+use ringfort_replication::receive;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::replication::ReplicaOperation;
+use ringfort_s3::sigv4::PayloadMode;
+use ringfort_s3::xml::replication::{read_replication, summarize};
+use ringfort_types::form::ExtensionTag;
+use std::sync::Arc;
+
+/// Replaces the rules. Once this returns, every change that they select is replicated.
+pub(super) async fn put_bucket_replication(
+    request: &RequestContext,
+    bucket: &Arc<Bucket>,
+    document: &[u8],
+) -> Result<Response, OperationError> {
+    let rules = read_replication(document)?;
+    request.require_form(ExtensionTag::REPLICATION, "replication")?;
+    let summary = summarize(&rules);
+    let replicator = request.gateway.replicator();
+    replicator.put_rules(bucket, rules).await?;
+    request.audit_change(bucket, &summary);
+    Ok(empty(StatusCode::OK))
+}
+
+pub(super) async fn receive_replica(
+    request: &RequestContext,
+    bucket: &Bucket,
+    operation: ReplicaOperation,
+    body: &mut RequestBody,
+) -> Result<Response, OperationError> {
+    request.require_form(ExtensionTag::BUCKET_REPLICAS, operation.name())?;
+    if !matches!(request.verified.payload(), PayloadMode::Unsigned) {
+        let message = "A replica carries its own digests, so its payload must be unsigned.";
+        return Err(S3Error::with_message(ErrorCode::InvalidRequest, message).into());
+    }
+    let stores = (request.gateway.catalog(), request.gateway.objects());
+    let asked = (operation, &request.routed.query);
+    let answer = receive(stores, request.object(bucket)?, asked, body);
+    let answer = answer.boxed().await.inspect_err(|error| {
+        // Once the body is read, the sender has to try again, and must not meet the same stale bucket.
+        if matches!(error, OperationError::BucketChanged) {
+            request.gateway.catalog().forget_bucket(&bucket.name);
+        }
+    })?;
+    // The connection can be used again only once the body's end has been seen.
+    body.next_bytes().await?;
+    Ok(Response::new(ResponseBody::Full(answer.into())))
+}

@@ -1,0 +1,171 @@
+//! The status stays true, whatever fails.
+
+use super::*;
+use ringfort_admin::replication::LinkState;
+use ringfort_control::recover::Wanted;
+
+#[test]
+fn the_time_in_the_status_is_never_too_late() {
+    on_sites(false, async |here, there| {
+        here.replicate(rule()).await;
+        let mut acknowledged = Vec::new();
+        for round in 0..40 {
+            match round {
+                5 => here.wire.cut(),
+                15 => here.wire.once("=ReplicateObject", Fate::Unanswered),
+                22 => here.restart_gateways().await,
+                30 => there.restart_gateways().await,
+                _ => {}
+            }
+            let id = here.send(&format!("PUT /bucket/{}", round % 3), "x").await;
+            acknowledged.push((here.now_ms(), id));
+            pass_seconds(2).await;
+            let arrived_ms = here.link().await.arrived_before_ms.unwrap();
+            let listing = there.send_with("GET /bucket?versions", &[], "").await;
+            let listing = String::from_utf8_lossy(&listing.body);
+            for (at_ms, id) in &acknowledged {
+                assert!(*at_ms >= arrived_ms || listing.contains(id), "{round}");
+            }
+            if round == 14 {
+                assert_eq!(here.header("2", STATUS).await, "PENDING");
+                assert!(here.now_ms() - arrived_ms > 15_000);
+            }
+        }
+        here.catch_up().await;
+        assert_eq!(there.history().await, here.history().await);
+    });
+}
+
+#[test]
+fn a_delayed_request_changes_nothing() {
+    on_sites(false, async |here, there| {
+        here.replicate(rule()).await;
+        here.wire.once("=ReplicateObject", Fate::Held);
+        here.send("PUT /bucket/key", "old").await;
+        here.send("PUT /bucket/key", "new").await;
+        here.catch_up().await;
+        assert_eq!(here.wire.release().await, [412]);
+        assert_eq!(there.history().await, here.history().await);
+    });
+}
+
+#[test]
+fn a_failing_key_is_parked_and_holds_up_only_the_time() {
+    on_sites(false, async |here, there| {
+        here.replicate(rule()).await;
+        here.wire.misbehave(|line| {
+            match line.contains("/bad?") && line.contains("=ReplicateObject") {
+                true => Fate::Refused,
+                false => Fate::Answered,
+            }
+        });
+        here.send("PUT /bucket/bad", "one").await;
+        let written_ms = here.now_ms();
+        here.until(|it| it.parked_keys == 1).await;
+        assert_eq!(here.header("bad", STATUS).await, "FAILED");
+        here.restart_gateways().await;
+        here.send("PUT /bucket/bad", "two").await;
+        here.send("PUT /bucket/good", "x").await;
+        pass_seconds(30).await;
+        assert_eq!(there.read("good").await, "x");
+        assert_eq!(here.parked().await[0].0, "bad");
+        assert!(here.link().await.arrived_before_ms <= Some(written_ms));
+        let missing = [("bad".to_owned(), DifferenceKind::Missing)];
+        assert_eq!(here.differences().await, missing);
+
+        here.wire.mend();
+        here.act(LinkAction::Retry).await;
+        here.catch_up().await;
+        assert_eq!(here.parked().await, []);
+        assert_eq!(there.history().await, here.history().await);
+    });
+}
+
+#[test]
+fn a_recovery_pauses_the_link_until_an_operator_resumes_it() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/before", "x").await;
+        here.replicate(rule()).await;
+        pass_seconds(5).await;
+        let mut wanted = Wanted::default();
+        for machine in &here.cluster.machines[..2] {
+            machine.lock().crash(true);
+            wanted.nodes.extend([machine.lock().id]);
+        }
+        let recoverer = {
+            let survivor = here.cluster.machines[2].lock();
+            Arc::clone(&survivor.running.as_ref().unwrap().recoverer)
+        };
+        recoverer.carry_out(&wanted).await.unwrap();
+        pass_seconds(30).await;
+        let gateway = here.gateway();
+        gateway.catalog().overtake_generations().await.unwrap();
+
+        here.send("PUT /bucket/after", "x").await;
+        here.act(LinkAction::Resync).await;
+        pass_seconds(30).await;
+        let link = here.link().await;
+        assert_eq!(
+            (link.state, link.arrived_before_ms),
+            (LinkState::Paused, None)
+        );
+        assert_eq!(there.read("after").await, "NoSuchKey");
+        here.act(LinkAction::Resume).await;
+        here.catch_up().await;
+        assert_eq!(there.history().await, here.history().await);
+    });
+}
+
+#[test]
+fn a_comparison_follows_the_copy() {
+    on_sites(false, async |here, there| {
+        let id = here.send("PUT /bucket/key", "x").await;
+        here.replicate(rule()).await;
+        // Like a write that the copy has not seen, this has no event here.
+        there
+            .send(&format!("DELETE /bucket/key?versionId={id}"), "")
+            .await;
+        pass_seconds(90).await;
+        assert_eq!(there.read("key").await, "x");
+    });
+}
+
+#[test]
+fn delayed_labels_change_nothing() {
+    on_sites(false, async |here, there| {
+        here.send("PUT /bucket/key", "x").await;
+        here.send("PUT /bucket/key?legal-hold", HOLD).await;
+        here.replicate(rule()).await;
+        here.wire.once("=ReplicateLabels", Fate::Held);
+        for hold in [NO_HOLD, HOLD] {
+            here.send("PUT /bucket/key?legal-hold", hold).await;
+            here.catch_up().await;
+            assert_eq!(there.history().await, here.history().await);
+        }
+        assert_eq!(here.wire.release().await, [200]);
+        assert_eq!(there.history().await, here.history().await);
+    });
+}
+
+#[test]
+fn lifecycle_rules_wait_until_a_version_has_arrived() {
+    on_sites(false, async |here, there| {
+        for gateway in &here.cluster.gateways.0 {
+            gateway.lock().config.lifecycle_day = Duration::from_secs(5);
+        }
+        here.restart_gateways().await;
+        here.replicate(rule()).await;
+        let expiry = "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><NoncurrentVersionExpiration>\
+            <NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>";
+        here.send("PUT /bucket?lifecycle", expiry).await;
+        here.wire.cut();
+        here.send("PUT /bucket/key", "old").await;
+        here.send("PUT /bucket/key", "new").await;
+        pass_seconds(30).await;
+        here.wire.mend();
+        here.catch_up().await;
+        pass_seconds(30).await;
+        assert_eq!(there.history().await.len(), 2);
+        assert_eq!(here.history().await.len(), 1);
+    });
+}

@@ -1,0 +1,73 @@
+//! To a store that speaks only S3.
+
+use super::*;
+
+#[test]
+fn the_copy_has_the_same_versions_in_the_same_order() {
+    on_sites(true, async |here, there| {
+        here.fill("existing/").await;
+        here.replicate(rule()).await;
+        here.fill("").await;
+        here.upload("large", &[&"x".repeat(5 << 20), "last"]).await;
+        here.catch_up().await;
+        here.relabel().await;
+        here.catch_up().await;
+        assert_eq!(there.contents(&[]).await, here.contents(&[]).await);
+        let etag = here.header("large", "etag").await;
+        assert_eq!(there.header("large", "etag").await, etag);
+        assert_eq!(here.header("versions", STATUS).await, "COMPLETED");
+
+        here.act(LinkAction::Resync).await;
+        here.catch_up().await;
+        assert_eq!(there.contents(&[]).await, here.contents(&[]).await);
+        assert_eq!(here.differences().await, []);
+    });
+}
+
+#[test]
+fn a_lost_answer_does_not_double_a_version() {
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        for line in ["PUT /bucket/key", "DELETE /bucket/key"] {
+            here.wire.once(line, Fate::Unanswered);
+            here.send(line, "").await;
+            here.catch_up().await;
+            assert_eq!(there.contents(&[]).await, here.contents(&[]).await);
+        }
+    });
+}
+
+#[test]
+fn a_write_that_lands_late_is_put_right() {
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        // The comparison that follows the copy would find it too.
+        pass_seconds(90).await;
+        here.wire.once("PUT /bucket/key", Fate::Held);
+        here.send("PUT /bucket/key", "old").await;
+        here.send("PUT /bucket/key", "new").await;
+        here.catch_up().await;
+        assert_eq!(here.wire.release().await, [200]);
+        let stale = [("key".to_owned(), DifferenceKind::Current)];
+        assert_eq!(here.differences().await, stale);
+        pass_seconds(320).await;
+        assert_eq!(there.read("key").await, "new");
+    });
+}
+
+#[test]
+fn an_object_with_a_customer_key_is_reported() {
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        let put = here.send_with("PUT /bucket/sealed", &SSE_C, "x").await;
+        here.until(|it| it.parked_keys == 1).await;
+        assert!(here.parked().await[0].1.contains("SSE-C"));
+        assert_eq!(here.header("sealed", STATUS).await, "FAILED");
+        assert_eq!(there.read("sealed").await, "NoSuchKey");
+
+        let id = put.header("x-amz-version-id").unwrap();
+        here.send(&format!("DELETE /bucket/sealed?versionId={id}"), "")
+            .await;
+        here.catch_up().await;
+    });
+}

@@ -1,0 +1,124 @@
+//! Rules through S3's API.
+
+use super::*;
+
+const PUT: &str = "PUT /bucket?replication";
+const VERSIONING: &str =
+    "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+
+fn document(filter: &str, arn: &str) -> String {
+    format!(
+        "<ReplicationConfiguration><Role>arn:aws:iam::1:role/other</Role><Rule><Priority>1</Priority><Status>Enabled</Status>\
+         <Filter>{filter}</Filter><DeleteMarkerReplication><Status>Disabled</Status></DeleteMarkerReplication>\
+         <Destination><Bucket>{arn}</Bucket></Destination></Rule></ReplicationConfiguration>"
+    )
+}
+
+#[test]
+fn a_rule_needs_a_target_that_can_take_everything() {
+    on_sites(false, async |here, there| {
+        there.send("PUT /unversioned", "").await;
+        there.send("PUT /unlocked", "").await;
+        there.send("PUT /unlocked?versioning", VERSIONING).await;
+        for (arn, why) in [
+            ("arn:ringfort:s3:unknown::bucket", "no remote named"),
+            ("arn:aws:s3:::absent", "must exist"),
+            ("arn:aws:s3:::unversioned", "versioning enabled"),
+            ("arn:aws:s3:::unlocked", "Object Lock"),
+        ] {
+            let answer = here.ask(PUT, &[], &document("", arn)).await;
+            assert_eq!(answer.code(), "InvalidRequest");
+            assert!(String::from_utf8_lossy(&answer.body).contains(why), "{arn}");
+        }
+        let answer = here.ask("GET /bucket?replication", &[], "").await;
+        assert_eq!(answer.code(), "ReplicationConfigurationNotFoundError");
+    });
+}
+
+#[test]
+fn a_remote_serves_only_the_accounts_that_it_is_offered_to() {
+    on_sites(false, async |here, _| {
+        let key = ringfort_catalog::NewKey {
+            id: None,
+            secret: None,
+            name: String::new(),
+            role: ringfort_catalog::Role::Admin,
+            buckets: None,
+            owner: Some("tenant".to_owned()),
+        };
+        here.gateway().catalog().create_key(key).await.unwrap();
+        here.define_remote("tenant", false).await;
+        let refused = here.replicator().add_rule("bucket", &rule()).await;
+        assert!(refused.unwrap_err().to_string().contains("is offered"));
+    });
+}
+
+#[test]
+fn only_what_a_rule_selects_is_sent() {
+    on_sites(false, async |here, there| {
+        let lock = [("x-amz-bucket-object-lock-enabled", "true")];
+        there.send_with("PUT /bucket", &lock, "").await;
+        let tagged = [("x-amz-tagging", "a=b")];
+        here.send_with("PUT /bucket/in/old", &tagged, "").await;
+        pass_seconds(1).await;
+        let filter = "<And><Prefix>in/</Prefix><Tag><Key>a</Key><Value>b</Value></Tag></And>";
+        here.send(PUT, &document(filter, "arn:aws:s3:::bucket"))
+            .await;
+        here.send_with("PUT /bucket/in/new", &tagged, "x").await;
+        here.send("DELETE /bucket/in/new", "").await;
+        here.send_with("PUT /bucket/out", &tagged, "").await;
+        here.send("PUT /bucket/in/untagged", "").await;
+        here.catch_up().await;
+        assert_eq!(here.header("out", STATUS).await, "");
+        assert_eq!(here.differences().await, []);
+        assert!(here.replicator().remove_remote("other").await.is_err());
+
+        here.send("DELETE /bucket?replication", "").await;
+        here.send_with("PUT /bucket/in/late", &tagged, "").await;
+        pass_seconds(10).await;
+        assert_eq!(there.history().await.len(), 1);
+        assert_eq!(there.read("in/new").await, "x");
+        here.replicator().remove_remote("other").await.unwrap();
+    });
+}
+
+#[test]
+fn a_legal_hold_of_the_target_stays() {
+    for is_plain in [false, true] {
+        on_sites(is_plain, async |here, there| {
+            here.send("PUT /bucket/key", "x").await;
+            here.send("PUT /bucket/key?legal-hold", NO_HOLD).await;
+            here.replicate(rule()).await;
+            there.send("PUT /bucket/key?legal-hold", HOLD).await;
+            here.send("PUT /bucket/key?tagging", TAGS).await;
+            here.catch_up().await;
+            assert_eq!(there.header("key", "x-amz-tagging-count").await, "1");
+            let hold = there.header("key", "x-amz-object-lock-legal-hold").await;
+            assert_eq!(hold, "ON");
+        });
+    }
+}
+
+#[test]
+fn a_version_that_is_selected_late_does_not_become_current() {
+    for is_plain in [false, true] {
+        on_sites(is_plain, async |here, there| {
+            let old = here.send("PUT /bucket/key", "old").await;
+            pass_seconds(1).await;
+            let new_only = AddReplication {
+                skip_existing: true,
+                ..rule()
+            };
+            here.replicate(new_only).await;
+            here.send("PUT /bucket/key", "new").await;
+            here.catch_up().await;
+            here.replicate(rule()).await;
+            assert_eq!(there.read("key").await, "new");
+            assert_eq!(
+                here.header(&format!("key?versionId={old}"), STATUS).await,
+                ""
+            );
+            assert_eq!(here.differences().await, []);
+        });
+    }
+}
