@@ -1,0 +1,80 @@
+//! One connection to a broker, shared by all senders and replaced after any failure.
+
+use crate::{Message, Publisher, SendError, Undelivered};
+use futures_util::future::BoxFuture;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use tokio::sync::Mutex;
+
+/// A broker's protocol, implemented by its configuration.
+pub(crate) trait Broker: Send + Sync {
+    type Connection: Send + Sync;
+
+    fn connect(&self) -> impl Future<Output = Result<Self::Connection, SendError>> + Send;
+
+    fn publish(
+        &self,
+        connection: &Self::Connection,
+        messages: &[Message],
+        now_ms: u64,
+    ) -> impl Future<Output = Result<(), Undelivered>> + Send;
+}
+
+pub(crate) struct Reconnecting<B: Broker> {
+    broker: B,
+    current: Mutex<Option<Arc<Shared<B::Connection>>>>,
+}
+
+struct Shared<C> {
+    connection: C,
+    has_failed: AtomicBool,
+}
+
+impl<B: Broker> Reconnecting<B> {
+    pub(crate) fn new(broker: B) -> Self {
+        Self {
+            broker,
+            current: Mutex::default(),
+        }
+    }
+
+    async fn connection(&self) -> Result<Arc<Shared<B::Connection>>, SendError> {
+        let mut current = self.current.lock().await;
+        current.take_if(|it| it.has_failed.load(Ordering::Relaxed));
+        if let Some(shared) = &*current {
+            return Ok(Arc::clone(shared));
+        }
+        let shared = Arc::new(Shared {
+            connection: Box::pin(self.broker.connect()).await?,
+            has_failed: AtomicBool::new(false),
+        });
+        Ok(Arc::clone(current.insert(shared)))
+    }
+}
+
+impl<B: Broker> Publisher for Reconnecting<B> {
+    fn publish<'a>(
+        &'a self,
+        messages: &'a [Message],
+        now_ms: u64,
+    ) -> BoxFuture<'a, Result<(), Undelivered>> {
+        Box::pin(async move {
+            let shared = self.connection().await?;
+            let mut guard = FailureGuard(Some(&shared.has_failed));
+            Box::pin(self.broker.publish(&shared.connection, messages, now_ms)).await?;
+            guard.0.take();
+            Ok(())
+        })
+    }
+}
+
+/// Marks a connection as failed when it is dropped. That covers timeouts, which cancel the sender.
+struct FailureGuard<'a>(Option<&'a AtomicBool>);
+
+impl Drop for FailureGuard<'_> {
+    fn drop(&mut self) {
+        if let Some(has_failed) = self.0 {
+            has_failed.store(true, Ordering::Relaxed);
+        }
+    }
+}

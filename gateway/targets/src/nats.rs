@@ -1,0 +1,86 @@
+//! NATS JetStream: the stream that holds the subject acknowledges each message, and drops duplicates by their id.
+
+use crate::connection::Broker;
+use crate::{CLIENT_NAME, Login, Message, SendError, Server, Undelivered, first_failure};
+use async_nats::header::NATS_MESSAGE_ID;
+use async_nats::jetstream::context::{PublishError, PublishErrorKind};
+use async_nats::jetstream::{self, Context};
+use async_nats::{ConnectOptions, HeaderMap};
+use futures_util::future::join_all;
+use ringfort_tls::Trust;
+
+/// A subject of a JetStream stream.
+pub struct NatsConfig {
+    /// The servers of one cluster.
+    pub servers: Vec<Server>,
+    /// The subject, which a stream must hold.
+    pub subject: String,
+    /// Whom to trust; `None`: TLS is not required.
+    pub trust: Option<Trust>,
+    /// How to log in.
+    pub login: Option<NatsLogin>,
+}
+
+/// What a NATS server accepts as proof.
+pub enum NatsLogin {
+    /// A user's password.
+    Password(Login),
+    /// The server's token.
+    Token(String),
+}
+
+impl Broker for NatsConfig {
+    type Connection = Context;
+
+    async fn connect(&self) -> Result<Context, SendError> {
+        // The caller reconnects, so that it learns why a server refuses.
+        let mut options = ConnectOptions::new().name(CLIENT_NAME).max_reconnects(1);
+        if let Some(trust) = &self.trust {
+            let config = trust.client_config();
+            options = options.require_tls(true).tls_client_config(config);
+        }
+        options = match &self.login {
+            None => options,
+            Some(NatsLogin::Token(token)) => options.token(token.clone()),
+            Some(NatsLogin::Password(login)) => {
+                options.user_and_password(login.user.clone(), login.password.clone())
+            }
+        };
+        let urls: Vec<_> = self
+            .servers
+            .iter()
+            .map(|it| format!("nats://{it}"))
+            .collect();
+        let client = options.connect(urls).await.map_err(SendError::new)?;
+        Ok(jetstream::new(client))
+    }
+
+    async fn publish(
+        &self,
+        context: &Context,
+        messages: &[Message],
+        _now_ms: u64,
+    ) -> Result<(), Undelivered> {
+        let sent = messages.iter().map(|message| self.send(context, message));
+        first_failure(join_all(sent).await)
+    }
+}
+
+impl NatsConfig {
+    async fn send(&self, context: &Context, message: &Message) -> Result<(), SendError> {
+        let explain = |error: PublishError| match error.kind() {
+            PublishErrorKind::StreamNotFound => SendError::new(format!(
+                "no JetStream stream holds the subject {:?}: create one",
+                self.subject
+            )),
+            _ => SendError::new(error),
+        };
+        let mut headers = HeaderMap::new();
+        headers.insert(NATS_MESSAGE_ID, message.id.as_str());
+        let acknowledgement = context
+            .publish_with_headers(self.subject.clone(), headers, message.body.clone())
+            .await
+            .map_err(explain)?;
+        acknowledgement.await.map(drop).map_err(explain)
+    }
+}
