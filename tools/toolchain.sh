@@ -42,6 +42,25 @@ need_peers() {
   fi
 }
 
+# need_brokers FOLDER: NATS and RabbitMQ from Debian, and Kafka from Maven Central. They are unpacked, so no service starts.
+# Without them, their tests are skipped.
+need_brokers() {
+  local package
+  if command -v apt-get >/dev/null; then
+    for package in nats-server rabbitmq-server erlang-{asn1,base,crypto,eldap,inets,mnesia,os-mon,public-key} \
+      erlang-{runtime-tools,ssl,syntax-tools,tools,xmerl}; do
+      unpack_package "$1" "$package" || return 1
+    done
+  fi
+  [ -d "$1/kafka" ] && return 0
+  if command -v mvn >/dev/null; then
+    mvn -q -B -f compat-tests/harness/kafka-pom.xml dependency:copy-dependencies "-DoutputDirectory=$1/kafka.part" &&
+      mv "$1/kafka.part" "$1/kafka"
+  else
+    echo "Install Maven and Java 17 to run the tests with Kafka."
+  fi
+}
+
 need_rust() {
   export PATH="$PATH:${CARGO_HOME:-$HOME/.cargo}/bin"
   command -v cc >/dev/null || need_packages gcc libc6-dev || return 1

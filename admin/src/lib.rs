@@ -29,4 +29,5 @@ pub mod replication;
 pub mod rewrite;
 pub mod rights;
 pub mod role;
+pub mod target;
 pub mod verify;

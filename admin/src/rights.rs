@@ -51,6 +51,8 @@ rights! {
     ManageJoinTokens,
     /// Manage encryption keys, and rewrite stored objects.
     ManageKms,
+    /// Define, test and remove the targets of event notifications.
+    ManageTargets,
     /// Export metadata, secrets included.
     Backup,
     /// Import metadata.

@@ -35,6 +35,7 @@ mod rewrite;
 mod role;
 mod scrub;
 mod status;
+mod target;
 mod verify;
 
 use crate::failure::Failure;
@@ -116,6 +117,9 @@ pub(crate) enum Command {
     /// Show buckets, their usage and lifecycle rules; set quotas and rate limits
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
+    /// Add, list, test and remove the webhooks and brokers that buckets may send events to
+    #[command(subcommand)]
+    Target(target::TargetCommand),
     /// Show accounts and their quotas, and set quotas
     #[command(subcommand)]
     Account(quota::AccountCommand),
@@ -173,6 +177,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Kms(command) => kms::run(command).await,
         Command::Role(command) => role::run(command).await,
         Command::Bucket(command) => bucket::run(command).await,
+        Command::Target(command) => target::run(command).await,
         Command::Account(command) => quota::run(command).await,
         Command::Operator(command) => operator::run(command).await,
         Command::User(command) => identity::run_user(command).await,

@@ -33,10 +33,14 @@ pub(crate) enum LogFormat {
     Json,
 }
 
+/// The clients of brokers log each retry, and at `trace` their credentials. Their errors reach the target's status anyway.
+const QUIET_LIBRARIES: &str = "async_nats=off,rskafka=off";
+
 /// Starts logging; once a process.
 pub(crate) fn start(args: &LogArgs) -> Result<(), Failure> {
-    let filter = EnvFilter::try_new(directives(&args.log_level))
-        .map_err(|error| Failure::usage(format!("--log-level {}: {error}", args.log_level)))?;
+    let filter =
+        EnvFilter::try_new(format!("{QUIET_LIBRARIES},{}", directives(&args.log_level)))
+            .map_err(|error| Failure::usage(format!("--log-level {}: {error}", args.log_level)))?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
         .with_writer(std::io::stderr)

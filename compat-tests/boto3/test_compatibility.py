@@ -36,11 +36,7 @@ SETTINGS = [
     ("BucketCors", {"CORSConfiguration": {"CORSRules": [{"AllowedMethods": ["GET"], "AllowedOrigins": ["*"]}]}}, None),
     (
         "BucketEncryption",
-        {
-            "ServerSideEncryptionConfiguration": {
-                "Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]
-            }
-        },
+        {"ServerSideEncryptionConfiguration": {"Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}}]}},
         None,
     ),
     (
@@ -48,11 +44,7 @@ SETTINGS = [
         {"BucketLoggingStatus": {"LoggingEnabled": {"TargetBucket": "other", "TargetPrefix": "x"}}},
         {"BucketLoggingStatus": {}},
     ),
-    (
-        "BucketNotificationConfiguration",
-        {"NotificationConfiguration": {"EventBridgeConfiguration": {}}},
-        {"NotificationConfiguration": {}},
-    ),
+    ("BucketNotificationConfiguration", {"NotificationConfiguration": {}}, None),
     (
         "BucketOwnershipControls",
         {"OwnershipControls": {"Rules": [{"ObjectOwnership": "ObjectWriter"}]}},
@@ -269,6 +261,8 @@ def test_the_page_says_what_becomes_of_every_operation(s3, make_bucket, is_exter
     # Of settings that stand in each other's way, each has its own bucket.
     for name, value, same in SETTINGS:
         it.setting(name, make_bucket(), value, same)
+    bridge = {"EventBridgeConfiguration": {}}
+    it.without("PutBucketNotificationConfiguration", "EventBridge", Bucket=bucket, NotificationConfiguration=bridge)
     use_lists(it, bucket)
     delete_all(it, bucket, another)
     it.rest(bucket)

@@ -128,6 +128,17 @@ def test_replication_alerts(tmp_path):
     assert not fires_by_rates("RingfortReplicationFails", {stalled: 0, parked: 0}, tmp_path)
 
 
+def test_alerts_of_event_targets(tmp_path):
+    for alert, metric in [
+        ("RingfortEventsBehind", "lag_seconds"),
+        ("RingfortEventsFail", "failed_deliveries_total"),
+        ("RingfortEventsMissed", "gaps_total"),
+    ]:
+        series = f'ringfort_feed_{metric}{{job="ringfort", subscription="notify/hook"}}'
+        assert fires_by_rates(alert, {series: 60}, tmp_path)
+        assert not fires_by_rates(alert, {series: 0}, tmp_path)
+
+
 def test_every_alert_has_a_cause_here():
     source = Path(__file__).read_text()
     assert not [name for name in alerts() if f'"{name}"' not in source]

@@ -229,7 +229,7 @@ def test_row_177_values_built_to_blow_up(h, is_external, name):
 
 
 SUBRESOURCES = ["website", "torrent", "accelerate", "analytics", "intelligent-tiering", "inventory", "logging", "metrics",
-                "notification", "replication", "requestPayment", "restore", "select", "metadataTable",
+                "replication", "requestPayment", "restore", "select", "metadataTable",
                 "encryption", "object-lock", "attributes-not"]  # fmt: skip
 
 
@@ -237,7 +237,7 @@ SUBRESOURCES = ["website", "torrent", "accelerate", "analytics", "intelligent-ti
 READ_AS_ABSENT = {
     "analytics": "ListBucketAnalyticsConfigurationResult", "inventory": "ListInventoryConfigurationsResult",
     "intelligent-tiering": "ListBucketIntelligentTieringConfigurationsOutput", "metrics": "ListMetricsConfigurationsResult",
-    "accelerate": "AccelerateConfiguration", "logging": "BucketLoggingStatus", "notification": "NotificationConfiguration",
+    "accelerate": "AccelerateConfiguration", "logging": "BucketLoggingStatus",
     "requestPayment": "RequestPaymentConfiguration",
 }  # fmt: skip
 

@@ -121,6 +121,29 @@ groups:
           summary: "Garbage collection is blocked in {{ $value }} partitions"
           description: A disk is unavailable or behind, and deleted rows pile up.
 
+      - alert: RingfortEventsBehind
+        expr: max by (subscription) (ringfort_feed_lag_seconds{job="ringfort", subscription=~"notify/.*"}) > 300
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Events for {{ $labels.subscription }} are {{ $value | humanizeDuration }} behind"
+          description: The target is down or too slow. `ringfort target list` says why.
+
+      - alert: RingfortEventsFail
+        expr: sum by (subscription) (rate(ringfort_feed_failed_deliveries_total{job="ringfort", subscription=~"notify/.*"}[5m])) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Deliveries for {{ $labels.subscription }} keep failing"
+          description: They are repeated. `ringfort target test` says why they fail.
+
+      - alert: RingfortEventsMissed
+        expr: sum by (subscription) (increase(ringfort_feed_gaps_total{job="ringfort", subscription=~"notify/.*"}[1h])) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.subscription }} may have missed events"
+          description: They expired before they were delivered, or the cluster was recovered. `ringfort target list --json` names the buckets.
+
       - alert: RingfortCertificateExpires
         expr: ringfort_tls_certificate_ends_seconds{job="ringfort"} - time() < 7 * 86400
         labels: {severity: warning}

@@ -4,6 +4,7 @@ use ringfort_access::oidc::Issuer;
 
 use ringfort_import::SourceClient;
 use ringfort_kms::KmsConfig;
+use ringfort_notify::WebhookClient;
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
@@ -38,6 +39,8 @@ pub struct GatewayConfig {
     pub kms: KmsConfig,
     /// How imports reach their sources, and replication its remotes.
     pub source_client: SourceClient,
+    /// How events reach webhooks.
+    pub webhook_client: WebhookClient,
     /// Connections served at once. One more evicts an unauthenticated or idle one.
     pub connections_max: usize,
     /// Requests handled at once; further ones get 503 SlowDown.
@@ -82,6 +85,7 @@ impl Default for GatewayConfig {
             oidc_audiences: Vec::new(),
             kms: KmsConfig::default(),
             source_client: SourceClient::default(),
+            webhook_client: WebhookClient::default(),
             connections_max: 4096,
             requests_max: 1024,
             head_timeout: Duration::from_secs(10),

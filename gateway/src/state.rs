@@ -6,6 +6,7 @@ use crate::rate_limits::RateLimits;
 use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
+use ringfort_notify::Notifier;
 use ringfort_objects::Objects;
 use ringfort_replication::Replicator;
 use ringfort_s3::sigv4::Verifier;
@@ -18,6 +19,7 @@ pub struct Gateway {
     catalog: Catalog,
     objects: Objects,
     replicator: Replicator,
+    notifier: Notifier,
     rate_limits: Arc<RateLimits>,
     identities: Arc<IdentityService>,
     config: GatewayConfig,
@@ -48,10 +50,14 @@ impl Gateway {
         }
         let catalog =
             Catalog::with_kms(Arc::clone(&coordinator), &config.region, config.kms.clone());
+        let objects = Objects::new(catalog.clone())
+            .with_lifecycle_day(config.lifecycle_day)
+            .with_default_encryption(config.default_encryption.clone());
+        let notifier = Notifier::new(catalog.clone(), config.webhook_client.clone());
+        objects.feeds().register(Arc::new(notifier.clone()));
         Arc::new(Self {
-            objects: Objects::new(catalog.clone())
-                .with_lifecycle_day(config.lifecycle_day)
-                .with_default_encryption(config.default_encryption.clone()),
+            objects,
+            notifier,
             replicator: Replicator::new(catalog.clone(), config.source_client.clone()),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
             identities: IdentityService::new(
@@ -80,6 +86,7 @@ impl Gateway {
             catalog: self.catalog.clone(),
             objects: self.objects.clone(),
             replicator: self.replicator.clone(),
+            notifier: self.notifier.clone(),
             rate_limits: Arc::clone(&self.rate_limits),
             identities: Arc::clone(&self.identities),
             config: GatewayConfig {
@@ -133,6 +140,12 @@ impl Gateway {
     #[must_use]
     pub fn replicator(&self) -> &Replicator {
         &self.replicator
+    }
+
+    /// The targets of event notifications.
+    #[must_use]
+    pub fn notifier(&self) -> &Notifier {
+        &self.notifier
     }
 
     /// The limits on requests and bytes per second.

@@ -11,6 +11,7 @@ use futures_util::FutureExt as _;
 use ringfort_admin::feed::{
     ChangeFeed, EventInfo, EventPage, FeedInfo, LAG_SHOWN_MS, SubscriptionInfo,
 };
+use ringfort_admin::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError, FeedState};
 use ringfort_feed::{Cursor, Start, SubscriptionStatus, WatchError};
 use ringfort_s3::event::event_name;
@@ -33,9 +34,21 @@ const BEHIND_SHOWN_MAX: usize = 20;
 #[utoipa::path(get, path = "/admin/v1/buckets/{name}/feed", operation_id = "show_feed", responses((status = 200, body = FeedInfo)))]
 pub(crate) async fn show(
     State(state): State<AdminState>,
+    caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<FeedInfo>, ApiError> {
-    info(&state, &name).boxed().await.map(Json)
+    let mut info = info(&state, &name).boxed().await?;
+    if !caller.has(Right::ReadCluster) {
+        // Errors name the operator's servers, topics and exchanges.
+        for error in info
+            .subscriptions
+            .iter_mut()
+            .flat_map(|it| &mut it.last_error)
+        {
+            "delivery is failing; an operator can see why".clone_into(error);
+        }
+    }
+    Ok(Json(info))
 }
 
 /// Turns a bucket's feed on or off, or sets its retention.

@@ -37,6 +37,7 @@ mod routes;
 mod s3;
 mod scrub;
 mod status;
+mod targets;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;
@@ -57,6 +58,7 @@ use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
 use ringfort_feed::Feeds;
+use ringfort_notify::Notifier;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use std::sync::Arc;
@@ -73,6 +75,8 @@ pub struct AdminState {
     pub feeds: Feeds,
     /// Resolves credentials.
     pub identities: Arc<IdentityService>,
+    /// The targets of event notifications.
+    pub notifier: Notifier,
     /// Verifies the admin token.
     pub access: AdminAccess,
     /// The process's gateway.

@@ -12,7 +12,8 @@ use crate::{
     lifecycle, openapi, policy, policy_validation,
 };
 use crate::{
-    quotas, rate_limits, recovery, repair, rewrite, roles, scrub, status, tokens, traffic, verify,
+    quotas, rate_limits, recovery, repair, rewrite, roles, scrub, status, targets, tokens, traffic,
+    verify,
 };
 use ringfort_admin::rights::Right;
 use utoipa_axum::routes;
@@ -101,6 +102,11 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ManageReplication), routes!(replication::change))
         .add(Operator(Right::InspectObjects), routes!(replication::parked))
         .add(Operator(Right::InspectObjects), routes!(replication::compare))
+
+        .add(Operator(Right::ReadCluster), routes!(targets::list))
+        .add(Operator(Right::ManageTargets), routes!(targets::add))
+        .add(Operator(Right::ManageTargets), routes!(targets::test))
+        .add(Operator(Right::ManageTargets), routes!(targets::remove))
 
         .add(Operator(Right::SetLimits), routes!(quotas::set_of_account))
         .add(Operator(Right::SetLimits), routes!(quotas::set_of_bucket))

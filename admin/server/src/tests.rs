@@ -40,6 +40,7 @@ impl Process {
             coordinator: Arc::clone(catalog.coordinator()),
             feeds: ringfort_feed::Feeds::new(catalog.clone()),
             identities: IdentityService::new(catalog.clone(), &[], &[]),
+            notifier: ringfort_notify::Notifier::new(catalog.clone(), Default::default()),
             access: AdminAccess {
                 token_hash: hash_token(token),
                 authority: None,

@@ -28,7 +28,7 @@ use std::process::ExitCode;
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
     /// Write the layout, buckets, access keys and the index of all objects to a file, without the objects' data. The file
-    /// contains the SECRETS of all access keys: protect it, or seal it with --key-file
+    /// contains the SECRETS of all access keys and targets: protect it, or seal it with --key-file
     Metadata(MetadataArgs),
     /// Verify a backup and show its contents
     Show(ShowArgs),

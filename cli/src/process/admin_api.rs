@@ -66,6 +66,7 @@ impl AdminApi {
             coordinator: Arc::clone(coordinator),
             feeds: gateway.objects().feeds().clone(),
             identities: Arc::clone(gateway.identities()),
+            notifier: gateway.notifier().clone(),
             access,
             s3: S3Backend {
                 connect: Arc::new(move |peer, key| Arc::clone(&backend).connect_as(peer, key)),

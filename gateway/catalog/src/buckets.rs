@@ -16,6 +16,7 @@ use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
 use ringfort_s3::lifecycle::Lifecycle;
 use ringfort_s3::names::BucketName;
+use ringfort_s3::notification::Notifications;
 use ringfort_s3::public_access_block::PublicAccessBlock;
 use ringfort_s3::settings::BucketSettings;
 use ringfort_s3::versioning::Versioning;
@@ -61,6 +62,8 @@ pub struct Bucket {
     pub versioning: Versioning,
     /// Its lifecycle rules, if any.
     pub lifecycle: Option<Arc<Lifecycle>>,
+    /// Which of its events go to which target.
+    pub notifications: Notifications,
     /// Its CORS rules, its website, and the other settings of that table.
     pub settings: BucketSettings,
     /// Its object lock, if it has one.
@@ -331,6 +334,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         created_ms: record.created_ms,
         versioning: record.versioning().map_err(corrupt)?,
         lifecycle: record.lifecycle().map_err(corrupt)?.map(Arc::new),
+        notifications: record.notifications().map_err(corrupt)?,
         settings: BucketSettings::decode(&record.extensions).map_err(|(setting, error)| {
             corrupt(RecordError::Malformed(format!(
                 "its setting {setting:?}: {error}"

@@ -6,14 +6,21 @@ use super::record::{BucketRecord, RecordError, read_extension};
 use super::registers::CasOutcome;
 use super::{Catalog, CatalogError};
 use ringfort_s3::lifecycle::{Lifecycle, Transition};
+use ringfort_s3::notification::Notifications;
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 
 const LIFECYCLE: Extension<Lifecycle> = Extension::new(ExtensionTag::LIFECYCLE);
 const TRANSITIONS: Extension<Vec<Vec<Transition>>> =
     Extension::new(ExtensionTag::LIFECYCLE_TRANSITIONS);
+const NOTIFICATIONS: Extension<Notifications> = Extension::new(ExtensionTag::NOTIFICATIONS);
 
 impl BucketRecord {
+    pub(crate) fn notifications(&self) -> Result<Notifications, RecordError> {
+        read_extension(&self.extensions, NOTIFICATIONS, "its notifications")
+            .map(Option::unwrap_or_default)
+    }
+
     pub(crate) fn lifecycle(&self) -> Result<Option<Lifecycle>, RecordError> {
         let mut lifecycle = read_extension(&self.extensions, LIFECYCLE, "its lifecycle rules")?;
         let transitions = read_extension(&self.extensions, TRANSITIONS, "its transitions")?;

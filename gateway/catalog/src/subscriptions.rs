@@ -8,6 +8,7 @@ pub(crate) fn subscriptions(bucket: &Bucket) -> Vec<String> {
         // One line for each setting.
         crate::replication::subscriptions,
         |bucket| bucket.feed.requested.clone(),
+        |bucket| bucket.notifications.subscriptions().collect(),
     ];
     by_setting.iter().flat_map(|names| names(bucket)).collect()
 }

@@ -31,6 +31,10 @@ pub fn describe() {
         "The lag of the bucket that is furthest behind. Every gateway reports it. Labels: `subscription`."
     );
     counter!(PUBLISHED).increment(0);
+    // What alerts name is there from the start.
+    counter!(FAILED).increment(0);
+    counter!(GAPS).increment(0);
+    gauge!(LAG).set(0);
 }
 
 pub(crate) fn published(events: usize) {

@@ -35,13 +35,12 @@ pub const SUBRESOURCES: &[&str] = &[
 pub(crate) const QUOTA: &str = "quota";
 
 /// Settings that are not imported, and what their documents contain if they are in use.
-const UNSUPPORTED: [(&str, &[&str]); 8] = [
+const UNSUPPORTED: [(&str, &[&str]); 7] = [
     ("accelerate", &[">Enabled<"]),
     ("analytics", &["<Id>"]),
     ("intelligent-tiering", &["<Id>"]),
     ("inventory", &["<Id>"]),
     ("metrics", &["<Id>"]),
-    ("notification", &["<Event>", "<EventBridgeConfiguration"]),
     ("replication", &["<Rule>"]),
     ("requestPayment", &[">Requester<"]),
 ];
@@ -256,6 +255,13 @@ impl<'a> Source<'a> {
             {
                 self.skip(name, REASON);
             }
+        }
+        let rules = self.document("notification").unwrap_or_default();
+        if contains(rules, "<Event>") || contains(rules, "<EventBridgeConfiguration") {
+            self.skip(
+                "notification",
+                "not imported: define the targets with `ringfort target add`, and set the rules again after the import",
+            );
         }
         // MinIO's answer has an example in a comment.
         if self

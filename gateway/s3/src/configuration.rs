@@ -182,8 +182,6 @@ static TABLE: &[Configuration] = &[
     document("logging", "GetBucketLogging", "BucketLoggingStatus", "").put_by("PutBucketLogging"),
     list("metrics", "ListBucketMetricsConfigurations", "ListMetricsConfigurationsResult")
         .deleted_by("DeleteBucketMetricsConfiguration"),
-    document("notification", "GetBucketNotificationConfiguration", "NotificationConfiguration", "")
-        .put_by("PutBucketNotificationConfiguration"),
     document("requestPayment", "GetBucketRequestPayment", "RequestPaymentConfiguration", "<Payer>BucketOwner</Payer>")
         .put_by("PutBucketRequestPayment"),
     row("annotation", "ListObjectAnnotations", SettingScope::Object, UnsetResponse::List {
@@ -216,7 +214,6 @@ mod tests {
         for (name, root) in [
             ("accelerate", "AccelerateConfiguration"),
             ("logging", "BucketLoggingStatus"),
-            ("notification", "NotificationConfiguration"),
         ] {
             let xml = bucket(name).unwrap();
             assert!(leaves(&xml).is_empty(), "{xml}");
@@ -258,9 +255,9 @@ mod tests {
         for (of, name, same, other) in [
             (
                 SettingScope::Bucket,
-                "notification",
-                "<NotificationConfiguration/>",
-                "<NotificationConfiguration><EventBridgeConfiguration/></NotificationConfiguration>",
+                "logging",
+                "<BucketLoggingStatus/>",
+                "<BucketLoggingStatus><LoggingEnabled/></BucketLoggingStatus>",
             ),
             (
                 SettingScope::Bucket,

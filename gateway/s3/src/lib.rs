@@ -25,6 +25,7 @@ pub mod listen;
 pub mod meaning;
 pub mod names;
 pub mod not_found;
+pub mod notification;
 pub mod object_lock;
 pub mod operation;
 pub mod origin;

@@ -77,6 +77,8 @@ operations! {
     GetBucketLifecycleConfiguration
     PutBucketLifecycleConfiguration
     DeleteBucketLifecycle
+    GetBucketNotificationConfiguration
+    PutBucketNotificationConfiguration
     GetObjectLockConfiguration
     PutObjectLockConfiguration
     GetBucketOwnershipControls
@@ -149,6 +151,7 @@ impl Operation {
                 | Self::UntagResource
                 | Self::PutBucketLifecycleConfiguration
                 | Self::DeleteBucketLifecycle
+                | Self::PutBucketNotificationConfiguration
                 | Self::PutObjectTagging
                 | Self::DeleteObjectTagging
                 | Self::DeleteObjects
@@ -264,6 +267,7 @@ impl Operation {
             | Self::PutBucketVersioning
             | Self::PutBucketPolicy
             | Self::PutObjectLockConfiguration
+            | Self::PutBucketNotificationConfiguration
             | Self::PutObjectRetention
             | Self::PutObjectLegalHold
             | Self::PutObjectAcl

@@ -217,7 +217,9 @@ fn allowed(resource: &str) -> &'static str {
     match resource {
         "SERVICE" | "LOCATION" | "VERSIONS" | "ATTRIBUTES" => "GET",
         "MULTI_OBJECT_DELETE" => "POST",
-        "ACL" | "LEGAL_HOLD" | "OBJECT_LOCK" | "RETENTION" | "VERSIONING" => "GET, PUT",
+        "ACL" | "LEGAL_HOLD" | "NOTIFICATION" | "OBJECT_LOCK" | "RETENTION" | "VERSIONING" => {
+            "GET, PUT"
+        }
         "POLICY_STATUS" => "GET",
         "TAGGING" | "LIFECYCLE" | "POLICY" | "OWNERSHIP_CONTROLS" => "GET, PUT, DELETE",
         _ if Setting::ALL
@@ -292,6 +294,8 @@ fn bucket_operation(method: &Method, query: &Query) -> Result<Operation, S3Error
         ("lifecycle", "GET") => Ok(Operation::GetBucketLifecycleConfiguration),
         ("lifecycle", "PUT") => Ok(Operation::PutBucketLifecycleConfiguration),
         ("lifecycle", "DELETE") => Ok(Operation::DeleteBucketLifecycle),
+        ("notification", "GET") => Ok(Operation::GetBucketNotificationConfiguration),
+        ("notification", "PUT") => Ok(Operation::PutBucketNotificationConfiguration),
         ("versioning", "GET") => Ok(Operation::GetBucketVersioning),
         ("versioning", "PUT") => Ok(Operation::PutBucketVersioning),
         ("object-lock", "GET") => Ok(Operation::GetObjectLockConfiguration),
@@ -404,6 +408,7 @@ fn name_upper(name: &str) -> &'static str {
         "attributes" => "ATTRIBUTES",
         "delete" => "MULTI_OBJECT_DELETE",
         "legal-hold" => "LEGAL_HOLD",
+        "notification" => "NOTIFICATION",
         "lifecycle" => "LIFECYCLE",
         "location" => "LOCATION",
         "object-lock" => "OBJECT_LOCK",

@@ -2,11 +2,12 @@
 
 use super::{
     RequestContext, abort_multipart_upload, access_control, bucket_configuration, bucket_lifecycle,
-    bucket_lock, bucket_ownership, bucket_policy, bucket_settings, bucket_tagging,
-    bucket_versioning, complete_multipart_upload, copy_object, create_multipart_upload,
-    delete_bucket, delete_object, delete_objects, get_object, get_object_attributes, get_part,
-    head_bucket, list_multipart_uploads, list_object_versions, list_objects, list_parts,
-    object_lock, object_tagging, replication, resource_tags, upload_part_copy,
+    bucket_lock, bucket_notification, bucket_ownership, bucket_policy, bucket_settings,
+    bucket_tagging, bucket_versioning, complete_multipart_upload, copy_object,
+    create_multipart_upload, delete_bucket, delete_object, delete_objects, get_object,
+    get_object_attributes, get_part, head_bucket, list_multipart_uploads, list_object_versions,
+    list_objects, list_parts, object_lock, object_tagging, replication, resource_tags,
+    upload_part_copy,
 };
 use crate::exchange::Response;
 use bytes::Bytes;
@@ -89,6 +90,12 @@ pub(super) fn dispatch<'a>(
         }
         Operation::DeleteBucketLifecycle => {
             bucket_lifecycle::delete_bucket_lifecycle(request, bucket).boxed()
+        }
+        Operation::GetBucketNotificationConfiguration => {
+            ready(Ok(bucket_notification::get_bucket_notification(bucket))).boxed()
+        }
+        Operation::PutBucketNotificationConfiguration => {
+            bucket_notification::put_bucket_notification(request, bucket, document).boxed()
         }
         Operation::GetSetting(setting) => {
             ready(bucket_settings::get(request, bucket, setting)).boxed()

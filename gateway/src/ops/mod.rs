@@ -12,6 +12,7 @@ mod authorize;
 mod bucket_configuration;
 mod bucket_lifecycle;
 mod bucket_lock;
+mod bucket_notification;
 mod bucket_ownership;
 mod bucket_policy;
 mod bucket_settings;
@@ -225,6 +226,8 @@ fn reads_bucket_itself(operation: Operation) -> bool {
             | Operation::GetBucketLifecycleConfiguration
             | Operation::PutBucketLifecycleConfiguration
             | Operation::DeleteBucketLifecycle
+            | Operation::GetBucketNotificationConfiguration
+            | Operation::PutBucketNotificationConfiguration
             | Operation::GetSetting(_)
             | Operation::PutSetting(_)
             | Operation::DeleteSetting(_)

@@ -2,7 +2,7 @@
 
 use crate::connection::Broker;
 use crate::{CLIENT_NAME, Login, Message, SendError, Server, Undelivered};
-use futures_util::future::try_join_all;
+use futures_util::future::{select_ok, try_join_all};
 use ringfort_tls::Trust;
 use rskafka::BackoffConfig;
 use rskafka::chrono::DateTime;
@@ -19,7 +19,7 @@ const RETRY_FOR: Duration = Duration::from_secs(1);
 
 /// A Kafka topic.
 pub struct KafkaConfig {
-    /// The brokers to ask for the others.
+    /// The brokers to ask for the others; at least one.
     pub servers: Vec<Server>,
     /// The topic, which must exist.
     pub topic: String,
@@ -50,7 +50,13 @@ impl Broker for KafkaConfig {
     type Connection = Producer;
 
     async fn connect(&self) -> Result<Producer, SendError> {
-        let client = self.builder().build().await.map_err(SendError::new)?;
+        // The library would ask one server after the other, and wait for a silent one without a limit.
+        let attempts: Vec<_> = self
+            .servers
+            .iter()
+            .map(|it| Box::pin(self.builder(it).build()))
+            .collect();
+        let (client, _) = select_ok(attempts).await.map_err(SendError::new)?;
         let topics = client.list_topics().await.map_err(SendError::new)?;
         let topic = topics
             .into_iter()
@@ -92,12 +98,12 @@ impl Broker for KafkaConfig {
 }
 
 impl KafkaConfig {
-    fn builder(&self) -> ClientBuilder {
+    fn builder(&self, server: &Server) -> ClientBuilder {
         let backoff = BackoffConfig {
             deadline: Some(RETRY_FOR),
             ..BackoffConfig::default()
         };
-        let mut builder = ClientBuilder::new(self.servers.iter().map(Server::to_string).collect())
+        let mut builder = ClientBuilder::new(vec![server.to_string()])
             .client_id(CLIENT_NAME)
             .backoff_config(backoff);
         if let Some(trust) = &self.trust {

@@ -1,6 +1,7 @@
 //! NATS JetStream: the stream that holds the subject acknowledges each message, and drops duplicates by their id.
 
 use crate::connection::Broker;
+use crate::target::ACKNOWLEDGE_TIMEOUT;
 use crate::{CLIENT_NAME, Login, Message, SendError, Server, Undelivered, first_failure};
 use async_nats::header::NATS_MESSAGE_ID;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
@@ -8,6 +9,10 @@ use async_nats::jetstream::{self, Context};
 use async_nats::{ConnectOptions, HeaderMap};
 use futures_util::future::join_all;
 use ringfort_tls::Trust;
+use std::time::Duration;
+
+/// Leaves time for a third server after two silent ones.
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(4);
 
 /// A subject of a JetStream stream.
 pub struct NatsConfig {
@@ -33,8 +38,11 @@ impl Broker for NatsConfig {
     type Connection = Context;
 
     async fn connect(&self) -> Result<Context, SendError> {
-        // The caller reconnects, so that it learns why a server refuses.
-        let mut options = ConnectOptions::new().name(CLIENT_NAME).max_reconnects(1);
+        // Each server gets one try. The caller reconnects, so that it learns why a server refuses.
+        let mut options = ConnectOptions::new()
+            .name(CLIENT_NAME)
+            .max_reconnects(self.servers.len())
+            .connection_timeout(CONNECT_TIMEOUT);
         if let Some(trust) = &self.trust {
             let config = trust.client_config();
             options = options.require_tls(true).tls_client_config(config);
@@ -52,7 +60,9 @@ impl Broker for NatsConfig {
             .map(|it| format!("nats://{it}"))
             .collect();
         let client = options.connect(urls).await.map_err(SendError::new)?;
-        Ok(jetstream::new(client))
+        let mut context = jetstream::new(client);
+        context.set_timeout(ACKNOWLEDGE_TIMEOUT);
+        Ok(context)
     }
 
     async fn publish(

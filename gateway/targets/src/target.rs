@@ -58,16 +58,28 @@ impl Target {
         let distinct = messages.iter().take_while(|it| keys.insert(&it.key));
         let count: u32 = distinct.take(self.round_max as usize).map(|_| 1).sum();
         let round = &messages[..count as usize];
-        let late = |what| {
-            let seconds = ACKNOWLEDGE_TIMEOUT.as_secs();
-            SendError::new(format!("the target {what} within {seconds} s"))
-        };
-        let _permits = timeout(ACKNOWLEDGE_TIMEOUT, self.window.acquire_many(count))
-            .await
-            .map_err(|_| late("did not acknowledge earlier messages"))?;
-        timeout(ACKNOWLEDGE_TIMEOUT, self.publisher.publish(round, now_ms))
-            .await
-            .map_err(|_| late("did not answer"))??;
+        // This wait is not the target's failure. It ends, because those who hold the permits have a time limit.
+        let _permits = self.window.acquire_many(count).await;
+        self.publish(round, now_ms).await?;
         Ok(round.len())
+    }
+
+    /// Sends one message without waiting for those in flight.
+    ///
+    /// # Errors
+    /// If it was not acknowledged in time.
+    pub async fn send_now(&self, message: Message, now_ms: u64) -> Result<(), Undelivered> {
+        self.publish(&[message], now_ms).await
+    }
+
+    async fn publish(&self, messages: &[Message], now_ms: u64) -> Result<(), Undelivered> {
+        let published = timeout(
+            ACKNOWLEDGE_TIMEOUT,
+            self.publisher.publish(messages, now_ms),
+        );
+        published.await.map_err(|_| {
+            let seconds = ACKNOWLEDGE_TIMEOUT.as_secs();
+            SendError::new(format!("the target did not answer within {seconds} s"))
+        })?
     }
 }

@@ -12,6 +12,7 @@ import { Imports } from "./Imports";
 import { useLive } from "./queries";
 import { Replication } from "./Replication";
 import { Rewrites } from "./Rewrites";
+import { Targets } from "./Targets";
 
 type Process = Received<"ProcessJobs">;
 type Job = Received<"JobInfo">;
@@ -66,6 +67,7 @@ export function JobsPage() {
       <Imports />
       <Replication />
       <Rewrites />
+      <Targets />
       <Loaded query={jobs}>
         {({ processes }) => (
           <>

@@ -91,6 +91,8 @@ const fn table(operation: Operation) -> OperationPermissions {
         Operation::GetBucketLifecycleConfiguration => row(Read, &["GetLifecycleConfiguration"]),
         Operation::PutBucketLifecycleConfiguration | Operation::DeleteBucketLifecycle =>
             row(ManageBucket, &["PutLifecycleConfiguration"]),
+        Operation::GetBucketNotificationConfiguration => row(Read, &["GetBucketNotification"]),
+        Operation::PutBucketNotificationConfiguration => row(ManageBucket, &["PutBucketNotification"]),
         Operation::GetSetting(setting) => row(Read, from_ref(&setting.spec().actions[0])),
         Operation::PutSetting(setting) => row(level_to_change(setting), from_ref(&setting.spec().actions[1])),
         Operation::DeleteSetting(setting) => row(level_to_change(setting), from_ref(&setting.spec().actions[2])),
@@ -208,7 +210,6 @@ fn of_setting(setting: &Configuration, level: AccessLevel) -> Permission {
         ),
         "inventory" => ("GetInventoryConfiguration", "PutInventoryConfiguration"),
         "metrics" => ("GetMetricsConfiguration", "PutMetricsConfiguration"),
-        "notification" => ("GetBucketNotification", "PutBucketNotification"),
         _ => {
             let write = setting.put.or(setting.delete);
             (setting.operation, write.unwrap_or(setting.operation))

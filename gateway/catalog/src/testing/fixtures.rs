@@ -60,6 +60,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         created_ms: 0,
         versioning: Versioning::Unversioned,
         lifecycle: None,
+        notifications: Default::default(),
         settings: Default::default(),
         lock: None,
         quota: Default::default(),

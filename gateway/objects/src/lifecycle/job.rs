@@ -368,6 +368,7 @@ mod tests {
                 created_ms: 0,
                 versioning: Versioning::Unversioned,
                 lifecycle: lifecycle.map(Arc::new),
+                notifications: Default::default(),
                 settings: Default::default(),
                 lock: None,
                 quota: Default::default(),

@@ -9,6 +9,7 @@ pub mod escape;
 pub mod lifecycle;
 mod lifecycle_rule;
 mod lifecycle_transition;
+pub mod notification;
 pub mod object_lock;
 pub mod ownership;
 pub mod public_access_block;

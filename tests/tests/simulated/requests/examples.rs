@@ -93,6 +93,8 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
             "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><Expiration><Days>9</Days></Expiration></Rule>\
              </LifecycleConfiguration>"),
         DeleteBucketLifecycle => bucket("DELETE", "lifecycle"),
+        GetBucketNotificationConfiguration => bucket("GET", "notification"),
+        PutBucketNotificationConfiguration => bucket("PUT", "notification").body("<NotificationConfiguration/>"),
         GetSetting(Setting::Cors) => bucket("GET", "cors"),
         PutSetting(Setting::Cors) => bucket("PUT", "cors").body(
             "<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule>\

@@ -1,0 +1,185 @@
+//! The targets of event notifications.
+
+use crate::client::{AdminClient, AdminError, segment};
+use http::Method;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+const TARGETS_PATH: &str = "/admin/v1/targets";
+
+/// Where a target is, and how to log in. The cluster stores it in this form. It holds secrets, so it has no `Debug`.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct TargetDefinition {
+    /// Its scheme is `http`, `https`, `kafka`, `kafka+tls`, `nats`, `nats+tls`, `amqp` or `amqps`.
+    pub url: String,
+    /// Kafka's topic.
+    pub topic: Option<String>,
+    /// The subject in NATS.
+    pub subject: Option<String>,
+    /// AMQP's exchange.
+    pub exchange: Option<String>,
+    /// AMQP's routing key.
+    pub routing_key: Option<String>,
+    /// The user to log in as.
+    pub user: Option<String>,
+    /// That user's password.
+    pub password: Option<String>,
+    /// How Kafka checks the password; `plain` by default.
+    pub sasl_mechanism: Option<SaslMechanism>,
+    /// A token for a webhook or for NATS.
+    pub token: Option<String>,
+    /// The key of a webhook's signatures. Without it, the webhook keeps its key or gets a new one.
+    pub signing_secret: Option<String>,
+    /// Further certificate authorities to trust, in PEM.
+    pub ca_pem: Option<String>,
+}
+
+/// How Kafka checks a password.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub enum SaslMechanism {
+    /// `PLAIN`.
+    #[serde(rename = "plain")]
+    Plain,
+    /// `SCRAM-SHA-256`.
+    #[serde(rename = "scram-sha-256")]
+    ScramSha256,
+    /// `SCRAM-SHA-512`.
+    #[serde(rename = "scram-sha-512")]
+    ScramSha512,
+}
+
+/// A target's protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TargetKind {
+    /// Signed HTTP requests.
+    Webhook,
+    /// Kafka.
+    Kafka,
+    /// NATS JetStream.
+    Nats,
+    /// AMQP 0-9-1.
+    Amqp,
+}
+
+/// Defines a target.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(default, deny_unknown_fields)]
+pub struct AddTarget {
+    /// Where it is.
+    pub definition: TargetDefinition,
+    /// The accounts that may use it. Empty: those that may now, or `root` for a new target.
+    pub accounts: Vec<String>,
+    /// Offers it to every account instead.
+    pub all_accounts: bool,
+    /// Replaces a target of the same name.
+    pub replace: bool,
+}
+
+/// A target that has passed its test and is stored.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct AddedTarget {
+    /// How buckets name it.
+    pub arn: String,
+    /// Where messages go, without secrets.
+    pub address: String,
+    /// The key of a webhook's signatures, if it was generated. It is never shown again.
+    pub signing_secret: Option<String>,
+}
+
+/// A target, without its secrets.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TargetInfo {
+    /// Its name.
+    pub name: String,
+    /// How buckets name it.
+    pub arn: String,
+    /// Its protocol; absent if its definition cannot be opened.
+    pub kind: Option<TargetKind>,
+    /// Where messages go, likewise. A webhook's path is left out.
+    pub address: Option<String>,
+    /// Whether every account may use it.
+    pub all_accounts: bool,
+    /// Otherwise, those that may.
+    pub accounts: Vec<String>,
+    /// When it was defined, in milliseconds since 1970.
+    pub defined_ms: u64,
+    /// The largest lag among its buckets.
+    pub lag_ms: u64,
+    /// Why a delivery is failing.
+    pub last_error: Option<String>,
+    /// The buckets that send events to it.
+    pub buckets: Vec<TargetUse>,
+}
+
+/// How the delivery of one bucket's events to a target stands.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TargetUse {
+    /// The bucket.
+    pub bucket: String,
+    /// How far delivery is behind.
+    pub lag_ms: u64,
+    /// How often events have expired before they were delivered, or may have been lost in a recovery.
+    pub gaps: u64,
+    /// Why delivery is failing.
+    pub last_error: Option<String>,
+}
+
+/// All targets.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TargetList {
+    /// By name.
+    pub targets: Vec<TargetInfo>,
+}
+
+/// A target that was tested or removed.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TargetName {
+    /// Its name.
+    pub name: String,
+}
+
+impl AdminClient {
+    /// All targets.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn targets(&self) -> Result<TargetList, AdminError> {
+        self.call(Method::GET, TARGETS_PATH, None::<&()>).await
+    }
+
+    /// Tests and stores a target.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn add_target(
+        &self,
+        name: &str,
+        request: &AddTarget,
+    ) -> Result<AddedTarget, AdminError> {
+        self.call(Method::PUT, &path(name), Some(request)).await
+    }
+
+    /// Sends a test event to a target.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn test_target(&self, name: &str) -> Result<TargetName, AdminError> {
+        let path = format!("{}/test", path(name));
+        self.call(Method::POST, &path, None::<&()>).await
+    }
+
+    /// Removes a target; with `force`, even if buckets use it.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn remove_target(&self, name: &str, force: bool) -> Result<TargetName, AdminError> {
+        let path = format!("{}?force={force}", path(name));
+        self.call(Method::DELETE, &path, None::<&()>).await
+    }
+}
+
+fn path(name: &str) -> String {
+    format!("{TARGETS_PATH}/{}", segment(name))
+}

@@ -1,0 +1,216 @@
+//! `ringfort target`: the webhooks and brokers that buckets may send events to.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{print_json, print_table, printable, span};
+use crate::failure::Failure;
+use crate::input::text;
+use crate::secrets;
+use clap::{Args, Subcommand, ValueEnum};
+use ringfort_admin::target::{AddTarget, SaslMechanism, TargetDefinition, TargetInfo};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// What to do with targets.
+#[derive(Subcommand)]
+pub(crate) enum TargetCommand {
+    /// Define a target. It must acknowledge a test event first
+    Add(Box<AddArgs>),
+    /// List targets, with their lag and errors
+    List(AdminArgs),
+    /// Send a test event to a target
+    Test {
+        /// The target's name
+        name: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Remove a target
+    Remove {
+        /// The target's name
+        name: String,
+        /// Remove it even if buckets use it. Their events wait for a new target of this name
+        #[arg(long)]
+        force: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct AddArgs {
+    /// Its name: letters, digits, hyphens and underscores
+    name: String,
+    /// Its address as the gateways reach it. The scheme is http, https, kafka, kafka+tls, nats, nats+tls, amqp or amqps
+    /// [default: RINGFORT_TARGET_URL]
+    url: Option<String>,
+    /// Kafka's topic
+    #[arg(long)]
+    topic: Option<String>,
+    /// The NATS subject, which a JetStream stream must hold
+    #[arg(long)]
+    subject: Option<String>,
+    /// AMQP's exchange [default: the default exchange, which routes by the queue's name]
+    #[arg(long)]
+    exchange: Option<String>,
+    /// AMQP's routing key
+    #[arg(long)]
+    routing_key: Option<String>,
+    /// The user to log in as
+    #[arg(long)]
+    user: Option<String>,
+    /// A file with that user's password [default: RINGFORT_TARGET_PASSWORD]
+    #[arg(long)]
+    password_file: Option<PathBuf>,
+    /// How Kafka checks the password [default: plain]
+    #[arg(long, value_enum, ignore_case = true)]
+    sasl_mechanism: Option<Mechanism>,
+    /// A file with a token for a webhook or for NATS [default: RINGFORT_TARGET_TOKEN]
+    #[arg(long)]
+    token_file: Option<PathBuf>,
+    /// A file with the key of a webhook's signatures [default: RINGFORT_TARGET_SIGNING_SECRET, the old key, or a new one]
+    #[arg(long)]
+    signing_secret_file: Option<PathBuf>,
+    /// Further certificate authorities to trust for the target, in PEM
+    #[arg(long)]
+    ca_file: Option<PathBuf>,
+    /// The accounts that may use it [default: unchanged, or root]
+    #[arg(long, value_delimiter = ',')]
+    account: Vec<String>,
+    /// Let every account use it
+    #[arg(long, conflicts_with = "account")]
+    all_accounts: bool,
+    /// Replace the definition of an existing target. Waiting events go to the new address
+    #[arg(long)]
+    replace: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+enum Mechanism {
+    Plain,
+    #[value(name = "scram-sha-256")]
+    ScramSha256,
+    #[value(name = "scram-sha-512")]
+    ScramSha512,
+}
+
+/// Runs `ringfort target`.
+pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
+    match command {
+        TargetCommand::Add(args) => add(*args).await?,
+        TargetCommand::List(admin) => list(&admin).await?,
+        TargetCommand::Test { name, admin } => {
+            let tested = admin.client()?.test_target(&name).await;
+            let tested = tested.map_err(Failure::failed)?;
+            match admin.json {
+                true => print_json(&tested)?,
+                false => anstream::println!("{name} acknowledged the test event"),
+            }
+        }
+        TargetCommand::Remove { name, force, admin } => {
+            let removed = admin.client()?.remove_target(&name, force).await;
+            let removed = removed.map_err(Failure::failed)?;
+            match admin.json {
+                true => print_json(&removed)?,
+                false => anstream::println!("removed the target {name}"),
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+async fn add(args: AddArgs) -> Result<(), Failure> {
+    let request = AddTarget {
+        definition: args.definition()?,
+        accounts: args.account,
+        all_accounts: args.all_accounts,
+        replace: args.replace,
+    };
+    let added = args.admin.client()?.add_target(&args.name, &request).await;
+    let added = added.map_err(Failure::failed)?;
+    if args.admin.json {
+        return print_json(&added);
+    }
+    anstream::println!("{} acknowledged a test event", printable(&added.address));
+    anstream::println!("ARN:            {}", added.arn);
+    if let Some(secret) = added.signing_secret {
+        anstream::println!("signing secret: {secret}");
+        anstream::println!("Give the secret to the receiver now: it is not shown again.");
+    }
+    Ok(())
+}
+
+impl AddArgs {
+    fn definition(&self) -> Result<TargetDefinition, Failure> {
+        let url = match &self.url {
+            Some(url) => text::unquote(url).to_owned(),
+            None => secret(None, "RINGFORT_TARGET_URL")?.ok_or_else(|| {
+                Failure::usage("give the target's URL after its name, or in RINGFORT_TARGET_URL")
+            })?,
+        };
+        let ca_pem = self
+            .ca_file
+            .as_ref()
+            .map(|it| text::read("certificate", it));
+        Ok(TargetDefinition {
+            url,
+            topic: self.topic.clone(),
+            subject: self.subject.clone(),
+            exchange: self.exchange.clone(),
+            routing_key: self.routing_key.clone(),
+            user: self.user.clone(),
+            password: secret(self.password_file.as_deref(), "RINGFORT_TARGET_PASSWORD")?,
+            sasl_mechanism: self.sasl_mechanism.map(|mechanism| match mechanism {
+                Mechanism::Plain => SaslMechanism::Plain,
+                Mechanism::ScramSha256 => SaslMechanism::ScramSha256,
+                Mechanism::ScramSha512 => SaslMechanism::ScramSha512,
+            }),
+            token: secret(self.token_file.as_deref(), "RINGFORT_TARGET_TOKEN")?,
+            signing_secret: secret(
+                self.signing_secret_file.as_deref(),
+                "RINGFORT_TARGET_SIGNING_SECRET",
+            )?,
+            ca_pem: ca_pem.transpose()?,
+        })
+    }
+}
+
+fn secret(file: Option<&Path>, variable: &str) -> Result<Option<String>, Failure> {
+    match file {
+        Some(path) => secrets::read_secret(path).map(Some),
+        None => secrets::variable(&secrets::environment, variable),
+    }
+}
+
+async fn list(admin: &AdminArgs) -> Result<(), Failure> {
+    let list = admin.client()?.targets().await.map_err(Failure::failed)?;
+    if admin.json {
+        return print_json(&list);
+    }
+    if list.targets.is_empty() {
+        anstream::println!("there are no targets: define one with `ringfort target add`");
+        return Ok(());
+    }
+    let header = [
+        "NAME", "ARN", "ADDRESS", "ACCOUNTS", "BUCKETS", "LAG", "ERROR",
+    ];
+    print_table(&header, list.targets.into_iter().map(row).collect());
+    Ok(())
+}
+
+fn row(target: TargetInfo) -> Vec<String> {
+    let accounts = match target.all_accounts {
+        true => "all".to_owned(),
+        false => target.accounts.join(","),
+    };
+    vec![
+        target.name,
+        target.arn,
+        target.address.unwrap_or_default(),
+        accounts,
+        target.buckets.len().to_string(),
+        span(target.lag_ms / 1000),
+        target.last_error.unwrap_or_default(),
+    ]
+}

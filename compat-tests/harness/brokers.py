@@ -1,0 +1,218 @@
+"""NATS, RabbitMQ and Kafka on loopback, each with TLS from a private authority, a user, and a place for events.
+
+RINGFORT_BROKERS names the folder that `need_brokers` in tools/toolchain.sh fills.
+"""
+
+import base64
+import contextlib
+import json
+import os
+import re
+import socket
+import ssl
+import subprocess
+import urllib.request
+from collections.abc import Callable, Iterator
+from pathlib import Path
+
+import pytest
+
+from .events import Certificates, Json, wait_for_port
+from .ports import free_ports
+from .process import ManagedProcess, wait_until
+
+USER, PASSWORD = "ringfort", "password-of-the-broker"
+
+
+def installed(pattern: str) -> Path:
+    folder = os.environ.get("RINGFORT_BROKERS")
+    found = sorted(Path(folder).glob(pattern)) if folder else []
+    if not found:
+        pytest.skip(f"RINGFORT_BROKERS has no {pattern}")
+    return found[0]
+
+
+class Broker:
+    """`url` and `destination` are arguments of `ringfort target add`; `nowhere` names a destination that does not exist."""
+
+    url: str
+    destination: list[str]
+    nowhere: list[str]
+    process: ManagedProcess
+
+    def __init__(self, folder: Path) -> None:
+        self.folder, self.certificates = folder, Certificates(folder)
+        self.port, self.admin_port, self.cluster_port = free_ports(3)
+
+    def start(self) -> None:
+        self.process.start()
+        wait_for_port(self.process, self.port)
+
+    def prepare(self) -> None:
+        """Creates the destination, once the broker runs."""
+
+    def messages(self) -> list[Json]:
+        raise NotImplementedError
+
+    def stop(self) -> None:
+        self.process.kill()
+
+
+class Nats(Broker):
+    def __init__(self, folder: Path) -> None:
+        binary = installed("usr/sbin/nats-server")
+        super().__init__(folder)
+        self.url = f"nats+tls://127.0.0.1:{self.port}"
+        self.destination, self.nowhere = ["--subject", "events"], ["--subject", "nowhere"]
+        tls = ["--tls", "--tlscert", self.certificates.certificate, "--tlskey", self.certificates.key]
+        argv = [binary, "-a", "127.0.0.1", "-p", self.port, "-js", "-sd", folder, "--user", USER, "--pass", PASSWORD, *tls]
+        self.process = ManagedProcess("nats", argv, folder / "nats.log")
+
+    @contextlib.contextmanager
+    def api(self) -> Iterator[Callable[[str, Json], Json]]:
+        """Requests to JetStream's API, in the text protocol of NATS."""
+        context = ssl.create_default_context(cafile=self.certificates.authority)
+        context.verify_flags &= ~ssl.VERIFY_X509_STRICT
+        with socket.create_connection(("127.0.0.1", self.port), 60) as plain:
+            plain.makefile("rb", 0).readline()
+            with context.wrap_socket(plain, server_hostname="127.0.0.1") as connection, connection.makefile("rb") as lines:
+                login = json.dumps({"user": USER, "pass": PASSWORD, "verbose": False})
+                connection.sendall(f"CONNECT {login}\r\nSUB reply 1\r\n".encode())
+
+                def request(subject: str, body: Json) -> Json:
+                    text = json.dumps(body)
+                    connection.sendall(f"PUB $JS.API.{subject} reply {len(text)}\r\n{text}\r\n".encode())
+                    head = next(line for line in lines if line.startswith(b"MSG"))
+                    answer: Json = json.loads(lines.read(int(head.split()[-1])))
+                    assert "error" not in answer, answer
+                    return answer
+
+                yield request
+
+    def prepare(self) -> None:
+        with self.api() as request:
+            request("STREAM.CREATE.events", {"name": "events", "subjects": ["events"], "storage": "file"})
+
+    def messages(self) -> list[Json]:
+        with self.api() as request:
+            count = request("STREAM.INFO.events", {})["state"]["last_seq"]
+            stored = (request("STREAM.MSG.GET.events", {"seq": number + 1}) for number in range(count))
+            return [json.loads(base64.b64decode(it["message"]["data"])) for it in stored]
+
+
+class RabbitMq(Broker):
+    def __init__(self, folder: Path) -> None:
+        server, erlang = installed("usr/lib/rabbitmq/lib/*/sbin/rabbitmq-server"), installed("usr/lib/erlang/erts-*/bin")
+        super().__init__(folder)
+        self.url = f"amqps://127.0.0.1:{self.port}"
+        self.destination, self.nowhere = ["--routing-key", "events"], ["--routing-key", "nowhere"]
+        [self.names_port] = free_ports(1)
+        (folder / "plugins").write_text("[rabbitmq_management].")
+        (folder / "rabbitmq.conf").write_text(f"""
+            listeners.tcp = none
+            listeners.ssl.default = 127.0.0.1:{self.port}
+            ssl_options.certfile = {self.certificates.certificate}
+            ssl_options.keyfile = {self.certificates.key}
+            management.tcp.ip = 127.0.0.1
+            management.tcp.port = {self.admin_port}
+            distribution.listener.interface = 127.0.0.1
+            default_user = {USER}
+            default_pass = {PASSWORD}
+            """)
+        # Debian's `erl` only works where the package installs it.
+        (folder / "erl").symlink_to(erlang / "erlexec")
+        env = {
+            "PATH": f"{folder}:/usr/bin:/bin",
+            "HOME": str(folder),
+            "LANG": "C.UTF-8",
+            "ROOTDIR": str(erlang.parents[1]),
+            "BINDIR": str(erlang),
+            "EMU": "beam",
+            "PROGNAME": "erl",
+            "ERL_EPMD_PORT": str(self.names_port),
+            "RABBITMQ_NODENAME": "events@localhost",
+            "RABBITMQ_DIST_PORT": str(self.cluster_port),
+            "RABBITMQ_CONFIG_FILE": str(folder / "rabbitmq.conf"),
+            "RABBITMQ_ENABLED_PLUGINS_FILE": str(folder / "plugins"),
+            "RABBITMQ_MNESIA_BASE": str(folder / "data"),
+            "RABBITMQ_LOG_BASE": str(folder),
+            "RABBITMQ_SERVER_ADDITIONAL_ERL_ARGS": "-start_epmd false -noinput +S 1:1 +sbwt none",
+            # With this, the script replaces itself with the server, so that a kill reaches it.
+            "RUNNING_UNDER_SYSTEMD": "true",
+        }
+        # Erlang would otherwise start its name server as a daemon.
+        self.names = ManagedProcess("epmd", [erlang / "epmd", "-address", "127.0.0.1"], folder / "epmd.log", env=env)
+        self.process = ManagedProcess("rabbitmq", [server], folder / "rabbitmq.log", env=env)
+
+    def start(self) -> None:
+        if not self.names.is_alive:
+            self.names.start()
+            wait_for_port(self.names, self.names_port)
+        super().start()
+        wait_for_port(self.process, self.admin_port)
+
+    def call(self, method: str, path: str, **body: object) -> list[Json]:
+        login = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()
+        headers = {"Authorization": f"Basic {login}", "Content-Type": "application/json"}
+        url = f"http://127.0.0.1:{self.admin_port}/api/{path}"
+        request = urllib.request.Request(url, json.dumps(body).encode(), headers, method=method)
+        with urllib.request.build_opener(urllib.request.ProxyHandler({})).open(request, timeout=120) as answer:
+            return list(json.loads(answer.read() or "[]"))
+
+    def prepare(self) -> None:
+        self.call("PUT", "queues/%2F/events", durable=True)
+
+    def messages(self) -> list[Json]:
+        stored = self.call("POST", "queues/%2F/events/get", count=100_000, ackmode="ack_requeue_true", encoding="auto")
+        return [json.loads(it["payload"]) for it in stored]
+
+    def stop(self) -> None:
+        super().stop()
+        self.names.kill()
+
+
+class Kafka(Broker):
+    def __init__(self, folder: Path) -> None:
+        self.java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{installed('kafka')}/*"]
+        super().__init__(folder)
+        self.url = f"kafka+tls://127.0.0.1:{self.port}"
+        mechanism = ["--sasl-mechanism", "scram-sha-512"]
+        self.destination, self.nowhere = ["--topic", "events", *mechanism], ["--topic", "nowhere", *mechanism]
+        config, keys = folder / "kafka.properties", folder / "keys.pem"
+        keys.write_text(self.certificates.key.read_text() + self.certificates.certificate.read_text())
+        config.write_text(f"""
+            process.roles=broker,controller
+            node.id=1
+            log.dirs={folder}/data
+            listeners=CLIENT://127.0.0.1:{self.port},ADMIN://127.0.0.1:{self.admin_port},CONTROLLER://127.0.0.1:{self.cluster_port}
+            listener.security.protocol.map=CLIENT:SASL_SSL,ADMIN:PLAINTEXT,CONTROLLER:PLAINTEXT
+            inter.broker.listener.name=ADMIN
+            controller.listener.names=CONTROLLER
+            controller.quorum.voters=1@127.0.0.1:{self.cluster_port}
+            sasl.enabled.mechanisms=SCRAM-SHA-512
+            listener.name.client.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+            ssl.keystore.type=PEM
+            ssl.keystore.location={keys}
+            auto.create.topics.enable=false
+            log.cleaner.dedupe.buffer.size=2097152
+            """)
+        user = f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"
+        self.tool("kafka.tools.StorageTool", "format", "-t", "cmluZ2ZvcnQtdGVzdHMwMA", "-c", str(config), "--add-scram", user)
+        self.process = ManagedProcess("kafka", [*self.java, "kafka.Kafka", config], folder / "kafka.log")
+
+    def tool(self, *arguments: str) -> None:
+        done = subprocess.run([*self.java, *arguments], capture_output=True, text=True, timeout=300)
+        assert done.returncode == 0, done.stdout + done.stderr
+
+    def prepare(self) -> None:
+        server = f"127.0.0.1:{self.admin_port}"
+        self.tool("org.apache.kafka.tools.TopicCommand", "--bootstrap-server", server, "--create", "--topic", "events", "--partitions", "3")
+        wait_until(lambda: len(self.segments()) == 3, "the topic's partitions", 60)
+
+    def segments(self) -> list[Path]:
+        return sorted(self.folder.glob("data/events-*/*.log"))
+
+    def messages(self) -> list[Json]:
+        """From the partitions' files, which hold uncompressed messages as they are."""
+        text = "".join(segment.read_bytes().decode("latin-1") for segment in self.segments())
+        return [json.JSONDecoder().raw_decode(text, found.start())[0] for found in re.finditer('{"Records"', text)]

@@ -1,0 +1,303 @@
+//! Reads and writes the document of event notifications
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketNotificationConfiguration.html>).
+
+use super::OTHER_BYTES_MAX;
+use super::read::{ElementEvent, malformed, set_once, walk};
+use super::write::Document;
+use crate::error::{ErrorCode, S3Error};
+use crate::event::EventPattern;
+use crate::notification::{NotificationRule, Notifications, RuleForm, target_name};
+use crate::operation::not_implemented;
+use crate::sha256::Sha256;
+
+const ROOT: &str = "NotificationConfiguration";
+const RULES_MAX: usize = 100;
+const ID_CHARS_MAX: usize = 255;
+const FILTER_BYTES_MAX: usize = 1024;
+const FORMS: [RuleForm; 3] = [RuleForm::Topic, RuleForm::Queue, RuleForm::CloudFunction];
+
+/// The element of a rule, and the one inside it that holds the ARN.
+const fn elements(form: RuleForm) -> (&'static str, &'static str) {
+    match form {
+        RuleForm::Topic => ("TopicConfiguration", "Topic"),
+        RuleForm::Queue => ("QueueConfiguration", "Queue"),
+        RuleForm::CloudFunction => ("CloudFunctionConfiguration", "CloudFunction"),
+    }
+}
+
+/// Reads the body of a request that sets rules. There may be none.
+///
+/// # Errors
+/// `MissingRequestBodyError`, `MalformedXML`; `InvalidArgument` for rules that S3 refuses; `NotImplemented` for EventBridge.
+pub fn read_notifications(body: &[u8]) -> Result<Notifications, S3Error> {
+    if body.is_empty() {
+        return Err(ErrorCode::MissingRequestBodyError.into());
+    }
+    let (mut rules, mut draft) = (Vec::new(), Draft::default());
+    walk(body, OTHER_BYTES_MAX, ROOT, |step| {
+        let ElementEvent::Close([outer, inner @ ..], text) = step else {
+            return Ok(());
+        };
+        if *outer == "EventBridgeConfiguration" {
+            return Err(not_implemented(*outer));
+        }
+        let form = FORMS.into_iter().find(|form| elements(*form).0 == *outer);
+        let form = form.ok_or_else(malformed)?;
+        if !inner.is_empty() {
+            return draft.take(form, inner, text);
+        }
+        let rule = std::mem::take(&mut draft).finish(form)?;
+        check_among(&rules, &rule)?;
+        rules.push(rule);
+        Ok(())
+    })?;
+    Ok(Notifications { rules })
+}
+
+/// A rule that is being read.
+#[derive(Default)]
+struct Draft {
+    id: Option<String>,
+    arn: Option<String>,
+    events: Vec<EventPattern>,
+    filters: Vec<(String, String)>,
+    filter_name: Option<String>,
+    filter_value: Option<String>,
+}
+
+impl Draft {
+    fn take(&mut self, form: RuleForm, path: &[&str], text: String) -> Result<(), S3Error> {
+        match path {
+            ["Id"] => set_once(&mut self.id, text),
+            [name] if *name == elements(form).1 => set_once(&mut self.arn, text.trim().to_owned()),
+            ["Event"] => {
+                let pattern = read_event(text.trim())?;
+                if !self.events.contains(&pattern) {
+                    self.events.push(pattern);
+                }
+                Ok(())
+            }
+            ["Filter", "S3Key", "FilterRule", "Name"] => {
+                set_once(&mut self.filter_name, text.trim().to_owned())
+            }
+            ["Filter", "S3Key", "FilterRule", "Value"] => set_once(&mut self.filter_value, text),
+            ["Filter", "S3Key", "FilterRule"] => self.finish_filter(),
+            ["Filter"] | ["Filter", "S3Key"] if text.trim().is_empty() => Ok(()),
+            _ => Err(malformed()),
+        }
+    }
+
+    fn finish_filter(&mut self) -> Result<(), S3Error> {
+        let name = self.filter_name.take().ok_or_else(malformed)?;
+        let value = self.filter_value.take().unwrap_or_default();
+        let kind = name.to_ascii_lowercase();
+        let why = if kind != "prefix" && kind != "suffix" {
+            "filter rule name must be either prefix or suffix".to_owned()
+        } else if self
+            .filters
+            .iter()
+            .any(|it| it.0.eq_ignore_ascii_case(&name))
+        {
+            format!("Cannot specify more than one {kind} rule in a filter.")
+        } else if value.len() > FILTER_BYTES_MAX {
+            format!(
+                "Size of filter rule value cannot exceed {FILTER_BYTES_MAX} bytes in UTF-8 representation"
+            )
+        } else {
+            self.filters.push((name, value));
+            return Ok(());
+        };
+        Err(S3Error::invalid_argument(why, "FilterRule.Name", name))
+    }
+
+    fn finish(self, form: RuleForm) -> Result<NotificationRule, S3Error> {
+        let arn = self.arn.ok_or_else(malformed)?;
+        if self.events.is_empty() {
+            return Err(malformed());
+        }
+        if target_name(&arn).is_none() {
+            let why = "The ARN could not be parsed: name a target as arn:aws:sqs:::NAME";
+            return Err(S3Error::invalid_argument(why, elements(form).1, arn));
+        }
+        let mut rule = NotificationRule {
+            id: self.id.unwrap_or_default(),
+            form,
+            arn,
+            events: self.events,
+            filters: self.filters,
+        };
+        if rule.id.chars().count() > ID_CHARS_MAX {
+            let why = format!("ID length should not exceed allowed limit of {ID_CHARS_MAX}");
+            return Err(S3Error::invalid_argument(why, "Id", rule.id));
+        }
+        if rule.id.is_empty() {
+            // Derived from the rule, so that repeating the request changes nothing.
+            let digest = Sha256::digest(&ringfort_types::extensions::encode(&rule));
+            rule.id = hex::encode(&digest[..16]);
+        }
+        Ok(rule)
+    }
+}
+
+fn read_event(text: &str) -> Result<EventPattern, S3Error> {
+    let why = match EventPattern::parse(text) {
+        Some(pattern) if pattern.is_ever_sent() => return Ok(pattern),
+        Some(_) => format!(
+            "The event is not supported for notifications: Ringfort never sends {text}. With mc, use --event put,delete"
+        ),
+        None => "The event is not supported for notifications".to_owned(),
+    };
+    Err(S3Error::invalid_argument(why, "Event", text))
+}
+
+fn check_among(earlier: &[NotificationRule], rule: &NotificationRule) -> Result<(), S3Error> {
+    let overlapping = earlier.iter().find(|it| it.overlaps(rule));
+    let why = match overlapping {
+        Some(other) if other.filters.is_empty() && rule.filters.is_empty() => {
+            "Configurations overlap. Configurations on the same bucket cannot share a common event type."
+        }
+        Some(_) => {
+            "Configuration is ambiguously defined. Cannot have overlapping suffixes in two rules if the prefixes are \
+             overlapping for the same event type."
+        }
+        None if earlier.iter().any(|it| it.id == rule.id) => {
+            "Same ID used for multiple configurations. IDs must be unique."
+        }
+        None if earlier.len() == RULES_MAX => "A bucket can have at most 100 configurations.",
+        None => return Ok(()),
+    };
+    Err(S3Error::invalid_argument(why, "Id", &rule.id))
+}
+
+/// Writes the rules as they were set, grouped by their form.
+#[must_use]
+pub fn write_notifications(notifications: &Notifications) -> String {
+    let mut document = Document::new(ROOT);
+    for form in FORMS {
+        for rule in notifications.rules.iter().filter(|it| it.form == form) {
+            write_rule(&mut document, rule);
+        }
+    }
+    document.finish()
+}
+
+fn write_rule(document: &mut Document, rule: &NotificationRule) {
+    let (outer, arn) = elements(rule.form);
+    document.open(outer);
+    document.text("Id", &rule.id);
+    document.text(arn, &rule.arn);
+    for event in &rule.events {
+        document.text("Event", event.as_str());
+    }
+    if !rule.filters.is_empty() {
+        document.literal("<Filter><S3Key>");
+        for (name, value) in &rule.filters {
+            document.open("FilterRule");
+            document.text("Name", name);
+            document.text("Value", value);
+            document.close("FilterRule");
+        }
+        document.literal("</S3Key></Filter>");
+    }
+    document.close(outer);
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    fn read(inner: &str) -> Result<Notifications, ErrorCode> {
+        read_notifications(format!("<{ROOT}>{inner}</{ROOT}>").as_bytes()).map_err(|it| it.code)
+    }
+
+    /// `filters` is like `prefix=a/ suffix=.jpg`.
+    fn queue(target: &str, event: &str, filters: &str) -> String {
+        let filter = |text: &str| {
+            let (name, value) = text.split_once('=').unwrap();
+            format!("<FilterRule><Name>{name}</Name><Value>{value}</Value></FilterRule>")
+        };
+        let filters: String = filters.split_whitespace().map(filter).collect();
+        format!(
+            "<QueueConfiguration><Queue>arn:aws:sqs:::{target}</Queue><Event>s3:{event}</Event>\
+             <Filter><S3Key>{filters}</S3Key></Filter></QueueConfiguration>"
+        )
+    }
+
+    #[test]
+    fn what_is_written_is_read() {
+        let all = read(&format!(
+            "<TopicConfiguration><Id>a&amp;b</Id><Topic>arn:aws:sns:::t</Topic><Event>s3:ObjectRemoved:*</Event>\
+             </TopicConfiguration>{}<CloudFunctionConfiguration><CloudFunction>arn:aws:lambda:::function:f</CloudFunction>\
+             <Event>s3:ObjectTagging:Put</Event></CloudFunctionConfiguration>",
+            queue("q", "ObjectCreated:*", "Prefix=a&lt; suffix=.jpg")
+        ))
+        .unwrap();
+        assert_eq!(Vec::from_iter(all.targets()), ["f", "q", "t"]);
+        let selects = |name, key| all.rules[1].selects(name, key);
+        assert!(selects("s3:ObjectCreated:Copy", "a<b.jpg"));
+        assert!(!selects("s3:ObjectCreated:Copy", "a<b.png"));
+        assert!(!selects("s3:ObjectCreated:Copy", "b.jpg"));
+        assert!(!selects("s3:ObjectRemoved:Delete", "a<b.jpg"));
+        let written = write_notifications(&all);
+        assert_eq!(read_notifications(written.as_bytes()).unwrap(), all);
+    }
+
+    #[test]
+    fn rules_overlap_if_they_could_send_an_event_to_a_target_twice() {
+        let first = queue("q", "ObjectCreated:*", "prefix=img/ suffix=.jpg");
+        for (target, event, filters, overlaps) in [
+            ("q", "ObjectCreated:Put", "", true),
+            ("q", "ObjectCreated:*", "prefix=img/a suffix=g", true),
+            ("q", "ObjectCreated:*", "prefix=img/ suffix=.png", false),
+            ("q", "ObjectCreated:*", "prefix=log/", false),
+            ("q", "ObjectRemoved:*", "", false),
+            ("other", "ObjectCreated:*", "", false),
+        ] {
+            let both = read(&format!("{first}{}", queue(target, event, filters)));
+            let expected = overlaps.then_some(ErrorCode::InvalidArgument);
+            assert_eq!(both.err(), expected, "{target} {event} {filters}");
+        }
+    }
+
+    #[test]
+    fn bad_rules_get_the_errors_of_s3() {
+        let good = queue("q", "ObjectCreated:*", "");
+        let named =
+            |target| queue(target, "ObjectCreated:*", "").replace("<Queue>", "<Id>a</Id><Queue>");
+        for invalid in [
+            queue("q", "ObjectCreated:Nothing", ""),
+            queue("q", "ObjectAccessed:*", ""),
+            queue("q:r", "ObjectCreated:*", ""),
+            queue("q", "ObjectCreated:*", "infix=a"),
+            queue("q", "ObjectCreated:*", "prefix=a Prefix=b"),
+            queue(
+                "q",
+                "ObjectCreated:*",
+                &format!("prefix={}", "a".repeat(1025)),
+            ),
+            named("q") + &named("r"),
+            (0..=RULES_MAX)
+                .map(|n| queue(&n.to_string(), "ObjectCreated:*", ""))
+                .collect(),
+        ] {
+            assert_eq!(
+                read(&invalid),
+                Err(ErrorCode::InvalidArgument),
+                "{invalid:.200}"
+            );
+        }
+        for malformed in [
+            "<QueueConfiguration/>",
+            "<Other/>",
+            &good.replace("Queue>", "Topic>"),
+            &good.replace("<Event>s3:ObjectCreated:*</Event>", ""),
+        ] {
+            assert_eq!(read(malformed), Err(ErrorCode::MalformedXML), "{malformed}");
+        }
+        assert_eq!(
+            read("<EventBridgeConfiguration/>"),
+            Err(ErrorCode::NotImplemented)
+        );
+    }
+}

@@ -1,0 +1,106 @@
+//! GetBucketNotificationConfiguration and PutBucketNotificationConfiguration
+//! (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_PutBucketNotificationConfiguration.html>).
+
+use super::RequestContext;
+use crate::exchange::{Response, empty, xml};
+use futures_util::FutureExt as _;
+use futures_util::future::join_all;
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_notify::{TargetError, TestEvent};
+use ringfort_s3::error::S3Error;
+use ringfort_s3::notification::Notifications;
+use ringfort_s3::xml::notification::{read_notifications, write_notifications};
+use ringfort_types::extensions::encode;
+use ringfort_types::form::ExtensionTag;
+use std::collections::BTreeMap;
+
+const SKIP_VALIDATION: &str = "x-amz-skip-destination-validation";
+
+/// Shows the rules; without any, an empty document.
+pub(super) fn get_bucket_notification(bucket: &Bucket) -> Response {
+    xml(write_notifications(&bucket.notifications))
+}
+
+/// Replaces the rules. Every change that is acknowledged after this has returned has its event.
+pub(super) async fn put_bucket_notification(
+    request: &RequestContext,
+    bucket: &Bucket,
+    document: &[u8],
+) -> Result<Response, OperationError> {
+    let notifications = read_notifications(document)?;
+    let has_rules = !notifications.rules.is_empty();
+    if has_rules {
+        request.require_form(ExtensionTag::NOTIFICATIONS, "notification")?;
+        check_targets(request, bucket, &notifications).await?;
+    }
+    let encoded = has_rules.then(|| encode(&notifications));
+    let catalog = request.gateway.catalog();
+    catalog
+        .set_setting(bucket, ExtensionTag::NOTIFICATIONS, encoded)
+        .await?;
+    let targets = Vec::from_iter(notifications.targets()).join(", ");
+    request.audit_change(bucket, if has_rules { &targets } else { "none" });
+    Ok(empty(StatusCode::OK))
+}
+
+/// Checks the targets of new and changed rules. A target that is down does not keep the owner from changing other rules.
+async fn check_targets(
+    request: &RequestContext,
+    bucket: &Bucket,
+    notifications: &Notifications,
+) -> Result<(), OperationError> {
+    let new_rules = notifications.rules.iter();
+    let arns: BTreeMap<&str, &str> = new_rules
+        .filter(|rule| !bucket.notifications.rules.contains(rule))
+        .map(|rule| (rule.target(), rule.arn.as_str()))
+        .collect();
+    let notifier = request.gateway.notifier();
+    let mut clients = Vec::new();
+    for (name, arn) in &arns {
+        let client = notifier.client_for(&bucket.owner, name).boxed().await;
+        clients.push(client.map_err(|error| refusal(arn, error))?);
+    }
+    if skips_validation(request)? {
+        return Ok(());
+    }
+    let event = TestEvent {
+        bucket: bucket.name.as_str(),
+        request_id: &request.request_id,
+        host_id: request.gateway.host_id(),
+    };
+    let tests = clients
+        .iter()
+        .map(|it| notifier.send_test(it, event).boxed());
+    for (arn, outcome) in arns.values().zip(join_all(tests).await) {
+        outcome.map_err(|error| refusal(arn, error))?;
+    }
+    Ok(())
+}
+
+fn skips_validation(request: &RequestContext) -> Result<bool, S3Error> {
+    let Some(value) = request.parts.headers.get(SKIP_VALIDATION) else {
+        return Ok(false);
+    };
+    let value = String::from_utf8_lossy(value.as_bytes());
+    value.to_ascii_lowercase().parse().map_err(|_| {
+        S3Error::invalid_argument("The value must be true or false", SKIP_VALIDATION, value)
+    })
+}
+
+/// A bucket's owner learns nothing about targets of other accounts, or about the operator's network.
+fn refusal(arn: &str, error: TargetError) -> OperationError {
+    let reason = match error {
+        TargetError::Catalog(error) => return error.into(),
+        TargetError::NotFound(_) | TargetError::NotOffered { .. } => {
+            "No target of this name is offered to the bucket's account"
+        }
+        TargetError::Invalid(_) | TargetError::Conflict(_) | TargetError::Failed(_) => {
+            tracing::warn!(arn, %error, "a bucket's new target failed its test");
+            "The target did not acknowledge the test event; an operator can see why with `ringfort target test`"
+        }
+    };
+    let message = format!("Unable to validate the following destination configurations. {reason}");
+    S3Error::invalid_argument(message, arn, reason).into()
+}
