@@ -13,19 +13,21 @@ use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
 use metrics::counter;
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, CatalogError, ImportRecord, JobClaim, StoredImport as _};
-use ringfort_jobs::{Claimant, Interrupted, report};
+use ringfort_jobs::{Claimant, Interrupted, Lease, report};
 use ringfort_objects::Objects;
 use ringfort_wire::link::Pulse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 const DISCOVER_EVERY: Duration = Duration::from_secs(5);
 const POLL_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(1);
 const LEASE_MS: u64 = 10_000;
+/// A lease that was renewed this recently is in use, whatever its date says.
+const RENEWED_WITHIN: Duration = Duration::from_secs(8);
 /// Secrets that no record names after this time belong to a request that has failed.
 const ORPHAN_AGE_MS: u64 = 3_600_000;
 const PAGES_AT_ONCE: usize = 16;
@@ -90,9 +92,9 @@ impl Worker {
     /// Returns the import's name once it is over.
     async fn run(self) -> String {
         let mut updates = self.catalog.watch_imports();
-        let mut pruned = None;
+        let (mut pruned, mut seen) = (None, (Lease::default(), Instant::now()));
         loop {
-            match self.poll(&mut pruned).boxed().await {
+            match self.poll(&mut pruned, &mut seen).boxed().await {
                 Ok(true) if !updates.has_changed().unwrap_or(false) => return self.name,
                 Ok(_) | Err(Interrupted::Superseded) => {}
                 Err(Interrupted::Failed(why)) => {
@@ -111,7 +113,14 @@ impl Worker {
     }
 
     /// Does the work that there is, and returns whether the import is over. `pruned` is the report that was current at the last pruning.
-    async fn poll(&self, pruned: &mut Option<u64>) -> Result<bool, Interrupted> {
+    async fn poll(
+        &self,
+        pruned: &mut Option<u64>,
+        seen: &mut (Lease, Instant),
+    ) -> Result<bool, Interrupted> {
+        if self.is_held_by_another(seen).await? {
+            return Ok(false);
+        }
         if let Some(mut claim) = self
             .catalog
             .take_import::<Job>(&self.name, self.claimant())
@@ -139,6 +148,19 @@ impl Worker {
             *pruned = Some(job.pass.report);
         }
         Ok(job.is_over())
+    }
+
+    /// `seen` is the lease as this process saw it last, and since when. Going by dates alone, two gateways whose clocks differ would
+    /// take the job from each other every second, and no long transfer would end.
+    async fn is_held_by_another(&self, seen: &mut (Lease, Instant)) -> Result<bool, CatalogError> {
+        let record = self.catalog.import::<Job>(&self.name).boxed().await?;
+        let working = record.filter(|it| it.job.has_work());
+        let lease = working.map(|it| it.lease).unwrap_or_default();
+        if lease != seen.0 {
+            *seen = (lease, Instant::now());
+        }
+        let is_anothers = lease != Lease::default() && lease.holder != self.holder;
+        Ok(is_anothers && seen.1.elapsed() < RENEWED_WITHIN)
     }
 
     /// The next phase begins only once this one's end is saved, so a worker that has been superseded never starts it.

@@ -249,3 +249,50 @@ fn a_pass_outlasts_crashes_and_outages_and_reports_each_item_once() {
         stores.check_equal().await;
     });
 }
+
+/// To each of the two, the other's lease seems void.
+#[test]
+fn gateways_whose_clocks_differ_let_a_long_transfer_end() {
+    on_stores(false, async |stores| {
+        stores.send("PUT /source/slow", &"x".repeat(30_000)).await;
+        let clock = stores.cluster.gateways.0[1].lock().clock.clone();
+        clock.set_error_ms(-60_000);
+        stores
+            .begin(StartImport {
+                bytes_per_s: Some(1000),
+                ..request()
+            })
+            .await;
+        assert_eq!(stores.settled().await.copied.versions, 1);
+        stores.check_equal().await;
+    });
+}
+
+#[test]
+fn full_disks_pause_a_pass_until_there_is_room() {
+    on_stores(true, async |stores| {
+        let leave_free = |bytes: u64| {
+            for machine in stores.cluster.machines.iter() {
+                let disk = machine.lock().disk.clone();
+                let capacity = disk.platter.used_bytes() + bytes;
+                disk.platter.set_capacity(Some(capacity));
+            }
+        };
+        for size in [10, 100_000, 1_500_000] {
+            stores.send("PUT /source/a", &"x".repeat(size)).await;
+        }
+        leave_free(900_000);
+        stores
+            .begin(StartImport {
+                finish: true,
+                ..request()
+            })
+            .await;
+        let paused = stores.until(|it| it.error.is_some()).await;
+        assert_eq!((paused.state, paused.failed), (ImportState::Copying, 0));
+        assert!(!stores.is_open().await);
+        leave_free(1 << 30);
+        assert_eq!(stores.settled().await.state, ImportState::Done);
+        stores.check_equal().await;
+    });
+}
