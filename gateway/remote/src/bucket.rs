@@ -7,6 +7,8 @@ use bytes::Bytes;
 use std::collections::BTreeSet;
 
 const PAGES_MAX: usize = 10_000;
+/// The settings that only S3's own error can declare unset.
+const VITAL: [&str; 2] = ["?versioning=", "?object-lock="];
 /// Every MinIO names this owner.
 const MINIO_OWNER_ID: &str = "02d6176db174dc93cb1b899f7c6078f08654445fe8cf1b6ce98d8855f66bdbf4";
 
@@ -55,6 +57,13 @@ impl RemoteStore {
 
     pub(crate) async fn setting(&self, request: S3Request) -> Result<Option<Bytes>, RemoteError> {
         match self.fetch(&request, parse_setting).await {
+            // A proxy without a route answers so. The bucket must not pass for one without versions or locks.
+            Err(RemoteError::Refused { code, .. })
+                if code == "NotFound" && VITAL.iter().any(|it| request.target.ends_with(it)) =>
+            {
+                let why = "404 without an S3 error: check any proxy before the store";
+                Err(RemoteError::Unavailable(why.to_owned()))
+            }
             Err(error) if error.is_unset() => Ok(None),
             outcome => outcome,
         }

@@ -104,6 +104,15 @@ async fn only_a_missing_setting_is_unset() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_bare_404_does_not_turn_versions_or_locks_off() {
+    for setting in ["versioning", "object-lock"] {
+        let (store, _) = script(vec![reply(404, &[], "")]);
+        let answer = store.bucket_setting("b", setting).await;
+        assert!(matches!(answer, Err(RemoteError::Unavailable(_))));
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_region_and_the_time_are_learned_once() {
     let (store, sent) = script(vec![
         reply(400, &[], "<Error><Region>garage</Region></Error>"),
