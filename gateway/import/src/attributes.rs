@@ -7,6 +7,8 @@ use ringfort_remote::{ListedDetails, ListedVersion, RemoteError};
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumValue};
 use ringfort_s3::encryption::{KMS_KEY_ID, ManagedEncryption, SSE_HEADER, SseAlgorithm};
+use ringfort_s3::error::S3Error;
+use ringfort_s3::headers::{METADATA_PREFIX, ObjectHeaders};
 use ringfort_s3::{object_lock, stored_checksums};
 use ringfort_types::manifest::StoredChecksum;
 
@@ -47,6 +49,28 @@ pub(crate) fn listed_headers(details: &ListedDetails) -> HeaderMap {
     headers
         .filter_map(|(name, value)| Some((name.parse().ok()?, value.parse().ok()?)))
         .collect()
+}
+
+/// The headers to store. Unlike a PUT's, the metadata may exceed 2 KiB: other stores allow more.
+pub(crate) fn stored_headers(headers: &HeaderMap) -> Result<ObjectHeaders, S3Error> {
+    let (mut standard, mut metadata) = (headers.clone(), Vec::new());
+    for name in headers.keys() {
+        if let Some(short) = name.as_str().strip_prefix(METADATA_PREFIX) {
+            standard.remove(name);
+            let values: Vec<_> = headers
+                .get_all(name)
+                .iter()
+                .map(|it| it.as_bytes())
+                .collect();
+            let text = values.join(&b',').into_iter().map(char::from).collect();
+            metadata.push((short.to_owned(), text));
+        }
+    }
+    metadata.sort();
+    Ok(ObjectHeaders {
+        metadata,
+        ..ObjectHeaders::from_request(&standard)?
+    })
 }
 
 /// How many parts an ETag speaks of; 0 if it is not that of a multipart upload.
@@ -157,6 +181,19 @@ mod tests {
             ],
             true
         ));
+    }
+
+    #[test]
+    fn metadata_is_stored_as_by_a_put_but_may_be_larger() {
+        let mut small = headers(&[("meta-b", "é"), ("meta-a", "1"), ("other", "2")]);
+        small.append("x-amz-meta-a", "3".parse().unwrap());
+        assert_eq!(
+            stored_headers(&small).unwrap(),
+            ObjectHeaders::from_request(&small).unwrap()
+        );
+        let long = "x".repeat(3000);
+        let large = stored_headers(&headers(&[("meta-long", &long)])).unwrap();
+        assert_eq!(large.metadata, [("long".to_owned(), long)]);
     }
 
     #[test]

@@ -14,7 +14,6 @@ use ringfort_objects::history::{ForeignObject, ForeignPart, ForeignVersion, Hist
 use ringfort_remote::{ListedVersion, ObjectBody, ObjectHead, ObjectRef, RemoteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
-use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::storage_class;
 use ringfort_types::labels::{self, Tags};
@@ -206,7 +205,7 @@ impl KeyTask {
                 error => WorkError::Cluster(error.to_string()),
             })?;
         }
-        let headers = ObjectHeaders::from_request(headers).map_err(OperationError::from)?;
+        let headers = attributes::stored_headers(headers).map_err(OperationError::from)?;
         Ok(ForeignObject {
             headers,
             encryption,
