@@ -177,6 +177,10 @@ impl BucketPlan {
         if bucket.lock.is_some() {
             Box::pin(catalog.set_object_lock(bucket, &BucketLock::default())).await?;
         }
+        // MinIO enforces quotas late, so its buckets can hold more.
+        if self.quota.is_some() && bucket.quota != Quota::default() {
+            Box::pin(catalog.set_bucket_quota(bucket, Quota::default())).await?;
+        }
         Box::pin(catalog.set_setting(bucket, Setting::BucketEncryption.spec().tag, None)).await
     }
 

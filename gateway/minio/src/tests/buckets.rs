@@ -201,6 +201,7 @@ async fn defaults_for_new_objects_are_off_while_objects_are_copied() {
     plan.prepare(&catalog, &finished).await.unwrap();
     let prepared = bucket(&catalog, "one").await;
     assert!(prepared.lock.unwrap().default.is_none() && prepared.settings.encryption.is_none());
+    assert_eq!(prepared.quota.bytes, None);
 }
 
 #[tokio::test(start_paused = true)]

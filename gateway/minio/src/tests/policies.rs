@@ -180,3 +180,10 @@ fn a_service_account_lists_versions_only_by_an_action_that_its_parent_has() {
         "+ListBucketVersions b",
     );
 }
+
+#[test]
+fn a_condition_on_the_clients_address_is_worth_a_note() {
+    let local = when("Allow s3:* *", "IpAddress", "aws:SourceIp", "10.0.0.0/8");
+    let requests = "+GetObject b/k aws:SourceIp=10.1.1.1, -GetObject b/k aws:SourceIp=11.1.1.1";
+    assert_eq!(check(local, requests), 1);
+}
