@@ -308,7 +308,7 @@ def test_row_184_internode_port_does_not_serve_strangers(cluster, is_external):
 
 
 ADMIN_PATHS = [
-    "/minio/admin/v3/info", "/minio/health/cluster", "/metrics", "/_/metrics", "/admin", "/admin/v1/keys", "/v1/status",
+    "/minio/admin/v3/info", "/minio/v2/metrics/cluster", "/metrics", "/_/metrics", "/admin", "/admin/v1/keys", "/v1/status",
     "/v2/status", "/api/v1/status", "/debug/pprof/", "/debug/vars", "/env", "/actuator/env", "/status", "/cluster/init",
     "/console", "/internal", "/rpc", "/keys", "/ringfort", "/_ringfort", "/.ringfort", "/system", "/bootstrap", "/join",
     "/server-status", "/.env", "/config", "/v1/key/create",
@@ -344,9 +344,10 @@ def test_row_188_admin_port_wants_its_token(cluster, is_external, token):
             assert cluster.keys.secret_key.encode() not in answer.body
 
 
-def test_health_needs_no_credentials_and_says_little(h):
+@pytest.mark.parametrize("path", ["/health/ready", "/minio/health/cluster"])
+def test_health_needs_no_credentials_and_says_little(h, path):
     def ask():
-        answer = h.send(request_bytes("GET", "/health/ready", [("Host", h.host)]), exempt=True)
+        answer = h.send(request_bytes("GET", path, [("Host", h.host)]), exempt=True)
         assert len(answer.body) < 500 and answer.status in (200, 503), answer
         return answer.status == 200
 
