@@ -3,16 +3,19 @@
 RINGFORT_IMPORT_VERSIONS sets the size of the busy MinIO. With `-s`, that test prints how long its clients had to stop.
 """
 
+import json
 import os
 import ssl
 import subprocess
 import time
 import zlib
+from datetime import UTC, datetime, timedelta
 
 import pytest
 from botocore.config import Config
 from harness import import_data, peers
-from harness.clients import client_of, error_of
+from harness.clients import client_of, error_of, s3_client
+from harness.cluster import Keys
 from harness.faulty_proxy import FAULTS, faulty_proxy
 from harness.import_data import AWKWARD_KEYS, PATH_LIKE_KEYS, numbered_key
 from harness.imports import differences, histories, in_parallel, running_target, unequal, version_differences
@@ -126,6 +129,60 @@ def test_minio_with_odd_metadata_and_odd_parts(minio, target):
     there, here = (client.get_object(Bucket="odd", Key="gaps") for client in (s3, target.s3()))
     assert (here["ETag"], here["ChecksumSHA256"], here["Body"].read()) == (there["ETag"], there["ChecksumSHA256"], there["Body"].read())
     assert histories(target.s3(), "odd") == histories(s3, "odd")
+
+
+def test_minio_that_compresses_and_encrypts_into_an_erasure_code(tmp_path):
+    env = {f"MINIO_{name}": "on" for name in ("KMS_AUTO_ENCRYPTION", "COMPRESSION_ENABLE", "COMPRESSION_ALLOW_ENCRYPTION")}
+    with (
+        peers.minio(tmp_path / "minio", env | {"MINIO_COMPRESSION_MIME_TYPES": "*"}) as minio,
+        running_target(tmp_path / "target", disks=("a", "b", "c"), more=("--code", "2+1")) as target,
+    ):
+        s3 = minio.client()
+        fill(s3, AWKWARD_KEYS)
+        s3.put_object(Bucket="versions", Key="text", Body=b"text " * 1_000_000, ContentType="text/plain")
+        assert "ringfort kms create" in str(target.start_import(minio.endpoint, minio, "--dry-run", codes=(1,))["items"])
+        target.ringfort("kms", "create", "test-key")
+        target.start_import(minio.endpoint, minio, "--finish")
+        assert_same(s3, target, ignored=[*CHECKSUM_TYPE, "x-amz-server-side-encryption-aws-kms-key-id"])
+        assert target.s3().head_object(Bucket="plain", Key="parts")["SSEKMSKeyId"].endswith("test-key")
+
+
+def test_minio_whose_exports_are_files_and_whose_key_only_reads(minio, target):
+    s3 = minio.client()
+    import_data.fill_locked(s3, "locked")
+    ends = datetime.now(UTC).replace(microsecond=0) + timedelta(seconds=3)
+    s3.put_object(Bucket="locked", Key="ended", Body=b"x", ObjectLockMode="COMPLIANCE", ObjectLockRetainUntilDate=ends)
+    s3.create_multipart_upload(Bucket="locked", Key="open")
+    statement = {"Effect": "Allow", "Action": ["s3:Get*", "s3:List*"], "Resource": ["arn:aws:s3:::*"]}
+    (minio.folder / "reads.json").write_text(json.dumps({"Version": "2012-10-17", "Statement": [statement]}))
+    reader = Keys("reader", "the-readers-secret")
+    for command in (
+        "admin policy create peer reads reads.json",
+        f"admin user add peer {reader.access_key} {reader.secret_key}",
+        "admin policy attach peer reads --user reader",
+        "quota set peer/locked --size 1MiB",
+        "admin cluster iam export peer",
+        "admin cluster bucket export peer",
+    ):
+        minio.mc(*command.split())
+
+    def skipped(*words):
+        items = target.start_import(minio.endpoint, reader, *words, codes=(4,))["items"]
+        return [item["key"] or item["message"].split()[0] for item in items if item["severity"] == "skipped"]
+
+    assert skipped("--dry-run") == ["open", "quotas", "identities"]
+    assert not target.s3().list_buckets()["Buckets"]
+    wait_until(lambda: datetime.now(UTC) > ends, "the end of the retention", 60)
+    exports = ["--iam-export", minio.folder / "peer-iam-info.zip", "--bucket-export", minio.folder / "peer-bucket-metadata.zip"]
+    assert skipped(*exports, "--finish") == ["open"]
+    assert_same(s3, target, ["locked"])
+    here = target.s3()
+    assert s3_client(f"http://{target.endpoint}", reader).get_object(Bucket="locked", Key="free")["Body"].read() == b"free"
+    assert error_of(here.put_object, Bucket="locked", Key="large", Body=bytes(2 << 20))[1] == "QuotaExceeded"
+    oldest = {key: history["Versions"][-1][0] for key, history in histories(here, "locked").items()}
+    here.delete_object(Bucket="locked", Key="ended", VersionId=oldest["ended"])
+    for key in ("retained", "held"):
+        assert error_of(here.delete_object, Bucket="locked", Key=key, VersionId=oldest[key], BypassGovernanceRetention=True)[0] == 403
 
 
 def test_minio_with_a_private_authority_a_region_and_a_temporary_key(tmp_path, target):

@@ -2,6 +2,7 @@
 
 import json
 from collections import defaultdict
+from datetime import UTC, datetime
 
 from botocore import UNSIGNED
 from botocore.exceptions import ClientError
@@ -14,6 +15,7 @@ SECRET = "a secret, with ü"
 OBJECTS = [("docs", "home/homes/file"), ("docs", "secret/app-logs"), ("app-logs", "file"), ("public", "file"), ("public", "secret/file")]
 BUCKETS = sorted({bucket for bucket, _ in OBJECTS})
 TAGS = {"TagSet": [{"Key": "class", "Value": "open"}]}
+RETENTION = {"Mode": "GOVERNANCE", "RetainUntilDate": datetime(2100, 1, 1, tzinfo=UTC)}
 PERSON = "ann@example.com"
 
 
@@ -42,6 +44,7 @@ POLICIES = {
     "elsewhere": allow("ALL", "docs/*", "NotResource"),
     "wildcards": allow("GetObject* PutObject* List*", "*"),
     "versions": allow("GetObjectVersion DeleteObjectVersion GetObjectVersionTagging ListBucketVersions", "*"),
+    "creator": allow("CreateBucket PutObjectRetention DeleteObject", "*"),
     "homes": allow("ALL", "docs/home/${aws:userid}/*") + allow("ListBucket", "docs", StringLike={"s3:prefix": "home/${aws:username}/*"}),
     "claims": allow("ALL", "docs/${jwt:sub}*"),
     "tagged": allow("GetObject", "*", StringEquals={"s3:ExistingObjectTag/class": "open"}),
@@ -124,6 +127,7 @@ def requests(versions):
             "list_objects_v2 home": {"Prefix": "home/homes/"},
             "head_bucket": {},
             "create_bucket": {},
+            "create_bucket locked": {"ObjectLockEnabledForBucket": True},
             "delete_bucket": {},
             "delete_bucket_lifecycle": {},
             "put_bucket_tagging": {"Tagging": TAGS},
@@ -140,16 +144,19 @@ def requests(versions):
             "get_object_tagging version": version,
             "put_object_tagging version": version | {"Tagging": TAGS},
             "put_object_legal_hold": {"LegalHold": {"Status": "OFF"}},
+            "put_object_retention version": version | {"Retention": RETENTION},
             "put_object_acl": {"ACL": "private"},
             "put_object": new,
             "put_object tagged": new | {"Tagging": "a=b", "ACL": "private"},
             "copy_object": new | {"CopySource": f"{bucket}/{key}"},
+            "copy_object version": new | {"CopySource": f"{bucket}/{key}?versionId={version_id}"},
             "delete_object": new,
             "delete_object version": new | {"VersionId": "null"},
             "list_parts": new,
             "abort_multipart_upload": new,
         }.items():
             yield kind, kind.split()[0], {"Bucket": bucket, "Key": key, **more}
+        yield "delete_objects version", "delete_objects", {"Bucket": bucket, "Delete": {"Objects": [new | {"VersionId": "null"}]}}
 
 
 def is_allowed(s3, operation, arguments):
@@ -163,7 +170,7 @@ def is_allowed(s3, operation, arguments):
         status = error.response["ResponseMetadata"]["HTTPStatusCode"]
         assert status in (400, 403, 404, 409), (operation, error)
         return status != 403
-    return True
+    return all(error["Code"] != "AccessDenied" for error in answer.get("Errors", []))
 
 
 def test_no_imported_identity_gains_a_right(tmp_path, monkeypatch, request):

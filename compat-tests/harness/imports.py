@@ -5,7 +5,7 @@ import json
 import os
 import subprocess
 from collections import defaultdict
-from collections.abc import Callable, Collection, Iterable, Iterator
+from collections.abc import Callable, Collection, Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -58,9 +58,9 @@ class Target(Store):
 
 
 @contextmanager
-def running_target(folder: Path) -> Iterator[Target]:
+def running_target(folder: Path, **options: Sequence[str]) -> Iterator[Target]:
     folder.mkdir()
-    target = Target(folder)
+    target = Target(folder, **options)
     try:
         yield target.start()
     finally:
