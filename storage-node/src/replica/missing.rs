@@ -217,8 +217,11 @@ impl DiskReplica {
             && let Some(slot) = self.slot_for(id)
         {
             let has_work = !self.is_in_order(slot, id);
-            if has_work {
-                self.rebuilds().add(id, Instant::now() + PATIENCE);
+            let due = Instant::now() + PATIENCE;
+            if has_work && self.lacks_piece(slot, id) {
+                self.rebuilds().add(id, due);
+            } else if has_work {
+                self.rebuilds().add_surplus(id, due);
             }
             return has_work && !self.rebuilds().is_abandoned(id);
         }

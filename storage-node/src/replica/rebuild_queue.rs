@@ -30,22 +30,33 @@ pub(crate) struct RebuildQueue {
     /// Chunks with too few fragments that no object names. An open upload keeps those of its failed parts for as long as it likes.
     /// They are still surveyed, but do not count as missing.
     abandoned: BTreeSet<PieceId>,
+    /// Queued chunks of which this disk lacks nothing: they only wait to be trimmed.
+    surplus: BTreeSet<PieceId>,
 }
 
 impl RebuildQueue {
-    /// How many chunks wait, without the abandoned ones.
+    /// How many chunks wait for a piece, without the abandoned ones.
     pub(crate) fn len(&self) -> usize {
         let abandoned = self
             .abandoned
             .iter()
-            .filter(|it| self.stages.contains_key(it));
-        self.stages.len() - abandoned.count()
+            .filter(|it| self.stages.contains_key(it) && !self.surplus.contains(it));
+        self.stages.len() - self.surplus.len() - abandoned.count()
     }
 
     /// Adds the chunk of a piece, unless it is queued already or the queue is full.
     pub(crate) fn add(&mut self, id: PieceId, due: Instant) {
+        self.surplus.remove(&id.chunk());
         if self.stages.len() < QUEUED_MAX && !self.stages.contains_key(&id.chunk()) {
             self.retry_at(id.chunk(), due);
+        }
+    }
+
+    /// The same for a chunk that only has to be trimmed.
+    pub(super) fn add_surplus(&mut self, id: PieceId, due: Instant) {
+        self.add(id, due);
+        if self.stages.contains_key(&id.chunk()) {
+            self.surplus.insert(id.chunk());
         }
     }
 
@@ -58,6 +69,7 @@ impl RebuildQueue {
     }
 
     pub(crate) fn remove(&mut self, chunk: PieceId) {
+        self.surplus.remove(&chunk);
         if let Some(stage) = self.stages.remove(&chunk) {
             self.order.remove(&(stage, chunk));
         }
@@ -117,8 +129,9 @@ impl RebuildQueue {
     }
 
     fn set(&mut self, chunk: PieceId, stage: Stage) {
-        self.remove(chunk);
-        self.stages.insert(chunk, stage);
+        if let Some(before) = self.stages.insert(chunk, stage) {
+            self.order.remove(&(before, chunk));
+        }
         self.order.insert((stage, chunk));
     }
 }
@@ -127,6 +140,20 @@ impl RebuildQueue {
 mod tests {
     use super::*;
     use std::time::Duration;
+
+    #[test]
+    fn a_chunk_that_only_waits_to_be_trimmed_is_not_missing() {
+        let chunk = PieceId::new([1; 16], 0, Piece::Whole);
+        let (mut queue, now) = (RebuildQueue::default(), Instant::now());
+        queue.add_surplus(chunk, now);
+        queue.rank(chunk, usize::MAX);
+        assert_eq!((queue.len(), queue.most_urgent(9)), (0, vec![chunk]));
+        queue.add_damaged(chunk.fragment(1), now);
+        assert_eq!(queue.len(), 1);
+        queue.add_surplus(chunk, now);
+        queue.remove(chunk);
+        assert_eq!(queue.len(), 0);
+    }
 
     #[test]
     fn the_chunks_with_the_least_redundancy_come_first() {
