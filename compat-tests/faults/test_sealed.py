@@ -122,7 +122,7 @@ def test_damage_on_disk_is_never_served_and_a_read_has_it_repaired(three):
         for disk in copies:
             overwrite(disk[name], damage(payload, earlier.payload()))
         for span in ("bytes=0-", "bytes=200-201"):
-            with pytest.raises(ClientError, match="ServiceUnavailable"):
+            with pytest.raises(ClientError, match="InternalError"):
                 get(s3, key, Range=span)
         overwrite(copies[0][name], payload)
         assert get(s3, key, Range="bytes=200-201") == body[200:202]

@@ -81,6 +81,13 @@ pub(super) struct FetchFailure {
     pub(super) why: String,
 }
 
+impl FetchFailure {
+    /// Whether the replica is known to have no intact copy.
+    fn is_final(&self) -> bool {
+        matches!(self.cause, Cause::Missing | Cause::Damaged)
+    }
+}
+
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Cause {
     Missing,
@@ -207,9 +214,12 @@ impl Coordinator {
                 budget.note_answers();
             }
             damaged_attempts += usize::from(any(Cause::Damaged));
-            if damaged_attempts >= DAMAGED_ATTEMPTS_MAX + damage.count()
-                || !self.may_try_again(&mut budget).await
-            {
+            let is_hopeless = damaged_attempts >= DAMAGED_ATTEMPTS_MAX + damage.count();
+            // Jobs skip a lost chunk, but wait for one whose holder may return.
+            if is_hopeless && failures.iter().all(FetchFailure::is_final) {
+                return Err(ReadError::Corrupt(why));
+            }
+            if is_hopeless || !self.may_try_again(&mut budget).await {
                 return Err(ReadError::NotEnoughReplicas(why));
             }
         }
@@ -337,8 +347,14 @@ impl Coordinator {
                 (cause, error.to_string())
             }
         };
-        let why = format!("{node}: {what}");
-        Err(FetchFailure { cause, why })
+        // A lost member stays in a pool's row until it has a successor, which may be never.
+        let is_lost = matches!(cause, Cause::TimedOut | Cause::Other)
+            && place.view.layout.pool_of(place.partition).is_some()
+            && place.view.is_given_up(to);
+        Err(FetchFailure {
+            cause: if is_lost { Cause::Missing } else { cause },
+            why: format!("{node}: {what}"),
+        })
     }
 
     /// Tells a replica to check its copy. If the request gets lost, the next read or scrub finds the damage again.

@@ -2,14 +2,14 @@
 //!
 //! Nothing here affects correctness: a suspect node's answer counts like any other.
 
-use super::{BucketRef, Coordinator};
+use super::{BucketRef, Coordinator, ReadError};
 use crate::metrics::PartitionCounts;
 use crate::readiness::{Outage, Readiness, TrafficGate};
 use crate::view::{ClusterView, Place};
 use parking_lot::{Mutex, RwLock};
 use ringfort_jobs::report;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId, Shard};
-use ringfort_ring::layout::{DiskStanding, Layout};
+use ringfort_ring::layout::Layout;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
@@ -168,10 +168,7 @@ impl Health {
     /// Whether a replica is in, was serving at the last round of pings, and has not failed since.
     pub(super) fn is_serving(&self, view: &ClusterView, replica: Replica) -> bool {
         let serves = |known: &Counted| known.serving.contains(&replica.disk);
-        let is_in = view.layout.disk(replica.disk).is_some_and(|(_, disk)| {
-            disk.standing == DiskStanding::In && replica.joined > disk.given_up
-        });
-        is_in
+        !view.is_given_up(replica)
             && self.counted.lock().as_ref().is_none_or(serves)
             && view.node(replica).is_some_and(|it| !self.is_suspect(it))
     }
@@ -229,6 +226,25 @@ impl Coordinator {
                 }
             }
         }
+    }
+
+    /// Waits for the newest layout that the control set shows, so that a change that an operator has just made applies.
+    ///
+    /// # Errors
+    /// If there is a newer one, and it does not arrive.
+    pub async fn refresh_layout(&self) -> Result<(), ReadError> {
+        let control = self.layout().map(|it| it.control_ids().0);
+        let pings = control.into_iter().flatten().map(|node| self.probe(node));
+        let replies = futures_util::future::join_all(pings).await;
+        let versions = replies.iter().flatten().map(|it| it.layout_version);
+        let newest = versions.max().unwrap_or(0);
+        let within = self.inner.options.call_timeout;
+        if self.await_layout(newest, within).await {
+            return Ok(());
+        }
+        Err(ReadError::NotEnoughReplicas(format!(
+            "version {newest} of the layout has not arrived"
+        )))
     }
 
     /// Gets the slow disks from the first control node that answers. If none does, the old list stays.

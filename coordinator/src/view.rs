@@ -2,7 +2,7 @@
 
 use super::{BucketRef, Coordinator, DiskShares, WriteError};
 use ringfort_ring::id::{DiskId, Epoch, NodeId, PartitionId, Shard};
-use ringfort_ring::layout::Layout;
+use ringfort_ring::layout::{DiskStanding, Layout};
 use ringfort_ring::placement;
 use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::slots::Slots;
@@ -64,6 +64,13 @@ impl ClusterView {
 
     pub(super) fn node(&self, replica: Replica) -> Option<NodeId> {
         self.node_of_disk.get(&replica.disk).copied()
+    }
+
+    /// Whether a replica is gone for good. One on a node that is out may still return.
+    pub(super) fn is_given_up(&self, replica: Replica) -> bool {
+        self.layout.disk(replica.disk).is_none_or(|(_, disk)| {
+            disk.standing == DiskStanding::Out || replica.joined <= disk.given_up
+        })
     }
 
     pub(super) fn place(self: &Arc<Self>, partition: PartitionId) -> Option<Place> {

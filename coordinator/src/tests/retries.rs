@@ -101,14 +101,14 @@ async fn a_chunk_that_is_missing_everywhere_fails_as_soon_as_all_have_answered()
 async fn a_chunk_that_is_damaged_on_all_that_answer_fails_after_three_attempts() {
     let corrupt: Reply = Err(NodeError::new(NodeErrorCode::Corrupt, "bad checksum").into());
     // `None`: the node sends its copy, which has the wrong digest.
-    for replies in [
-        [None, None, None],
-        [Some(corrupt.clone()), Some(corrupt), Some(gone())],
+    for (replies, is_lost) in [
+        ([None, None, Some(corrupt.clone())], true),
+        ([Some(corrupt.clone()), Some(corrupt), Some(gone())], false),
     ] {
         let rig = rig_holding(b"bent");
         let requests = script(&rig, move |node, _| replies[node].clone());
-        let fetched = fetch(&rig).await;
-        assert!(matches!(fetched, Err(ReadError::NotEnoughReplicas(_))));
+        let error = fetch(&rig).await.unwrap_err();
+        assert_eq!(matches!(error, ReadError::Corrupt(_)), is_lost, "{error}");
         assert_eq!(requests.load(Ordering::Relaxed), 9);
     }
 }

@@ -7,7 +7,9 @@ use super::scan::{ListedObject, list_objects};
 use crate::{Objects, System};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, CatalogError, JobClaim, RewriteJob, RewriteProgress};
+use ringfort_catalog::{
+    Bucket, CatalogError, JobClaim, RewriteAction, RewriteJob, RewriteProgress,
+};
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
 use ringfort_kms::KmsError;
@@ -156,12 +158,13 @@ impl BucketRewrite<'_> {
             let usage = coordinator.usage(&[bucket.reference]).await.pop().flatten();
             progress.total = usage.map(|it| it.objects);
         }
+        let is_first_step = progress.after == self.job.progress.after;
+        if is_first_step && self.job.action == RewriteAction::Relocate {
+            // By an older layout, versions would seem to be in place already.
+            coordinator.refresh_layout().boxed().await?;
+        }
         // The last turn may have stopped at this version. Try it alone, or each retry would encrypt those after it again.
-        let limit = if progress.after == self.job.progress.after {
-            1
-        } else {
-            VERSIONS_PER_STEP
-        };
+        let limit = if is_first_step { 1 } else { VERSIONS_PER_STEP };
         let (listed, next) =
             list_objects(coordinator, bucket.reference, progress.after.clone(), limit).await?;
         let batch = first_batch(&listed);

@@ -21,6 +21,9 @@ pub async fn relocation_page(
     request: &RelocationRequest,
 ) -> Result<RelocationPage, CatalogError> {
     let (coordinator, mut page) = (catalog.coordinator(), RelocationPage::default());
+    if request.cursor.is_none() {
+        coordinator.refresh_layout().await?;
+    }
     let cursor = match (&request.cursor, &request.bucket) {
         (Some(text), _) => Some(decode_cursor(text)?),
         (None, Some(bucket)) => Some((bucket.clone(), None)),

@@ -5,6 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::TryStreamExt as _;
 use ringfort_admin::relocation::RelocationRequest;
 use ringfort_catalog::RewriteAction::Relocate;
+use ringfort_control::recover::Wanted;
 use ringfort_coordinator::{BodySwap, ClassChange, SwapOutcome};
 use ringfort_objects::KeyUse;
 use ringfort_objects::rewrite::relocation_page;
@@ -32,13 +33,18 @@ impl Store {
         Self::open(self.cluster).await
     }
 
-    async fn set_code(&self, class: &str, code: &str) {
+    /// Gateways learn of it a moment later.
+    async fn apply_code(&self, class: &str, code: &str) {
         let change = LayoutChange::SetCode {
             class: ClassName::parse(class),
             code: code.parse().ok(),
             zones: Vec::new(),
         };
         self.cluster.operator.change(change).await.unwrap();
+    }
+
+    async fn set_code(&self, class: &str, code: &str) {
+        self.apply_code(class, code).await;
         pass_seconds(3).await;
     }
 
@@ -138,6 +144,39 @@ fn a_bucket_converts_to_a_code_and_back_without_keys_and_frees_the_old_space() {
                 before
             );
         }
+    });
+}
+
+#[test]
+fn a_relocation_follows_a_code_that_was_set_a_moment_ago() {
+    on_store(async |store| {
+        store.put(CHUNKED).await;
+        store.apply_code("STANDARD", "2+1").await;
+        assert_eq!(store.preview().await, ["1 from 3 replicas to 2+1: 50 %"]);
+    });
+}
+
+/// After a recovery, the lost members stay in the pool's rows. A job that waited for them would never end.
+#[test]
+fn a_version_that_a_recovery_has_lost_does_not_hold_up_a_relocation() {
+    on_store(async |store| {
+        store.set_code("STANDARD", "2+1").await;
+        store.put(CHUNKED).await;
+        pass_seconds(10).await;
+        let (survivor, lost) = store.cluster.machines.split_first().unwrap();
+        let mut wanted = Wanted::default();
+        for machine in lost {
+            machine.lock().crash(true);
+            wanted.nodes.extend([machine.lock().id]);
+        }
+        let recoverer = Arc::clone(&survivor.lock().running.as_ref().unwrap().recoverer);
+        recoverer.carry_out(&wanted).await.unwrap();
+        pass_seconds(20).await;
+        let store = store.reconfigured().await;
+        store.start(Relocate).await;
+        let progress = store.await_end().await;
+        assert_eq!((progress.scanned, progress.failed), (1, 1));
+        assert!(progress.last_error.unwrap().contains("no intact copy"));
     });
 }
 
