@@ -35,7 +35,7 @@ class Objects:
     """A bucket, and what must be in it."""
 
     def __init__(self, s3):
-        self.s3, self.sizes = s3, {}
+        self.s3, self.sizes, self.other_bytes = s3, {}, 0
         s3.create_bucket(Bucket=BUCKET)
 
     def put(self, key, size):
@@ -56,7 +56,39 @@ class Objects:
 
     def overhead(self, status):
         """Live bytes on the disks per byte of the objects."""
-        return sum(disk["live_bytes"] for node in status["nodes"] for disk in node["disks"]) / sum(self.sizes.values())
+        live = sum(disk["live_bytes"] for node in status["nodes"] for disk in node["disks"])
+        return live / (sum(self.sizes.values()) + self.other_bytes)
+
+
+class LockedVersions:
+    """Three versions of a key, each of two parts and under a legal hold."""
+
+    AT = {"Bucket": "locked", "Key": "key"}
+
+    def __init__(self, s3):
+        self.s3, self.versions = s3, {}
+        s3.create_bucket(Bucket="locked", ObjectLockEnabledForBucket=True)
+        for number in range(3):
+            body = made_bytes(number, 6_000_000)
+            made = s3.create_multipart_upload(**self.AT, ObjectLockLegalHoldStatus="ON", Tagging=f"number={number}")
+            upload = {**self.AT, "UploadId": made["UploadId"]}
+            parts = [
+                {"PartNumber": part, "ETag": s3.upload_part(**upload, PartNumber=part, Body=data)["ETag"]}
+                for part, data in ((1, body[:5_500_000]), (2, body[5_500_000:]))
+            ]
+            version = s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})["VersionId"]
+            self.versions[version] = body, self.describe(version)
+
+    def describe(self, version):
+        head = self.s3.head_object(**self.AT, VersionId=version)
+        tags = self.s3.get_object_tagging(**self.AT, VersionId=version)["TagSet"]
+        return head["ETag"], head["LastModified"], head["ObjectLockLegalHoldStatus"], tags
+
+    def check(self):
+        for version, (body, description) in self.versions.items():
+            parts = (self.s3.get_object(**self.AT, VersionId=version, PartNumber=part)["Body"].read() for part in (1, 2))
+            assert list(parts) == [body[:5_500_000], body[5_500_000:]]
+            assert self.describe(version) == description
 
 
 def codes(state):
@@ -154,8 +186,10 @@ def test_a_cluster_of_an_earlier_release_grows_and_converts_under_load(cluster):
     current, cluster.binary = cluster.binary, binary_of("e07a261")
     cluster.start()
     objects = Objects(s3_client(cluster.endpoints[0], cluster.keys, retries=ONCE))
-    for number in range(300):
+    for number in range(900):
         objects.put(f"old/{number}", 9_000_000 if number % 100 == 0 else (500, 200_000, 500_000)[number % 3])
+    locked = LockedVersions(objects.s3)
+    objects.other_bytes = sum(len(body) for body, _ in locked.versions.values())
     cluster.binary = current
     for process in cluster.processes:
         assert process.terminate() == 0
@@ -176,6 +210,7 @@ def test_a_cluster_of_an_earlier_release_grows_and_converts_under_load(cluster):
     print(f"bytes on disk per byte: {before:.3f} before, {objects.overhead(cluster.status()):.3f} afterwards")
     cluster.nodes[1].kill()
     objects.check()
+    locked.check()
 
 
 def grow_and_convert(cluster):
@@ -185,12 +220,14 @@ def grow_and_convert(cluster):
     cluster.wait_all_ready()
     apply(cluster, "--level", "3", "--class", "STANDARD:code=4+2", *(f"--use={name}" for name in names))
 
-    def rewritten():
-        return sum(job["rewritten"] for job in cluster.admin("rewrite", "status")["rewrites"])
+    def left():
+        return sum(group["versions"] for group in cluster.admin("rewrite", "relocate", "--preview")["groups"])
 
+    total = left()
     cluster.admin("rewrite", "relocate")
-    wait_until(rewritten, "the first converted objects", 300)
+    wait_until(lambda: left() < total * 2 / 3, "a third of the conversion", 300)
     cluster.nodes[4].kill()
-    print(f"killed a node after {rewritten()} objects")
+    print(f"killed a node with {left()} of {total} versions left")
     cluster.admin("rewrite", "status", "--wait", timeout_seconds=600)
+    assert left() == 0
     cluster.restart(cluster.nodes[4])
