@@ -148,7 +148,7 @@ impl Download {
             .coordinator
             .inner
             .memory
-            .reserve((first_frame..wanted.end).len());
+            .reserve_piece((first_frame..wanted.end).len());
         let end = u32::try_from(memory.bytes).map_or(wanted.end, |bytes| first_frame + bytes);
         if end < wanted.end {
             self.pieces.push_front((chunk, end..wanted.end));

@@ -4,21 +4,28 @@
 use super::chunk_builder::ChunkBuilder;
 use super::chunks::OutgoingChunk;
 use super::destination::{ChunkSpec, code_of};
+use super::memory::{ChunkDemand, Reservation, SMALLEST_BUFFER_BYTES};
 use super::{Body, Coordinator, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
 use ringfort_ring::class::ClassName;
+use ringfort_ring::code::Code;
 use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_types::sealed;
+use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::task::JoinSet;
+use tokio::task::{JoinError, JoinSet};
+use tokio::time::{Instant, sleep_until};
 
 /// How often a chunk moves on to another partition when its own has lost its quorum.
 const MOVES_MAX: u32 = 2;
-/// A lack of memory cuts a body into no more chunks than this. A part's state has to list them all.
-const SHORT_CHUNKS_MAX: usize = 4096;
+/// A body may have this many chunks of any length, and as many again that a lack of memory has made short. A part's state has to
+/// list them all.
+const SHORT_CHUNKS_MAX: usize = 2048;
+/// A client gets a chunk's memory only after it has sent more than this.
+const GATHERED_BYTES_MAX: usize = 32 * 1024;
 
 /// An incoming body. If dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {
@@ -33,13 +40,13 @@ pub struct BodyWriter {
     expected: usize,
     /// How much of it has gone into chunks.
     chunked: usize,
-    /// Holds the body while it is small. A client gets a chunk's memory only after it has sent more.
+    /// Holds the body while it is small, and later the first bytes of a chunk.
     buffer: BytesMut,
     filling: Option<ChunkBuilder>,
-    /// Whether the last chunk filled quickly.
-    is_fast: bool,
+    /// How much the client is likely to send before its next chunk is due.
+    pace: Option<usize>,
     chunks: Vec<ChunkRef>,
-    in_flight: JoinSet<Result<(), (Transfer, WriteError)>>,
+    in_flight: JoinSet<TransferResult>,
     /// Never sends. When it is dropped, chunks that wait for their turn give up.
     alive: watch::Sender<()>,
 }
@@ -51,6 +58,8 @@ struct Transfer {
     data: Bytes,
     moves: u32,
 }
+
+type TransferResult = Result<(), (Transfer, WriteError)>;
 
 impl Coordinator {
     /// Whether every process of the cluster can read sealed bodies.
@@ -93,7 +102,7 @@ impl Coordinator {
             chunked: 0,
             buffer: BytesMut::new(),
             filling: None,
-            is_fast: false,
+            pace: None,
             chunks: Vec::new(),
             in_flight: JoinSet::new(),
             alive: watch::Sender::new(()),
@@ -118,10 +127,38 @@ impl BodyWriter {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
-    /// Whether memory is so scarce that the caller should not read ahead.
+    /// Memory for reading ahead of the writer, unless too many uploads do.
     #[must_use]
-    pub fn is_memory_short(&self) -> bool {
-        self.coordinator.chunks_in_flight() == 0
+    pub fn reserve_read_ahead(&self) -> Option<Reservation> {
+        self.coordinator.inner.memory.reserve_read_ahead()
+    }
+
+    /// Waits for the body's next bytes. If they are slow to come while other uploads need memory, stores what it has.
+    ///
+    /// # Errors
+    /// As [`Self::push`].
+    pub async fn await_input<T>(
+        &mut self,
+        input: impl Future<Output = T>,
+    ) -> Result<T, WriteError> {
+        let mut input = pin!(input);
+        loop {
+            let due = self.filling.as_ref().map(ChunkBuilder::due);
+            let due = due.filter(|_| self.chunks.len() < SHORT_CHUNKS_MAX);
+            let memory = &self.coordinator.inner.memory;
+            let is_wanted = async {
+                sleep_until(due?).await;
+                memory.until_contended().await;
+                Some(())
+            };
+            tokio::select! {
+                biased;
+                arrived = &mut input => return Ok(arrived),
+                // A failed transfer keeps its chunk.
+                Some(ended) = self.in_flight.join_next() => self.end_transfer(ended)?,
+                Some(()) = is_wanted => Box::pin(self.send_filling()).await?,
+            }
+        }
     }
 
     /// Appends bytes, waiting while too many chunks are in flight. Not cancel-safe: `data` may be partly consumed.
@@ -129,13 +166,9 @@ impl BodyWriter {
     /// # Errors
     /// If a chunk could not be stored; the writer is then unusable.
     pub async fn push(&mut self, data: Bytes) -> Result<(), WriteError> {
-        let options = &self.coordinator.inner.options;
-        let small_max = self
-            .inline_max
-            .max(options.inline_max_bytes)
-            .min(options.chunk_bytes - 1);
-        if self.chunked == 0 && self.buffer.len() + data.len() <= small_max {
-            let likely = self.expected.min(small_max);
+        let buffer_max = self.buffer_max();
+        if self.filling.is_none() && self.buffer.len() + data.len() <= buffer_max {
+            let likely = self.expected.saturating_sub(self.chunked).min(buffer_max);
             self.buffer
                 .reserve(likely.saturating_sub(self.buffer.len()));
             self.buffer.extend_from_slice(&data);
@@ -173,9 +206,7 @@ impl BodyWriter {
         } else {
             self.expected = self.chunked + self.buffer.len();
             self.append_buffer().await?;
-            if let Some(last) = self.filling.take() {
-                self.send_chunk(last).await?;
-            }
+            self.send_filling().await?;
             self.await_transfers(0).await?;
             StoredBody::Chunks(std::mem::take(&mut self.chunks))
         };
@@ -186,6 +217,20 @@ impl BodyWriter {
             stored,
             is_kept: false,
         })
+    }
+
+    fn buffer_max(&self) -> usize {
+        let options = &self.coordinator.inner.options;
+        let small_max = self
+            .inline_max
+            .max(options.inline_max_bytes)
+            .min(options.chunk_bytes - 1);
+        // A form's file is shorter than expected, by the length of its fields.
+        if self.chunked == 0 && self.expected <= small_max + small_max / 2 {
+            small_max
+        } else {
+            small_max.min(GATHERED_BYTES_MAX)
+        }
     }
 
     async fn append_buffer(&mut self) -> Result<(), WriteError> {
@@ -214,15 +259,43 @@ impl BodyWriter {
     async fn start_chunk(&mut self) -> Result<ChunkBuilder, WriteError> {
         self.await_transfers(self.coordinator.chunks_in_flight())
             .await?;
-        let inner = &self.coordinator.inner;
-        let wanted = match self.expected.saturating_sub(self.chunked) {
-            0 => inner.options.chunk_bytes,
-            left => inner.options.chunk_bytes.min(left),
+        let chunk_bytes = self.coordinator.inner.options.chunk_bytes;
+        let demand = ChunkDemand {
+            wanted: match self.expected.saturating_sub(self.chunked) {
+                0 => chunk_bytes,
+                left => chunk_bytes.min(left),
+            },
+            pace: self.pace,
+            least: (self.chunks.len() >= SHORT_CHUNKS_MAX)
+                .then(|| self.expected.div_ceil(SHORT_CHUNKS_MAX)),
+            code: self.code(),
         };
-        let least = self.expected.div_ceil(SHORT_CHUNKS_MAX);
-        let memory = inner.memory.reserve_chunk(least, wanted, self.is_fast);
-        let key = self.key.as_ref().map(BodyKey::data_key);
-        Ok(ChunkBuilder::new(memory, key, &inner.environment))
+        let memory = self.reserve(&demand).await?;
+        let (key, environment) = (
+            self.key.as_ref().map(BodyKey::data_key),
+            self.coordinator.environment(),
+        );
+        Ok(ChunkBuilder::new(memory, key, environment))
+    }
+
+    async fn reserve(&mut self, demand: &ChunkDemand) -> Result<Reservation, WriteError> {
+        if let Some(memory) = self.coordinator.inner.memory.try_reserve_chunk(demand) {
+            return Ok(memory);
+        }
+        // A failed transfer keeps its chunk, and writers that waited with theirs could wait for each other.
+        self.await_transfers(0).await?;
+        Ok(Box::pin(self.coordinator.inner.memory.reserve_chunk(demand)).await)
+    }
+
+    /// The code of its larger chunks.
+    fn code(&self) -> Option<Code> {
+        let spec = ChunkSpec {
+            class: self.class,
+            is_sealed: self.is_sealed,
+            len: ChunkRef::PLAIN_MAX_BYTES,
+        };
+        let layout = self.coordinator.layout()?;
+        code_of(&layout, self.coordinator.chunk_id(spec, [0; 16]))
     }
 
     fn draw_id(&self, len: u32) -> ChunkId {
@@ -233,8 +306,21 @@ impl BodyWriter {
         })
     }
 
+    async fn send_filling(&mut self) -> Result<(), WriteError> {
+        match self.filling.take() {
+            Some(chunk) => self.send_chunk(chunk).await,
+            None => Ok(()),
+        }
+    }
+
     async fn send_chunk(&mut self, builder: ChunkBuilder) -> Result<(), WriteError> {
-        self.is_fast = builder.has_filled_quickly();
+        let pace = if Instant::now() < builder.due() {
+            let grown = builder.plain_len().saturating_mul(4);
+            grown.max(self.pace.unwrap_or(0))
+        } else {
+            builder.plain_len()
+        };
+        self.pace = Some(pace.next_multiple_of(SMALLEST_BUFFER_BYTES));
         self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
             .await?;
         let id = self.draw_id(builder.stored_len());
@@ -266,25 +352,20 @@ impl BodyWriter {
     }
 
     async fn await_transfers(&mut self, left_max: usize) -> Result<(), WriteError> {
-        while self.in_flight.len() > left_max {
-            self.await_transfer().await?;
+        while self.in_flight.len() > left_max
+            && let Some(ended) = self.in_flight.join_next().await
+        {
+            self.end_transfer(ended)?;
         }
         Ok(())
     }
 
-    /// Waits for one transfer to end. A chunk whose partition cannot take it any more starts again under another id.
-    async fn await_transfer(&mut self) -> Result<(), WriteError> {
-        let ended = self
-            .in_flight
-            .join_next()
-            .await
-            .transpose()
-            .map_err(|error| {
-                WriteError::NotEnoughReplicas(format!(
-                    "the task that stores a chunk failed: {error}"
-                ))
-            })?;
-        let Some(Err((mut transfer, error))) = ended else {
+    /// A chunk whose partition cannot take it any more starts again under another id.
+    fn end_transfer(&mut self, ended: Result<TransferResult, JoinError>) -> Result<(), WriteError> {
+        let ended = ended.map_err(|error| {
+            WriteError::NotEnoughReplicas(format!("the task that stores a chunk failed: {error}"))
+        })?;
+        let Err((mut transfer, error)) = ended else {
             return Ok(());
         };
         let failed = self.chunks[transfer.index];

@@ -12,10 +12,11 @@ use ringfort_types::sealed::sealed_len;
 use ringfort_wire::blocking::process_bytes;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::seal::ChunkSealer;
+use std::time::Duration;
 use tokio::time::Instant;
 
-/// At this rate, a client fills the largest chunk in about two seconds.
-const FAST_BYTES_PER_MS: u128 = 2_000;
+/// How long a client may take to fill a chunk while others wait for memory.
+const FILL_TIME: Duration = Duration::from_millis(500);
 
 pub(super) struct ChunkBuilder {
     content: Content,
@@ -66,8 +67,13 @@ impl ChunkBuilder {
         self.plain_len == self.memory.bytes
     }
 
-    pub(super) fn has_filled_quickly(&self) -> bool {
-        self.started.elapsed().as_millis() * FAST_BYTES_PER_MS <= self.plain_len as u128
+    pub(super) fn plain_len(&self) -> usize {
+        self.plain_len
+    }
+
+    /// When it should be full.
+    pub(super) fn due(&self) -> Instant {
+        self.started + FILL_TIME
     }
 
     pub(super) fn stored_len(&self) -> u32 {

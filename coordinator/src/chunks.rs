@@ -107,11 +107,6 @@ impl OutgoingChunk {
         }
         Ok(())
     }
-
-    fn parity_bytes(&self) -> usize {
-        let all: usize = self.fragments.iter().map(|(_, data)| data.len()).sum();
-        all.saturating_sub(self.data.len())
-    }
 }
 
 /// Why an attempt did not store a chunk.
@@ -166,7 +161,6 @@ impl Coordinator {
         abandoned: impl Future<Output = ()>,
     ) -> Result<(), WriteError> {
         let chunk = outgoing.chunk;
-        let _parity = self.inner.memory.reserve(outgoing.parity_bytes());
         let (flow, mut abandoned) = (self.inner.flows.of(chunk), pin!(abandoned));
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut why = "no majority answered in time".to_owned();

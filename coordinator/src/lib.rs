@@ -51,6 +51,7 @@ pub use body_writer::BodyWriter;
 pub use clocks::ClockBounds;
 pub use destination::CODED_MIN_BYTES;
 pub use jobs::JOB_REPORT_EVERY;
+pub use memory::Reservation;
 pub use outboxes::FeedSurvey;
 pub use owners::Owned;
 pub use readiness::Readiness;
@@ -100,7 +101,7 @@ pub struct CoordinatorOptions {
     pub chunk_bytes: usize,
     /// How many chunks of one body are in flight at once, while memory is plentiful.
     pub chunks_in_flight: usize,
-    /// The most memory for the chunks of all bodies that are being read or written.
+    /// The most memory for all bodies that are being read or written.
     pub body_memory_bytes: usize,
     /// How long an operation may take, from its proposal on. Time on a slow link does not count.
     pub operation_timeout: Duration,
@@ -188,6 +189,8 @@ impl Coordinator {
             transport: Arc::clone(&transport),
             layout: layout.clone(),
         };
+        let memory = memory::MemoryBudget::new(options.body_memory_bytes);
+        let straggling_bytes = chunks::STRAGGLING_CHUNKS * options.chunk_bytes;
         Self {
             inner: Arc::new(Inner {
                 transport,
@@ -207,10 +210,10 @@ impl Coordinator {
                 rechecks: RecheckQueue::default(),
                 copying: Semaphore::new(rewrite::COPYING_BYTES_MAX),
                 straggling: Arc::new(Semaphore::new(
-                    chunks::STRAGGLING_CHUNKS * options.chunk_bytes,
+                    straggling_bytes.min(memory.straggling_bytes_max()),
                 )),
                 flows: chunks::Flows::new(&links, options.chunk_bytes),
-                memory: memory::MemoryBudget::new(options.body_memory_bytes),
+                memory,
                 listing: Window::new(16, links.probe(Lane::Metadata)),
                 batching: Window::new(200, links.probe(Lane::Metadata)),
                 links,
@@ -257,6 +260,12 @@ impl Coordinator {
     #[must_use]
     pub fn inline_max(&self) -> usize {
         self.inner.options.inline_max_bytes
+    }
+
+    /// The memory for the small buffers of all requests: those of HTTP, and inline bodies.
+    #[must_use]
+    pub fn request_memory_bytes(&self) -> usize {
+        self.inner.memory.requests_bytes()
     }
 
     /// How many chunks a body may have in flight now, beside the one that its client sends or receives.

@@ -1,117 +1,233 @@
-//! The total limit on memory for chunks on their way to or from clients.
+//! The total limit on memory for bodies on their way to or from clients (DESIGN 4.20).
 //!
-//! As memory gets scarce, requests keep fewer chunks in flight and then use smaller buffers. So slow clients that hold all of it
-//! cannot lock others out. The smallest buffer is not counted: it is no larger than an inline body, which any request may hold.
+//! One part is for the small buffers that every request has, and the rest is for chunks. A download that finds no memory goes on
+//! frame by frame. An upload waits in line, because tiny chunks would stay with its object.
 //!
-//! Nobody waits for memory: its holders may be slow clients, or the other half of the same copy.
+//! The line always moves, whatever clients do. Whoever waits in it holds no chunk. An upload gives up the chunk that its client is
+//! slow to fill. Memory that cannot be taken back is *pinned*, and only part of the pool can be.
 
 use bytes::Bytes;
+use ringfort_ring::code::Code;
+use ringfort_types::sealed::FRAME_BYTES;
 use std::sync::Arc;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
-/// The buffer that a request gets even when no memory is left.
-pub(super) const SMALLEST_BUFFER_BYTES: usize = 128 * 1024;
-const MEDIUM_BUFFER_BYTES: usize = 1024 * 1024;
+/// What a download gets even when no memory is left, and the least that an upload asks for.
+pub(super) const SMALLEST_BUFFER_BYTES: usize = FRAME_BYTES as usize;
+const SMALL_BUFFER_BYTES: usize = 256 << 10;
+const MEDIUM_BUFFER_BYTES: usize = 1 << 20;
+/// 128 KiB for each of the 1,024 requests that a gateway admits.
+const REQUESTS_BYTES_MAX: usize = 128 << 20;
+/// What an upload holds while it reads, hashes and seals at the same time.
+const READ_AHEAD_BYTES: usize = 2 << 20;
 
 pub(super) struct MemoryBudget {
-    shared: Arc<Semaphore>,
-    shared_bytes: usize,
-    /// Only for uploads that arrive quickly, so that slow clients cannot cause them to be stored in tiny chunks.
-    express: Arc<Semaphore>,
-    express_bytes: usize,
+    requests_bytes: usize,
+    /// Part of `requests_bytes`.
+    read_ahead: Pool,
+    chunks: Pool,
+    /// Counts the part of `chunks` that is pinned.
+    pinned: Pool,
+    /// For decoding when `chunks` is short. Its holders wait only for nodes.
+    decoding: Pool,
+    /// How many uploads stand in line for `chunks`.
+    waiting: watch::Sender<usize>,
 }
 
-/// Memory for one buffer, until it is dropped.
-pub(super) struct Reservation {
+/// Memory, until it is dropped.
+pub struct Reservation {
+    /// The size of the buffer that it is for.
     pub(super) bytes: usize,
-    permit: Option<OwnedSemaphorePermit>,
+    _permits: [Option<OwnedSemaphorePermit>; 2],
+}
+
+/// What an upload needs for its next chunk. Sizes count plaintext.
+pub(super) struct ChunkDemand {
+    /// The size while memory is plentiful.
+    pub(super) wanted: usize,
+    /// How much its client is likely to send soon. `None` before the first chunk.
+    pub(super) pace: Option<usize>,
+    /// If the body can afford no more short chunks, the least size. The chunk is then pinned.
+    pub(super) least: Option<usize>,
+    /// The code, whose parity takes memory too.
+    pub(super) code: Option<Code>,
 }
 
 impl MemoryBudget {
     pub(super) fn new(total_bytes: usize) -> Self {
-        let total_bytes = total_bytes.min(Semaphore::MAX_PERMITS);
-        let express_bytes = total_bytes / 4;
-        let shared_bytes = total_bytes - express_bytes;
+        let total_bytes = total_bytes.min(Semaphore::MAX_PERMITS / 8);
+        let requests_bytes = REQUESTS_BYTES_MAX.min(total_bytes / 2);
+        let decoding_bytes = (total_bytes - requests_bytes) / 8;
+        let chunks_bytes = total_bytes - requests_bytes - decoding_bytes;
         Self {
-            shared: Arc::new(Semaphore::new(shared_bytes)),
-            shared_bytes,
-            express: Arc::new(Semaphore::new(express_bytes)),
-            express_bytes,
+            requests_bytes,
+            read_ahead: Pool::new(requests_bytes / 4),
+            chunks: Pool::new(chunks_bytes),
+            pinned: Pool::new(chunks_bytes - chunks_bytes / 8),
+            decoding: Pool::new(decoding_bytes),
+            waiting: watch::Sender::new(0),
         }
     }
 
-    fn free_eighths(&self) -> usize {
-        self.shared.available_permits() * 8 / self.shared_bytes.max(1)
+    /// The memory for the small buffers of all requests.
+    pub(super) fn requests_bytes(&self) -> usize {
+        self.requests_bytes
+    }
+
+    /// The most that transfers to slow replicas may keep.
+    pub(super) fn straggling_bytes_max(&self) -> usize {
+        self.chunks.bytes / 2
     }
 
     /// How many chunks a request may have in flight beside the one that its client sends or receives.
     pub(super) fn in_flight_max(&self, wanted: usize) -> usize {
-        match self.free_eighths() {
-            7.. => wanted,
-            6 => wanted.min(2),
-            5 => 1,
+        match self.chunks.free_eighths() {
+            6.. => wanted,
+            5 => wanted.min(2),
+            4 => 1,
             _ => 0,
         }
     }
 
-    /// Reserves up to `wanted` bytes. If it gives less, that is a whole number of frames.
-    pub(super) fn reserve(&self, wanted: usize) -> Reservation {
-        let counted = try_reserve(&self.shared, wanted.min(self.buffer_max()));
-        counted.unwrap_or(Reservation {
-            bytes: wanted.min(SMALLEST_BUFFER_BYTES),
-            permit: None,
-        })
+    /// Lets an upload read ahead, unless too many do.
+    pub(super) fn reserve_read_ahead(&self) -> Option<Reservation> {
+        let permit = self.read_ahead.try_take(READ_AHEAD_BYTES)?;
+        Some(Reservation::new(READ_AHEAD_BYTES, [Some(permit), None]))
     }
 
-    /// Reserves up to `wanted` bytes for a chunk. If no memory is left, it gives `least` without counting them.
-    pub(super) fn reserve_chunk(&self, least: usize, wanted: usize, is_fast: bool) -> Reservation {
-        let least = least.max(SMALLEST_BUFFER_BYTES).min(wanted);
-        let shared = self.buffer_max().clamp(least, wanted);
-        if is_fast && shared < wanted {
-            let is_plentiful = self.express.available_permits() >= self.express_bytes / 2;
-            let bytes = if is_plentiful {
-                wanted
-            } else {
-                MEDIUM_BUFFER_BYTES.clamp(least, wanted)
-            };
-            if let Some(reservation) = try_reserve(&self.express, bytes) {
-                return reservation;
-            }
+    /// Reserves up to `wanted` bytes for a download. If it gives less, that is a whole number of frames.
+    pub(super) fn reserve_piece(&self, wanted: usize) -> Reservation {
+        let bytes = wanted.min(match self.chunks.free_eighths() {
+            4.. => wanted,
+            3 => MEDIUM_BUFFER_BYTES,
+            _ => SMALL_BUFFER_BYTES,
+        });
+        // The rest is left to uploads that have to pin their chunks.
+        if self.pinned.free_eighths() >= 2
+            && let permits @ [Some(_), Some(_)] =
+                [&self.pinned, &self.chunks].map(|pool| pool.try_take(bytes))
+        {
+            return Reservation::new(bytes, permits);
         }
-        try_reserve(&self.shared, shared).unwrap_or(Reservation {
-            bytes: least,
-            permit: None,
-        })
+        Reservation::new(wanted.min(SMALLEST_BUFFER_BYTES), [None, None])
     }
 
-    fn buffer_max(&self) -> usize {
-        match self.free_eighths() {
-            4.. => usize::MAX,
-            2..4 => MEDIUM_BUFFER_BYTES,
-            _ => 2 * SMALLEST_BUFFER_BYTES,
-        }
+    /// Waits for the memory that decoding takes beyond a download's piece.
+    pub(super) async fn reserve_decoding(&self, bytes: usize) -> Reservation {
+        let permit = match self.chunks.try_take(bytes) {
+            Some(permit) => Some(permit),
+            None => self.decoding.take(bytes).await,
+        };
+        Reservation::new(bytes, [permit, None])
+    }
+
+    /// Memory for a chunk, if there is some now.
+    pub(super) fn try_reserve_chunk(&self, demand: &ChunkDemand) -> Option<Reservation> {
+        let pace = demand.pace.unwrap_or(usize::MAX);
+        let bytes = demand.fit(match self.chunks.free_eighths() {
+            6.. => usize::MAX,
+            2..6 => pace,
+            _ => pace.min(MEDIUM_BUFFER_BYTES),
+        });
+        let cost = demand.cost(bytes);
+        let pin = match demand.least {
+            Some(_) => Some(self.pinned.try_take(cost)?),
+            None => None,
+        };
+        let permit = self.chunks.try_take(cost)?;
+        Some(Reservation::new(bytes, [pin, Some(permit)]))
+    }
+
+    /// Stands in line for the memory of a chunk. The caller must hold no other chunk. Cancel-safe.
+    pub(super) async fn reserve_chunk(&self, demand: &ChunkDemand) -> Reservation {
+        let pace = demand.pace.unwrap_or(SMALL_BUFFER_BYTES);
+        let bytes = demand.fit(pace.min(MEDIUM_BUFFER_BYTES));
+        // Only so much is sure to come free without the help of a client.
+        let cost = demand
+            .cost(bytes)
+            .min(self.chunks.bytes - self.pinned.bytes);
+        let pin = match demand.least {
+            Some(_) => self.pinned.take(cost).await,
+            None => None,
+        };
+        self.waiting.send_modify(|count| *count += 1);
+        let _in_line = InLine(&self.waiting);
+        Reservation::new(bytes, [pin, self.chunks.take(cost).await])
+    }
+
+    /// Returns once an upload stands in line.
+    pub(super) async fn until_contended(&self) {
+        // The sender is part of `self`, so this cannot fail.
+        let _ = self.waiting.subscribe().wait_for(|count| *count > 0).await;
     }
 }
 
-fn try_reserve(pool: &Arc<Semaphore>, bytes: usize) -> Option<Reservation> {
-    let permit = Arc::clone(pool).try_acquire_many_owned(bytes.try_into().ok()?);
-    let permit = Some(permit.ok()?);
-    Some(Reservation { bytes, permit })
+impl ChunkDemand {
+    fn fit(&self, bytes: usize) -> usize {
+        bytes.max(self.least.unwrap_or(0)).min(self.wanted)
+    }
+
+    fn cost(&self, bytes: usize) -> usize {
+        self.code.map_or(bytes, |it| bytes * it.width() / it.k())
+    }
+}
+
+struct Pool {
+    free: Arc<Semaphore>,
+    bytes: usize,
+}
+
+impl Pool {
+    fn new(bytes: usize) -> Self {
+        let free = Arc::new(Semaphore::new(bytes));
+        Self { free, bytes }
+    }
+
+    /// Zero while anybody waits.
+    fn free_eighths(&self) -> usize {
+        self.free.available_permits() * 8 / self.bytes.max(1)
+    }
+
+    fn try_take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let permit = Arc::clone(&self.free).try_acquire_many_owned(bytes.try_into().ok()?);
+        permit.ok()
+    }
+
+    /// Waits in order. Whoever asks for more than the pool has gets all of it.
+    async fn take(&self, bytes: usize) -> Option<OwnedSemaphorePermit> {
+        let bytes = bytes.min(self.bytes).try_into().ok()?;
+        Arc::clone(&self.free).acquire_many_owned(bytes).await.ok()
+    }
+}
+
+struct InLine<'a>(&'a watch::Sender<usize>);
+
+impl Drop for InLine<'_> {
+    fn drop(&mut self) {
+        self.0.send_modify(|count| *count -= 1);
+    }
 }
 
 impl Reservation {
+    fn new(bytes: usize, permits: [Option<OwnedSemaphorePermit>; 2]) -> Self {
+        Self {
+            bytes,
+            _permits: permits,
+        }
+    }
+
     /// Keeps the memory reserved until the last clone of the result is dropped.
     pub(super) fn attach(self, data: Bytes) -> Bytes {
         Bytes::from_owner(ReservedBytes {
             data,
-            _permit: self.permit,
+            _memory: self,
         })
     }
 }
 
 struct ReservedBytes {
     data: Bytes,
-    _permit: Option<OwnedSemaphorePermit>,
+    _memory: Reservation,
 }
 
 impl AsRef<[u8]> for ReservedBytes {

@@ -5,6 +5,7 @@
 
 use super::read_plan::{ReadPlan, Source};
 use crate::fetch::{Cause, ChunkRead, FetchFailure};
+use crate::memory::Reservation;
 use crate::view::Place;
 use crate::{Coordinator, metrics};
 use bytes::Bytes;
@@ -51,7 +52,8 @@ impl Coordinator {
             plan.probe();
         }
         let bypasses_tls = read.key.is_some() && !damage.has_seen_wrong_bytes;
-        self.complete(&mut plan, place, read, bypasses_tls).await?;
+        let completing = self.complete(&mut plan, place, slots.code().k(), read, bypasses_tls);
+        let _decoding = completing.await?;
         if read.is_probe {
             return Ok(Vec::new());
         }
@@ -98,24 +100,27 @@ impl Coordinator {
             .collect()
     }
 
-    /// Fetches until the plan is complete. Members that lack their fragment then get a hint.
+    /// Fetches until the plan is complete. Members that lack their fragment then get a hint. Returns the memory for decoding.
     async fn complete(
         &self,
         plan: &mut ReadPlan,
         place: &Place,
+        k: usize,
         read: &ChunkRead,
         bypasses_tls: bool,
-    ) -> Result<(), Vec<FetchFailure>> {
+    ) -> Result<Option<Reservation>, Vec<FetchFailure>> {
         let hedge = &self.inner.flows.of(read.chunk).hedge;
         let mut calls = FuturesUnordered::new();
         let (mut failures, mut lacking) = (Vec::new(), Vec::new());
         // The caller has reserved memory for the range, but decoding takes up to k times as much.
-        let (mut requested, mut memory) = (0, Vec::new());
+        let (mut requested, mut memory) = (0, None);
+        let wanted = read.stored_range().len();
         while !plan.is_complete() {
             for (source, range) in plan.poll() {
                 requested += range.len();
-                if requested > read.stored_range().len() {
-                    memory.push(self.inner.memory.reserve(range.len()));
+                if requested > wanted && memory.is_none() {
+                    let bytes = (k * wanted).min(read.chunk.len as usize);
+                    memory = Some(self.inner.memory.reserve_decoding(bytes).await);
                 }
                 calls.push(async move {
                     let (began, id) = (Instant::now(), piece_id(read.chunk.id, source.held));
@@ -151,7 +156,7 @@ impl Coordinator {
         plan.late()
             .for_each(|it| self.inner.health.note_late(it.disk));
         self.hint_lacking(read, lacking);
-        Ok(())
+        Ok(memory)
     }
 
     /// Has a member check its piece, and returns it if it is damaged. The member then rebuilds it.

@@ -1,7 +1,6 @@
-//! Sealed bodies: what nodes get to see, what readers accept, and how much memory they hold.
+//! Sealed bodies: what nodes get to see, and what readers accept.
 
 use super::*;
-use crate::memory::SMALLEST_BUFFER_BYTES;
 use futures_util::TryStreamExt as _;
 use ringfort_types::data_key::BodyKey;
 use ringfort_types::manifest::PartSummary;
@@ -15,7 +14,6 @@ const MIB: usize = 1 << 20;
 fn rig(chunk_bytes: usize) -> Rig {
     let rig = Rig::with(CoordinatorOptions {
         chunk_bytes,
-        body_memory_bytes: 8 * MIB,
         ..CoordinatorOptions::default()
     });
     assert!(
@@ -180,48 +178,4 @@ async fn chunks_and_a_key_that_disagree_are_neither_completed_nor_read() {
                 .is_err()
         );
     }
-}
-
-#[tokio::test(start_paused = true)]
-async fn stalled_downloads_stay_within_the_limit_and_lock_nobody_out() {
-    let (rig, plain) = (rig(MIB), plaintext(3 * MIB));
-    let object = Object::write(&rig, &plain, rig.coordinator.new_bare_key()).await;
-    let mut stalled = Vec::new();
-    for _ in 0..50 {
-        let mut stream = object.stream(&rig, 0..plain.len(), None);
-        stalled.push((stream.next().await.unwrap().unwrap(), stream));
-    }
-    let held = stalled.iter().map(|(piece, _)| piece.len());
-    assert!(
-        held.filter(|len| *len > SMALLEST_BUFFER_BYTES)
-            .sum::<usize>()
-            <= 8 * MIB
-    );
-    let late = Object::write(&rig, &plain, rig.coordinator.new_bare_key()).await;
-    for object in [&object, &late] {
-        assert!(object.read(&rig, 7..plain.len(), None).await.unwrap() == plain[7..]);
-    }
-    drop(stalled);
-    let first = object.stream(&rig, 0..plain.len(), None).next().await;
-    assert_eq!(first.unwrap().unwrap().len(), MIB);
-}
-
-#[tokio::test(start_paused = true)]
-async fn slow_uploads_neither_block_nor_fragment_a_fast_one() {
-    let rig = rig(MIB);
-    let mut slow = Vec::new();
-    for _ in 0..30 {
-        let mut writer = rig
-            .coordinator
-            .body_writer(owner(), 0, rig.coordinator.new_bare_key());
-        writer.expect(1 << 30);
-        for _ in 0..2 {
-            writer.push(plaintext(3 * FRAME)).await.unwrap();
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        }
-        slow.push(writer);
-    }
-    let plain = plaintext(SMALLEST_BUFFER_BYTES + 2 * MIB);
-    let fast = Object::write(&rig, &plain, rig.coordinator.new_bare_key()).await;
-    assert_eq!(fast.head.body.named_chunks().len(), 3);
 }

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Body, BodyStream, BodyWriter};
+use ringfort_coordinator::{Body, BodyStream, BodyWriter, Reservation};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
@@ -15,7 +15,7 @@ use ringfort_types::labels;
 use ringfort_types::manifest::{BodyOwner, ChunkOwner, Extensions, StoredChecksum};
 use std::ops::Range;
 
-/// Bodies up to this size are hashed by the task that reads them; longer ones on other threads.
+/// Bodies up to this size are hashed by the task that reads them; longer ones on other threads, if memory allows.
 const IN_PLACE_BYTES_MAX: u64 = 256 * 1024;
 
 /// How much another thread hashes in one call.
@@ -112,9 +112,7 @@ impl ObjectHandle<'_> {
             .body_writer(self.chunk_owner(target.owner)?, inline_max, target.key)
             .in_class(labels::storage_class(target.labels));
         writer.expect(decoder.length());
-        if decoder.length() <= IN_PLACE_BYTES_MAX {
-            transfer_in_place(source, &mut decoder, &mut writer).await?;
-        } else {
+        if let Some(_memory) = transfer_in_place(source, &mut decoder, &mut writer).await? {
             decoder = transfer_pipelined(source, decoder, &mut writer).await?;
         }
         let digests = decoder.finish()?;
@@ -149,19 +147,25 @@ impl ObjectHandle<'_> {
     }
 }
 
+/// Transfers the body to its end, or until it gets the memory to go on in a pipeline.
 async fn transfer_in_place(
     source: &mut impl BodySource,
     decoder: &mut PayloadReader,
     writer: &mut BodyWriter,
-) -> Result<(), OperationError> {
-    let mut decoded = Vec::new();
-    while let Some(raw) = source.next_bytes().await? {
+) -> Result<Option<Reservation>, OperationError> {
+    let (mut decoded, is_long) = (Vec::new(), decoder.length() > IN_PLACE_BYTES_MAX);
+    loop {
+        if is_long && let Some(memory) = writer.reserve_read_ahead() {
+            return Ok(Some(memory));
+        }
+        let Some(raw) = writer.await_input(source.next_bytes()).await?? else {
+            return Ok(None);
+        };
         decoder.push(raw, &mut decoded)?;
         for bytes in decoded.drain(..) {
             writer.push(bytes).await?;
         }
     }
-    Ok(())
 }
 
 /// While one piece is hashed on another thread, the previous one is stored and the next is read.
@@ -170,10 +174,8 @@ async fn transfer_pipelined(
     mut decoder: Box<PayloadReader>,
     writer: &mut BodyWriter,
 ) -> Result<Box<PayloadReader>, OperationError> {
-    let (mut raw, mut decoded) = (
-        next_piece(source, writer.is_memory_short()).await?,
-        Vec::new(),
-    );
+    let mut raw = writer.await_input(next_piece(source)).await??;
+    let mut decoded = Vec::new();
     while !raw.is_empty() {
         let hashing = ringfort_wire::blocking::spawn_blocking(move || {
             let mut decoded = Vec::with_capacity(raw.len());
@@ -185,7 +187,7 @@ async fn transfer_pipelined(
         for bytes in decoded {
             writer.push(bytes).await?;
         }
-        raw = next_piece(source, writer.is_memory_short()).await?;
+        raw = writer.await_input(next_piece(source)).await??;
         (decoder, decoded) = hashing.await.map_err(|error| {
             tracing::error!(%error, "cannot hash a body");
             ErrorCode::InternalError
@@ -197,18 +199,10 @@ async fn transfer_pipelined(
     Ok(decoder)
 }
 
-/// At least [`PIECE_BYTES`], or an eighth of it while memory is short, except for the last piece; empty at the end.
-async fn next_piece(
-    source: &mut impl BodySource,
-    is_memory_short: bool,
-) -> Result<Vec<Bytes>, OperationError> {
+/// At least [`PIECE_BYTES`], except for the last piece; empty at the end.
+async fn next_piece(source: &mut impl BodySource) -> Result<Vec<Bytes>, OperationError> {
     let (mut piece, mut length) = (Vec::new(), 0);
-    let wanted = if is_memory_short {
-        PIECE_BYTES / 8
-    } else {
-        PIECE_BYTES
-    };
-    while length < wanted
+    while length < PIECE_BYTES
         && let Some(bytes) = source.next_bytes().await?
     {
         length += bytes.len();

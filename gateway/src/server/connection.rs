@@ -77,10 +77,10 @@ impl Gateway {
 
 /// The most that hyper buffers each way. Large buffers save system calls, but only the first connections can afford them.
 fn buffer_bytes(open_connections: usize) -> usize {
-    if open_connections <= 64 {
-        512 << 10
-    } else {
-        128 << 10
+    match open_connections {
+        ..=32 => 512 << 10,
+        33..=128 => 128 << 10,
+        _ => 64 << 10,
     }
 }
 
@@ -100,6 +100,7 @@ async fn serve_http<S>(
     let load = LoadMonitor {
         requests: Arc::clone(&gateway.requests),
         requests_max: gateway.config().requests_max,
+        memory_bytes: gateway.coordinator().request_memory_bytes(),
     };
     let timeouts = Timeouts::from(gateway.config());
     let interim = InterimResponses::default();

@@ -27,6 +27,7 @@ pub(super) const REFUSAL_HEADER: &str = "x-ringfort-refusal";
 const READ_BYTES: usize = 64 * 1024;
 /// The read size while a connection waits for a request. Thousands may wait, strangers' too, and each holds a buffer.
 const IDLE_READ_BYTES: usize = 8 * 1024;
+const BODY_READ_BYTES_MIN: usize = 16 * 1024;
 
 /// State shared between a connection's guard and its request handlers.
 pub(super) struct ConnectionState {
@@ -118,14 +119,25 @@ pub(super) struct LoadMonitor {
     pub(super) requests: Arc<Semaphore>,
     /// The total number of permits.
     pub(super) requests_max: usize,
+    /// The memory for the small buffers of all requests.
+    pub(super) memory_bytes: usize,
 }
 
 impl LoadMonitor {
+    fn in_flight(&self) -> usize {
+        self.requests_max
+            .saturating_sub(self.requests.available_permits())
+    }
+
     fn is_high(&self) -> bool {
-        let in_flight = self
-            .requests_max
-            .saturating_sub(self.requests.available_permits());
-        in_flight > self.requests_max / 16
+        self.in_flight() > self.requests_max / 16
+    }
+
+    /// How much of a body to read at once. A request holds a few such reads, and has other buffers too.
+    fn read_bytes_max(&self) -> usize {
+        let share = self.memory_bytes / self.in_flight().max(1);
+        // hyper's buffers are powers of two, and a read that fills one makes it double the next.
+        (1 << (share / 8).max(BODY_READ_BYTES_MIN).ilog2()) - 1
     }
 }
 
@@ -291,7 +303,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedStream<S> {
             // A body of known length needs no checks, so read it straight into the caller's buffer.
             if this.framing.body_left() > 0 && out.remaining() > 0 {
                 let before = out.filled().len();
-                match Pin::new(&mut this.stream).poll_read(cx, out) {
+                match poll_read_up_to(&mut this.stream, cx, out, this.load.read_bytes_max()) {
                     Poll::Ready(Ok(())) => {
                         this.pass_body(out, before);
                         return Poll::Ready(Ok(()));
@@ -305,7 +317,8 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedStream<S> {
             }
             let read = {
                 if !this.framing.is_idle() {
-                    this.buffer.resize(READ_BYTES, 0);
+                    this.buffer
+                        .resize(READ_BYTES.min(this.load.read_bytes_max()), 0);
                 } else if this.buffer.len() != IDLE_READ_BYTES {
                     this.buffer = vec![0; IDLE_READ_BYTES];
                 }
@@ -330,6 +343,22 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedStream<S> {
             }
         }
     }
+}
+
+fn poll_read_up_to<S: AsyncRead + Unpin>(
+    stream: &mut S,
+    cx: &mut Context<'_>,
+    out: &mut ReadBuf<'_>,
+    bytes_max: usize,
+) -> Poll<io::Result<()>> {
+    if out.remaining() <= bytes_max {
+        return Pin::new(stream).poll_read(cx, out);
+    }
+    let mut part = ReadBuf::new(out.initialize_unfilled_to(bytes_max));
+    ready!(Pin::new(stream).poll_read(cx, &mut part))?;
+    let count = part.filled().len();
+    out.advance(count);
+    Poll::Ready(Ok(()))
 }
 
 /// Times out a write or flush that waits for the client, sooner under high load.

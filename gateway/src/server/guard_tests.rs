@@ -29,6 +29,7 @@ impl Connection {
         let load = LoadMonitor {
             requests: Arc::clone(&requests),
             requests_max: REQUESTS_MAX,
+            memory_bytes: REQUESTS_MAX << 17,
         };
         let state = ConnectionState::new(String::new(), None);
         Self {
@@ -176,4 +177,23 @@ async fn what_arrives_with_the_end_of_a_body_is_checked() {
         assert_eq!(bytes[..count] == *next, is_valid);
         assert_eq!(guard.is_refused, !is_valid);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_body_is_read_in_smaller_pieces_as_requests_crowd_in() {
+    let Connection {
+        mut guard,
+        requests,
+        ..
+    } = Connection::new();
+    let (mut client, server) = duplex(2 << 20);
+    guard.stream = server;
+    let head = b"PUT / HTTP/1.1\r\nHost: h\r\nContent-Length: 2000000\r\n\r\n";
+    client.write_all(head).await.unwrap();
+    let mut buffer = vec![0; 256 << 10];
+    assert_eq!(guard.read(&mut buffer).await.unwrap(), head.len());
+    client.write_all(&vec![7; 1 << 20]).await.unwrap();
+    assert_eq!(guard.read(&mut buffer).await.unwrap(), buffer.len());
+    requests.forget_permits(REQUESTS_MAX);
+    assert_eq!(guard.read(&mut buffer).await.unwrap(), (16 << 10) - 1);
 }

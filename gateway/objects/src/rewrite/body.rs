@@ -177,7 +177,7 @@ impl ObjectHandle<'_> {
         writer.expect(old.size);
         let mut plaintext = self.plaintext(&old, version.inline, from.data_key().cloned());
         let mut hasher = blake3::Hasher::new();
-        while let Some(bytes) = plaintext.try_next().await? {
+        while let Some(bytes) = writer.await_input(plaintext.try_next()).await?? {
             hasher.update(&bytes);
             writer.push(bytes).await?;
         }

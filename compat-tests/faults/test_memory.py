@@ -1,0 +1,106 @@
+"""A gateway's memory with hundreds of clients, fast and stalled, with replicas and with an erasure code."""
+
+import asyncio
+import contextlib
+import json
+import os
+import resource
+import time
+import zlib
+from urllib.parse import urlsplit
+
+import pytest
+from harness.clients import s3_client
+from harness.cluster import FEW_PARTITIONS, Cluster
+
+pytestmark = [
+    pytest.mark.skipif("RINGFORT_BIN" not in os.environ, reason="needs processes of its own"),
+    pytest.mark.timeout(1200),
+]
+MIB = 1 << 20
+LIMIT_MIB = int(os.environ.get("RINGFORT_BODY_MEMORY_MIB", "256"))
+# Spare buffers, and free pages that the allocator keeps.
+SLACK_MIB = 64
+BUCKET, PIECE = "crowd", 256 << 10
+
+
+class Crowd:
+    """Plain sockets and presigned URLs: a thousand SDK clients would be slower than the gateway."""
+
+    def __init__(self, cluster, clients, size):
+        self.s3, self.clients, self.body = s3_client(cluster.endpoints[0], cluster.keys), clients, memoryview(os.urandom(size))
+        self.s3.create_bucket(Bucket=BUCKET)
+        self.checksum = zlib.crc32(self.body)
+
+    async def send_head(self, method, key, length):
+        url = urlsplit(self.s3.generate_presigned_url(f"{method.lower()}_object", {"Bucket": BUCKET, "Key": str(key)}))
+        reader, writer = await asyncio.open_connection(url.hostname, url.port)
+        writer.write(f"{method} {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: {length}\r\n\r\n".encode())
+        return reader, writer
+
+    async def put(self, key, pause):
+        reader, writer = await self.send_head("PUT", key, len(self.body))
+        with contextlib.closing(writer):
+            for at in range(0, len(self.body), PIECE):
+                writer.write(self.body[at : at + PIECE])
+                await writer.drain()
+                if at == 0:
+                    await pause()
+            head = await reader.readuntil(b"\r\n\r\n")
+            assert head.startswith(b"HTTP/1.1 200"), head
+
+    async def get(self, key, pause):
+        reader, writer = await self.send_head("GET", key, 0)
+        with contextlib.closing(writer):
+            head = await reader.readuntil(b"\r\n\r\n")
+            assert head.startswith(b"HTTP/1.1 200"), head
+            await pause()
+            checksum = 0
+            for _ in range(0, len(self.body), PIECE):
+                checksum = zlib.crc32(await reader.readexactly(PIECE), checksum)
+            assert checksum == self.checksum
+
+    async def all_at_once(self, transfer):
+        """All clients begin and stall. One more must get through, and then they all go on."""
+        begun, resumed = asyncio.Barrier(self.clients + 1), asyncio.Event()
+
+        async def stall():
+            await begun.wait()
+            await resumed.wait()
+
+        async with asyncio.TaskGroup() as tasks:
+            for key in range(self.clients):
+                tasks.create_task(transfer(key, stall))
+            await begun.wait()
+            began = time.monotonic()
+            await transfer("late", lambda: asyncio.sleep(0))
+            resumed.set()
+            return time.monotonic() - began
+
+
+@pytest.mark.parametrize("code", [None, "2+1"])
+@pytest.mark.parametrize(("clients", "size_mib"), [(300, 6), (1000, 2)])
+def test_memory_stays_within_the_limit(clients, size_mib, code):
+    resource.setrlimit(resource.RLIMIT_NOFILE, [resource.getrlimit(resource.RLIMIT_NOFILE)[1]] * 2)
+    cluster = Cluster(gateways=1, settings={**FEW_PARTITIONS, **({"RINGFORT_CODE": code} if code else {})}).start()
+    try:
+        gateway, crowd = cluster.gateways[0], Crowd(cluster, clients, size_mib * MIB)
+        figures = {"clients": clients, "code": code, "idle_mib": gateway.memory()["VmRSS"] // MIB}
+        for name, transfer in (("put", crowd.put), ("get", crowd.get)):
+            if name == "get" and code:
+                # Reads have to decode.
+                cluster.nodes[2].kill()
+            # Starts the peak anew.
+            with open(f"/proc/{gateway.pid}/clear_refs", "w") as file:
+                file.write("5")
+            began = time.monotonic()
+            figures[f"{name}_late_s"] = round(asyncio.run(crowd.all_at_once(transfer)), 1)
+            figures[f"{name}_s"] = round(time.monotonic() - began, 1)
+            figures[f"{name}_peak_mib"] = gateway.memory()["VmHWM"] // MIB
+        print(json.dumps(figures))
+        # Below the default, each client may take a little more than the limit provides for.
+        limit = max(LIMIT_MIB, LIMIT_MIB // 2 + clients // 8)
+        assert max(figures["put_peak_mib"], figures["get_peak_mib"]) <= figures["idle_mib"] + limit + SLACK_MIB
+        assert not cluster.panics()
+    finally:
+        cluster.stop()
