@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod disasters;
 mod job;
 mod relocation;
 mod rules;
