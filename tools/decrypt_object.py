@@ -5,12 +5,16 @@ It demonstrates the format: it reads whole disks into memory, skips their checks
 """
 
 import argparse
+import base64
+import contextlib
+import hmac
 import io
 import struct
 import sys
 from collections.abc import Iterator
 from pathlib import Path
 
+from cryptography.exceptions import InvalidTag
 from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
@@ -18,6 +22,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 ROW, CHUNK = 1, 3
 SEALED_INLINE, SEALED_CHUNKS, SEALED_LISTED = 3, 4, 5
 FRAME_BYTES, TAG_BYTES = 65536, 16
+SSE_C, ENVELOPE_SEALED_BYTES = 0, 64
 
 
 def records(disks: list[Path]) -> Iterator[tuple[int, bytes, bytes]]:
@@ -53,6 +58,30 @@ class Postcard(io.BytesIO):
         _checksums, _part_count = self.checksums(), self.number()
 
 
+def derive(key: bytes, label: bytes, data: bytes) -> bytes:
+    return hmac.digest(key, label + b"\0" + data, "sha256")
+
+
+def unwrap(envelope: bytes, keys: list[bytes]) -> bytes:
+    """The data key. One of `keys` must be the customer's key, or the material of the generation that the envelope names."""
+    header, sealed = envelope[:-ENVELOPE_SEALED_BYTES], envelope[-ENVELOPE_SEALED_BYTES:]
+    fields, needed = Postcard(header), "the customer's key"
+    if fields.number() != SSE_C:
+        name, generation, fingerprint = fields.string().decode(), fields.number(), fields.read(16)
+        _in_vault = (fields.string(), fields.string()) if fields.number() == 2 else None
+        bucket, needed = fields.read(16), f"generation {generation} of the key {name}, with the fingerprint {fingerprint.hex()}"
+        keys = [derive(key, b"ringfort bucket", bucket) for key in keys if derive(key, b"ringfort fingerprint", b"")[:16] == fingerprint]
+    for key in keys:
+        with contextlib.suppress(InvalidTag):
+            return bytes(AESGCM(derive(key, b"ringfort seal", sealed[:16])).decrypt(bytes(12), sealed[16:], header))
+    sys.exit(f"pass a --key-file with {needed}")
+
+
+def read_keys(path: str) -> list[bytes]:
+    texts = (line.partition("#")[0].rpartition(":")[2].strip() for line in Path(path).read_text().splitlines())
+    return [bytes.fromhex(text) if len(text) == 64 else base64.b64decode(text) for text in texts if text]
+
+
 def open_frames(data_key: bytes, salt: bytes, frames: bytes) -> bytes:
     cipher, step = AESGCM(HKDF(SHA256(), 32, salt, b"ringfort frames").derive(data_key)), FRAME_BYTES + TAG_BYTES
     starts = enumerate(range(0, len(frames), step))
@@ -67,7 +96,7 @@ def chunk_mac(salt: bytes, k: int, stored: bytes) -> int:
     return mac
 
 
-def decrypt(disks: list[Path], key: bytes, unwrapped: bytes | None) -> Iterator[bytes]:
+def decrypt(disks: list[Path], key: bytes, keys: list[bytes], unwrapped: bytes | None) -> Iterator[bytes]:
     found, name = list(records(disks)), struct.pack("<H", len(key)) + key + b"\0"
     chunks = {fields[:16]: payload for kind, fields, payload in found if kind == CHUNK}
     rows = [(fields[12:36], fields[36:40], payload) for kind, fields, payload in found if kind == ROW and fields[56:] == name]
@@ -84,9 +113,7 @@ def decrypt(disks: list[Path], key: bytes, unwrapped: bytes | None) -> Iterator[
         _parts = [(state.number(), state.number(), state.checksums()) for _ in range(state.number())]
     if place == SEALED_LISTED:
         refs = Postcard(b"".join(chunks[chunk_id] for chunk_id, _, _ in refs)[1:]).chunk_refs()
-    data_key = unwrapped if state.number() else state.read(32)
-    if data_key is None:
-        sys.exit(f"pass --data-key after unwrapping this envelope: {state.string().hex()}")
+    data_key = (unwrapped or unwrap(state.string(), keys)) if state.number() else state.read(32)
     yield open_frames(data_key, inline[:16], inline[16:])
     for chunk_id, length, digest in refs:
         fragments = (chunks.get(chunk_id[:15] + bytes([chunk_id[15] & 0xC0 | index]), b"") for index in range(32))
@@ -100,6 +127,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("key", help="the object's key, without its bucket")
     parser.add_argument("disks", nargs="+", type=Path, help="folders with segment files")
-    parser.add_argument("--data-key", type=bytes.fromhex, help="in hexadecimal, for an object with server-side encryption")
+    parser.add_argument("--key-file", type=read_keys, default=[], help="a key file or export, or a line with the customer's key")
+    parser.add_argument("--data-key", type=bytes.fromhex, help="the unwrapped key in hexadecimal, instead of --key-file")
     args = parser.parse_args()
-    sys.stdout.buffer.writelines(decrypt(args.disks, args.key.encode(), args.data_key))
+    sys.stdout.buffer.writelines(decrypt(args.disks, args.key.encode(), args.key_file, args.data_key))

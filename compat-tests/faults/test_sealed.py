@@ -80,9 +80,9 @@ def disks(cluster):
     return [cluster.folder / node.name / "disk1" for node in cluster.nodes]
 
 
-def decrypted(cluster, key):
+def decrypted(cluster, key, *more):
     script = Path(__file__).parents[2] / "tools" / "decrypt_object.py"
-    return subprocess.run([sys.executable, script, key, *disks(cluster)], stdout=subprocess.PIPE, check=True).stdout
+    return subprocess.run([sys.executable, script, key, *disks(cluster), *more], stdout=subprocess.PIPE, check=True).stdout
 
 
 def get(s3, key, **more):
@@ -107,6 +107,31 @@ def test_another_library_decrypts_what_is_stored(three):
     assert decrypted(cluster, "parts") == decrypted(cluster, "copy") == b"".join(bodies)
     for chunk in Disk(disks(cluster)[0]).chunks().values():
         assert not any(body[:32] in chunk.payload() for body in bodies)
+
+
+@pytest.mark.parametrize("kind", ["SSE-S3", "SSE-KMS", "SSE-C"])
+def test_another_library_decrypts_an_encrypted_object_only_with_its_key(three, tmp_path, kind):
+    cluster, s3 = three
+    keys, wrong, customer = tmp_path / "keys", tmp_path / "wrong", os.urandom(32)
+    wrong.write_text(f"master:{os.urandom(32).hex()}\n")
+    encryption = {
+        "SSE-S3": {"ServerSideEncryption": "AES256"},
+        "SSE-KMS": {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "app", "SSEKMSEncryptionContext": "eyJhIjoiYiJ9"},
+        "SSE-C": {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": customer},
+    }[kind]
+    if kind == "SSE-KMS":
+        cluster.admin("kms", "create", "app")
+    bodies = {f"{kind}/{size}": os.urandom(size) for size in (1000, SIZE + 1)}
+    for key, body in bodies.items():
+        s3.put_object(Bucket=BUCKET, Key=key, Body=body, **encryption)
+    if kind == "SSE-C":
+        keys.write_text(customer.hex())
+    else:
+        cluster.admin("kms", "export", "--output", keys)
+    for key, body in bodies.items():
+        assert decrypted(cluster, key, "--key-file", keys) == body
+    with pytest.raises(subprocess.CalledProcessError):
+        decrypted(cluster, key, "--key-file", wrong)
 
 
 def test_damage_on_disk_is_never_served_and_a_read_has_it_repaired(three):
