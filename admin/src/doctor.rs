@@ -13,7 +13,7 @@ mod nodes;
 mod replication;
 
 pub use foreign::foreign_caller;
-pub use kms::{diagnose_keys, keys_unchecked};
+pub use kms::{diagnose_keys, keys_unchecked, secret_on_disk};
 
 use crate::health::Finding;
 use crate::message::ClusterStatus;

@@ -9,7 +9,7 @@
 //! control             what a node has promised and accepted for the next layouts
 //! tls/                the certificate of --tls-self-signed, and ca.crt for clients
 //! admin-endpoint.json where the last start served the admin API
-//! admin-token         0600, on the process that made the cluster
+//! admin-token         0600, on the process that made the cluster, unless it had --no-secret-files
 //! root-key.json       0600, likewise: the first access key, kept before it is proposed
 //! root-key.made       exists once the first access key is in the catalog, so a deleted key stays deleted
 //! ```
@@ -122,6 +122,11 @@ pub(crate) fn host_name() -> Option<String> {
 /// Where the admin token is.
 pub(crate) fn admin_token_path(folder: &Path) -> PathBuf {
     folder.join("admin-token")
+}
+
+/// The files that hand the first secrets to the operator. Nothing seals them.
+pub(crate) fn secret_files(folder: &Path) -> [PathBuf; 2] {
+    [root_key_path(folder), admin_token_path(folder)]
 }
 
 /// Stores the folder's first access key, durably: the given one, or a drawn one.

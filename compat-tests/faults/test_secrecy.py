@@ -11,7 +11,7 @@ import threading
 
 import pytest
 from harness.clients import iam_client, s3_client
-from harness.cluster import FEW_PARTITIONS, Cluster
+from harness.cluster import FEW_PARTITIONS, Cluster, Keys
 from harness.release import binary_of
 
 pytestmark = pytest.mark.timeout(1200)
@@ -47,7 +47,14 @@ class RecordedCluster(Cluster):
 
     def __init__(self, settings):
         super().__init__(settings={**FEW_PARTITIONS, **settings})
-        self.relays = []
+        self.relays, self.has_secret_files = [], "RINGFORT_KMS_KEY_FILE" not in settings
+
+    def start(self):
+        super().start()
+        if not self.has_secret_files:
+            made = self.run("key", "create", "--role", "admin", "--data", self.folder / "n1", "--json")
+            self.keys = Keys(made["access_key"], made["secret_key"])
+        return self
 
     def relayed(self, args):
         if args[0] == "gateway" or "--listen" not in args:
@@ -56,6 +63,8 @@ class RecordedCluster(Cluster):
         return [*args, "--advertise", f"127.0.0.1:{self.relays[-1].server_address[1]}"]
 
     def run(self, *args, **more):
+        if args[:2] == ("cluster", "init") and not self.has_secret_files:
+            args = (*args, "--no-secret-files")
         return super().run(*self.relayed(args), **more)
 
     def _process(self, name, args, token=None):
@@ -90,9 +99,6 @@ def search(settings, encryptions, needles):
     """What is found on the disks and in the logs, and what in the traffic."""
     cluster = RecordedCluster(settings).start()
     try:
-        # As the guide says: these two only hand the first secrets to the operator.
-        for name in ("root-key.json", "admin-token"):
-            (cluster.folder / "n1" / name).unlink()
         iam = iam_client(cluster.endpoints[0], cluster.keys)
         iam.create_user(UserName="alice")
         needles["user's key"] = iam.create_access_key(UserName="alice")["AccessKey"]["SecretAccessKey"].encode()
@@ -129,9 +135,24 @@ def test_with_an_external_key_nothing_is_found(tmp_path):
     assert search(settings, encryptions, keys) == (set(), set())
 
 
+def test_doctor_names_the_secret_files_until_they_are_gone(tmp_path):
+    (tmp_path / "keys").write_text(f"master:{os.urandom(32).hex()}\n")
+    cluster = Cluster(nodes=1, gateways=1, replicas=1, settings={**FEW_PARTITIONS, "RINGFORT_KMS_KEY_FILE": str(tmp_path / "keys")}).start()
+    try:
+        files = [cluster.folder / "n1" / name for name in ("root-key.json", "admin-token")]
+        while True:
+            findings = cluster.run("doctor", "--data", cluster.folder / "n1", "--json", codes=(0, 1))["findings"]
+            assert [it["what"].split(" holds ")[0] for it in findings if it["code"] == "secret-on-disk"] == list(map(str, files))
+            if not files:
+                break
+            files.pop().unlink()
+    finally:
+        cluster.stop()
+
+
 def test_the_same_search_finds_them_in_an_earlier_release(monkeypatch):
     monkeypatch.setenv("RINGFORT_BIN", binary_of("e07a261"))
     on_disks, in_traffic = search({}, [{}], {})
-    assert on_disks == {"inline", "chunked", "part", "small part", "first key", "second key", "user's key"}
+    assert on_disks == {"inline", "chunked", "part", "small part", "first key", "second key", "user's key", "admin token"}
     # The second gateway has --unencrypted-chunks.
     assert "chunked" in in_traffic

@@ -332,6 +332,7 @@ pub(crate) async fn doctor(
     // The records of keys need a quorum, and its loss is reported already.
     if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
         findings.extend(crate::kms::findings(state.catalog.kms()).await);
+        findings.extend(crate::kms::secrets_on_disk(&state).await);
         findings.sort_by_key(|finding| !finding.is_problem);
     }
     Json(Diagnosis {

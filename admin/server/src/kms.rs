@@ -6,7 +6,7 @@ use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin::doctor::{diagnose_keys, keys_unchecked};
+use ringfort_admin::doctor::{diagnose_keys, keys_unchecked, secret_on_disk};
 use ringfort_admin::health::Finding;
 use ringfort_admin::kms::{
     CreateKmsKey, KMS_EXPORT_PATH, KMS_EXPORTED_PATH, KMS_IMPORT_PATH, KMS_KEYS_PATH,
@@ -19,6 +19,7 @@ use std::time::Duration;
 
 /// `doctor` must answer even if the keys' records cannot be read.
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(6);
+const FILE_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Lists the generations of all KMS keys.
 #[utoipa::path(get, path = KMS_KEYS_PATH, responses((status = 200, body = KmsKeyList)))]
@@ -135,6 +136,21 @@ pub(crate) async fn findings(kms: &Kms) -> Vec<Finding> {
         Ok(Err(error)) => vec![keys_unchecked(&error.to_string())],
         Err(_) => vec![keys_unchecked("it took too long")],
     }
+}
+
+/// Names the secrets that a stolen disk would show in spite of an external master key.
+pub(crate) async fn secrets_on_disk(state: &AdminState) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if state.catalog.kms().is_external() {
+        for path in state.secret_files.iter() {
+            // A disk that hangs has a finding of its own.
+            let found = tokio::time::timeout(FILE_TIMEOUT, tokio::fs::try_exists(path)).await;
+            if matches!(found, Ok(Ok(true))) {
+                findings.push(secret_on_disk(&path.display().to_string()));
+            }
+        }
+    }
+    findings
 }
 
 fn to_list(status: KmsStatus, credentials: &BTreeMap<Option<Fingerprint>, u64>) -> KmsKeyList {

@@ -61,6 +61,7 @@ use ringfort_feed::Feeds;
 use ringfort_notify::Notifier;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -87,6 +88,8 @@ pub struct AdminState {
     pub trusted_proxies: Arc<[Network]>,
     /// The console's secret at OpenID Connect providers; `None` for a public client.
     pub oidc_client_secret: Option<Arc<str>>,
+    /// Files with unsealed secrets. `doctor` names those that exist.
+    pub secret_files: Arc<[PathBuf]>,
     /// What counts as a day for lifecycle rules.
     pub lifecycle_day: Duration,
     /// Who owns the objects of a new bucket.

@@ -53,6 +53,7 @@ impl Process {
             traffic: TrafficReporter::default(),
             trusted_proxies: Arc::default(),
             oidc_client_secret: None,
+            secret_files: Arc::default(),
             lifecycle_day: Duration::from_hours(24),
             default_object_ownership: Default::default(),
             join_tokens: None,

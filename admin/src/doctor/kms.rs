@@ -57,6 +57,20 @@ pub fn diagnose_keys(list: &KmsKeyList) -> Vec<Finding> {
     findings
 }
 
+/// The finding for a file of the answering process that holds a secret which the external master key does not seal.
+#[must_use]
+pub fn secret_on_disk(path: &str) -> Finding {
+    note(
+        "secret-on-disk",
+        "",
+        format!(
+            "{path} holds a secret that the master key does not seal: whoever takes that disk can use it."
+        ),
+        "Save its contents elsewhere, and remove it with `shred -u`. For `ringfort server`, also remove its copies in `store/` of the \
+         other folders, and set RINGFORT_ADMIN_TOKEN at every start.",
+    )
+}
+
 /// The finding when the keys could not be checked.
 #[must_use]
 pub fn keys_unchecked(why: &str) -> Finding {

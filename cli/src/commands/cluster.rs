@@ -89,6 +89,9 @@ pub(crate) struct InitArgs {
     /// Number of join tokens for gateways
     #[arg(long, env = "RINGFORT_GATEWAYS", default_value_t = 1)]
     gateways: u16,
+    /// Keep the first secrets off the disk: show the admin token only once, and leave the first access key to `ringfort key create`
+    #[arg(long)]
+    no_secret_files: bool,
     /// Print JSON, with all keys and tokens: keep it out of logs
     #[arg(long)]
     json: bool,
@@ -129,8 +132,9 @@ enum RoleArg {
 #[derive(Serialize)]
 struct CreatedCluster {
     cluster_id: String,
-    access_key: String,
-    secret_key: String,
+    /// Both are null with `--no-secret-files`.
+    access_key: Option<String>,
+    secret_key: Option<String>,
     #[serde(skip)]
     is_key_given: bool,
     admin_token: String,
@@ -173,8 +177,9 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
     let _lock = folder::open(data)?;
     if Authority::exists(data).map_err(Failure::start)? {
         return Err(Failure::usage(format!(
-            "{data} already contains a cluster: start it with `ringfort node --data {data}`. The first access key is in \
-             {data}/root-key.json, the admin token in {data}/admin-token. `ringfort cluster token` creates more join tokens",
+            "{data} already contains a cluster: start it with `ringfort node --data {data}`. Unless it was created with \
+             --no-secret-files, the first access key is in {data}/root-key.json, the admin token in {data}/admin-token. `ringfort \
+             cluster token` creates more join tokens",
             data = data.display()
         )));
     }
@@ -195,8 +200,13 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
         ..NodeArgs::default()
     };
     let settings = NodeSettings::new(&node, data, id)?;
-    let key = first_access_key(data, &environment)?;
-    let admin_token = admin_token::read_or_create(data, &environment)?;
+    let (key, admin_token) = if args.no_secret_files {
+        let is_shown = args.json || std::io::stdout().is_terminal();
+        (None, unstored_token(data, is_shown, &environment)?)
+    } else {
+        let key = first_access_key(data, &environment)?;
+        (Some(key), admin_token::read_or_create(data, &environment)?)
+    };
     let admin_token_hash = hash_token(&admin_token);
     settings.remember()?;
     let plan = ClusterPlan {
@@ -224,9 +234,9 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
     };
     let answer = CreatedCluster {
         cluster_id: made.cluster.to_string(),
-        access_key: key.access_key,
-        secret_key: key.secret_key,
-        is_key_given: key.is_given,
+        access_key: key.as_ref().map(|key| key.access_key.clone()),
+        secret_key: key.as_ref().map(|key| key.secret_key.clone()),
+        is_key_given: key.is_some_and(|key| key.is_given),
         is_token_given: admin_token::is_given(&admin_token),
         admin_token,
         join_tokens: JoinTokenList {
@@ -251,6 +261,33 @@ fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, F
     folder::create_root_key(data, given, environment)
 }
 
+/// The admin token of a cluster whose folder keeps only its hash.
+fn unstored_token(
+    data: &Path,
+    is_shown: bool,
+    environment: &Environment,
+) -> Result<String, Failure> {
+    if let Some(path) = folder::secret_files(data).iter().find(|it| it.exists()) {
+        return Err(Failure::usage(format!(
+            "{} is left from an earlier attempt: delete it, or leave out --no-secret-files",
+            path.display()
+        )));
+    }
+    if secrets::root_keys(&secrets::environment)?.is_some_and(|given| given.is_ours) {
+        return Err(Failure::usage(
+            "--no-secret-files creates no access key: unset RINGFORT_ACCESS_KEY and RINGFORT_SECRET_KEY, and give the key to \
+             `ringfort key create` once the cluster runs",
+        ));
+    }
+    match admin_token::chosen_for_new_folder(data)? {
+        Some(given) => Ok(given),
+        None if is_shown => Ok(folder::draw_token(environment)),
+        None => Err(Failure::usage(
+            "with --no-secret-files, nobody would see the admin token: use a terminal, add --json, or set RINGFORT_ADMIN_TOKEN",
+        )),
+    }
+}
+
 fn print_made(made: &CreatedCluster, data: &Path) {
     anstream::println!("Created cluster {}.\n", made.cluster_id);
     anstream::println!("{}", keys_of(made, data, std::io::stdout().is_terminal()));
@@ -270,9 +307,20 @@ fn print_made(made: &CreatedCluster, data: &Path) {
 
 /// Shows generated keys on a terminal; otherwise only says where they are, because the output may be a log.
 fn keys_of(made: &CreatedCluster, data: &Path, is_terminal: bool) -> String {
+    let Some((access_key, secret_key)) = made.access_key.clone().zip(made.secret_key.clone())
+    else {
+        let admin_token = match is_terminal && !made.is_token_given {
+            true => &made.admin_token,
+            false => "as given",
+        };
+        return format!(
+            "  access key   once the cluster runs: ringfort key create --role admin --data {}\n  admin token  {admin_token}\n",
+            data.display()
+        );
+    };
     let key = RootKey {
-        access_key: made.access_key.clone(),
-        secret_key: made.secret_key.clone(),
+        access_key,
+        secret_key,
         is_given: made.is_key_given,
     };
     let keys = match is_terminal && folder::is_drawn(&key) {
@@ -366,8 +414,8 @@ mod tests {
         let key = folder::draw_key(&Environment::os());
         let made = CreatedCluster {
             cluster_id: "c".to_owned(),
-            access_key: key.access_key.clone(),
-            secret_key: key.secret_key.clone(),
+            access_key: Some(key.access_key.clone()),
+            secret_key: Some(key.secret_key.clone()),
             is_key_given: false,
             admin_token: "the-admin-token".to_owned(),
             is_token_given: false,

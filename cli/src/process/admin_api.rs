@@ -1,6 +1,7 @@
 //! The admin API and the console, as every kind of process serves them.
 
 use crate::failure::Failure;
+use crate::folder;
 use crate::process::gateway_settings::GatewayFlags;
 use crate::process::s3::S3Listeners;
 use crate::secrets::read_secret;
@@ -10,6 +11,7 @@ use ringfort_admin_server::{
     parse_endpoint,
 };
 use ringfort_gateway::{Gateway, traffic};
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Their settings, validated.
@@ -17,6 +19,7 @@ pub(super) struct AdminApi {
     public_url: Option<Arc<str>>,
     oidc_client_secret: Option<Arc<str>>,
     s3_port: Option<u16>,
+    secret_files: Arc<[PathBuf]>,
 }
 
 impl AdminApi {
@@ -39,12 +42,18 @@ impl AdminApi {
             public_url: public_url.transpose()?,
             oidc_client_secret: secret_file.map(read_secret).transpose()?.map(Arc::from),
             s3_port: None,
+            secret_files: Arc::default(),
         })
     }
 
     /// Tells the console where this process serves S3.
     pub(super) fn advertise(&mut self, s3: &S3Listeners) {
         self.s3_port = Some(s3.address().port());
+    }
+
+    /// Tells `doctor` where this process may keep unsealed secrets.
+    pub(super) fn set_folder(&mut self, data: &Path) {
+        self.secret_files = folder::secret_files(data).into();
     }
 
     /// Starts reporting traffic, and returns the routes. Only a storage node has `join_tokens` and `recover`.
@@ -76,6 +85,7 @@ impl AdminApi {
             traffic: reporter,
             trusted_proxies: gateway.config().trusted_proxies.clone().into(),
             oidc_client_secret: self.oidc_client_secret,
+            secret_files: self.secret_files,
             lifecycle_day: gateway.config().lifecycle_day,
             default_object_ownership: gateway.config().default_object_ownership,
             join_tokens,

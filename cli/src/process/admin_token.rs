@@ -43,7 +43,7 @@ pub(crate) fn check(data: &Path) -> Result<(), Failure> {
 }
 
 /// The token in the environment, if the folder has none.
-pub(super) fn chosen_for_new_folder(data: &Path) -> Result<Option<String>, Failure> {
+pub(crate) fn chosen_for_new_folder(data: &Path) -> Result<Option<String>, Failure> {
     if folder::admin_token_path(data).exists() {
         return Ok(None);
     }

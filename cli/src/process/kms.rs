@@ -42,7 +42,7 @@ pub(crate) fn read_keys(path: &Path) -> Result<KeyFile, Failure> {
 
 /// Names the secrets that a stolen data disk would show in spite of an external master key.
 pub(super) fn warn_of_secrets_in(data: &Path, key_file: Option<&Path>) {
-    for path in [folder::root_key_path(data), folder::admin_token_path(data)] {
+    for path in folder::secret_files(data) {
         if path.exists() {
             tracing::warn!(file = %path.display(), "the master key does not seal this secret: keep it off the data disks");
         }

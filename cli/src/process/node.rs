@@ -62,7 +62,8 @@ pub(crate) async fn run(flags: NodeArgs) -> Result<ExitCode, Failure> {
     let storage = StorageSettings::from(&args);
     let gateway_flags = gateway_flags(&args)?;
     let config = gateway_flags.config(storage.drain())?;
-    let admin = admin_api::AdminApi::new(&gateway_flags)?;
+    let mut admin = admin_api::AdminApi::new(&gateway_flags)?;
+    admin.set_folder(&data);
     let coordinator_options = gateway_flags.coordinator_options()?;
     let tls = gateway_flags.tls()?;
     if is_check {

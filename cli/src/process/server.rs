@@ -144,6 +144,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         Some(given) if is_external => given,
         _ => admin_token::read_or_create(&data, &environment)?,
     };
+    admin.set_folder(&data);
     if is_external {
         kms::warn_of_secrets_in(&data, args.kms_key_file.as_deref());
     }
