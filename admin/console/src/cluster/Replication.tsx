@@ -19,7 +19,9 @@ const STATES: Record<Link["state"], [Tone, string]> = {
 export function Replication() {
   const { data, error } = useLive("replication", () => unwrap(admin.GET("/admin/v1/replication")));
   if (error) return <Failure error={error} />;
-  return data?.links.map((link) => <LinkCard key={`${link.bucket}/${link.remote}/${link.target_bucket}`} link={link} />);
+  return data?.links.map((link) => (
+    <LinkCard key={`${link.bucket}/${link.remote}/${link.target_bucket}`} link={link} />
+  ));
 }
 
 function LinkCard({ link }: { link: Link }) {
