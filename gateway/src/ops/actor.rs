@@ -2,7 +2,7 @@
 
 use super::RequestContext;
 use futures_util::future::BoxFuture;
-use http::HeaderMap;
+use http::{HeaderMap, Method};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::{Actor, BodyTransfer, Invocation, ObjectHandle, RetryStatus};
@@ -55,7 +55,11 @@ impl RequestContext {
 
 impl Actor for RequestContext {
     fn operation(&self) -> Operation {
-        self.routed.operation
+        match self.routed.operation {
+            // A form is carried out as a PUT.
+            Operation::PutObject if self.parts.method == Method::POST => Operation::PostObject,
+            operation => operation,
+        }
     }
 
     fn event_source(&self) -> EventSource {

@@ -23,13 +23,14 @@ use ringfort_tests::whole::network::{GATEWAYS_FROM, Life};
 use ringfort_types::event::KeyEvent;
 use ringfort_types::id::{ObjectKey, Payload, RowKey};
 use ringfort_types::manifest::KeyState;
+use ringfort_wire::error::CallError;
 use ringfort_wire::message::Request;
 use ringfort_wire::transport::{BoxFuture, Lane, Outcome, Transport};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 async fn pass_ms(ms: u64) {
     sleep(Duration::from_millis(ms)).await;
@@ -215,8 +216,9 @@ impl Transport for HeldLine {
         self.sent.fetch_add(1, Ordering::Relaxed);
         let (line, mut holds) = (Arc::clone(&self.line), self.holds.subscribe());
         Box::pin(async move {
-            if holds.wait_for(|holds| !holds(&request)).await.is_err() {
-                std::future::pending::<()>().await;
+            let released = async { holds.wait_for(|holds| !holds(&request)).await.is_ok() };
+            if timeout(deadline, released).await != Ok(true) {
+                return Err(CallError::TimedOut);
             }
             line.send(node, lane, request, payload, deadline).await
         })
