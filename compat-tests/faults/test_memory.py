@@ -1,10 +1,13 @@
 """A gateway's memory with hundreds of clients, fast and stalled, with replicas and with an erasure code."""
 
 import asyncio
+import collections
 import contextlib
 import json
 import os
+import re
 import resource
+import socket
 import time
 import zlib
 from urllib.parse import urlsplit
@@ -33,10 +36,20 @@ class Crowd:
         self.s3, self.clients, self.body = s3_client(cluster.endpoints[0], cluster.keys), clients, memoryview(os.urandom(size))
         self.s3.create_bucket(Bucket=BUCKET)
         self.checksum = zlib.crc32(self.body)
+        # Signed in advance: the gateway closes connections that stay silent.
+        self.urls = {
+            (method, key): urlsplit(self.s3.generate_presigned_url(f"{method.lower()}_object", {"Bucket": BUCKET, "Key": str(key)}))
+            for method in ("PUT", "GET")
+            for key in ("late", *range(clients))
+        }
 
     async def send_head(self, method, key, length):
-        url = urlsplit(self.s3.generate_presigned_url(f"{method.lower()}_object", {"Bucket": BUCKET, "Key": str(key)}))
-        reader, writer = await asyncio.open_connection(url.hostname, url.port)
+        url = self.urls[method, key]
+        async with self.connecting:
+            reader, writer = await asyncio.open_connection(url.hostname, url.port)
+        # So many connections could use up the kernel's memory for sockets.
+        for option in (socket.SO_SNDBUF, socket.SO_RCVBUF):
+            writer.get_extra_info("socket").setsockopt(socket.SOL_SOCKET, option, PIECE // 2)
         writer.write(f"{method} {url.path}?{url.query} HTTP/1.1\r\nHost: {url.netloc}\r\nContent-Length: {length}\r\n\r\n".encode())
         return reader, writer
 
@@ -64,6 +77,7 @@ class Crowd:
 
     async def all_at_once(self, transfer):
         """All clients begin and stall while one more transfers. Returns how long that one takes."""
+        self.connecting = asyncio.Semaphore(50)
         begun, resumed = asyncio.Semaphore(0), asyncio.Event()
 
         async def stall():
@@ -107,5 +121,5 @@ def test_memory_stays_within_the_limit(clients, size_mib, code):
         assert max(figures["put_peak_mib"], figures["get_peak_mib"]) <= figures["idle_mib"] + limit + SLACK_MIB
         assert not cluster.panics()
     finally:
-        print(*(line for line in cluster.gateways[0].log_path.read_text().splitlines() if " INFO " not in line), sep="\n")
+        print(collections.Counter(re.findall(r'status=\d+ code="\w*"|(?:WARN|ERROR) .{60}', cluster.gateways[0].log_path.read_text())))
         cluster.stop()
