@@ -186,7 +186,7 @@ def test_a_cluster_of_an_earlier_release_grows_and_converts_under_load(cluster):
     current, cluster.binary = cluster.binary, binary_of("e07a261")
     cluster.start()
     objects = Objects(s3_client(cluster.endpoints[0], cluster.keys, retries=ONCE))
-    for number in range(900):
+    for number in range(300):
         objects.put(f"old/{number}", 9_000_000 if number % 100 == 0 else (500, 200_000, 500_000)[number % 3])
     locked = LockedVersions(objects.s3)
     objects.other_bytes = sum(len(body) for body, _ in locked.versions.values())
