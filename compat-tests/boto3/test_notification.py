@@ -27,7 +27,7 @@ def test_a_webhook_gets_signed_events(cluster, s3, s3_other, bucket, webhook, tm
     add = ("target", "add", name, webhook.url, "--token-file", token)
     with pytest.raises(AssertionError, match="not acknowledged.*certificate"):
         cluster.admin(*add)
-    added = cluster.admin(*add, "--ca-file", tmp_path / "ca.pem")
+    added = cluster.admin(*add, "--target-ca-file", tmp_path / "ca.pem")
     assert added["arn"] == f"arn:aws:sqs:::{name}"
 
     rules = {"QueueConfigurations": [{"Id": "photos", **queue_rule(name, prefix="in/", suffix=".jpg")}]}

@@ -140,7 +140,7 @@ def test_a_broker_gets_every_event(own_cluster, tmp_path, request, kind):
         (tmp_path / "password").write_text(password)
         return own_cluster.admin("target", "add", name, broker.url, "--user", USER, "--password-file", tmp_path / "password", *arguments)
 
-    trust = ["--ca-file", broker.certificates.authority]
+    trust = ["--target-ca-file", broker.certificates.authority]
     for arguments, password, reason in [
         (broker.destination, PASSWORD, "certificate"),
         (broker.destination + trust, "wrong-" + PASSWORD, "(?i)password|authoriz|authentic"),

@@ -72,7 +72,7 @@ pub(crate) struct AddArgs {
     signing_secret_file: Option<PathBuf>,
     /// Further certificate authorities to trust for the target, in PEM
     #[arg(long)]
-    ca_file: Option<PathBuf>,
+    target_ca_file: Option<PathBuf>,
     /// The accounts that may use it [default: unchanged, or root]
     #[arg(long, value_delimiter = ',')]
     account: Vec<String>,
@@ -150,7 +150,7 @@ impl AddArgs {
             })?,
         };
         let ca_pem = self
-            .ca_file
+            .target_ca_file
             .as_ref()
             .map(|it| text::read("certificate", it));
         Ok(TargetDefinition {
@@ -213,4 +213,16 @@ fn row(target: TargetInfo) -> Vec<String> {
         span(target.lag_ms / 1000),
         target.last_error.unwrap_or_default(),
     ]
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::commands::Cli;
+    use clap::CommandFactory as _;
+
+    /// clap finds an option that clashes with one of `AdminArgs` only when the command is used.
+    #[test]
+    fn no_two_options_share_a_name() {
+        Cli::command().debug_assert();
+    }
 }

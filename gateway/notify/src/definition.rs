@@ -182,7 +182,7 @@ fn refuse_unused(given: &TargetDefinition, address: &Address<'_>) -> Result<(), 
         (given.signing_secret.is_some() && kind != Webhook, "a signing secret is only for webhooks"),
         (given.token.is_some() && !matches!(kind, Webhook | Nats), "a token is only for webhooks and NATS"),
         (given.token.is_some() && given.user.is_some(), "give a token or a user, not both"),
-        (given.ca_pem.is_some() && !address.has_tls, "--ca-file needs a URL with TLS: https, kafka+tls, nats+tls or amqps"),
+        (given.ca_pem.is_some() && !address.has_tls, "--target-ca-file needs a URL with TLS: https, kafka+tls, nats+tls or amqps"),
     ];
     unused.iter().find(|it| it.0).map_or(Ok(()), |it| Err(it.1.to_owned()))
 }
@@ -200,7 +200,7 @@ fn login(definition: &TargetDefinition) -> Result<Option<Login>, String> {
 
 pub(crate) fn trust(definition: &TargetDefinition) -> Result<Trust, String> {
     let pem = definition.ca_pem.as_deref().map(str::as_bytes);
-    Trust::system_and(pem).map_err(|why| format!("--ca-file {why}"))
+    Trust::system_and(pem).map_err(|why| format!("--target-ca-file {why}"))
 }
 
 fn webhook(definition: &TargetDefinition, login: Option<Login>) -> Result<WebhookConfig, String> {
@@ -319,7 +319,7 @@ mod tests {
             (
                 "kafka+tls://a",
                 json!({"topic": "t", "ca_pem": "hidden"}),
-                "--ca-file",
+                "--target-ca-file",
             ),
             ("nats://a", json!({"subject": "s3.>"}), "wildcards"),
             ("amqp://a", json!({}), "--exchange"),
