@@ -25,10 +25,13 @@ impl fmt::Debug for WebhookClient {
     }
 }
 
+/// A client, and the time of its last use.
+type OpenClient = (Arc<Target>, Instant);
+
 pub(crate) struct Clients {
     webhook_client: WebhookClient,
-    /// By the revision of their definitions, with the time of their last use.
-    open: Mutex<BTreeMap<[u8; 16], (Arc<Target>, Instant)>>,
+    /// By the revision of their definitions.
+    open: Mutex<BTreeMap<[u8; 16], OpenClient>>,
 }
 
 impl Clients {

@@ -46,7 +46,7 @@ impl FeedRun {
     /// Creates the bucket. The other workloads' buckets get feeds too, which their checkers must not notice.
     pub(super) async fn prepare(cluster: &Cluster, clients: &Clients) -> Result<Self, String> {
         let seed = mix(cluster.world.seed ^ 11);
-        let (sink, is_versioned) = (Sink::flaky("sink", seed), seed % 3 > 0);
+        let (sink, is_versioned) = (Sink::flaky("sink", seed), !seed.is_multiple_of(3));
         for machine in &cluster.gateways.0 {
             machine.lock().register(sink.clone());
         }
