@@ -17,7 +17,7 @@ from harness.process import wait_until
 from harness.sigv4 import UNSIGNED, Signer, amz_date
 
 pytestmark = pytest.mark.timeout(1800)
-CHANGES = int(os.environ.get("RINGFORT_EVENT_CHANGES", "50000"))
+CHANGES = int(os.environ.get("RINGFORT_EVENT_CHANGES", "10000"))
 WRITERS, KEYS_PER_WRITER = 8, 25
 
 

@@ -77,7 +77,7 @@ impl Clients {
         loop {
             tokio::time::sleep(IDLE_MAX).await;
             let mut open = self.open.lock();
-            let is_busy = |(client, used): &(Arc<Target>, Instant)| {
+            let is_busy = |(client, used): &OpenClient| {
                 Arc::strong_count(client) > 1 || used.elapsed() < IDLE_MAX
             };
             if !open.get(&revision).is_some_and(is_busy) {
