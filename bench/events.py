@@ -161,11 +161,13 @@ def main() -> None:
     parser.add_argument("--ringfort", required=True, type=os.path.abspath)
     parser.add_argument("--load", default="target/release/ringfort-bench", help="the load generator")
     parser.add_argument("--minio", type=os.path.abspath, help="also measures `put` on MinIO")
+    parser.add_argument("--minio-host", default=Minio.host, help="an address of this machine: in a container, MinIO refuses loopback")
     parser.add_argument("--case", nargs="+", choices=CASES, default=list(CASES))
     parser.add_argument("--requests", type=int, default=10_000, help="PUTs of each measurement, and of each step of the backlog")
     parser.add_argument("--seconds", type=int, default=20, help="of light load, and of each idle measurement")
     parser.add_argument("--buckets", type=int, default=1000, help="idle buckets")
     options = parser.parse_args()
+    Minio.host = options.minio_host
     measure(Ringfort("ringfort", options.ringfort), options.case, options)
     if options.minio and "put" in options.case:
         measure(QueuedMinio("minio", options.minio), ["put"], options)
