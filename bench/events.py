@@ -9,6 +9,7 @@ backlog   the memory of all processes while the webhook is down and the backlog 
 """
 
 import argparse
+import contextlib
 import http.client
 import json
 import os
@@ -39,9 +40,11 @@ class QueuedMinio(Minio):
     webhook_url = ""
 
     def spawn(self, name: str, *args: str, **variables: str) -> ManagedProcess:
-        settings = {"ENABLE": "on", "ENDPOINT": self.webhook_url, "QUEUE_DIR": f"{self.folder}/{name}-queue", "QUEUE_LIMIT": "10000000"}
+        # All nodes must have the same settings, so each finds its own queue through its working folder.
+        settings = {"ENABLE": "on", "ENDPOINT": self.webhook_url, "QUEUE_DIR": "/proc/self/cwd/queue", "QUEUE_LIMIT": "10000000"}
         notify = {f"MINIO_NOTIFY_WEBHOOK_{key}_hook": value for key, value in settings.items()}
-        process: ManagedProcess = super().spawn(name, *args, **variables, **notify)
+        with contextlib.chdir(tempfile.mkdtemp(dir=self.folder)):
+            process: ManagedProcess = super().spawn(name, *args, **variables, **notify)
         return process
 
 
