@@ -86,6 +86,8 @@ impl Wire {
         let (mut sender, connection) = hyper::client::conn::http1::handshake(stream).await.ok()?;
         tokio::spawn(connection);
         let (mut head, body) = sender.send_request(request).await.ok()?.into_parts();
+        // It shows the real time, by which the sender would correct its simulated clock.
+        head.headers.remove("date");
         if self.is_plain {
             head.headers.remove(INCARNATION_HEADER);
         }
