@@ -233,6 +233,7 @@ fn with_code(light: Settings, random: &mut Random) -> Settings {
         nodes,
         faults,
         keys: 12,
+        has_versions: false,
         pause_ms: 100,
         contested_keys: 0,
         calm_ms: 1_500,
