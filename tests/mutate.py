@@ -79,7 +79,9 @@ def copy(texts):
     """Writes the sources with their mutations. What is the same stays as it is, so that it is not built again."""
     workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
     files = [ROOT / name for name in ("Cargo.toml", "Cargo.lock", "rust-toolchain.toml")]
-    files += [file for member in workspace["members"] for file in (ROOT / member).rglob("*") if file.is_file()]
+    # Some tests read the reference.
+    folders = [*workspace["members"], "docs/reference"]
+    files += [file for folder in folders for file in (ROOT / folder).rglob("*") if file.is_file()]
     files = [file for file in files if "node_modules" not in file.parts]
     wanted = {file: file.read_bytes() for file in files}
     wanted.update({file: text.encode() for file, text in texts.items()})
