@@ -110,6 +110,13 @@ mod tests {
         assert!(!budget.allows(WAIT));
     }
 
+    #[tokio::test(start_paused = true)]
+    async fn waiting_for_a_turn_costs_no_time() {
+        let mut budget = budget();
+        budget.excluding(advance(Duration::from_mins(1))).await;
+        assert!(budget.allows(WAIT));
+    }
+
     /// A connection lost late in an operation gets just as long to recover.
     #[tokio::test(start_paused = true)]
     async fn replicas_that_answer_are_asked_until_the_deadline() {

@@ -3,6 +3,7 @@
 use super::*;
 use ringfort_ring::level::Level;
 use ringfort_ring::pool::{ChunkHome, PoolState};
+use ringfort_wire::message::PingReply;
 
 const LEN: usize = 1 << 20;
 
@@ -38,6 +39,28 @@ async fn a_chunk_whose_pool_closes_is_stored_elsewhere() {
         .read_chunk(chunk, 0..chunk.len)
         .await
         .unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_refresh_waits_for_the_layout_that_the_control_set_shows() {
+    let rig = coded_rig();
+    let mut layout = RingLayout::clone(&rig.coordinator.layout().unwrap());
+    layout.control = vec![0];
+    rig.layout.send_replace(Some(Arc::new(layout.clone())));
+    layout.version += 1;
+    let layout_version = layout.version;
+    rig.cluster.script(move |_, request| {
+        let reply = PingReply {
+            clock_ms: 0,
+            layout_version,
+            horizon_wait_ms: 0,
+            serving: Vec::new(),
+        };
+        matches!(request, Request::Ping(_)).then(|| Ok((Response::Ping(reply), Bytes::new())))
+    });
+    assert!(rig.coordinator.refresh_layout().await.is_err());
+    rig.layout.send_replace(Some(Arc::new(layout)));
+    assert!(rig.coordinator.refresh_layout().await.is_ok());
 }
 
 #[tokio::test]
