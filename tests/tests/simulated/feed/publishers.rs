@@ -40,9 +40,12 @@ fn a_tombstone_keeps_its_event_through_collection_and_restarts() {
 fn a_write_that_is_never_chosen_has_no_event() {
     on_store(Versioning::Enabled, async |store| {
         let writer = Writer::new(&store.cluster, 5);
+        // A publisher that has not found the end of its log yet would read the outbox again anyway.
+        let earlier = writer.delete("earlier").await.unwrap();
+        pass_ms(500).await;
         writer.hold(|it| matches!(it, Request::Accept(_)) && !is_for_log(it));
         assert_eq!(writer.delete("k").await, None);
-        assert_eq!(store.log().await, [""; 0]);
+        assert_eq!(store.log().await, [earlier]);
     });
 }
 
