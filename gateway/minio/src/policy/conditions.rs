@@ -15,12 +15,16 @@ enum Presence {
     Always,
     /// For only some of the requests for which Ringfort does.
     Rarer,
+    /// Always, but it is empty for some requests that have a value here.
+    SometimesEmpty,
 }
 
 /// `None`: the key has other values here.
 #[rustfmt::skip]
 fn presence(key: &str, permission: &str) -> Option<Presence> {
     Some(match key.split('/').next()? {
+        // MinIO does not see the version ids in the body of DeleteObjects.
+        "s3:versionid" if permission == "DeleteObjectVersion" => Presence::SometimesEmpty,
         "aws:Referer" | "aws:UserAgent" | "aws:username" | "s3:versionid" | "s3:authType" | "s3:signatureversion" => Presence::Always,
         "s3:signatureAge" | "s3:x-amz-content-sha256" | "s3:LocationConstraint" | "s3:object-lock-remaining-retention-days" =>
             Presence::Rarer,
@@ -106,7 +110,8 @@ fn one(
     let (is_for_all, is_negated) = (qualifier == "ForAllValues", name.contains("Not"));
     let asks_for_absence = name.ends_with("IfExists")
         || name == "Null" && values.iter().any(|it| it.eq_ignore_ascii_case("true"));
-    if name == "Null" && presence == Presence::Always {
+    let has_value = matches!(presence, Presence::Always | Presence::SometimesEmpty);
+    if name == "Null" && has_value {
         return Some(if asks_for_absence {
             Translated::Never
         } else {
@@ -117,13 +122,16 @@ fn one(
     let matches_empty =
         |value: &String| value.is_empty() || name.contains("Like") && matches_wildcards(value, "");
     // MinIO negates the whole test, with its qualifier.
-    let holds_if_absent = match presence {
-        Presence::Always if is_text => values.iter().any(matches_empty) != is_negated,
-        _ if is_text || name == "NotIpAddress" => is_for_all != is_negated,
-        _ => asks_for_absence,
+    let holds_if_absent = if has_value && is_text {
+        values.iter().any(matches_empty) != is_negated
+    } else if is_text || name == "NotIpAddress" {
+        is_for_all != is_negated
+    } else {
+        asks_for_absence
     };
     // A value that MinIO did not see may only take rights away.
-    if presence == Presence::Rarer && holds_if_absent == (effect == Effect::Deny) {
+    let may_be_unseen = matches!(presence, Presence::Rarer | Presence::SometimesEmpty);
+    if may_be_unseen && holds_if_absent == (effect == Effect::Deny) {
         return None;
     }
     let tests = if is_text && key == "s3:RequestObjectTagKeys" {

@@ -108,12 +108,27 @@ fn resources_match_buckets_as_in_minio() {
     }
 }
 
+/// In DeleteObjects, MinIO compares an empty version id for every entry.
+#[test]
+fn a_condition_on_the_version_id_allows_no_batch_deletion_that_minio_denied() {
+    #[rustfmt::skip]
+    let cases = [
+        ("Deny", "", "-GetObject b/k, +GetObjectVersion b/k s3:versionid=1, -DeleteObjectVersion b/k s3:versionid=1", 1),
+        ("Allow", "1", "+GetObjectVersion b/k s3:versionid=1, -DeleteObjectVersion b/k s3:versionid=1", 1),
+        ("Deny", "1", "-DeleteObjectVersion b/k s3:versionid=1, +DeleteObjectVersion b/k s3:versionid=2", 0),
+    ];
+    for (effect, id, requests, omissions) in cases {
+        let written = format!("{effect} s3:* *");
+        let tested = when(&written, "StringEquals", "s3:versionid", id);
+        assert_eq!(check(tested, requests), omissions, "{effect} {id}");
+    }
+}
+
 #[test]
 fn conditions_treat_absent_keys_as_minio_does() {
     #[rustfmt::skip]
     let cases = [
         ("Deny", "StringLike", "aws:Referer", "*", "-PutObject b/k"),
-        ("Deny", "StringEquals", "s3:versionid", "", "-GetObject b/k, +GetObjectVersion b/k s3:versionid=1"),
         ("Allow", "StringNotEquals", "aws:Referer", "", "-PutObject b/k, +PutObject b/k aws:Referer=x"),
         ("Allow", "Null", "aws:Referer", "true", "-PutObject b/k"),
         ("Deny", "Null", "s3:prefix", "true", "-ListBucket b, +ListBucket b s3:prefix=a"),
