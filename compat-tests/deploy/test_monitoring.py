@@ -121,6 +121,12 @@ def test_early_warnings(tmp_path):
     assert not fires_by_rates("RingfortNotMonitored", {'up{job="ringfort"}': 1}, tmp_path)
 
 
+def test_the_alert_for_lost_fragments(tmp_path):
+    lost = 'ringfort_rebuild_unrecoverable_total{job="ringfort"}'
+    assert fires_by_rates("RingfortFragmentsLost", {lost: 1}, tmp_path)
+    assert not fires_by_rates("RingfortFragmentsLost", {lost: 0}, tmp_path)
+
+
 def test_replication_alerts(tmp_path):
     lag, stalled, parked = (f'ringfort_bucket_replication_{it}{{job="ringfort"}}' for it in ("lag_seconds", "stalled_links", "parked_keys"))
     assert fires_by_rates("RingfortReplicationBehind", {lag: 1000}, tmp_path)

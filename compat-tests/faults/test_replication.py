@@ -17,7 +17,11 @@ from harness.imports import describe, histories, in_parallel, running_target, un
 from harness.process import wait_until
 
 # MinIO has its own dates, checksums and storage classes.
-NOT_AT_MINIO = ["last-modified", "x-amz-storage-class", *(f"x-amz-checksum-{it}" for it in ("type", "crc32", "crc64nvme", "sha1", "sha256"))]
+NOT_AT_MINIO = [
+    "last-modified",
+    "x-amz-storage-class",
+    *(f"x-amz-checksum-{it}" for it in ("type", "crc32", "crc64nvme", "sha1", "sha256")),
+]
 
 
 @pytest.fixture
@@ -65,7 +69,9 @@ def line_to(address):
 def add_remote(store, name, address, keys, *more):
     secret = store.folder / f"{name}.secret"
     secret.write_text(keys.secret_key)
-    return store.ringfort("remote", "add", name, f"http://{address}", "--remote-access-key", keys.access_key, "--remote-secret-key-file", secret, *more)
+    return store.ringfort(
+        "remote", "add", name, f"http://{address}", "--remote-access-key", keys.access_key, "--remote-secret-key-file", secret, *more
+    )
 
 
 def links(store, *words):
