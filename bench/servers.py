@@ -63,7 +63,7 @@ class Ringfort(Server):
         os.environ["RINGFORT_BIN"] = self.target
         self.cluster = Cluster(nodes=self.node_count, gateways=1, settings=self.settings).start()
         if self.code:
-            self.cluster.admin("layout", "apply", "--class", "STANDARD:code={}+{}".format(*self.code))
+            self.cluster.admin("layout", "apply", "--yes", "--class", "STANDARD:code={}+{}".format(*self.code))
             wait_until(self.cluster.is_whole, "the code's partitions", READY_SECONDS)
         self.endpoint, self.keys = self.cluster.endpoints[0], self.cluster.keys
         self.processes, self.nodes = self.cluster.processes, self.cluster.nodes
