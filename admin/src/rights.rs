@@ -61,6 +61,8 @@ rights! {
     Import,
     /// Define remotes, and copy any bucket to them.
     ManageReplication,
+    /// Define tiers, and bring their objects home.
+    ManageTiers,
     /// Give up lost data.
     Recover,
 }

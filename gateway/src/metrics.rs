@@ -178,6 +178,7 @@ const fn statuses_of(operation: Operation) -> &'static [u16] {
         | Operation::DeleteBucketLifecycle => &[204],
         Operation::PutObjectTagging => &[200, 409, 412],
         Operation::CreateBucket => &[200, 409],
+        Operation::RestoreObject => &[200, 202, 409],
         Operation::PutObject | Operation::CopyObject | Operation::CompleteMultipartUpload => {
             &[200, 409, 412]
         }

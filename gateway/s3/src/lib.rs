@@ -38,6 +38,7 @@ pub mod query;
 pub mod query_headers;
 pub mod range;
 pub mod replication;
+pub mod restore;
 pub mod route;
 pub mod settings;
 mod sha256;

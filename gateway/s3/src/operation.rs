@@ -115,6 +115,7 @@ operations! {
     PutObjectRetention
     GetObjectLegalHold
     PutObjectLegalHold
+    RestoreObject
     CreateMultipartUpload
     UploadPart
     UploadPartCopy
@@ -144,6 +145,7 @@ impl Operation {
                 | Self::PutObjectLockConfiguration
                 | Self::PutObjectRetention
                 | Self::PutObjectLegalHold
+                | Self::RestoreObject
                 | Self::PutObjectAcl
                 | Self::PutBucketTagging
                 | Self::DeleteBucketTagging
@@ -196,6 +198,7 @@ impl Operation {
                     | Self::PutObjectRetention
                     | Self::GetObjectLegalHold
                     | Self::PutObjectLegalHold
+                    | Self::RestoreObject
             ),
         }
     }
@@ -273,6 +276,7 @@ impl Operation {
             | Self::PutObjectAcl
             | Self::PutBucketTagging
             | Self::PutObjectTagging
+            | Self::RestoreObject
             | Self::TagResource
             | Self::PutSetting(_)
             | Self::PutConfiguration(_) => super::xml::OTHER_BYTES_MAX,

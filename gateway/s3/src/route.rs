@@ -369,6 +369,7 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
             let known = query.get(name).and_then(ReplicaOperation::find);
             Ok(known.map_or(Operation::Unsupported { name }, Operation::Replica))
         }
+        (Some("restore"), "POST") => Ok(Operation::RestoreObject),
         (Some("uploads"), "POST") => Ok(Operation::CreateMultipartUpload),
         (Some("uploadId"), "PUT") if has_part && is_copy => Ok(Operation::UploadPartCopy),
         (Some("uploadId"), "PUT") if has_part => Ok(Operation::UploadPart),
@@ -416,6 +417,7 @@ fn name_upper(name: &str) -> &'static str {
         "part" | "uploads" | "uploadId" => "UPLOAD",
         "policy" => "POLICY",
         "policyStatus" => "POLICY_STATUS",
+        "restore" => "RESTORE",
         "retention" => "RETENTION",
         "tagging" => "TAGGING",
         "versioning" => "VERSIONING",

@@ -7,7 +7,7 @@ use super::{
     create_multipart_upload, delete_bucket, delete_object, delete_objects, get_object,
     get_object_attributes, get_part, head_bucket, list_multipart_uploads, list_object_versions,
     list_objects, list_parts, object_lock, object_tagging, replication, resource_tags,
-    upload_part_copy,
+    restore_object, upload_part_copy,
 };
 use crate::exchange::Response;
 use bytes::Bytes;
@@ -153,6 +153,9 @@ pub(super) fn dispatch<'a>(
         }
         Operation::PutObjectLegalHold => {
             object_lock::put_object_legal_hold(request, bucket, document).boxed()
+        }
+        Operation::RestoreObject => {
+            restore_object::restore_object(request, bucket, document).boxed()
         }
         Operation::CreateMultipartUpload => {
             create_multipart_upload::create_multipart_upload(request, bucket).boxed()

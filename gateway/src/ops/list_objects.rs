@@ -178,6 +178,7 @@ pub(super) fn listed(
             .first()
             .map(|(_, is_composite)| stored_checksums::to_type(*is_composite).name()),
         storage_class: summary.storage_class,
+        restore: None,
         owner: shows_owner.then(|| owner(&bucket.owner)),
     }
 }

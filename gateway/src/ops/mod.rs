@@ -48,6 +48,7 @@ mod object_tagging;
 mod put_object;
 mod replication;
 mod resource_tags;
+mod restore_object;
 mod sharing;
 mod upload_access;
 mod upload_part;

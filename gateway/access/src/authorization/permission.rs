@@ -129,6 +129,7 @@ const fn table(operation: Operation) -> OperationPermissions {
         Operation::PutObjectRetention => row(Write, &["PutObjectRetention"]),
         Operation::GetObjectLegalHold => row(Read, &["GetObjectLegalHold"]),
         Operation::PutObjectLegalHold => row(Write, &["PutObjectLegalHold"]),
+        Operation::RestoreObject => row(Write, &["RestoreObject"]),
         // For DeleteObjects, each entry needs it.
         Operation::DeleteObject | Operation::DeleteObjects =>
             versioned(Write, &["DeleteObject"], &["DeleteObjectVersion"]),

@@ -161,6 +161,10 @@ fn fuzz_bucket_settings() {
     fuzz("versioning", &[example], |input| {
         checked(read_versioning::read_versioning(input))
     });
+    let example = "<RestoreRequest><Days>2</Days><GlacierJobParameters><Tier>Bulk</Tier></GlacierJobParameters></RestoreRequest>";
+    fuzz("RestoreObject", &[example], |input| {
+        checked(crate::restore::read_restore_request(input))
+    });
     fuzz(
         "fixed settings",
         &["<Root><Payer>Owner</Payer></Root>"],

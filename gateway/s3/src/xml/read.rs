@@ -22,7 +22,7 @@ pub enum ElementEvent<'a> {
 }
 
 /// `MalformedXML` with S3's own sentence.
-pub(super) fn malformed() -> S3Error {
+pub(crate) fn malformed() -> S3Error {
     ErrorCode::MalformedXML.into()
 }
 
@@ -172,7 +172,7 @@ fn is_blank(text: &str) -> bool {
 }
 
 /// Sets a value that a document may give only once; the last one does not win.
-pub(super) fn set_once<T>(slot: &mut Option<T>, value: T) -> Result<(), S3Error> {
+pub(crate) fn set_once<T>(slot: &mut Option<T>, value: T) -> Result<(), S3Error> {
     if slot.replace(value).is_some() {
         Err(malformed())
     } else {

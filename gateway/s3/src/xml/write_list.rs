@@ -5,6 +5,7 @@
 //! ([`super::escape::push_name`]); with it (every AWS SDK's listing asks for it) every parser reads them.
 
 use super::write::{Document, Owner};
+use crate::restore::RestoreStatus;
 
 /// One object of a listing.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -23,6 +24,8 @@ pub struct ListedObject {
     pub checksum_type: Option<&'static str>,
     /// `None`: `STANDARD`.
     pub storage_class: Option<String>,
+    /// Its restored copy, on request.
+    pub restore: Option<RestoreStatus>,
     /// Its owner: always in V1, on request in V2.
     pub owner: Option<Owner>,
 }
@@ -53,6 +56,14 @@ impl ListedObject {
             document.owner("Owner", owner);
         }
         document.storage_class(self.storage_class.as_deref());
+        if let Some(restore) = self.restore {
+            document.open("RestoreStatus");
+            document.value("IsRestoreInProgress", restore == RestoreStatus::Ongoing);
+            if let RestoreStatus::Until(time_ms) = restore {
+                document.time("RestoreExpiryDate", time_ms);
+            }
+            document.close("RestoreStatus");
+        }
     }
 }
 
@@ -164,6 +175,7 @@ mod tests {
                 checksum_algorithms: vec!["CRC32"],
                 checksum_type: Some("COMPOSITE"),
                 storage_class: None,
+                restore: None,
                 owner: Some(Owner {
                     id: "i".into(),
                     display_name: "d".into(),

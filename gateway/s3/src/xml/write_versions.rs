@@ -153,6 +153,7 @@ mod tests {
                 checksum_type: None,
                 owner: None,
                 storage_class: None,
+                restore: None,
             }),
         };
         let page = VersionsPage {

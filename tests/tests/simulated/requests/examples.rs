@@ -9,9 +9,10 @@ use ringfort_s3::settings::Setting;
 /// The entity tag of the body `x`, which every object and part here has.
 pub(super) const ETAG: &str = "9dd4e461268c8034f5c8564e155c67a6";
 
-/// Every operation that can succeed.
+/// Every operation that can succeed without another store.
 pub(super) fn operations() -> Vec<Operation> {
     let mut all = Operation::served().collect::<Vec<_>>();
+    all.retain(|it| *it != RestoreObject);
     for setting in Configuration::all() {
         let is_readable = setting.absent(&Query::default()).is_ok();
         all.extend(is_readable.then_some(GetConfiguration(setting)));
@@ -158,6 +159,7 @@ pub(super) fn example(operation: Operation, name: &str, upload: &str) -> Request
             "<Retention><Mode>GOVERNANCE</Mode><RetainUntilDate>2080-01-01T00:00:00Z</RetainUntilDate></Retention>"),
         GetObjectLegalHold => object("GET", "legal-hold"),
         PutObjectLegalHold => object("PUT", "legal-hold").body("<LegalHold><Status>OFF</Status></LegalHold>"),
+        RestoreObject => object("POST", "restore").body("<RestoreRequest><Days>1</Days></RestoreRequest>"),
         CreateMultipartUpload => object("POST", "uploads"),
         UploadPart => upload("PUT", "partNumber=1").body("x"),
         UploadPartCopy => upload("PUT", "partNumber=1").header("x-amz-copy-source", "source/a%20b"),
