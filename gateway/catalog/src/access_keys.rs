@@ -6,7 +6,7 @@ use super::identities::{KeyTerms, Principal, iam_arn};
 use super::key_rules::check_id;
 use super::rate_limit::RateLimit;
 use super::record::KeyRecord;
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue, Update};
 use super::role::Role;
 use super::session::Session;
 use futures_util::FutureExt as _;
@@ -16,7 +16,6 @@ use std::fmt;
 use std::sync::Arc;
 
 pub(super) const PREFIX: &str = "key/";
-pub(super) const ATTEMPTS_MAX: usize = 16;
 pub(super) const READS_AT_ONCE: usize = 16;
 pub(super) const NAMES_A_PAGE: usize = 1000;
 /// An access key.
@@ -248,36 +247,16 @@ impl Catalog {
     /// `NoSuchKey`; or if registers could not be changed, in which case the key may still work until the call is repeated.
     pub async fn delete_key(&self, id: &str) -> Result<(), CatalogError> {
         let register = register_name(id)?;
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
-            let was_there = found.record.is_some();
-            if was_there
-                && self.registers.swap(&register, &found, None).await? == CasOutcome::Changed
-            {
-                continue;
-            }
-            // Even if the key is already gone: an earlier attempt may have stopped before this step.
-            self.settle_keys().await?;
-            return match was_there {
-                true => Ok(()),
-                false => Err(CatalogError::NoSuchKey),
-            };
-        }
-        Err(CatalogError::Busy)
+        let was_there = self.registers.remove(&register).await?;
+        // Even if the key is already gone: an earlier attempt may have stopped before this step.
+        self.settle_keys().await?;
+        was_there.then_some(()).ok_or(CatalogError::NoSuchKey)
     }
 
     /// Removes a key that nobody can use any more.
     pub(super) async fn forget_key(&self, id: &str) -> Result<(), CatalogError> {
         let register = register_name(id)?;
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
-            if found.record.is_none()
-                || self.registers.swap(&register, &found, None).await? == CasOutcome::Done
-            {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy)
+        self.registers.remove(&register).await.map(drop)
     }
 
     /// A key as it is stored, usable or not. Its policies are not looked up.
@@ -310,18 +289,14 @@ impl Catalog {
         change: impl Fn(&mut KeyRecord, &mut KeyTerms) + Send + Sync,
     ) -> Result<(), CatalogError> {
         let register = register_name(id)?;
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
-            let mut record = found.record.clone().ok_or(CatalogError::NoSuchKey)?;
+        let decide = |found: Option<KeyRecord>| {
+            let mut record = found.ok_or(CatalogError::NoSuchKey)?;
             let mut terms = terms_of(&record)?;
             change(&mut record, &mut terms);
             record.set_terms(&terms);
-            let swapped = self.registers.swap(&register, &found, Some(&record));
-            if swapped.await? == CasOutcome::Done {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy)
+            Ok(Update::Set(record, ()))
+        };
+        self.registers.update(&register, decide).await
     }
 }
 

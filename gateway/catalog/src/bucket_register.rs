@@ -5,10 +5,9 @@
 //! Raising at g + 2, which becomes Live once g + 2 is raised.
 
 use super::Catalog;
-use super::buckets::ATTEMPTS_MAX;
 use super::error::CatalogError;
 use super::record::{BucketPhase, BucketRecord};
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
 use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;

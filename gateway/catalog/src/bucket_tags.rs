@@ -1,9 +1,9 @@
 //! A bucket's tags, in its record. No decision depends on them, so a change does not raise the generation, and they are not
 //! cached with the bucket.
 
-use super::buckets::{ATTEMPTS_MAX, Bucket};
+use super::buckets::Bucket;
 use super::record::BucketRecord;
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
 use super::{Catalog, CatalogError, bucket_register};
 use ringfort_types::labels::{self, Tags};
 

@@ -9,7 +9,7 @@ use super::feed_state::FeedState;
 use super::quota::Quota;
 use super::rate_limit::RateLimit;
 use super::record::{BucketPhase, BucketRecord, RecordError};
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
 use super::sharing::Sharing;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -32,9 +32,6 @@ const SHARD_COUNT: u16 = 16;
 
 /// The most shards of a bucket. Every listing asks a majority of each.
 pub const SHARDS_MAX: u16 = 256;
-
-/// How often a change starts over after concurrent changes to the same bucket.
-pub(super) const ATTEMPTS_MAX: usize = 16;
 
 /// How many registers a listing of buckets reads at once.
 const READS_AT_ONCE: usize = 16;

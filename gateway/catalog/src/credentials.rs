@@ -4,10 +4,10 @@
 //! of them again after a rotation. The seeds of roles stay as they are: they are useless without the session key.
 
 use super::Catalog;
-use super::access_keys::{self, ATTEMPTS_MAX, READS_AT_ONCE};
+use super::access_keys::{self, READS_AT_ONCE};
 use super::error::CatalogError;
 use super::record::{self, KeyRecord, Record, SecretRecord, read_extension};
-use super::registers::CasOutcome;
+use super::registers::{ATTEMPTS_MAX, CasOutcome};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_jobs::report;

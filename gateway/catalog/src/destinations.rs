@@ -3,9 +3,9 @@
 //! Each is one register, `secret/destination/<kind>/<name>`, so a change is atomic. The whole definition is the record's secret,
 //! in JSON: it is sealed under the master key, and sealed again after a rotation. Who may use it is readable without that key.
 
-use crate::access_keys::{ATTEMPTS_MAX, READS_AT_ONCE};
+use crate::access_keys::READS_AT_ONCE;
 use crate::record::{self, SecretRecord, read_extension};
-use crate::registers::CasOutcome;
+use crate::registers::Update;
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -104,17 +104,11 @@ impl Catalog {
     ) -> Result<bool, CatalogError> {
         self.require_destinations()?;
         let record = self.seal(register, plain).await?;
-        for _ in 0..ATTEMPTS_MAX {
-            let found = self.registers.read::<SecretRecord>(register).await?;
-            let is_new = found.record.is_none();
-            if !is_new && !may_replace {
-                return Ok(false);
-            }
-            if self.registers.swap(register, &found, Some(&record)).await? == CasOutcome::Done {
-                return Ok(is_new);
-            }
-        }
-        Err(CatalogError::Busy)
+        let store = |found: Option<SecretRecord>| match found {
+            Some(_) if !may_replace => Ok(Update::Keep(false)),
+            found => Ok(Update::Set(record.clone(), found.is_none())),
+        };
+        self.registers.update(register, store).await
     }
 
     fn require_destinations(&self) -> Result<(), CatalogError> {
@@ -197,11 +191,7 @@ impl<T: Definition> Destinations<'_, T> {
         offer: &Offer,
         definition: &T,
     ) -> Result<bool, CatalogError> {
-        let record = self.to_record(name, offer, definition).await?;
-        let register = Self::register(name);
-        self.catalog
-            .store_destination(&register, record, false)
-            .await
+        self.store(name, offer, definition, false).await
     }
 
     /// Creates or replaces a destination. Returns whether it is new.
@@ -214,11 +204,7 @@ impl<T: Definition> Destinations<'_, T> {
         offer: &Offer,
         definition: &T,
     ) -> Result<bool, CatalogError> {
-        let record = self.to_record(name, offer, definition).await?;
-        let register = Self::register(name);
-        self.catalog
-            .store_destination(&register, record, true)
-            .await
+        self.store(name, offer, definition, true).await
     }
 
     /// Removes a destination, whether or not it is in use. Returns whether it existed.
@@ -229,17 +215,20 @@ impl<T: Definition> Destinations<'_, T> {
         if !is_valid_name(name) {
             return Ok(false);
         }
-        let (registers, register) = (&self.catalog.registers, Self::register(name));
-        for _ in 0..ATTEMPTS_MAX {
-            let found = registers.read::<SecretRecord>(&register).await?;
-            if found.record.is_none() {
-                return Ok(false);
-            }
-            if registers.swap(&register, &found, None).await? == CasOutcome::Done {
-                return Ok(true);
-            }
-        }
-        Err(CatalogError::Busy)
+        self.catalog.registers.remove(&Self::register(name)).await
+    }
+
+    async fn store(
+        &self,
+        name: &str,
+        offer: &Offer,
+        definition: &T,
+        may_replace: bool,
+    ) -> Result<bool, CatalogError> {
+        let record = self.to_record(name, offer, definition).await?;
+        self.catalog
+            .store_destination(&Self::register(name), record, may_replace)
+            .await
     }
 
     fn register(name: &str) -> String {

@@ -187,7 +187,8 @@ impl FeedLog {
 
     /// Deletes a batch that is before [`FeedLog::first`].
     pub async fn delete(&self, number: u64) -> Result<(), CatalogError> {
-        self.registers.remove(&self.batch_name(number)).await
+        let name = self.batch_name(number);
+        self.registers.remove(&name).await.map(drop)
     }
 
     /// Deletes some of the batches that are older than the retention. Returns when there will be more to do, in milliseconds since

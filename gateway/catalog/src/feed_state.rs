@@ -4,10 +4,10 @@
 //! also has a register `feed/<id of its log>`, which leads from the log to the bucket and outlives the bucket.
 
 use crate::bucket_register::raising;
-use crate::buckets::{ATTEMPTS_MAX, to_bucket};
+use crate::buckets::to_bucket;
 use crate::feed_log::LogPosition;
 use crate::record::{BucketPhase, BucketRecord, Record, RecordError, read_extension, records};
-use crate::registers::{CasOutcome, RegisterValue};
+use crate::registers::Update;
 use crate::subscriptions::subscriptions;
 use crate::{Bucket, Catalog, CatalogError};
 use ringfort_ring::id::Generation;
@@ -233,7 +233,7 @@ impl Catalog {
     /// If a register cannot be removed. It is safe to try again.
     pub async fn end_feed(&self, log: BucketId) -> Result<(), CatalogError> {
         self.feed_log(log).remove_bookkeeping().await?;
-        self.registers.remove(&register_name(log)).await
+        self.registers.remove(&register_name(log)).await.map(drop)
     }
 
     /// Turns the feed on or off, and starts or ends subscriptions, as a record that is about to be written asks for.
@@ -300,21 +300,12 @@ impl Catalog {
             written_ms: self.nodes_now_ms().await,
             extensions: Extensions::new(),
         };
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<FeedRecord> = self.registers.read(&register).await?;
-            let stored = found.record.as_ref().map(|it| &it.bucket);
-            // A change that has lost the race against the removal has the same generation.
-            let rank = |it: &BucketRecord| (it.generation, it.phase == BucketPhase::Deleting);
-            if stored.is_some_and(|it| rank(it) >= rank(bucket))
-                || self
-                    .registers
-                    .swap(&register, &found, Some(&record))
-                    .await?
-                    == CasOutcome::Done
-            {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy)
+        // A change that has lost the race against the removal has the same generation.
+        let rank = |it: &BucketRecord| (it.generation, it.phase == BucketPhase::Deleting);
+        let advance = |found: Option<FeedRecord>| match found {
+            Some(stored) if rank(&stored.bucket) >= rank(bucket) => Ok(Update::Keep(())),
+            _ => Ok(Update::Set(record.clone(), ())),
+        };
+        self.registers.update(&register, advance).await
     }
 }

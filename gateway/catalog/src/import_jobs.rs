@@ -2,7 +2,7 @@
 
 use crate::error::CatalogError;
 use crate::record::{Record, SecretRecord};
-use crate::registers::CasOutcome;
+use crate::registers::Update;
 use crate::{Catalog, JobClaim};
 use ringfort_jobs::{Claimant, Interrupted, Lease};
 use ringfort_types::form::ExtensionTag;
@@ -15,7 +15,6 @@ const JOBS: &str = "import/";
 /// Everything under `secret/` is sealed again when the master key is rotated.
 const SECRETS: &str = "secret/import/";
 const REPORTS: &str = "import-report/";
-const ATTEMPTS_MAX: usize = 16;
 
 /// What an import keeps in its record.
 pub trait StoredImport: Serialize + DeserializeOwned + Clone + PartialEq + Send + Sync {
@@ -94,30 +93,20 @@ impl Catalog {
         change: impl Fn(Option<T>) -> Result<T, E>,
     ) -> Result<T, E> {
         let register = format!("{JOBS}{name}");
-        for _ in 0..ATTEMPTS_MAX {
-            let found = self.registers.read::<ImportRecord<T>>(&register).await?;
-            let (job, rest) = found
-                .record
-                .clone()
-                .map(|it| (it.job, (it.lease, it.extensions)))
-                .unzip();
+        let decide = move |found: Option<ImportRecord<T>>| -> Result<_, E> {
+            let (job, rest) = found.map(|it| (it.job, (it.lease, it.extensions))).unzip();
             let (lease, extensions) = rest.unwrap_or_default();
+            let job = change(job)?;
             let record = ImportRecord {
                 lease,
-                job: change(job)?,
+                job: job.clone(),
                 extensions,
             };
-            if self
-                .registers
-                .swap(&register, &found, Some(&record))
-                .await?
-                == CasOutcome::Done
-            {
-                self.import_updates.send_replace(());
-                return Ok(record.job);
-            }
-        }
-        Err(CatalogError::Busy.into())
+            Ok(Update::Set(record, job))
+        };
+        let job = self.registers.update(&register, decide).await?;
+        self.import_updates.send_replace(());
+        Ok(job)
     }
 
     /// Tells of each [`Catalog::update_import`] in this process.
@@ -265,14 +254,11 @@ impl ImportPages<'_> {
         register: &str,
         record: Option<&SecretRecord>,
     ) -> Result<(), CatalogError> {
-        let registers = &self.catalog.registers;
-        for _ in 0..ATTEMPTS_MAX {
-            let found = registers.read(register).await?;
-            if registers.swap(register, &found, record).await? == CasOutcome::Done {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy)
+        let replace = |_: Option<SecretRecord>| match record {
+            Some(record) => Ok(Update::Set(record.clone(), ())),
+            None => Ok(Update::Remove(())),
+        };
+        self.catalog.registers.update(register, replace).await
     }
 }
 

@@ -3,10 +3,9 @@
 use super::Catalog;
 use super::error::CatalogError;
 use super::record::JoinRecord;
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::Update;
 
 const PREFIX: &str = "join/";
-const ATTEMPTS_MAX: usize = 8;
 
 impl Catalog {
     /// Claims a token (by the SHA-256 of its secret) for a joiner (by its id and the SHA-256 of its public key). Returns whether
@@ -22,10 +21,11 @@ impl Catalog {
         key_digest: [u8; 32],
     ) -> Result<bool, CatalogError> {
         let register = format!("{PREFIX}{}", hex::encode(token));
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<JoinRecord> = self.registers.read(&register).await?;
-            if let Some(record) = found.record {
-                return Ok(record.id == id && record.key_digest == key_digest);
+        let claim = |found: Option<JoinRecord>| {
+            if let Some(record) = found {
+                return Ok(Update::Keep(
+                    record.id == id && record.key_digest == key_digest,
+                ));
             }
             let record = JoinRecord {
                 id,
@@ -33,13 +33,9 @@ impl Catalog {
                 used_ms: self.coordinator.environment().now_ms(),
                 extensions: Default::default(),
             };
-            // Read again either way: the register decides.
-            let (CasOutcome::Done | CasOutcome::Changed) = self
-                .registers
-                .swap(&register, &found, Some(&record))
-                .await?;
-        }
-        Err(CatalogError::Busy)
+            Ok(Update::Set(record, true))
+        };
+        self.registers.update(&register, claim).await
     }
 
     /// Whether a token was claimed for exactly that joiner. Claims nothing.

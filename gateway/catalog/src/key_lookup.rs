@@ -1,11 +1,11 @@
 //! Finds the access key of a request, and keeps every gateway's cache of keys current.
 
 use super::Catalog;
-use super::access_keys::{ATTEMPTS_MAX, AccessKey, register_name, to_key};
+use super::access_keys::{AccessKey, register_name, to_key};
 use super::error::CatalogError;
 use super::key_cache::{ClockReading, HOLDS_FOR};
 use super::record::{EpochRecord, KeyRecord};
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::{RegisterValue, Update};
 use futures_util::FutureExt as _;
 use ringfort_jobs::report;
 use ringfort_wire::link::Pulse;
@@ -108,18 +108,15 @@ impl Catalog {
     }
 
     async fn raise_epoch(&self) -> Result<(), CatalogError> {
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<EpochRecord> = self.registers.read(EPOCH).await?;
-            let mut record = found.record.clone().unwrap_or(EpochRecord {
+        let raise = |found: Option<EpochRecord>| {
+            let mut record = found.unwrap_or(EpochRecord {
                 epoch: 0,
                 extensions: Default::default(),
             });
             record.epoch = record.epoch.wrapping_add(1);
-            if self.registers.swap(EPOCH, &found, Some(&record)).await? == CasOutcome::Done {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy)
+            Ok(Update::Set(record, ()))
+        };
+        self.registers.update(EPOCH, raise).await
     }
 
     pub(super) fn moment(&self) -> ClockReading {

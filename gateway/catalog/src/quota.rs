@@ -4,11 +4,11 @@
 //! quota every few seconds.
 
 use super::Catalog;
-use super::buckets::{ATTEMPTS_MAX, Bucket};
+use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::key_rules::check_owner;
 use super::record::{BucketRecord, Record, RecordError, read_extension};
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::{RegisterValue, Update};
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
@@ -92,27 +92,21 @@ impl Catalog {
     pub async fn set_account_quota(&self, account: &str, quota: Quota) -> Result<(), CatalogError> {
         check_owner(account)?;
         let register = register_of(account);
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<AccountRecord> = self.registers.read(&register).await?;
-            let there = found.record.as_ref().map(|record| record.quota);
-            if there.unwrap_or_default() == quota {
-                return Ok(());
+        let set = |found: Option<AccountRecord>| {
+            if found.map(|record| record.quota).unwrap_or_default() == quota {
+                return Ok(Update::Keep(()));
             }
-            let next = (!quota.is_none()).then(|| AccountRecord {
+            if quota.is_none() {
+                return Ok(Update::Remove(()));
+            }
+            let record = AccountRecord {
                 name: account.to_owned(),
                 quota,
                 extensions: Extensions::new(),
-            });
-            if self
-                .registers
-                .swap(&register, &found, next.as_ref())
-                .await?
-                == CasOutcome::Done
-            {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy)
+            };
+            Ok(Update::Set(record, ()))
+        };
+        self.registers.update(&register, set).await
     }
 
     /// The accounts that have a quota, by name.

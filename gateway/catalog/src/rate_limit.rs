@@ -4,11 +4,11 @@
 //! raises the keys' epoch, which gateways notice within a second.
 
 use super::Catalog;
-use super::access_keys::{ATTEMPTS_MAX, register_name};
+use super::access_keys::register_name;
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::record::{BucketRecord, KeyRecord, RecordError, read_extension};
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::Update;
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
@@ -108,17 +108,15 @@ impl Catalog {
     ) -> Result<String, CatalogError> {
         limit.check()?;
         let register = register_name(id)?;
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
-            let mut record = found.record.clone().ok_or(CatalogError::NoSuchKey)?;
+        let set = |found: Option<KeyRecord>| -> Result<_, CatalogError> {
+            let mut record = found.ok_or(CatalogError::NoSuchKey)?;
             limit.write(&mut record.extensions);
-            let swapped = self.registers.swap(&register, &found, Some(&record));
-            if swapped.await? == CasOutcome::Done {
-                self.forget_keys().await?;
-                return Ok(record.owner);
-            }
-        }
-        Err(CatalogError::Busy)
+            let owner = record.owner.clone();
+            Ok(Update::Set(record, owner))
+        };
+        let owner = self.registers.update(&register, set).await?;
+        self.forget_keys().await?;
+        Ok(owner)
     }
 }
 

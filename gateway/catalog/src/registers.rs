@@ -16,6 +16,8 @@ use ringfort_wire::message::{After, ListWhat};
 use std::sync::Arc;
 
 const NAMES_A_PAGE: usize = 1000;
+/// How often a change is tried while others change the same register.
+pub(super) const ATTEMPTS_MAX: usize = 16;
 
 /// What a register held when it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -53,6 +55,14 @@ pub(super) enum CasOutcome {
     Done,
     /// The register does not hold the expected value; nothing was written.
     Changed,
+}
+
+/// What [`Registers::update`] does with a register, and what it then returns.
+pub(super) enum Update<T, R> {
+    Keep(R),
+    /// Also if the record is the same, so a holder of the old version loses it.
+    Set(T, R),
+    Remove(R),
 }
 
 /// The registers of one hidden bucket.
@@ -153,13 +163,37 @@ impl Registers {
         }))
     }
 
-    /// Removes whatever record it holds.
-    pub(super) async fn remove(&self, name: &str) -> Result<(), CatalogError> {
-        let Some((head, _)) = self.read_head(name, false).await? else {
-            return Ok(());
-        };
-        let written = self.write(name, Some(head.version), None).await?;
-        written.map(drop).ok_or(CatalogError::Busy)
+    /// Changes a register atomically. `decide` gets its record, and is called again whenever another writer was faster.
+    pub(super) async fn update<T: Record, R, E: From<CatalogError>>(
+        &self,
+        name: &str,
+        decide: impl Fn(Option<T>) -> Result<Update<T, R>, E>,
+    ) -> Result<R, E> {
+        for _ in 0..ATTEMPTS_MAX {
+            let mut found = self.read::<T>(name).await?;
+            let (next, result) = match decide(found.record.take())? {
+                Update::Keep(result) => return Ok(result),
+                Update::Set(record, result) => (Some(record), result),
+                Update::Remove(result) => (None, result),
+            };
+            if self.swap(name, &found, next.as_ref()).await? == CasOutcome::Done {
+                return Ok(result);
+            }
+        }
+        Err(CatalogError::Busy.into())
+    }
+
+    /// Removes whatever record it holds. Returns whether there was one.
+    pub(super) async fn remove(&self, name: &str) -> Result<bool, CatalogError> {
+        for _ in 0..ATTEMPTS_MAX {
+            let Some((head, _)) = self.read_head(name, false).await? else {
+                return Ok(false);
+            };
+            if self.write(name, Some(head.version), None).await?.is_some() {
+                return Ok(true);
+            }
+        }
+        Err(CatalogError::Busy)
     }
 
     /// Returns the new version and its date, or `None` if the register does not hold the expected one.

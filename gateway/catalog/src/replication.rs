@@ -2,9 +2,8 @@
 //! defines.
 
 use crate::bucket_register::raising;
-use crate::buckets::ATTEMPTS_MAX;
 use crate::record::Record;
-use crate::registers::CasOutcome;
+use crate::registers::Update;
 use crate::{Bucket, Catalog, CatalogError};
 use ringfort_s3::replication::{Replication, ReplicationTarget};
 use ringfort_s3::versioning::Versioning;
@@ -115,26 +114,20 @@ impl Catalog {
         change: impl Fn(&mut Option<T>) -> R,
     ) -> Result<R, CatalogError> {
         let register = format!("{PREFIX}{name}");
-        for _ in 0..ATTEMPTS_MAX {
-            let found = self.registers.read::<Stored<T>>(&register).await?;
-            let stored = found.record.clone();
-            let (mut value, extensions) = stored.map(|it| (it.value, it.extensions)).unzip();
+        let decide = move |found: Option<Stored<T>>| {
+            let (mut value, extensions) = found.clone().map(|it| (it.value, it.extensions)).unzip();
             let result = change(&mut value);
             let next = value.map(|value| Stored {
                 value,
                 extensions: extensions.unwrap_or_default(),
             });
-            if next == found.record
-                || self
-                    .registers
-                    .swap(&register, &found, next.as_ref())
-                    .await?
-                    == CasOutcome::Done
-            {
-                return Ok(result);
-            }
-        }
-        Err(CatalogError::Busy)
+            Ok(match next {
+                next if next == found => Update::Keep(result),
+                Some(next) => Update::Set(next, result),
+                None => Update::Remove(result),
+            })
+        };
+        self.registers.update(&register, decide).await
     }
 }
 

@@ -3,7 +3,7 @@
 
 use crate::error::CatalogError;
 use crate::record::Record;
-use crate::registers::{CasOutcome, RegisterValue};
+use crate::registers::Update;
 use crate::{Bucket, Catalog, JobClaim};
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease};
 use ringfort_ring::ballot::Ballot;
@@ -15,7 +15,6 @@ use std::collections::BTreeMap;
 
 const ACTIVE: &str = "rewrite/";
 const FINISHED: &str = "rewritten/";
-const ATTEMPTS_MAX: usize = 8;
 
 /// What a rewrite does. Only `Relocate` changes versions with SSE-C. The order of the variants is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -224,15 +223,11 @@ impl Catalog {
         may_replace: impl Fn(Option<&RewriteJob>) -> bool,
     ) -> Result<bool, CatalogError> {
         let register = format!("{prefix}{bucket}");
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<RewriteJob> = self.registers.read(&register).await?;
-            if !may_replace(found.record.as_ref()) {
-                return Ok(false);
-            }
-            if self.registers.swap(&register, &found, new).await? == CasOutcome::Done {
-                return Ok(true);
-            }
-        }
-        Err(CatalogError::Busy)
+        let replace = move |found: Option<RewriteJob>| match new {
+            _ if !may_replace(found.as_ref()) => Ok(Update::Keep(false)),
+            Some(job) => Ok(Update::Set(job.clone(), true)),
+            None => Ok(Update::Remove(true)),
+        };
+        self.registers.update(&register, replace).await
     }
 }

@@ -1,9 +1,9 @@
 //! Changes a bucket's settings. Each change raises the generation: once it is done, no gateway acts on the old ones.
 
 use super::bucket_register::{raising, register_name};
-use super::buckets::{ATTEMPTS_MAX, Bucket};
+use super::buckets::Bucket;
 use super::record::{BucketRecord, RecordError, read_extension};
-use super::registers::CasOutcome;
+use super::registers::{ATTEMPTS_MAX, CasOutcome};
 use super::{Catalog, CatalogError};
 use ringfort_s3::lifecycle::{Lifecycle, Transition};
 use ringfort_s3::notification::Notifications;

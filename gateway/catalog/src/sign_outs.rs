@@ -1,7 +1,7 @@
 //! Admin API sessions that ended before their expiry: one register per identity, so that a copied cookie stops working too.
 
 use crate::record::{Record, records};
-use crate::registers::{CasOutcome, RegisterValue};
+use crate::registers::{RegisterValue, Update};
 use crate::{Catalog, CatalogError};
 use ringfort_ring::level::Level;
 use ringfort_types::extensions::Extensions;
@@ -10,7 +10,6 @@ use serde::{Deserialize, Serialize};
 pub(crate) const PREFIX: &str = "sign-out/";
 const LEVEL: Level = Level(3);
 const SESSIONS_MAX: usize = 64;
-const ATTEMPTS_MAX: usize = 8;
 
 /// A session's expiry, in milliseconds since 1970, and its random id.
 type SessionId = (u64, [u8; 16]);
@@ -55,20 +54,12 @@ impl Catalog {
             return Ok(());
         }
         let register = format!("{PREFIX}{identity}");
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<SignOutRecord> = self.registers.read(&register).await?;
-            let mut record = found.record.clone().unwrap_or_default();
+        let insert = |found: Option<SignOutRecord>| {
+            let mut record = found.unwrap_or_default();
             record.insert(session);
-            if self
-                .registers
-                .swap(&register, &found, Some(&record))
-                .await?
-                == CasOutcome::Done
-            {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy)
+            Ok(Update::Set(record, ()))
+        };
+        self.registers.update(&register, insert).await
     }
 
     /// Whether [`Catalog::sign_out`] has ended the session.

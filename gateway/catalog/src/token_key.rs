@@ -4,13 +4,12 @@ use super::Catalog;
 use super::error::CatalogError;
 use super::key_cache::CacheGeneration;
 use super::record::SecretRecord;
-use super::registers::{CasOutcome, RegisterValue};
+use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
 use std::sync::{Arc, OnceLock};
 
 const LISTINGS: &str = "secret/list-tokens";
 const SESSIONS: &str = "secret/session-tokens";
 const KEY_BYTES: usize = 32;
-const ATTEMPTS_MAX: usize = 8;
 
 impl Catalog {
     /// The key that seals the continuation tokens of listings. Once created, it never changes.

@@ -2,7 +2,7 @@
 
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
-use crate::access_keys::ATTEMPTS_MAX;
+use crate::registers::ATTEMPTS_MAX;
 use crate::{Catalog, CatalogError};
 
 type IdentityResult<T> = Result<T, IdentityError>;

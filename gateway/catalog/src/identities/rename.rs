@@ -7,7 +7,7 @@
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
 use super::rules::{check_name, check_path, name_bytes_max};
-use crate::access_keys::ATTEMPTS_MAX;
+use crate::registers::ATTEMPTS_MAX;
 use crate::{Catalog, CatalogError};
 
 type IdentityResult<T> = Result<T, IdentityError>;

@@ -3,9 +3,9 @@
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
-use crate::access_keys::{ATTEMPTS_MAX, NAMES_A_PAGE, READS_AT_ONCE};
+use crate::access_keys::{NAMES_A_PAGE, READS_AT_ONCE};
 use crate::record::{self, Record};
-use crate::registers::{CasOutcome, RegisterValue};
+use crate::registers::{RegisterValue, Update};
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -227,19 +227,13 @@ impl Catalog {
     ) -> Result<(), IdentityError> {
         let (kind, name) = (kind.name(), copy.name.as_str());
         let register = register(&copy.account, kind, name);
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<Identity> = self.registers.read(&register).await?;
-            match &found.record {
-                Some(other) if other.id != copy.id => return Err(taken(kind, name)),
-                // A later attempt has taken over.
-                Some(other) if other.renames >= copy.renames => break,
-                Some(_) | None => {}
-            }
-            if self.registers.swap(&register, &found, Some(copy)).await? == CasOutcome::Done {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy.into())
+        let insert = |found: Option<Identity>| match found {
+            Some(other) if other.id != copy.id => Err(taken(kind, name)),
+            // A later attempt has taken over.
+            Some(other) if other.renames >= copy.renames => Err(CatalogError::Busy.into()),
+            Some(_) | None => Ok(Update::Set(copy.clone(), ())),
+        };
+        self.registers.update(&register, insert).await
     }
 
     pub(super) async fn insert<T: Record>(
@@ -249,16 +243,11 @@ impl Catalog {
         taken: impl Fn() -> IdentityError,
     ) -> Result<(), IdentityError> {
         self.require_identities()?;
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<T> = self.registers.read(register).await?;
-            if found.record.is_some() {
-                return Err(taken());
-            }
-            if self.registers.swap(register, &found, Some(record)).await? == CasOutcome::Done {
-                return Ok(());
-            }
-        }
-        Err(CatalogError::Busy.into())
+        let insert = move |found: Option<T>| match found {
+            Some(_) => Err(taken()),
+            None => Ok(Update::Set(record.clone(), ())),
+        };
+        self.registers.update(register, insert).await
     }
 
     /// Changes a user or a group and returns the result. `change` may run several times, each time on the current record.
@@ -315,22 +304,16 @@ impl Catalog {
         missing: impl Fn() -> IdentityError + Send + Sync,
         change: impl Fn(&mut T) -> Result<UpdateAction, IdentityError> + Send + Sync,
     ) -> Result<T, IdentityError> {
-        for _ in 0..ATTEMPTS_MAX {
-            let found: RegisterValue<T> = self.registers.read(register).await?;
-            let Some(mut record) = found.record.clone() else {
-                return Err(missing());
-            };
-            let fate = change(&mut record)?;
-            let next = match fate {
-                UpdateAction::Stays if found.record.as_ref() == Some(&record) => return Ok(record),
-                UpdateAction::Stays => Some(&record),
-                UpdateAction::Goes => None,
-            };
-            if self.registers.swap(register, &found, next).await? == CasOutcome::Done {
-                return Ok(record);
-            }
-        }
-        Err(CatalogError::Busy.into())
+        let decide = |found: Option<T>| -> Result<Update<T, T>, IdentityError> {
+            let before = found.ok_or_else(&missing)?;
+            let mut record = before.clone();
+            Ok(match change(&mut record)? {
+                UpdateAction::Stays if record == before => Update::Keep(record),
+                UpdateAction::Stays => Update::Set(record.clone(), record),
+                UpdateAction::Goes => Update::Remove(record),
+            })
+        };
+        self.registers.update(register, decide).await
     }
 }
 
