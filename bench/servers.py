@@ -9,7 +9,7 @@ from pathlib import Path
 
 sys.path.insert(0, str(Path(__file__).resolve().parent.parent / "compat-tests"))
 from harness.cluster import READY_SECONDS, Cluster, Keys, http_status  # noqa: E402
-from harness.ports import free_ports  # noqa: E402
+from harness.ports import free_filer_port, free_ports  # noqa: E402
 from harness.process import ManagedProcess, wait_until  # noqa: E402
 
 
@@ -179,9 +179,8 @@ class Seaweed(Peer):
         credentials = [{"accessKey": self.keys.access_key, "secretKey": self.keys.secret_key}]
         identities = self.folder / "s3.json"
         identities.write_text(json.dumps({"identities": [{"name": "compare", "credentials": credentials, "actions": ["Admin"]}]}))
-        port, grpc, own = free_ports(3)
-        # In some versions, the filer's S3 server finds the filer only at its default gRPC port.
-        filer = ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-port={own}"]
+        port, grpc = free_ports(2)
+        filer = ["-ip=127.0.0.1", "-ip.bind=127.0.0.1", f"-port={free_filer_port()}"]
         s3 = ["-s3", f"-s3.port={port}", f"-s3.port.grpc={grpc}", "-s3.port.iceberg=0", f"-s3.config={identities}"]
         self.spawn("filer", "filer", *filer, f"-master={master}", f"-defaultStoreDir={self.folder}/filer", *s3)
         self.endpoint = f"http://127.0.0.1:{port}"

@@ -7,10 +7,9 @@ import base64
 import json
 import os
 import shutil
-import socket
 import subprocess
 from collections.abc import Iterator, Sequence
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
@@ -18,7 +17,7 @@ import pytest
 
 from .clients import s3_client
 from .cluster import Keys, http_status
-from .ports import free_ports
+from .ports import free_filer_port, free_ports
 from .process import ManagedProcess, wait_until
 
 
@@ -119,14 +118,6 @@ def garage(folder: Path) -> Iterator[Peer]:
         peer.run("garage", "key", "import", "--yes", peer.access_key, peer.secret_key)
         peer.run("garage", "key", "allow", "--create-bucket", peer.access_key)
         yield peer
-
-
-def free_filer_port() -> int:
-    """The S3 server finds the filer's gRPC port only at its default, which is 10,000 higher."""
-    while True:
-        port: int = free_ports(1)[0] - 10_000
-        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
-            return port
 
 
 @contextmanager

@@ -3,6 +3,7 @@
 import os
 import random
 import socket
+from contextlib import suppress
 
 _given = set()
 # Processes of tests that run side by side draw from ports of their own.
@@ -27,3 +28,11 @@ def free_ports(count):
         _given.add(port)
         found.append(port)
     return found
+
+
+def free_filer_port() -> int:
+    """SeaweedFS's S3 server finds the filer's gRPC port only at its default, which is 10,000 higher."""
+    while True:
+        port: int = free_ports(1)[0] - 10_000
+        with suppress(OSError), socket.create_server(("127.0.0.1", port)):
+            return port

@@ -147,6 +147,13 @@ impl Rig {
     }
 }
 
+/// Bytes without a pattern.
+fn plaintext(len: usize) -> Bytes {
+    let mut plain = vec![0; len];
+    blake3::Hasher::new().finalize_xof().fill(&mut plain);
+    plain.into()
+}
+
 fn row(name: &str) -> RowKey {
     RowKey::object(BUCKET.id, ObjectKey::parse(name).unwrap())
 }

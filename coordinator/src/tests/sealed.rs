@@ -28,12 +28,6 @@ fn rig(chunk_bytes: usize) -> Rig {
     rig
 }
 
-fn plaintext(len: usize) -> Bytes {
-    let mut plain = vec![0; len];
-    blake3::Hasher::new().finalize_xof().fill(&mut plain);
-    plain.into()
-}
-
 struct Object {
     head: ObjectHead,
     inline: Bytes,
