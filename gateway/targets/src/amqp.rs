@@ -12,8 +12,17 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ringfort_tls::Trust;
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::oneshot;
+use tokio::time::Instant;
+
+/// Heartbeats tell a dead connection from one that the broker holds back.
+const HEARTBEAT_S: u16 = 10;
+/// The age of an unconfirmed message that keeps its connection. During an alarm, RabbitMQ reads nothing from a publisher, not even
+/// that it has left. So each new connection would stay there, with another copy of the message.
+const HELD_BACK: Range<Duration> = Duration::from_secs(5)..Duration::from_mins(10);
 
 /// An exchange of a broker. The protocol limits each name to 255 bytes, and the caller must check that.
 pub struct AmqpConfig {
@@ -44,8 +53,8 @@ type Outcome = Result<(), SendError>;
 
 #[derive(Default)]
 struct Unconfirmed {
-    /// Each message's id, and who waits for it.
-    by_tag: BTreeMap<u64, (String, oneshot::Sender<Outcome>)>,
+    /// Each message's id, when it was sent, and who waits for it.
+    by_tag: BTreeMap<u64, (String, Instant, oneshot::Sender<Outcome>)>,
     /// Why the channel has closed.
     closed: Option<SendError>,
 }
@@ -58,6 +67,7 @@ impl Broker for AmqpConfig {
         let mut arguments = OpenConnectionArguments::new(host, *port, &login.user, &login.password);
         arguments
             .virtual_host(&self.virtual_host)
+            .heartbeat(HEARTBEAT_S)
             .connection_name(CLIENT_NAME);
         if let Some(trust) = &self.trust {
             let name = host.trim_matches(['[', ']']).to_owned();
@@ -93,6 +103,16 @@ impl Broker for AmqpConfig {
         let sent = messages.iter().map(|message| self.send(channel, message));
         first_failure(join_all(sent).await)
     }
+
+    fn check_replaceable(channel: &ConfirmedChannel) -> Outcome {
+        let unconfirmed = channel.unconfirmed.lock();
+        match unconfirmed.by_tag.values().next() {
+            Some((_, sent, _)) if HELD_BACK.contains(&sent.elapsed()) => Err(SendError::new(
+                "the broker confirms no messages: check it for a memory or disk alarm",
+            )),
+            _ => Ok(()),
+        }
+    }
 }
 
 impl AmqpConfig {
@@ -121,13 +141,16 @@ impl Unconfirmed {
     fn add(&mut self, tag: u64, id: &str) -> Result<oneshot::Receiver<Outcome>, SendError> {
         self.closed.clone().map_or(Ok(()), Err)?;
         let (sender, receiver) = oneshot::channel();
-        self.by_tag.insert(tag, (id.to_owned(), sender));
+        self.by_tag
+            .insert(tag, (id.to_owned(), Instant::now(), sender));
         Ok(receiver)
     }
 
     fn settle(&mut self, applies: impl Fn(u64, &str) -> bool, outcome: &Outcome) {
-        let settled = self.by_tag.extract_if(.., |tag, (id, _)| applies(*tag, id));
-        for (_, (_, waiter)) in settled {
+        let settled = self
+            .by_tag
+            .extract_if(.., |tag, (id, ..)| applies(*tag, id));
+        for (_, (.., waiter)) in settled {
             // A sender that has timed out no longer listens.
             let _ = waiter.send(outcome.clone());
         }

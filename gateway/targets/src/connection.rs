@@ -18,6 +18,11 @@ pub(crate) trait Broker: Send + Sync {
         messages: &[Message],
         now_ms: u64,
     ) -> impl Future<Output = Result<(), Undelivered>> + Send;
+
+    /// Fails if the broker is alive but holds this connection back, as it would a new one.
+    fn check_replaceable(_connection: &Self::Connection) -> Result<(), SendError> {
+        Ok(())
+    }
 }
 
 pub(crate) struct Reconnecting<B: Broker> {
@@ -40,10 +45,13 @@ impl<B: Broker> Reconnecting<B> {
 
     async fn connection(&self) -> Result<Arc<Shared<B::Connection>>, SendError> {
         let mut current = self.current.lock().await;
-        current.take_if(|it| it.has_failed.load(Ordering::Relaxed));
         if let Some(shared) = &*current {
-            return Ok(Arc::clone(shared));
+            if !shared.has_failed.load(Ordering::Relaxed) {
+                return Ok(Arc::clone(shared));
+            }
+            B::check_replaceable(&shared.connection)?;
         }
+        *current = None;
         let shared = Arc::new(Shared {
             connection: Box::pin(self.broker.connect()).await?,
             has_failed: AtomicBool::new(false),
