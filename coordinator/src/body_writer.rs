@@ -178,6 +178,18 @@ impl BodyWriter {
         self.append(&data).await
     }
 
+    /// Waits for the memory of a sealed chunk of another body. It cannot be cut short, so it is pinned.
+    pub(super) async fn reserve_sealed(&mut self, len: usize) -> Result<Reservation, WriteError> {
+        self.is_sealed = true;
+        let demand = ChunkDemand {
+            wanted: len,
+            pace: None,
+            least: Some(len),
+            code: self.code(),
+        };
+        self.reserve(&demand).await
+    }
+
     /// Appends a sealed chunk of another body as it is, and waits until it is stored. Only for a writer that gets nothing else.
     pub(super) async fn push_sealed(
         &mut self,

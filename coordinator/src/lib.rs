@@ -56,6 +56,7 @@ pub use outboxes::FeedSurvey;
 pub use owners::Owned;
 pub use readiness::Readiness;
 pub use rewrite::{BodySwap, ClassChange, Relocation, SwapOutcome};
+pub use sealed_transfer::IncomingChunk;
 pub use spread::DiskShares;
 pub use types::*;
 pub use versions::{

@@ -6,8 +6,8 @@
 //! ```
 
 use crate::rewrite::inline_as_chunk;
-use crate::{BodyStream, BodyWriter, Coordinator, ReadError, WriteError};
-use bytes::{Buf as _, Bytes, BytesMut};
+use crate::{BodyStream, BodyWriter, Coordinator, ReadError, Reservation, WriteError};
+use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_types::manifest::{ChunkRef, ObjectHead};
 use ringfort_types::sealed::ChunkSeal;
@@ -55,36 +55,83 @@ fn prefix(len: u32, digest: &[u8; DIGEST_BYTES]) -> Bytes {
     [&len.to_le_bytes()[..], digest].concat().into()
 }
 
+/// The chunk that is arriving.
+#[derive(Default)]
+pub struct IncomingChunk {
+    /// Its prefix, and once that is whole, its stored bytes.
+    received: Vec<u8>,
+    announced: Option<Announced>,
+}
+
+struct Announced {
+    digest: [u8; DIGEST_BYTES],
+    len: usize,
+    plain_len: u32,
+    memory: Reservation,
+}
+
+impl IncomingChunk {
+    /// Whether none of it has arrived.
+    #[must_use]
+    pub fn is_empty(&self) -> bool {
+        self.received.is_empty() && self.announced.is_none()
+    }
+}
+
 impl BodyWriter {
-    /// Stores the whole chunks at the start of `received`, and removes them from it. Returns how much plaintext they hold, or
-    /// `None` if one is not a sealed chunk with its digest. Only for a writer that gets nothing else.
+    /// Takes the next bytes of a body in the form above, and stores the chunks that they complete. Returns how much plaintext those
+    /// hold, or `None` if one is not a sealed chunk with its digest. Only for a writer that gets nothing else.
     ///
     /// # Errors
     /// If a chunk could not be stored.
     pub async fn import_sealed(
         &mut self,
-        received: &mut BytesMut,
+        chunk: &mut IncomingChunk,
+        mut data: &[u8],
     ) -> Result<Option<u64>, WriteError> {
         let mut plain_bytes = 0;
-        while let Some((&len, rest)) = received.split_first_chunk()
-            && let Some((&digest, rest)) = rest.split_first_chunk::<DIGEST_BYTES>()
-        {
-            let len = u32::from_le_bytes(len);
-            let seal = ChunkSeal::parse(&digest, len);
-            let Some(seal) = seal.filter(|_| (1..=ChunkRef::MAX_BYTES).contains(&len)) else {
-                return Ok(None);
-            };
-            if rest.len() < len as usize {
+        while !data.is_empty() {
+            let wanted = chunk.announced.as_ref().map_or(PREFIX_BYTES, |it| it.len);
+            let (taken, rest) = data.split_at(data.len().min(wanted - chunk.received.len()));
+            chunk.received.extend_from_slice(taken);
+            data = rest;
+            if chunk.received.len() < wanted {
                 break;
             }
-            received.advance(PREFIX_BYTES);
-            let data = received.split_to(len as usize).freeze();
-            if !matches_digest(&digest, &data) {
-                return Ok(None);
+            let received = std::mem::take(&mut chunk.received);
+            if let Some(whole) = chunk.announced.take() {
+                if !matches_digest(&whole.digest, &received) {
+                    return Ok(None);
+                }
+                let stored = whole.memory.attach(received.into());
+                self.push_sealed(whole.digest, stored).await?;
+                plain_bytes += u64::from(whole.plain_len);
+            } else {
+                let Some(announced) = self.await_room(&received).await? else {
+                    return Ok(None);
+                };
+                chunk.received.reserve_exact(announced.len);
+                chunk.announced = Some(announced);
             }
-            self.push_sealed(digest, data).await?;
-            plain_bytes += u64::from(seal.plain_len);
         }
         Ok(Some(plain_bytes))
+    }
+
+    /// Waits for the memory of the chunk that a prefix announces. `None` if that is no sealed chunk.
+    async fn await_room(&mut self, prefix: &[u8]) -> Result<Option<Announced>, WriteError> {
+        let (Some(&len), Some(&digest)) = (prefix.first_chunk(), prefix.last_chunk()) else {
+            return Ok(None);
+        };
+        let len = u32::from_le_bytes(len);
+        let seal = ChunkSeal::parse(&digest, len);
+        let Some(seal) = seal.filter(|_| (1..=ChunkRef::MAX_BYTES).contains(&len)) else {
+            return Ok(None);
+        };
+        Ok(Some(Announced {
+            digest,
+            len: len as usize,
+            plain_len: seal.plain_len,
+            memory: self.reserve_sealed(len as usize).await?,
+        }))
     }
 }

@@ -29,12 +29,6 @@ fn rig(code: Option<&str>) -> Rig {
     rig
 }
 
-fn plaintext(len: usize) -> Bytes {
-    let mut plain = vec![0; len];
-    blake3::Hasher::new().finalize_xof().fill(&mut plain);
-    plain.into()
-}
-
 fn writer(rig: &Rig, len: usize) -> BodyWriter {
     let key = rig.coordinator.new_bare_key();
     let mut writer = rig.coordinator.body_writer(owner(), 0, key);
@@ -139,4 +133,28 @@ async fn stalled_downloads_stay_within_the_limit_and_lock_nobody_out() {
         let first = download(&rig, &head).next().await.unwrap().unwrap();
         assert!(code.is_some() || first.len() == MIB);
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn sealed_chunks_of_another_cluster_wait_for_memory() {
+    let (rig, plain) = (rig(None), plaintext(MIB));
+    let head = upload_quickly(&rig, &plain).await;
+    sleep(Duration::from_secs(1)).await;
+    let exported = rig.coordinator.export_sealed(&head, &Bytes::new()).await;
+    let pieces: Vec<Bytes> = exported.unwrap().1.try_collect().await.unwrap();
+    let sent = pieces.concat();
+    let (start, rest) = sent.split_at(1000);
+    let importer = || {
+        let writer = rig.coordinator.body_writer(owner(), 0, None);
+        (writer, IncomingChunk::default())
+    };
+    let mut stalled: Vec<_> = (0..20).map(|_| importer()).collect();
+    let begun = stalled
+        .iter_mut()
+        .filter_map(|(writer, chunk)| writer.import_sealed(chunk, start).now_or_never());
+    assert_eq!(begun.count(), POOL_BYTES / MIB);
+    upload_quickly(&rig, &plaintext(100_000)).await;
+    let (writer, chunk) = &mut stalled[0];
+    let stored = writer.import_sealed(chunk, rest).await.unwrap();
+    assert_eq!((stored, chunk.is_empty()), (Some(MIB as u64), true));
 }

@@ -8,10 +8,11 @@ use super::{
     ReplicaLabels, ReplicaObject, ReplicationState,
 };
 use crate::{BodySource, NewObject, ObjectHandle, PendingChunks};
-use bytes::{Bytes, BytesMut};
+use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
 use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::IncomingChunk;
 use ringfort_kms::{Envelope, Scheme};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
@@ -127,8 +128,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// Appends a copy of a version that was written here, and that an older replica at `after` has hidden. The copy has its date,
-    /// but an id of its own, so it is replicated like any new version.
+    /// Appends a copy of a version that was written here, and that an older replica at `after` has hidden. The copy has its date
+    /// and its lock, but an id of its own, so it is replicated like any new version.
     ///
     /// # Errors
     /// As [`Self::receive_marker`].
@@ -142,7 +143,10 @@ impl ObjectHandle<'_> {
         let (object, chunks) = match state.head {
             Some(_) => {
                 let source = self.find(Some(&id), true).await?;
-                Some(self.copy_version(source).boxed().await?)
+                let locked = self.with_default_retention(lock(&source.head.extensions), 0);
+                let (mut copy, chunks) = self.copy_version(source).boxed().await?;
+                set_lock(&mut copy.head.extensions, &locked);
+                Some((copy, chunks))
             }
             None => None,
         }
@@ -187,20 +191,24 @@ impl ObjectHandle<'_> {
             labels::set_storage_class(&mut extensions, class);
         }
         replica.labels.apply(&mut extensions);
-        if let Some(default) = self.bucket.lock.and_then(|it| it.default) {
-            // It counts from the arrival, or an old date would end it early.
-            let begun = object_lock::begin(&default, self.now_ms().max(version.modified_ms));
-            let mut locked = lock(&extensions);
-            let running = locked.retention.filter(|it| it.until_ms > self.now_ms());
-            locked.retention = running.or(Some(begun));
-            set_lock(&mut extensions, &locked);
-        }
+        let locked = self.with_default_retention(lock(&extensions), version.modified_ms);
+        set_lock(&mut extensions, &locked);
         let state = ReplicationState {
             received: Some(ReplicaLabels::of(&extensions).digest()),
             ..ReplicationState::default()
         };
         state.store(&mut extensions);
         Ok(extensions)
+    }
+
+    /// Gives the bucket's default to a lock without a running retention. It counts from now, or an old date would end it early.
+    fn with_default_retention(&self, mut locked: Lock, modified_ms: u64) -> Lock {
+        if let Some(default) = self.bucket.lock.and_then(|it| it.default) {
+            let begun = object_lock::begin(&default, self.now_ms().max(modified_ms));
+            let running = locked.retention.filter(|it| it.until_ms > self.now_ms());
+            locked.retention = running.or(Some(begun));
+        }
+        locked
     }
 
     fn check_labels(&self, labels: &ReplicaLabels, other_bytes: usize) -> Result<(), S3Error> {
@@ -270,10 +278,9 @@ impl ObjectHandle<'_> {
         let mut writer = coordinator
             .body_writer(owner.clone(), 0, None)
             .in_class(labels::storage_class(extensions));
-        let (mut received, mut left) = (BytesMut::new(), replica.size);
+        let (mut received, mut left) = (IncomingChunk::default(), replica.size);
         while let Some(bytes) = source.next_bytes().await? {
-            received.extend_from_slice(&bytes);
-            let stored = writer.import_sealed(&mut received).await?;
+            let stored = writer.import_sealed(&mut received, &bytes).await?;
             let rest = stored.and_then(|stored| left.checked_sub(stored));
             left = rest.ok_or_else(|| AppendError::mismatch("chunks"))?;
         }
