@@ -3,9 +3,8 @@
 use crate::ImportError;
 use ringfort_admin::import::StartImport;
 use ringfort_catalog::{Catalog, ImportPages};
-use ringfort_http_client::{HttpClient, PooledClient, Proxies};
+use ringfort_http_client::HttpClient;
 use ringfort_remote::{Credentials, RemoteConfig, RemoteStore};
-use ringfort_tls::Trust;
 use std::fmt;
 use std::sync::Arc;
 
@@ -25,17 +24,6 @@ impl SourceClient {
         catalog: &Catalog,
         request: &StartImport,
     ) -> Result<RemoteStore, ImportError> {
-        let trust = request
-            .ca_pem
-            .as_ref()
-            .map(|pem| Trust::system_and(Some(pem.as_bytes())));
-        let trust = trust
-            .transpose()
-            .map_err(|why| ImportError::Invalid(format!("--source-ca-file {why}")))?;
-        let http = self
-            .0
-            .clone()
-            .unwrap_or_else(|| Arc::new(PooledClient::new(trust, Proxies::FromEnvironment)));
         let config = RemoteConfig {
             endpoint: request.source.clone(),
             region: request.region.clone(),
@@ -46,7 +34,8 @@ impl SourceClient {
             },
         };
         let environment = catalog.coordinator().environment().clone();
-        RemoteStore::new(config, http, Arc::new(move || environment.now_ms()))
+        let clock = Arc::new(move || environment.now_ms());
+        RemoteStore::connect(config, request.ca_pem.as_deref(), self.0.clone(), clock)
             .map_err(|why| ImportError::Invalid(why.to_string()))
     }
 }

@@ -8,6 +8,7 @@ mod config;
 mod error;
 mod listing;
 mod object;
+mod probe;
 mod request;
 mod retry;
 mod store;

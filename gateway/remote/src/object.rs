@@ -88,6 +88,36 @@ impl RemoteStore {
         ))
     }
 
+    /// GetObject for exactly these bytes.
+    ///
+    /// # Errors
+    /// See [`RemoteError`]. A range that the object does not fill is an error.
+    pub async fn get_range(
+        &self,
+        object: ObjectRef<'_>,
+        range: Range<u64>,
+    ) -> Result<ObjectBody, RemoteError> {
+        if range.is_empty() {
+            return Ok(stream::empty().boxed());
+        }
+        let request = with_range(S3Request::object(object), &range);
+        let (head, body) = self.retry(|| self.attempt_get(&request)).await?;
+        // A store may answer with 200 if the range is the whole object.
+        if content_range(&head.headers).unwrap_or(0..head.length) != range {
+            let why = "it has sent another range than was asked for";
+            return Err(RemoteError::protocol(why));
+        }
+        let download = Download {
+            store: self.clone(),
+            request: S3Request::object(object),
+            etag: head.etag,
+            remaining: range,
+            can_resume: true,
+            body: Some(body),
+        };
+        Ok(stream::try_unfold(download, Download::next).fuse().boxed())
+    }
+
     /// An object's tags. Empty if the store does not implement them.
     ///
     /// # Errors
@@ -206,8 +236,7 @@ impl Download {
     }
 
     async fn resume(&mut self) -> Result<BodyStream, Failure> {
-        let range = format!("bytes={}-{}", self.remaining.start, self.remaining.end - 1);
-        let request = self.request.clone().header("range", range);
+        let request = with_range(self.request.clone(), &self.remaining);
         let (head, body) = match self.store.attempt(&request).await {
             Err(Failure::Permanent(RemoteError::Refused {
                 status: 404 | 405 | 416,
@@ -234,6 +263,10 @@ fn read_request(object: ObjectRef<'_>, part: Option<u32>) -> S3Request {
     S3Request::object(object)
         .query_if_set("partNumber", &part)
         .header("x-amz-checksum-mode", "ENABLED")
+}
+
+fn with_range(request: S3Request, range: &Range<u64>) -> S3Request {
+    request.header("range", format!("bytes={}-{}", range.start, range.end - 1))
 }
 
 fn etag(headers: &HeaderMap) -> &str {

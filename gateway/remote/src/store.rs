@@ -9,7 +9,8 @@ use bytes::Bytes;
 use http::response::Parts;
 use http::{HeaderMap, Response, Uri};
 use parking_lot::Mutex;
-use ringfort_http_client::{BodyStream, HttpClient, HttpError, read_body};
+use ringfort_http_client::{BodyStream, HttpClient, HttpError, PooledClient, Proxies, read_body};
+use ringfort_tls::Trust;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::fmt;
@@ -74,6 +75,26 @@ impl RemoteStore {
             calls: AtomicU32::new(0),
             is_minio: AtomicBool::new(false),
         })))
+    }
+
+    /// As [`Self::new`], over the network unless a test supplies a `client`. `ca_pem` has certificate authorities to trust besides
+    /// the machine's.
+    ///
+    /// # Errors
+    /// [`RemoteError::Config`].
+    pub fn connect(
+        config: RemoteConfig,
+        ca_pem: Option<&str>,
+        client: Option<Arc<dyn HttpClient>>,
+        clock: Clock,
+    ) -> Result<Self, RemoteError> {
+        let trust = ca_pem.map(|pem| Trust::system_and(Some(pem.as_bytes())));
+        let trust = trust
+            .transpose()
+            .map_err(|why| RemoteError::Config(format!("the CA file {why}")))?;
+        let http =
+            client.unwrap_or_else(|| Arc::new(PooledClient::new(trust, Proxies::FromEnvironment)));
+        Self::new(config, http, clock)
     }
 
     /// Whether a response so far has shown that the store is MinIO. The list of buckets shows it even through a proxy.

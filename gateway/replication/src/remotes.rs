@@ -5,10 +5,8 @@ use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use ringfort_admin::replication::{AddRemote, RemoteDefinition, RemoteInfo};
 use ringfort_catalog::{Definition, Destination, Destinations, Offer};
-use ringfort_http_client::{HttpClient, PooledClient, Proxies};
 use ringfort_jobs::RateLimiter;
 use ringfort_remote::{Credentials, RemoteConfig, RemoteError, RemoteStore};
-use ringfort_tls::Trust;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -153,15 +151,6 @@ impl Replicator {
     }
 
     fn connect(&self, definition: &RemoteDefinition) -> Result<RemoteStore, ReplicationError> {
-        let pem = definition.ca_pem.as_ref();
-        let trust = pem.map(|pem| Trust::system_and(Some(pem.as_bytes())));
-        let trust = trust
-            .transpose()
-            .map_err(|why| ReplicationError::Invalid(format!("--remote-ca-file {why}")))?;
-        let http: Arc<dyn HttpClient> = match &self.client.0 {
-            Some(client) => Arc::clone(client),
-            None => Arc::new(PooledClient::new(trust, Proxies::FromEnvironment)),
-        };
         let config = RemoteConfig {
             endpoint: definition.endpoint.clone(),
             region: definition.region.clone(),
@@ -172,8 +161,14 @@ impl Replicator {
             },
         };
         let environment = self.catalog.coordinator().environment().clone();
-        RemoteStore::new(config, http, Arc::new(move || environment.now_ms()))
-            .map_err(|why| ReplicationError::Invalid(why.to_string()))
+        let clock = Arc::new(move || environment.now_ms());
+        RemoteStore::connect(
+            config,
+            definition.ca_pem.as_deref(),
+            self.client.0.clone(),
+            clock,
+        )
+        .map_err(|why| ReplicationError::Invalid(why.to_string()))
     }
 }
 

@@ -4,6 +4,7 @@
 
 mod by_marker;
 mod by_prefix;
+mod keys;
 mod page;
 mod pager;
 mod uploads;

@@ -66,3 +66,18 @@ async fn a_body_is_whole_or_an_error() {
         assert!(download(&script(replies).0, None).await.is_err());
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_range_is_exact_or_an_error() {
+    let read = async |replies, wanted| {
+        let body = script(replies).0.get_range(OBJECT, wanted).await?;
+        Ok::<_, RemoteError>(body.try_collect::<Vec<_>>().await?.concat())
+    };
+    let cut = vec![range("e", "2-5", "cd"), range("e", "4-5", "ef")];
+    assert_eq!(read(cut, 2..6).await.unwrap(), b"cdef");
+    assert_eq!(read(vec![whole("abcd")], 0..4).await.unwrap(), b"abcd");
+    assert!(read(vec![whole("abcd")], 2..6).await.is_err());
+    assert!(read(vec![range("e", "2-3", "cd")], 2..6).await.is_err());
+    let missing = read(vec![error(404, "NoSuchKey")], 0..4).await;
+    assert!(missing.unwrap_err().is_not_found());
+}

@@ -1,0 +1,50 @@
+//! Lists only the keys of current objects.
+
+use super::page::decode_key;
+use crate::request::S3Request;
+use crate::xml::{Element, parse_bool};
+use crate::{RemoteError, RemoteStore};
+
+/// Empty pages in a row. A store returns them while it skips deleted keys.
+const EMPTY_PAGES_MAX: usize = 10_000;
+
+impl RemoteStore {
+    /// The next keys with a prefix that are greater than `after`, and whether more may follow. If so, there is at least one.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn list_keys(
+        &self,
+        bucket: &str,
+        prefix: &str,
+        after: &str,
+    ) -> Result<(Vec<String>, bool), RemoteError> {
+        let mut token = String::new();
+        for _ in 0..EMPTY_PAGES_MAX {
+            let request = S3Request::bucket(bucket)
+                .query("list-type", "2")
+                .query("encoding-type", "url")
+                .query_if_set("prefix", prefix)
+                .query_if_set("start-after", after)
+                .query_if_set("continuation-token", &token);
+            let parse = |body: bytes::Bytes| Element::parse_as(&body, "ListBucketResult");
+            let page = self.fetch(&request, parse).await?;
+            let is_truncated = page.required("IsTruncated", parse_bool)?;
+            let mut keys = Vec::new();
+            for entry in page.all("Contents") {
+                keys.push(entry.required("Key", |key| decode_key(&page, key))?);
+            }
+            keys.retain(|key| key.starts_with(prefix) && key.as_str() > after);
+            keys.sort_unstable();
+            if !keys.is_empty() || !is_truncated {
+                return Ok((keys, is_truncated));
+            }
+            let next = page.text_of("NextContinuationToken");
+            match next.filter(|next| *next != token) {
+                Some(next) => next.clone_into(&mut token),
+                None => break,
+            }
+        }
+        Err(RemoteError::protocol("a listing does not end"))
+    }
+}
