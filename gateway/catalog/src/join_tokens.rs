@@ -3,7 +3,7 @@
 use super::Catalog;
 use super::error::CatalogError;
 use super::record::JoinRecord;
-use super::registers::Update;
+use super::registers::{RegisterValue, Update};
 
 const PREFIX: &str = "join/";
 
