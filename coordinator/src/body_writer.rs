@@ -332,7 +332,7 @@ impl BodyWriter {
         } else {
             builder.plain_len()
         };
-        self.pace = Some(pace.next_multiple_of(SMALLEST_BUFFER_BYTES));
+        self.pace = Some(pace.max(SMALLEST_BUFFER_BYTES).next_power_of_two());
         self.await_transfers(self.coordinator.chunks_in_flight().saturating_sub(1))
             .await?;
         let id = self.draw_id(builder.stored_len());

@@ -9,6 +9,7 @@
 use bytes::Bytes;
 use ringfort_ring::code::Code;
 use ringfort_types::sealed::FRAME_BYTES;
+use ringfort_wire::buffers::size_for;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -105,7 +106,7 @@ impl MemoryBudget {
         // The rest is left to uploads that have to pin their chunks.
         if self.pinned.free_eighths() >= 2
             && let permits @ [Some(_), Some(_)] =
-                [&self.pinned, &self.chunks].map(|pool| pool.try_take(bytes))
+                [&self.pinned, &self.chunks].map(|pool| pool.try_take(size_for(bytes)))
         {
             return Reservation::new(bytes, permits);
         }
@@ -168,7 +169,8 @@ impl ChunkDemand {
     }
 
     fn cost(&self, bytes: usize) -> usize {
-        self.code.map_or(bytes, |it| bytes * it.width() / it.k())
+        let parity = |code: Code| code.m() * size_for(bytes.div_ceil(code.k()));
+        size_for(bytes) + self.code.map_or(0, parity)
     }
 }
 

@@ -15,6 +15,8 @@ const REUSED_FROM_BYTES: usize = 32 << 10;
 const SPARE_BYTES_MAX: usize = 24 << 20;
 /// Lets a chunk and its record's head fit the same size of buffer as the chunk alone.
 const SLACK_BYTES: usize = 8 << 10;
+/// Up to this size, mimalloc keeps buffers of one size together, and frees their pages only when all of them are gone.
+const SHARED_PAGES_BYTES_MAX: usize = 512 << 10;
 const TRIM_EVERY: Duration = Duration::from_secs(2);
 
 static SPARES: Mutex<Spares> = Mutex::new(Spares::new());
@@ -113,10 +115,19 @@ pub async fn free_unused() {
     }
 }
 
-/// Rounds up to one of four sizes per doubling, so that similar lengths share buffers and waste at most a quarter.
-fn size_for(len: usize) -> usize {
+/// The memory that a buffer of `len` bytes takes. Similar lengths share a size, and large ones waste at most a quarter.
+#[must_use]
+pub fn size_for(len: usize) -> usize {
+    if len < REUSED_FROM_BYTES {
+        return len;
+    }
     let main = len - SLACK_BYTES;
-    main.next_multiple_of(main.next_power_of_two() / 8) + SLACK_BYTES
+    let step = match main.next_power_of_two() {
+        // Each further size would keep partly empty pages of its own.
+        power @ ..=SHARED_PAGES_BYTES_MAX => power,
+        power => power / 8,
+    };
+    main.next_multiple_of(step) + SLACK_BYTES
 }
 
 /// Unused buffers, oldest first.
@@ -167,10 +178,14 @@ impl Spares {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use std::collections::HashSet;
 
     #[test]
-    fn sizes_fit_and_waste_at_most_a_quarter() {
-        for len in (REUSED_FROM_BYTES..17 << 20).step_by(1021) {
+    fn small_sizes_are_few_and_large_ones_waste_at_most_a_quarter() {
+        let small = (REUSED_FROM_BYTES..=SHARED_PAGES_BYTES_MAX).step_by(1021);
+        assert!(small.clone().all(|len| size_for(len) >= len));
+        assert_eq!(small.map(size_for).collect::<HashSet<_>>().len(), 5);
+        for len in (SHARED_PAGES_BYTES_MAX..17 << 20).step_by(1021) {
             assert!((len..=len + len / 4).contains(&size_for(len)), "{len}");
         }
         assert_eq!(size_for(4 << 20), size_for((4 << 20) + 4096));

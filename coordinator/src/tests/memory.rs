@@ -71,8 +71,8 @@ async fn check(rig: &Rig, head: &ObjectHead, plain: &Bytes) {
 
 #[tokio::test(start_paused = true)]
 async fn uploads_wait_once_chunks_and_parity_fill_the_pool() {
-    // Three chunks and two quarters fit; with half as much again for parity, two and one.
-    for (code, admitted) in CODES.into_iter().zip([5, 3]) {
+    // Three chunks and a quarter fit; with half as much again for parity, two and one.
+    for (code, admitted) in CODES.into_iter().zip([4, 3]) {
         let (rig, start) = (rig(code), plaintext(100_000));
         let mut writers: Vec<_> = (0..10).map(|_| writer(&rig, 5 << 30)).collect();
         let pushed = writers
