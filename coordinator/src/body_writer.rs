@@ -25,7 +25,7 @@ const MOVES_MAX: u32 = 2;
 /// list them all.
 const SHORT_CHUNKS_MAX: usize = 2048;
 /// A client gets a chunk's memory only after it has sent more than this.
-const GATHERED_BYTES_MAX: usize = 32 * 1024;
+const GATHERED_BYTES_MAX: usize = 16 * 1024;
 
 /// An incoming body. If dropped before [`BodyWriter::finish`], it deletes what it stored.
 pub struct BodyWriter {

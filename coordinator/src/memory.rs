@@ -90,8 +90,11 @@ impl MemoryBudget {
         }
     }
 
-    /// Lets an upload read ahead, unless too many do.
+    /// Lets an upload read ahead, unless too many do, or it would only wait for a chunk with more in hand.
     pub(super) fn reserve_read_ahead(&self) -> Option<Reservation> {
+        if self.chunks.free_eighths() < 2 {
+            return None;
+        }
         let permit = self.read_ahead.try_take(READ_AHEAD_BYTES)?;
         Some(Reservation::new(READ_AHEAD_BYTES, [Some(permit), None]))
     }

@@ -1,7 +1,7 @@
 //! The limit on memory for bodies holds, and slow or stalled clients keep nobody out.
 
 use super::*;
-use crate::memory::SMALLEST_BUFFER_BYTES;
+use crate::memory::{ChunkDemand, MemoryBudget, SMALLEST_BUFFER_BYTES};
 use futures_util::future::join_all;
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use ringfort_ring::level::Level;
@@ -80,6 +80,21 @@ async fn uploads_wait_once_chunks_and_parity_fill_the_pool() {
             .filter_map(|it| it.push(start.clone()).now_or_never());
         assert_eq!(pushed.count(), admitted, "{code:?}");
     }
+}
+
+#[test]
+fn uploads_read_ahead_only_while_chunks_have_memory() {
+    let budget = MemoryBudget::new(256 * MIB);
+    let demand = ChunkDemand {
+        wanted: MIB,
+        pace: None,
+        least: None,
+        code: None,
+    };
+    let chunks: Vec<_> = std::iter::from_fn(|| budget.try_reserve_chunk(&demand)).collect();
+    assert!(budget.reserve_read_ahead().is_none());
+    drop(chunks);
+    assert!(budget.reserve_read_ahead().is_some());
 }
 
 #[tokio::test(start_paused = true)]

@@ -302,6 +302,10 @@ impl<S: AsyncRead + Unpin> AsyncRead for GuardedStream<S> {
             }
             // A body of known length needs no checks, so read it straight into the caller's buffer.
             if this.framing.body_left() > 0 && out.remaining() > 0 {
+                if this.framing.body_left() > READ_BYTES as u64 {
+                    // Unused until the next request, while a thousand uploads may wait for their turn.
+                    (this.buffer, this.checked) = Default::default();
+                }
                 let before = out.filled().len();
                 match poll_read_up_to(&mut this.stream, cx, out, this.load.read_bytes_max()) {
                     Poll::Ready(Ok(())) => {
