@@ -2,6 +2,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/EventNotifications.html>).
 
 use crate::event::EventPattern;
+use crate::names::decode_text;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -66,8 +67,8 @@ impl NotificationRule {
     /// Whether it selects an event, by the event's name and key.
     #[must_use]
     pub fn selects(&self, event_name: &str, key: &str) -> bool {
-        key.starts_with(self.filter("prefix"))
-            && key.ends_with(self.filter("suffix"))
+        self.passes("prefix", |it| key.starts_with(it))
+            && self.passes("suffix", |it| key.ends_with(it))
             && self.events.iter().any(|it| it.matches(event_name))
     }
 
@@ -81,6 +82,14 @@ impl NotificationRule {
             && (prefixes.0.starts_with(prefixes.1) || prefixes.1.starts_with(prefixes.0))
             && (suffixes.0.ends_with(suffixes.1) || suffixes.1.ends_with(suffixes.0))
             && self.events.iter().any(is_shared)
+    }
+
+    /// AWS wants a filter's value URL-encoded, and MinIO does not. A rule that was written for either must not go silent.
+    fn passes(&self, name: &str, test: impl Fn(&str) -> bool) -> bool {
+        let value = self.filter(name);
+        test(value)
+            || (value.contains(['%', '+'])
+                && decode_text(&value.replace('+', "%20")).is_ok_and(|it| test(&it)))
     }
 
     fn filter(&self, name: &str) -> &str {
@@ -125,6 +134,29 @@ const TARGET_NAME_BYTES_MAX: usize = 128;
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_filter_may_be_url_encoded_or_not() {
+        for (prefix, key, is_selected) in [
+            ("year%3D2027/my+files/", "year=2027/my files/a", true),
+            ("year=2027/c++/", "year=2027/c++/a", true),
+            ("100%/", "100%/a", true),
+            ("a%2Bb", "a b", false),
+        ] {
+            let rule = NotificationRule {
+                id: String::new(),
+                form: RuleForm::Queue,
+                arn: target_arn("orders"),
+                events: Vec::from_iter(EventPattern::parse("s3:ObjectCreated:*")),
+                filters: vec![("Prefix".to_owned(), prefix.to_owned())],
+            };
+            assert_eq!(
+                rule.selects("s3:ObjectCreated:Put", key),
+                is_selected,
+                "{prefix}"
+            );
+        }
+    }
 
     #[test]
     fn the_arns_of_aws_and_minio_name_a_target() {
