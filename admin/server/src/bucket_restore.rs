@@ -15,6 +15,10 @@ use std::time::Duration;
 
 /// A page begins no more keys after this long.
 const PAGE_BUDGET: Duration = Duration::from_secs(2);
+/// How long the first page looks for a version that is older than its bucket.
+const SEARCH_BUDGET: Duration = Duration::from_secs(60);
+const TOO_EARLY: &str =
+    "no version is that old, so the restore would hide every object: choose a later time";
 
 /// Restores a page of a bucket's keys to a point in time.
 #[utoipa::path(post, path = "/admin/v1/bucket-restore", request_body = BucketRestoreRequest,
@@ -30,6 +34,14 @@ pub(crate) async fn page(
         let bucket = state.catalog.bucket_fresh(&name).await?;
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
         objects.check_restore(&bucket, &request)?;
+        if request.after.is_none() {
+            match objects.reaches_back(&bucket, &request, SEARCH_BUDGET).await {
+                Ok(true) => {}
+                Ok(false) => return Err(ApiError::invalid(TOO_EARLY)),
+                Err(OperationError::BucketChanged) => continue,
+                Err(error) => return Err(ApiError::unavailable(error.describe())),
+            }
+        }
         // Logged first: a page whose client goes away has an effect, too.
         if !request.is_preview {
             let what = format!("{name}/{}", request.prefix);

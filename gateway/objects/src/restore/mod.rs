@@ -104,6 +104,37 @@ impl Objects {
         Err(OperationError::BucketChanged)
     }
 
+    /// Whether the bucket's history begins before that time. Imported versions and replicas can be older than their bucket, so it
+    /// looks for one until `budget` is over. A restore to an earlier time would hide every object.
+    pub async fn reaches_back(
+        &self,
+        bucket: &Bucket,
+        request: &BucketRestoreRequest,
+        budget: Duration,
+    ) -> Result<bool, OperationError> {
+        if request.to_ms >= bucket.created_ms {
+            return Ok(true);
+        }
+        let (began, mut after) = (Instant::now(), None::<String>);
+        loop {
+            let page = self
+                .histories(bucket, &request.prefix, after.as_deref())
+                .await?;
+            let is_old = |key: &KeyHistory| {
+                key.versions
+                    .iter()
+                    .any(|it| it.modified_ms <= request.to_ms)
+            };
+            if page.keys.iter().any(is_old) {
+                return Ok(true);
+            }
+            if !page.is_truncated || began.elapsed() > budget {
+                return Ok(false);
+            }
+            after = page.keys.last().map(|it| it.key.to_string());
+        }
+    }
+
     /// Checks that the bucket can be restored to that time.
     pub fn check_restore(
         &self,
