@@ -131,7 +131,18 @@ def test_a_bucket_is_replicated_to_another_ringfort(first, second):
     second.s3().put_object(Bucket="photos", Key="new", Body=b"other")
     (comparison,) = first.ringfort("replication", "compare", "photos", codes=(1,))["comparisons"]
     assert comparison["differences"] == [{"key": "new", "kind": "current"}]
+    # Replicas may be older than their bucket, but a mistyped year must not hide them all.
+    refused = second.run("bucket", "restore", "photos", "--to", "2016-03-01T09:30:00Z")
+    assert refused.returncode == 1 and "no version is that old" in refused.stderr
+
+    second.process.kill()
+    s3.put_object(Bucket="photos", Key="late", Body=b"late")
+    wait_until(lambda: links(first)[0]["error"], "the outage to show", 60, 0.2)
+    second.start()
+    first.ringfort("replication", "status", "--wait")
+    assert second.s3().get_object(Bucket="photos", Key="late")["Body"].read() == b"late"
     first.ringfort("replication", "remove", "photos")
+    first.ringfort("replication", "status", "photos", "--wait", codes=(1,))
     first.ringfort("remote", "remove", "second")
 
 

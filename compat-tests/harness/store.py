@@ -41,10 +41,13 @@ class Store:
         self.process.start()
         return self.process.wait(60), self.process.log_tail()
 
-    def ringfort(self, *words, admin=None, codes=(0,), timeout_seconds=60):
+    def run(self, *words, admin=None, timeout_seconds=60):
         at = ("--data", self.data, "--admin-endpoint", f"http://{admin or self.admin}", "--json")
         argv = [str(word) for word in (self.binary, *words, *at)]
-        done = subprocess.run(argv, capture_output=True, text=True, timeout=timeout_seconds * PATIENCE)
+        return subprocess.run(argv, capture_output=True, text=True, timeout=timeout_seconds * PATIENCE)
+
+    def ringfort(self, *words, codes=(0,), **options):
+        done = self.run(*words, **options)
         assert done.returncode in codes, done.stderr
         return json.loads(done.stdout)
 

@@ -15,8 +15,11 @@ use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
 use std::time::Duration;
+use tokio::time::Instant;
 
 const POLL_EVERY: Duration = Duration::from_millis(250);
+/// How long `--wait` bears a failure. One whose cause is gone shows until the link's next attempt.
+const FAILURE_BORNE: Duration = Duration::from_secs(30);
 
 /// What to do.
 #[derive(Subcommand)]
@@ -27,7 +30,7 @@ pub(crate) enum ReplicationCommand {
     Status {
         /// Only this bucket
         bucket: Option<String>,
-        /// Wait until everything that was written before this command has arrived, or something fails
+        /// Wait until everything that was written before this command has arrived. Exit code 1 if nothing is replicated, or after 30 s of failure
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
@@ -175,14 +178,23 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
     if wait {
         // The cluster's clock counts, not this machine's.
         let began_ms = Some(client.status().await.map_err(failure)?.at_ms);
-        while !links.iter().any(needs_attention)
-            && links.iter().any(|it| it.arrived_before_ms < began_ms)
+        let mut was_well = Instant::now();
+        while links
+            .iter()
+            .any(|it| it.arrived_before_ms < began_ms || needs_attention(it))
         {
+            if !links.iter().any(needs_attention) {
+                was_well = Instant::now();
+            } else if was_well.elapsed() > FAILURE_BORNE {
+                break;
+            }
             tokio::time::sleep(POLL_EVERY).await;
             links = retry_outages(|| client.links(bucket)).await?.links;
         }
     }
-    let (has_failed, mut reports) = (links.iter().any(needs_attention), Vec::new());
+    // A script that fails over must not take a missing link for a complete copy.
+    let has_failed = links.iter().any(needs_attention) || (wait && links.is_empty());
+    let mut reports = Vec::new();
     for link in links {
         let parked = parked_keys(&client, &link).await?;
         reports.push(LinkReport { link, parked });
