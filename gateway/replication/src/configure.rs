@@ -236,6 +236,13 @@ fn with_rule(
             rules: Vec::new(),
         },
     };
+    // The two versions of the document cannot be mixed.
+    for (rule, priority) in rules.rules.iter_mut().zip(1..) {
+        if rule.filter.place == FilterPlace::Rule {
+            (rule.filter.place, rule.priority) = (FilterPlace::Filter, Some(priority));
+            rule.delete_markers = Some(true);
+        }
+    }
     let prefix = Some(request.prefix.clone()).filter(|it| !it.is_empty());
     let is_joined = request.tags.len() + usize::from(prefix.is_some()) > 1;
     let filter = Filter {
@@ -250,7 +257,7 @@ fn with_rule(
     };
     rules
         .rules
-        .retain(|it| it.target != *target || it.filter != filter);
+        .retain(|it| it.target != *target || !it.has_filter(&filter));
     let highest = rules.rules.iter().filter_map(|it| it.priority).max();
     let priority = highest.unwrap_or(0).saturating_add(1);
     rules.rules.push(ReplicationRule {

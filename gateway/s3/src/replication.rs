@@ -125,7 +125,7 @@ impl Replication {
     pub fn date_rules(&mut self, before: Option<&Self>, now_ms: u64) {
         for rule in &mut self.rules {
             let earlier = before.into_iter().flat_map(|it| it.rules_to(&rule.target));
-            let same = earlier.filter(|it| it.filter == rule.filter);
+            let same = earlier.filter(|it| it.has_filter(&rule.filter));
             rule.since_ms = same.map(|it| it.since_ms).min().unwrap_or(now_ms);
         }
     }
@@ -136,6 +136,13 @@ impl ReplicationRule {
     #[must_use]
     pub fn prefix(&self) -> &str {
         self.filter.prefix.as_deref().unwrap_or_default()
+    }
+
+    /// Whether it selects the same objects as this filter, however the two are written.
+    #[must_use]
+    pub fn has_filter(&self, filter: &Filter) -> bool {
+        self.prefix() == filter.prefix.as_deref().unwrap_or_default()
+            && self.filter.tags == filter.tags
     }
 
     /// Whether the key has that prefix.

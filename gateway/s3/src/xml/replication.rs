@@ -29,6 +29,8 @@ const CRITERIA: &str = "SourceSelectionCriteria";
 const KMS_OBJECTS: &str = "SseKmsEncryptedObjects";
 const MODIFICATIONS: &str = "ReplicaModifications";
 const ENCRYPTION: &str = "EncryptionConfiguration";
+const METRICS: &str = "Metrics";
+const TIME: &str = "ReplicationTime";
 const KMS_KEY: &str = "ReplicaKmsKeyID";
 
 /// Reads the body of PutBucketReplication. The rules are not dated yet.
@@ -113,9 +115,12 @@ impl Draft {
             ["Filter" | "Prefix", ..] => return self.filter.take(path, text),
             [
                 "Destination",
-                name @ ("Account" | "AccessControlTranslation" | "Metrics" | "ReplicationTime"),
+                name @ ("Account" | "AccessControlTranslation"),
                 ..,
-            ] => return Err(not_implemented(*name)),
+            ] => {
+                return Err(not_implemented(*name));
+            }
+            ["Destination", METRICS | TIME, ..] => {}
             ["ID" | "Priority" | "Status" | "Destination" | CRITERIA]
             | [MARKERS | VERSION_DELETES | EXISTING]
             | [MARKERS | VERSION_DELETES | EXISTING, "Status"]
@@ -149,6 +154,11 @@ impl Draft {
         let filter = self.filter.filter()?;
         if filter.size_above.or(filter.size_below).is_some() {
             return Err(malformed());
+        }
+        for name in [METRICS, TIME] {
+            if self.switch(&["Destination", name])? == Some(true) {
+                return Err(not_implemented(name));
+            }
         }
         let id = self.text(&["ID"]).filter(|id| !id.is_empty());
         let priority = self.text(&["Priority"]).map(str::parse).transpose();
@@ -343,10 +353,16 @@ mod tests {
                 InvalidArgument,
             ),
             (with_option("<StorageClass>X</StorageClass>"), MalformedXML),
-            (with_option("<ReplicationTime/>"), NotImplemented),
+            (with_option("<ReplicationTime/>"), MalformedXML),
+            (
+                with_option("<Metrics><Status>Enabled</Status></Metrics>"),
+                NotImplemented,
+            ),
         ] {
             let error = read_replication(document.as_bytes()).unwrap_err();
             assert_eq!(error.code, code, "{document}");
         }
+        let off = with_option("<Metrics><Status>Disabled</Status></Metrics>");
+        assert!(read_replication(off.as_bytes()).is_ok());
     }
 }

@@ -122,3 +122,25 @@ fn a_version_that_is_selected_late_does_not_become_current() {
         });
     }
 }
+
+#[test]
+fn a_rule_can_be_added_to_a_document_of_the_first_version() {
+    on_sites(false, async |here, there| {
+        here.replicate(rule()).await;
+        let first = "<ReplicationConfiguration><Role>other</Role><Rule><Prefix>a</Prefix><Status>Enabled</Status>\
+            <Destination><Bucket>arn:aws:s3:::bucket</Bucket></Destination></Rule></ReplicationConfiguration>";
+        here.send(PUT, first).await;
+        let prefix = "b".to_owned();
+        here.replicate(AddReplication { prefix, ..rule() }).await;
+        for line in [
+            "PUT /bucket/a",
+            "DELETE /bucket/a",
+            "PUT /bucket/b",
+            "PUT /bucket/c",
+        ] {
+            here.send(line, "").await;
+        }
+        here.catch_up().await;
+        assert_eq!(there.history().await, here.history().await[..3]);
+    });
+}
