@@ -17,6 +17,7 @@ use ringfort_objects::history::{
 use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_remote::Payload;
 use ringfort_ring::ballot::Ballot;
+use ringfort_s3::names::VersionId;
 use ringfort_s3::replication::ReplicationRule;
 use ringfort_s3::versioning::id_text;
 use ringfort_types::event::{Event, EventKind};
@@ -41,6 +42,8 @@ pub(crate) struct KeyWork {
     pub(crate) first_new: Option<Ballot>,
     /// The ids of versions to remove, each with the ETag that it must have, if any.
     pub(crate) removed: BTreeMap<String, Option<String>>,
+    /// The position and date of the last new version, if that is a delete marker.
+    pub(crate) marker: Option<(Ballot, u64)>,
 }
 
 impl KeyWork {
@@ -51,6 +54,7 @@ impl KeyWork {
             changed: (reason == Reason::Change).then(BTreeSet::new),
             first_new: None,
             removed: BTreeMap::new(),
+            marker: None,
         }
     }
 
@@ -63,7 +67,11 @@ impl KeyWork {
             | EventKind::Post
             | EventKind::Copy
             | EventKind::CompleteMultipartUpload
-            | EventKind::DeleteMarkerCreated => self.note_new(Some(event.version)),
+            | EventKind::DeleteMarkerCreated => {
+                self.note_new(Some(event.version));
+                let is_marker = event.kind == EventKind::DeleteMarkerCreated;
+                self.marker = is_marker.then_some((event.version, event.time_ms));
+            }
             EventKind::Delete if replicates_deletes => self.note_removed(event),
             _ => {}
         }
@@ -87,6 +95,9 @@ impl KeyWork {
     /// Adds the work that a parked key has left.
     pub(crate) fn add_parked(&mut self, parked: Self) {
         (self.reason, self.changed) = (self.reason.max(parked.reason), None);
+        if self.first_new.is_none() {
+            self.marker = parked.marker;
+        }
         self.note_new(parked.first_new);
         self.removed.extend(parked.removed);
     }
@@ -129,6 +140,9 @@ impl<'a> KeyTask<'a> {
         let mut limit = changed.map_or(VERSIONS_MAX, |it| WINDOW_MIN + it.len());
         loop {
             let versions = history.newest_versions(limit).boxed().await?;
+            if versions.is_empty() {
+                return Ok((Vec::from_iter(self.lost_marker()), limit));
+            }
             let oldest = versions.first().map(|it| &it.position);
             if versions.len() < limit || oldest < changed.and_then(BTreeSet::first) {
                 return Ok((versions, limit));
@@ -139,6 +153,19 @@ impl<'a> KeyTask<'a> {
             }
             limit = (limit * 8).min(VERSIONS_MAX);
         }
+    }
+
+    /// The delete marker of a key that has no versions left. A marker does not record its delivery, so lifecycle rules do not wait
+    /// for it. Without it, the target would show the deleted object for good.
+    fn lost_marker(&self) -> Option<HistoryEntry> {
+        let (position, modified_ms) = self.work.marker?;
+        Some(HistoryEntry {
+            id: VersionId::Id(id_text(position)),
+            position,
+            modified_ms,
+            has_original_id: false,
+            object: None,
+        })
     }
 
     /// Whether a version is so recent that earlier work on the key may not have covered it.
