@@ -11,7 +11,8 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 from harness.brokers import PASSWORD, USER, Kafka, Nats, RabbitMq
 from harness.clients import s3_client
-from harness.events import Webhook, first_deliveries, queue_rule
+from harness.events import Webhook, first_deliveries, queue_rule, records
+from harness.imports import running_target
 from harness.names import fresh_name
 from harness.process import wait_until
 from harness.sigv4 import UNSIGNED, Signer, amz_date
@@ -167,3 +168,33 @@ def test_a_broker_gets_every_event(own_cluster, tmp_path, request, kind):
     print(f"{changes.check(broker.messages)} duplicates")
     assert not own_cluster.panics()
     assert not [it.name for it in own_cluster.processes if PASSWORD in it.log_path.read_text()]
+
+
+@pytest.fixture
+def store(tmp_path):
+    with running_target(tmp_path / "store") as store:
+        yield store
+
+
+def test_an_alarm_of_rabbitmq_costs_one_connection(store, tmp_path, request):
+    broker, s3 = RabbitMq(tmp_path), store.s3()
+    request.addfinalizer(broker.stop)
+    broker.start()
+    broker.prepare()
+    (tmp_path / "password").write_text(PASSWORD)
+    login = ["--user", USER, "--password-file", tmp_path / "password", "--target-ca-file", broker.certificates.authority]
+    store.ringfort("target", "add", "rabbit", broker.url, *login, *broker.destination)
+    s3.create_bucket(Bucket="alarm")
+    s3.put_bucket_notification_configuration(Bucket="alarm", NotificationConfiguration={"QueueConfigurations": [queue_rule("rabbit")]})
+
+    def last_error():
+        return store.ringfort("target", "list", codes=(0, 1))["targets"][0]["last_error"] or ""
+
+    # RabbitMQ raises its disk alarm when it cannot keep this much free.
+    broker.restart_with("disk_free_limit.absolute = 1000000GB")
+    connections = broker.connections_accepted()
+    s3.put_object(Bucket="alarm", Key="key", Body=b"")
+    wait_until(lambda: "alarm" in last_error(), "the alarm to show", 60, 0.5)
+    assert broker.connections_accepted() == connections + 1
+    broker.restart_with("")
+    wait_until(lambda: records(broker.messages()), "the event", 60, 0.5)

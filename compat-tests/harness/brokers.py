@@ -108,7 +108,7 @@ class RabbitMq(Broker):
         self.destination, self.nowhere = ["--routing-key", "events"], ["--routing-key", "nowhere"]
         [self.names_port] = free_ports(1)
         (folder / "plugins").write_text("[rabbitmq_management].")
-        (folder / "rabbitmq.conf").write_text(f"""
+        self.settings = f"""
             listeners.tcp = none
             listeners.ssl.default = 127.0.0.1:{self.port}
             ssl_options.certfile = {self.certificates.certificate}
@@ -118,7 +118,8 @@ class RabbitMq(Broker):
             distribution.listener.interface = 127.0.0.1
             default_user = {USER}
             default_pass = {PASSWORD}
-            """)
+            """
+        (folder / "rabbitmq.conf").write_text(self.settings)
         # Debian's `erl` only works where the package installs it.
         (folder / "erl").symlink_to(erlang / "erlexec")
         env = {
@@ -150,6 +151,14 @@ class RabbitMq(Broker):
             wait_for_port(self.names, self.names_port)
         super().start()
         wait_for_port(self.process, self.admin_port)
+
+    def restart_with(self, setting: str) -> None:
+        self.process.terminate(60)
+        (self.folder / "rabbitmq.conf").write_text(f"{self.settings}{setting}\n")
+        self.start()
+
+    def connections_accepted(self) -> int:
+        return sum(log.read_text().count("accepting AMQP connection") for log in self.folder.glob("events@*.log"))
 
     def call(self, method: str, path: str, **body: object) -> list[Json]:
         login = base64.b64encode(f"{USER}:{PASSWORD}".encode()).decode()

@@ -3,7 +3,7 @@
 use super::*;
 use crate::openapi::DOCUMENT;
 use ringfort_admin::rights::{OPERATORS_ACCOUNT, Right};
-use ringfort_catalog::Sharing;
+use ringfort_catalog::{FeedState, Progress, Sharing};
 use ringfort_s3::names::BucketName;
 use std::collections::BTreeSet;
 
@@ -235,6 +235,46 @@ async fn an_administrator_stays_in_its_account() {
             .status,
         403
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_operators_see_why_a_delivery_fails() {
+    let (process, name) = (cluster().await, BucketName::parse("mine").unwrap());
+    let catalog = &process.catalog;
+    let bucket = catalog.bucket_fresh(&name).await.unwrap().unwrap();
+    let subscribe = |feed: &mut FeedState| feed.requested.push("notify/hook".to_owned());
+    catalog.change_feed(&bucket, subscribe).await.unwrap();
+    let bucket = catalog.bucket_fresh(&name).await.unwrap().unwrap();
+    let subscription = &bucket.feed.subscriptions[0];
+    let progress = Progress {
+        since: subscription.since,
+        next: subscription.start,
+        accepted_era: subscription.start.era,
+        delivered_before_ms: 0,
+        lease: Default::default(),
+        last_error: Some("no topic payroll".to_owned()),
+        failures: 1,
+        gaps: 0,
+        last_gap_ms: None,
+        extensions: Default::default(),
+    };
+    let log = catalog.feed_log(bucket.reference.id.feed_log());
+    let mut stored = log.progress(&subscription.name).await.unwrap();
+    assert!(log.save_progress(&mut stored, progress).await.unwrap());
+
+    let owner = process.administrator("mine").await;
+    let (owner, operator) = (format!("{}:{}", owner.id, owner.secret), TOKEN.to_owned());
+    for (token, is_told) in [(owner, false), (operator, true)] {
+        let bearer = format!("Bearer {token}");
+        let headers = [("authorization", bearer.as_str())];
+        let reply = process
+            .send("GET buckets/mine/feed", &headers, &Value::Null)
+            .await;
+        let error = reply.body["subscriptions"][0]["last_error"]
+            .as_str()
+            .unwrap();
+        assert_eq!(error.contains("payroll"), is_told);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -95,6 +95,31 @@ fn the_watermark_waits_for_an_event_in_an_outbox() {
 }
 
 #[test]
+fn a_fast_clock_does_not_date_a_subscription() {
+    on_store(Versioning::Enabled, async |store| {
+        let clock = &store.cluster.client_clock;
+        clock.set_error_ms(600_000);
+        store.subscribe("sink").await.set_down(true);
+        clock.set_error_ms(0);
+        store.send(0, Method::PUT, "k").await;
+        assert!(store.status().await.delivered_before_ms <= clock.now_ms());
+    });
+}
+
+#[test]
+fn a_feed_goes_on_if_a_recovery_has_lost_its_register() {
+    on_store(Versioning::Enabled, async |store| {
+        let (sink, catalog) = (store.subscribe("sink").await, &store.observer.catalog);
+        let log = store.bucket().await.reference.id.feed_log();
+        catalog.end_feed(log).await.unwrap();
+        catalog.overtake_generations().await.unwrap();
+        let put = store.send(0, Method::PUT, "k").await;
+        pass_ms(5_000).await;
+        assert_eq!(named(&sink.events()), [put]);
+    });
+}
+
+#[test]
 fn the_last_events_outlive_their_bucket_and_then_nothing_stays() {
     on_store(Versioning::Unversioned, async |store| {
         store.send(0, Method::PUT, "k").await;

@@ -174,3 +174,31 @@ fn a_lost_bucket_is_filled_again_from_its_copy() {
         assert_eq!(here.history().await, there.history().await);
     });
 }
+
+#[test]
+fn replicas_and_reinstated_versions_are_locked() {
+    on_sites(false, async |here, there| {
+        here.replicate(rule()).await;
+        here.wire.cut();
+        here.send("PUT /bucket/both", "earlier").await;
+        let soon = ringfort_s3::time::iso8601(here.now_ms() + 10_000);
+        let briefly = [
+            ("x-amz-object-lock-mode", "COMPLIANCE"),
+            ("x-amz-object-lock-retain-until-date", soon.as_str()),
+        ];
+        here.send_with("PUT /bucket/ended", &briefly, "x").await;
+        pass_seconds(20).await;
+        let hold = [("x-amz-object-lock-legal-hold", "ON")];
+        there.send_with("PUT /bucket/both", &hold, "later").await;
+        let default = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled><Rule><DefaultRetention>\
+            <Mode>GOVERNANCE</Mode><Days>1</Days></DefaultRetention></Rule></ObjectLockConfiguration>";
+        there.send("PUT /bucket?object-lock", default).await;
+        here.wire.mend();
+        here.catch_up().await;
+        assert_eq!(there.read("both").await, "later");
+        assert_eq!(there.header("both", hold[0].0).await, "ON");
+        for key in ["both", "ended"] {
+            assert_eq!(there.header(key, briefly[0].0).await, "GOVERNANCE");
+        }
+    });
+}

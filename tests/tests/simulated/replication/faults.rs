@@ -4,6 +4,9 @@ use super::*;
 use ringfort_admin::replication::LinkState;
 use ringfort_control::recover::Wanted;
 
+const NONCURRENT: &str =
+    "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
+
 #[test]
 fn the_time_in_the_status_is_never_too_late() {
     on_sites(false, async |here, there| {
@@ -150,14 +153,8 @@ fn delayed_labels_change_nothing() {
 #[test]
 fn lifecycle_rules_wait_until_a_version_has_arrived() {
     on_sites(false, async |here, there| {
-        for gateway in &here.cluster.gateways.0 {
-            gateway.lock().config.lifecycle_day = Duration::from_secs(5);
-        }
-        here.restart_gateways().await;
+        here.expire(NONCURRENT).await;
         here.replicate(rule()).await;
-        let expiry = "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status><NoncurrentVersionExpiration>\
-            <NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration></Rule></LifecycleConfiguration>";
-        here.send("PUT /bucket?lifecycle", expiry).await;
         here.wire.cut();
         here.send("PUT /bucket/key", "old").await;
         here.send("PUT /bucket/key", "new").await;
@@ -167,5 +164,73 @@ fn lifecycle_rules_wait_until_a_version_has_arrived() {
         pass_seconds(30).await;
         assert_eq!(there.history().await.len(), 2);
         assert_eq!(here.history().await.len(), 1);
+    });
+}
+
+#[test]
+fn a_marker_arrives_although_lifecycle_rules_have_removed_it() {
+    for is_plain in [false, true] {
+        on_sites(is_plain, async |here, there| {
+            let markers = "<Expiration><ExpiredObjectDeleteMarker>true</ExpiredObjectDeleteMarker></Expiration>";
+            here.expire(&format!("{NONCURRENT}{markers}")).await;
+            here.send("PUT /bucket/key", "x").await;
+            here.replicate(rule()).await;
+            here.wire.cut();
+            here.send("DELETE /bucket/key", "").await;
+            pass_seconds(45).await;
+            assert_eq!(here.history().await, [""; 0]);
+            here.wire.mend();
+            here.catch_up().await;
+            assert_eq!(there.read("key").await, "NoSuchKey");
+        });
+    }
+}
+
+#[test]
+fn labels_that_have_arrived_without_an_answer_can_be_taken_back() {
+    for (is_plain, line) in [(false, "=ReplicateLabels"), (true, "PUT /bucket/key?")] {
+        on_sites(is_plain, async move |here, there| {
+            here.send("PUT /bucket/key", "x").await;
+            here.replicate(rule()).await;
+            let mut is_cut = false;
+            here.wire.misbehave(move |sent| {
+                if is_cut {
+                    return Fate::Dropped;
+                }
+                is_cut = sent.contains(line);
+                if is_cut {
+                    Fate::Unanswered
+                } else {
+                    Fate::Answered
+                }
+            });
+            here.send("PUT /bucket/key?tagging", TAGS).await;
+            here.until(|it| it.error.is_some()).await;
+            assert_eq!(there.header("key", "x-amz-tagging-count").await, "1");
+            here.send("DELETE /bucket/key?tagging", "").await;
+            here.wire.mend();
+            here.catch_up().await;
+            assert_eq!(there.contents(&[]).await, here.contents(&[]).await);
+        });
+    }
+}
+
+#[test]
+fn a_retry_during_a_copy_sends_the_older_versions_first() {
+    on_sites(false, async |here, there| {
+        let old = here.send("PUT /bucket/key", "old").await;
+        here.replicate(rule()).await;
+        here.wire.once("=ReplicateObject", Fate::Refused);
+        here.send("PUT /bucket/key", "new").await;
+        here.until(|it| it.parked_keys == 1).await;
+        here.wire.cut();
+        there
+            .send(&format!("DELETE /bucket/key?versionId={old}"), "")
+            .await;
+        here.act(LinkAction::Resync).await;
+        here.act(LinkAction::Retry).await;
+        here.wire.mend();
+        here.catch_up().await;
+        assert_eq!(there.history().await, here.history().await);
     });
 }

@@ -105,6 +105,18 @@ impl Site {
         pass_seconds(3).await;
     }
 
+    /// Sets a lifecycle rule for all keys, with days of five seconds.
+    async fn expire(&self, actions: &str) {
+        for gateway in &self.cluster.gateways.0 {
+            gateway.lock().config.lifecycle_day = Duration::from_secs(5);
+        }
+        self.restart_gateways().await;
+        let rules = format!(
+            "<LifecycleConfiguration><Rule><Filter/><Status>Enabled</Status>{actions}</Rule></LifecycleConfiguration>"
+        );
+        self.send("PUT /bucket?lifecycle", &rules).await;
+    }
+
     fn gateway(&self) -> Arc<Gateway> {
         let machine = self.cluster.gateways.0[0].lock();
         Arc::clone(&machine.running.as_ref().unwrap().1)
@@ -119,9 +131,14 @@ impl Site {
     }
 
     async fn define_remote(&self, account: &str, allows_version_deletes: bool) {
+        self.define_remote_at("http://other.test", account, allows_version_deletes)
+            .await;
+    }
+
+    async fn define_remote_at(&self, url: &str, account: &str, allows_version_deletes: bool) {
         let request = AddRemote {
             definition: RemoteDefinition {
-                endpoint: "http://other.test".to_owned(),
+                endpoint: url.to_owned(),
                 access_key: "RFSIMULATION".to_owned(),
                 secret_key: "a-secret-that-all-may-know".to_owned(),
                 allows_version_deletes,

@@ -71,3 +71,34 @@ fn an_object_with_a_customer_key_is_reported() {
         here.catch_up().await;
     });
 }
+
+#[test]
+fn a_store_that_does_not_encrypt_keeps_no_plaintext() {
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        here.wire.misbehave(|_| Fate::Unencrypted);
+        let sse = [("x-amz-server-side-encryption", "AES256")];
+        here.send_with("PUT /bucket/key", &sse, "secret").await;
+        here.until(|it| it.parked_keys == 1).await;
+        assert_eq!(here.header("key", STATUS).await, "FAILED");
+        assert_eq!(there.history().await, [""; 0]);
+    });
+}
+
+#[test]
+fn a_remote_with_another_address_gets_a_new_copy() {
+    on_sites(true, async |here, there| {
+        here.send("PUT /bucket/key", "x").await;
+        here.replicate(rule()).await;
+        // The comparison that follows the copy would find it too.
+        pass_seconds(90).await;
+        let id = there.header("key", "x-amz-version-id").await;
+        there
+            .send(&format!("DELETE /bucket/key?versionId={id}"), "")
+            .await;
+        here.define_remote_at("http://new.test", "root", false)
+            .await;
+        here.catch_up().await;
+        assert_eq!(there.read("key").await, "x");
+    });
+}

@@ -21,6 +21,8 @@ pub(super) enum Fate {
     /// The sender gives up, and it arrives at [`Wire::release`].
     Held,
     Refused,
+    /// The answer is that of a store without encryption.
+    Unencrypted,
 }
 
 /// Gets the method, the path and the query as one line.
@@ -111,6 +113,12 @@ impl HttpClient for Wire {
                     self.held.lock().push(request);
                     None
                 }
+                Fate::Unencrypted => self.forward(request).await.map(|mut response| {
+                    response
+                        .headers_mut()
+                        .remove("x-amz-server-side-encryption");
+                    response
+                }),
                 Fate::Refused => {
                     let body = "<Error><Code>AccessDenied</Code><Message>No</Message></Error>";
                     Response::builder().status(403).body(body.into()).ok()
