@@ -1,6 +1,6 @@
 //! A stored body on its way into a manifest, and the way back from a manifest to its chunks.
 
-use super::{Coordinator, ReadError, StoredBody, WriteError};
+use super::{Coordinator, ReadError, StoredBody, SuspectBody, WriteError};
 use bytes::{Bytes, BytesMut};
 use ringfort_types::data_key::{BodyKey, DataKey, StoredKey};
 use ringfort_types::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
@@ -111,6 +111,14 @@ impl Coordinator {
 
     /// Deletes the chunks of an object that a chosen value replaced, after a grace period for reads in progress.
     pub fn delete_replaced(&self, head: &ObjectHead) {
+        if let Some((body, layout)) = head.tiered().zip(self.layout()) {
+            self.suspect_tiered(SuspectBody {
+                tier: body.tier,
+                id: body.name.id,
+                size: head.size,
+                era: layout.era,
+            });
+        }
         let grace = self.inner.options.delete_grace;
         if !head.body.has_external_list() {
             return self.delete_chunks(head.body.named_chunks().copied().collect(), grace);

@@ -191,11 +191,10 @@ impl BodyWriter {
     }
 
     /// Appends a sealed chunk of another body as it is, and waits until it is stored. Only for a writer that gets nothing else.
-    pub(super) async fn push_sealed(
-        &mut self,
-        digest: [u8; 32],
-        data: Bytes,
-    ) -> Result<(), WriteError> {
+    ///
+    /// # Errors
+    /// If the chunk could not be stored.
+    pub async fn push_sealed(&mut self, digest: [u8; 32], data: Bytes) -> Result<(), WriteError> {
         self.is_sealed = true;
         self.chunked += data.len();
         let len = u32::try_from(data.len()).unwrap_or(u32::MAX);

@@ -39,6 +39,7 @@ mod sealed_transfer;
 mod spread;
 #[cfg(test)]
 mod tests;
+mod tiered;
 mod types;
 mod usage;
 mod versions;
@@ -55,9 +56,11 @@ pub use memory::Reservation;
 pub use outboxes::FeedSurvey;
 pub use owners::Owned;
 pub use readiness::Readiness;
-pub use rewrite::{BodySwap, ClassChange, Relocation, SwapOutcome};
+pub use rewrite::{BodySwap, ClassChange, Relocation, SwapOutcome, inline_as_chunk};
 pub use sealed_transfer::IncomingChunk;
+pub use sealed_transfer::export_chunks;
 pub use spread::DiskShares;
+pub use tiered::SuspectBody;
 pub use types::*;
 pub use versions::{
     Edited, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows, is_untidy,
@@ -167,6 +170,7 @@ struct Inner {
     straggling: Arc<Semaphore>,
     /// Limits the chunks that rewrites hold in memory.
     copying: Semaphore,
+    suspects: tiered::Suspects,
     flows: chunks::Flows,
     memory: memory::MemoryBudget,
     /// In pages.
@@ -210,6 +214,7 @@ impl Coordinator {
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 rechecks: RecheckQueue::default(),
                 copying: Semaphore::new(rewrite::COPYING_BYTES_MAX),
+                suspects: tiered::Suspects::default(),
                 straggling: Arc::new(Semaphore::new(
                     straggling_bytes.min(memory.straggling_bytes_max()),
                 )),

@@ -222,7 +222,8 @@ impl Reservation {
     }
 
     /// Keeps the memory reserved until the last clone of the result is dropped.
-    pub(super) fn attach(self, data: Bytes) -> Bytes {
+    #[must_use]
+    pub fn attach(self, data: Bytes) -> Bytes {
         Bytes::from_owner(ReservedBytes {
             data,
             _memory: self,

@@ -8,8 +8,8 @@ mod release;
 mod relocate;
 mod swap;
 
-pub use relocate::Relocation;
-pub(super) use relocate::{COPYING_BYTES_MAX, inline_as_chunk};
+pub(super) use relocate::COPYING_BYTES_MAX;
+pub use relocate::{Relocation, inline_as_chunk};
 pub use swap::{BodySwap, ClassChange, SwapOutcome};
 
 use crate::{

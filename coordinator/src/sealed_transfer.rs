@@ -9,6 +9,7 @@ use crate::rewrite::inline_as_chunk;
 use crate::{BodyStream, BodyWriter, Coordinator, ReadError, Reservation, WriteError};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkRef, ObjectHead};
 use ringfort_types::sealed::ChunkSeal;
 use ringfort_wire::seal::matches_digest;
@@ -26,29 +27,41 @@ impl Coordinator {
         head: &ObjectHead,
         inline: &Bytes,
     ) -> Result<(u64, BodyStream), ReadError> {
-        let mut pieces = Vec::new();
         if head.body.is_inline() && head.size > 0 {
             let damaged = || ReadError::Corrupt("a sealed inline body is damaged".to_owned());
             let (digest, frames) = inline_as_chunk(head, inline).ok_or_else(damaged)?;
-            let len = frames.len().try_into().map_err(|_| damaged())?;
-            pieces = vec![prefix(len, &digest), frames];
+            let chunk = ChunkRef {
+                id: ChunkId::default(),
+                len: frames.len().try_into().map_err(|_| damaged())?,
+                digest,
+            };
+            return Ok(export_chunks(
+                vec![chunk],
+                Box::pin(stream::iter([Ok(frames)])),
+            ));
         }
         let chunks = self.body_list(&head.body).await?.chunks;
-        let lengths = chunks.iter().map(|it| PREFIX_BYTES + it.len as usize);
-        let lengths = lengths.chain(pieces.iter().map(Bytes::len));
-        let length = lengths.map(|it| it as u64).sum();
         let coordinator = self.clone();
-        let read = stream::iter(chunks).then(move |chunk| {
+        let read = stream::iter(chunks.clone()).then(move |chunk| {
             let coordinator = coordinator.clone();
-            async move {
-                let data = coordinator.read_chunk(chunk, 0..chunk.len).await?;
-                let pieces = [prefix(chunk.len, &chunk.digest), data];
-                Ok::<_, ReadError>(stream::iter(pieces.map(Ok)))
-            }
+            async move { coordinator.read_chunk(chunk, 0..chunk.len).await }
         });
-        let body = stream::iter(pieces).map(Ok).chain(read.try_flatten());
-        Ok((length, Box::pin(body)))
+        Ok(export_chunks(chunks, Box::pin(read)))
     }
+}
+
+/// Sealed chunks in the form above, and its length. `stored` yields the bytes of each chunk in one piece.
+#[must_use]
+pub fn export_chunks(chunks: Vec<ChunkRef>, stored: BodyStream) -> (u64, BodyStream) {
+    let lengths = chunks
+        .iter()
+        .map(|it| PREFIX_BYTES as u64 + u64::from(it.len));
+    let length = lengths.sum();
+    let framed = stream::iter(chunks).zip(stored).map(|(chunk, data)| {
+        let pieces = [prefix(chunk.len, &chunk.digest), data?];
+        Ok::<_, ReadError>(stream::iter(pieces.map(Ok::<_, ReadError>)))
+    });
+    (length, Box::pin(framed.try_flatten()))
 }
 
 fn prefix(len: u32, digest: &[u8; DIGEST_BYTES]) -> Bytes {

@@ -380,6 +380,9 @@ pub enum ReadError {
     /// No replica has an intact copy.
     #[error("no intact copy: {0}")]
     Corrupt(String),
+    /// The tier that holds the body cannot be reached.
+    #[error("{0}")]
+    TierUnavailable(String),
 }
 
 impl From<WriteError> for ReadError {
@@ -397,7 +400,9 @@ impl From<ReadError> for WriteError {
         match error {
             ReadError::BucketChanged => Self::BucketChanged,
             ReadError::Corrupt(why) => Self::Corrupt(why),
-            ReadError::NotEnoughReplicas(why) => Self::NotEnoughReplicas(why),
+            ReadError::NotEnoughReplicas(why) | ReadError::TierUnavailable(why) => {
+                Self::NotEnoughReplicas(why)
+            }
         }
     }
 }

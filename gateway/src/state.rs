@@ -8,6 +8,7 @@ use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
 use ringfort_notify::Notifier;
 use ringfort_objects::Objects;
+use ringfort_objects::tier::Tiers;
 use ringfort_replication::Replicator;
 use ringfort_s3::sigv4::Verifier;
 use std::sync::Arc;
@@ -51,6 +52,7 @@ impl Gateway {
         let catalog =
             Catalog::with_kms(Arc::clone(&coordinator), &config.region, config.kms.clone());
         let objects = Objects::new(catalog.clone())
+            .with_tiers(Tiers::new(catalog.clone(), config.source_client.0.clone()))
             .with_lifecycle_day(config.lifecycle_day)
             .with_default_encryption(config.default_encryption.clone());
         let notifier = Notifier::new(catalog.clone(), config.webhook_client.clone());

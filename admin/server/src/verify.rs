@@ -6,6 +6,7 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use ringfort_admin::verify::{VerifyPage, VerifyRequest};
+use ringfort_objects::Objects;
 use ringfort_objects::verify::{VerifyError, verify_page};
 use std::time::Duration;
 
@@ -19,7 +20,8 @@ pub(crate) async fn page(
     State(state): State<AdminState>,
     JsonBody(request): JsonBody<VerifyRequest>,
 ) -> Result<Json<VerifyPage>, ApiError> {
-    match verify_page(&state.catalog, &request, PAGE_BUDGET).await {
+    let objects = Objects::new(state.catalog.clone());
+    match verify_page(&objects, &request, PAGE_BUDGET).await {
         Ok(page) => Ok(Json(page)),
         Err(VerifyError::Catalog(error)) => Err(error.into()),
         Err(error @ VerifyError::Cursor) => Err(ApiError::new(

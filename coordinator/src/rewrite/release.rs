@@ -17,8 +17,8 @@ use std::time::Duration;
 /// A write returns before its slowest replica has it. These are the pauses before that replica is asked again, in milliseconds.
 const PAUSES_MS: [u64; 4] = [2, 10, 50, 250];
 
-/// What one replica holds of a register: the accepted ballot, and the owner of the object in that value.
-type ReplicaValue = (Ballot, Option<BodyOwner>);
+/// What one replica holds of a register: the accepted ballot, and the owners of the object in that value.
+type ReplicaValue = (Ballot, Vec<BodyOwner>);
 
 impl Coordinator {
     /// Releases the retired bodies of a key that no replica refers to, and returns their owners. Their chunks are orphans from then
@@ -64,7 +64,7 @@ impl Coordinator {
         body: RetiredBody,
     ) -> Result<bool, WriteError> {
         let row = row_key(key, body.version);
-        let is_clear = |(_, owner): &ReplicaValue| *owner != Some(body.owner);
+        let is_clear = |(_, owners): &ReplicaValue| !owners.contains(&body.owner);
         let Some(values) = self.read_all_replicas(bucket, &row).await else {
             return Ok(false);
         };
@@ -134,10 +134,8 @@ impl Coordinator {
                 return None;
             };
             let state = state.as_deref().map(KeyState::decode).transpose().ok()?;
-            values.push((
-                accepted,
-                state.and_then(|it| it.head).map(|head| head.owner),
-            ));
+            let owners = state.and_then(|it| it.head).map(|head| head.owners());
+            values.push((accepted, owners.into_iter().flatten().collect()));
         }
         (values.len() == place.rule.members().len()).then_some(values)
     }

@@ -29,7 +29,7 @@ pub struct Relocation {
 }
 
 impl Coordinator {
-    /// `None` if a version's body is where its storage class keeps new ones. Chunks never move back into a row.
+    /// `None` if a version's body is where its storage class keeps new ones, or in a tier. Chunks never move back into a row.
     ///
     /// # Errors
     /// If the cluster has not formed, or the chunk list cannot be read.
@@ -38,6 +38,9 @@ impl Coordinator {
         bucket: BucketRef,
         head: &ObjectHead,
     ) -> Result<Option<Relocation>, ReadError> {
+        if head.tiered().is_some() {
+            return Ok(None);
+        }
         let layout = self.layout().ok_or_else(|| {
             ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
         })?;
@@ -137,7 +140,8 @@ impl Coordinator {
 }
 
 /// A sealed inline body has the same frames as a chunk. Only its salt moves into a digest.
-pub(crate) fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Option<([u8; 32], Bytes)> {
+#[must_use]
+pub fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Option<([u8; 32], Bytes)> {
     let (salt, frames): (&Salt, _) = inline.split_first_chunk()?;
     let seal = ChunkSeal {
         salt: *salt,

@@ -3,7 +3,7 @@
 use crate::{Missing, VersionEdit};
 use bytes::Bytes;
 use ringfort_types::form::ExtensionTag;
-use ringfort_types::manifest::ObjectHead;
+use ringfort_types::manifest::{BodyOwner, ObjectHead};
 use ringfort_types::rewrites::{RetiredBody, Rewrites};
 use std::collections::HashSet;
 
@@ -55,9 +55,27 @@ impl BodySwap<'_> {
         } else {
             ids(self.new).is_disjoint(&ids(self.old))
         };
+        if !is_valid {
+            return Err("a rewrite must replace all chunks, or keep all with their owner");
+        }
+        let (old, new) = (self.old.tiered(), self.new.tiered());
+        let is_valid = if self.keeps_bytes() {
+            old == new
+        } else {
+            new.is_none() || old != new || self.new.body.key() == self.old.body.key()
+        };
         is_valid
             .then_some(())
-            .ok_or("a rewrite must replace all chunks, or keep all with their owner")
+            .ok_or("a body enters or leaves a tier under a new owner, and keeps its key there")
+    }
+
+    /// The hidden upload that has written the new bytes. `None` if the swap only drops the restored copy of a tiered body.
+    fn upload(&self) -> Option<BodyOwner> {
+        match self.new.only_tiered() {
+            None => Some(self.new.owner),
+            Some(body) if self.old.tiered().as_ref() == Some(&body) => None,
+            Some(body) => Some(body.name.owner()),
+        }
     }
 
     pub(super) fn apply(&self, edit: &mut VersionEdit<'_>) -> Result<SwapOutcome, Missing> {
@@ -84,9 +102,13 @@ impl BodySwap<'_> {
         }
         let mut rewrites = edit.state().rewrites();
         if !self.keeps_bytes() {
-            let was_open = rewrites
-                .end(self.new.owner)
-                .is_some_and(|it| it.version == version);
+            // A client may have asked for a restore, or for a longer one.
+            if !is_same(ExtensionTag::TIER_RESTORE) {
+                return Ok(SwapOutcome::Outdated);
+            }
+            let was_open = self
+                .upload()
+                .is_none_or(|upload| rewrites.end(upload).is_some_and(|it| it.version == version));
             // An amendment cannot carry an inline body, and the chunks of a rewrite that has ended may be gone.
             let is_possible = if self.new.body.is_inline() {
                 edit.is_newest(version)
@@ -96,13 +118,14 @@ impl BodySwap<'_> {
             if !is_possible {
                 return Ok(SwapOutcome::Outdated);
             }
-            if rewrites.retired.len() >= Rewrites::MAX {
+            let is_left = |owner: &BodyOwner| self.new.owners().all(|kept| kept != *owner);
+            let left = self.old.owners().filter(is_left);
+            rewrites
+                .retired
+                .extend(left.map(|owner| RetiredBody { version, owner }));
+            if rewrites.retired.len() > Rewrites::MAX {
                 return Ok(SwapOutcome::Backlogged);
             }
-            rewrites.retired.push(RetiredBody {
-                version,
-                owner: self.old.owner,
-            });
         }
         let mut head = ObjectHead {
             owner: self.new.owner,
@@ -113,6 +136,10 @@ impl BodySwap<'_> {
         for tag in [ExtensionTag::KMS_LABEL, ExtensionTag::STORAGE_CLASS] {
             let label = self.new.extensions.bytes(tag);
             head.extensions.set_bytes(tag, label.map(<[u8]>::to_vec));
+        }
+        if !self.keeps_bytes() {
+            head.set_tiered(self.new.tiered().as_ref());
+            head.set_tier_restore(self.new.tier_restore());
         }
         if edit.amend(version, head)?.is_err() {
             return Ok(SwapOutcome::Outdated);

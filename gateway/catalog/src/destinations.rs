@@ -231,6 +231,28 @@ impl<T: Definition> Destinations<'_, T> {
             .await
     }
 
+    /// Replaces or removes a destination, unless it has changed since it was read as `before`. Returns whether it was still so.
+    ///
+    /// # Errors
+    /// As [`Destinations::create`].
+    pub async fn swap(
+        &self,
+        before: &Destination,
+        new: Option<(&Offer, &T)>,
+    ) -> Result<bool, CatalogError> {
+        let (registers, register) = (&self.catalog.registers, Self::register(&before.name));
+        let mut record = None;
+        if let Some((offer, definition)) = new {
+            let plain = self.to_record(&before.name, offer, definition).await?;
+            record = Some(self.catalog.seal(&register, plain).await?);
+        }
+        let found = registers.read::<SecretRecord>(&register).await?;
+        let current = found.record.as_ref();
+        let current = current.and_then(|it| it.extensions.get(DESTINATION).ok().flatten());
+        Ok(current.is_some_and(|it| it.revision == before.revision)
+            && registers.swap(&register, &found, record.as_ref()).await? == CasOutcome::Done)
+    }
+
     fn register(name: &str) -> String {
         format!("{DESTINATIONS_PREFIX}{}/{name}", T::KIND)
     }

@@ -138,6 +138,10 @@ fn read_refusal(error: &ReadError) -> S3Error {
             ErrorCode::ServiceUnavailable,
             "Not enough replicas answer. Please try again.",
         ),
+        ReadError::TierUnavailable(_) => S3Error::with_message(
+            ErrorCode::ServiceUnavailable,
+            "The store that holds this object's storage class does not answer. Please try again.",
+        ),
         ReadError::BucketChanged => ErrorCode::SlowDown.into(),
         ReadError::Corrupt(_) => S3Error::with_message(
             ErrorCode::InternalError,

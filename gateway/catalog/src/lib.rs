@@ -47,6 +47,7 @@ mod strangers;
 mod subscriptions;
 #[allow(clippy::unwrap_used, reason = "test code")]
 pub mod testing;
+mod tier_ledger;
 mod token_key;
 mod versioning;
 
@@ -80,6 +81,7 @@ pub use role::Role;
 pub use saved::{BackupEntry, BucketBackup};
 pub use session::{Session, SessionRole};
 pub use sharing::Sharing;
+pub use tier_ledger::{LedgerRecord, LedgerRegister};
 
 pub use key_cache::CacheGeneration;
 use key_cache::KeyCache;

@@ -285,6 +285,30 @@ impl Registers {
         Ok((names, page.is_truncated))
     }
 
+    /// Like [`Registers::names`], but goes on past tombstones: the page is empty only if no name follows.
+    pub(super) async fn complete_page(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<(Vec<String>, bool), CatalogError> {
+        let mut query = ListQuery {
+            prefix: prefix.to_owned(),
+            after: after.map_or(After::Start, |name| After::Key(name.to_owned())),
+            delimiter: None,
+            limit,
+            what: ListWhat::Objects,
+        };
+        loop {
+            let page = self.coordinator.list(self.bucket, &query).await?;
+            if !page.entries.is_empty() || !page.is_truncated {
+                let names = page.entries.iter().map(|it| it.name().to_owned());
+                return Ok((names.collect(), page.is_truncated));
+            }
+            query.after = page.next.ok_or(CatalogError::Busy)?;
+        }
+    }
+
     /// All pages of [`Registers::names`].
     pub(super) async fn all_names(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
         let mut all: Vec<String> = Vec::new();

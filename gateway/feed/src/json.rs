@@ -40,7 +40,7 @@ pub fn s3_record(
     let (name, bucket_name) = (event_name(event), bucket.name.as_str());
     let is_of_first_version =
         name.starts_with("s3:ObjectCreated:") || name.starts_with("s3:ObjectRemoved:");
-    json!({
+    let mut record = json!({
         "eventVersion": if is_of_first_version { "2.1" } else { "2.3" },
         "eventSource": "aws:s3",
         "awsRegion": bucket.region,
@@ -59,7 +59,18 @@ pub fn s3_record(
             },
             "object": object,
         },
-    })
+    });
+    if let EventKind::RestoreCompleted {
+        expires_ms: Some(expires_ms),
+        class: Some(class),
+    } = event.kind
+    {
+        record["glacierEventData"] = json!({ "restoreEventData": {
+            "lifecycleRestorationExpiryTime": iso8601(expires_ms),
+            "lifecycleRestoreStorageClass": class.as_str(),
+        }});
+    }
+    record
 }
 
 #[cfg(test)]

@@ -6,13 +6,16 @@ use crate::publisher::{Publisher, Snapshot};
 use crate::recent::Window;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_coordinator::{Seen, VersionChange, VersionEdit};
+use ringfort_ring::class::ClassName;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::event::{Event, EventId, EventKind, EventSource};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::ObjectKey;
-use ringfort_types::manifest::KeyState;
+use ringfort_types::labels;
+use ringfort_types::manifest::{KeyState, ObjectHead};
+use ringfort_types::tier::TierRestore;
 use std::sync::Arc;
 
 /// A writer that finds this many unpublished events publishes them first.
@@ -147,7 +150,8 @@ impl Recorder<'_> {
         ];
         let differs = |tag| before.extensions.bytes(tag) != after.extensions.bytes(tag);
         let changed = labels.into_iter().filter(|(tag, _)| differs(*tag));
-        changed.map(|(_, kind)| kind).collect()
+        let kinds = changed.map(|(_, kind)| kind);
+        kinds.chain(restore_kinds(before, after)).collect()
     }
 
     /// The outbox that was seen, without the events that this gateway knows to be published, and with new ones. Each of those is
@@ -183,5 +187,27 @@ impl Recorder<'_> {
             });
         }
         Ok(events)
+    }
+}
+
+fn restore_kinds(before: &ObjectHead, after: &ObjectHead) -> Vec<EventKind> {
+    use TierRestore::{Pending, Ready};
+    let completed = |expires_ms| EventKind::RestoreCompleted {
+        expires_ms,
+        class: labels::storage_class(&after.extensions).and_then(ClassName::parse),
+    };
+    match (before.tier_restore(), after.tier_restore()) {
+        (before, after) if before == after => Vec::new(),
+        (_, Some(Pending { .. })) | (Some(Ready { .. }), Some(Ready { .. })) => {
+            vec![EventKind::RestorePost]
+        }
+        (None, Some(Ready { expires_ms })) => {
+            vec![EventKind::RestorePost, completed(Some(expires_ms))]
+        }
+        (Some(Pending { .. }), Some(Ready { expires_ms })) => vec![completed(Some(expires_ms))],
+        (Some(Pending { .. }), None) => vec![completed(None)],
+        // A body that is brought home stays readable.
+        (_, None) if before.tiered().is_some() && after.tiered().is_none() => Vec::new(),
+        (_, None) => vec![EventKind::RestoreDelete],
     }
 }

@@ -3,16 +3,18 @@
 use crate::{KeyUse, ObjectHandle, ObjectVersion, SourceObject};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Body, BodyStream, BodyWriter, Reservation};
+use ringfort_coordinator::{Body, BodyStream, BodyWriter, ReadError, Reservation};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_s3::stored_checksums;
-use ringfort_types::data_key::BodyKey;
+use ringfort_types::data_key::{BodyKey, DataKey, StoredKey};
 use ringfort_types::labels;
-use ringfort_types::manifest::{BodyOwner, ChunkOwner, Extensions, StoredChecksum};
+use ringfort_types::manifest::{
+    BodyList, BodyOwner, ChunkOwner, Extensions, ObjectHead, StoredChecksum,
+};
 use std::ops::Range;
 
 /// Bodies up to this size are hashed by the task that reads them; longer ones on other threads, if memory allows.
@@ -70,9 +72,8 @@ impl ObjectHandle<'_> {
         version: &ObjectVersion,
         range: Range<u64>,
     ) -> Result<BodyStream, OperationError> {
-        let ObjectVersion {
-            head, row, inline, ..
-        } = version;
+        let ObjectVersion { head, inline, .. } = version;
+        self.check_restored(head).await?;
         let mut key = version.cipher.data_key().cloned();
         if key.is_none() && head.body.envelope().is_some() {
             key = self
@@ -81,19 +82,50 @@ impl ObjectHandle<'_> {
                 .data_key()
                 .cloned();
         }
-        let body = self.coordinator().read_body_with_key(
-            self.bucket.reference,
-            row,
-            head,
-            inline.clone(),
-            range.clone(),
-            key.clone(),
-        );
+        let body = self.plaintext(head, inline.clone(), range.clone(), key.clone());
         let mut body = self.resumable(head, key, range, body);
         Ok(match body.next().await.transpose()? {
             Some(first) => Box::pin(stream::iter([Ok(first)]).chain(body)),
             None => Box::pin(stream::empty()),
         })
+    }
+
+    /// A range of a body as this head stores it, in the cluster or in a tier. `unwrapped` is the key in its envelope, if it has one.
+    pub(crate) fn plaintext(
+        &self,
+        head: &ObjectHead,
+        inline: Bytes,
+        range: Range<u64>,
+        unwrapped: Option<DataKey>,
+    ) -> BodyStream {
+        let Some(body) = head.only_tiered() else {
+            let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
+            return coordinator.read_body_with_key(
+                bucket,
+                &self.row(),
+                head,
+                inline,
+                range,
+                unwrapped,
+            );
+        };
+        let bare = head.body.key().and_then(StoredKey::bare);
+        let key = bare.map(|it| it.data_key().clone()).or(unwrapped);
+        let (tiers, size) = (self.objects.tiers().clone(), head.size);
+        let start = async move {
+            let wrapped = || ReadError::Corrupt("the body's key was not unwrapped".to_owned());
+            let remote = tiers.open_body(&body, size).await?;
+            Ok::<_, ReadError>(remote.plaintext(key.ok_or_else(wrapped)?, range))
+        };
+        Box::pin(stream::once(start).try_flatten())
+    }
+
+    /// The chunks and parts of a body, wherever it is.
+    pub(crate) async fn body_list(&self, head: &ObjectHead) -> Result<BodyList, ReadError> {
+        match self.remote_body(head).await? {
+            Some(remote) => Ok(BodyList::clone(&remote.list)),
+            None => self.coordinator().body_list(&head.body).await,
+        }
     }
 
     /// Decodes, verifies and stores a whole body.
@@ -130,6 +162,7 @@ impl ObjectHandle<'_> {
         range: Range<u64>,
         checksum: ChecksumAlgorithm,
     ) -> Result<WrittenBody, OperationError> {
+        self.check_restored(&source.version.head).await?;
         self.actor.on_accepted();
         let transfer = async {
             let decoder = Box::new(PayloadReader::plain(range.end - range.start, checksum));

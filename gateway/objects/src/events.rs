@@ -57,14 +57,16 @@ impl<'a> ObjectHandle<'a> {
         self.objects.feeds().recorder(self.bucket, self.key, actor)
     }
 
-    /// Swaps the storage half of a version. Only a transition to another class has an event.
+    /// Swaps the storage half of a version. Only a transition or a step of a restore has an event.
     pub(crate) async fn commit_swap(
         &self,
         bucket: &Bucket,
         swap: &BodySwap<'_>,
     ) -> Result<SwapOutcome, WriteError> {
         let (object, row) = (self.in_bucket(Some(bucket)), self.row());
-        let recorder = object.recorder().filter(|_| swap.class_change.is_some());
+        let is_visible =
+            swap.class_change.is_some() || swap.new.tier_restore() != swap.old.tier_restore();
+        let recorder = object.recorder().filter(|_| is_visible);
         // With a full outbox, the next pass of the lifecycle rules tries again.
         let record = |edit: &mut VersionEdit<'_>| {
             recorder

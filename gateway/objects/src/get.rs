@@ -48,9 +48,7 @@ impl ObjectHandle<'_> {
         &self,
         version: &ObjectVersion,
     ) -> Result<Vec<PartSummary>, OperationError> {
-        let mut parts = Box::pin(self.coordinator().body_list(&version.head.body))
-            .await?
-            .parts;
+        let mut parts = Box::pin(self.body_list(&version.head)).await?.parts;
         for part in &mut parts {
             version.cipher.open_checksums(&mut part.checksums)?;
         }

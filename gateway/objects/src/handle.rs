@@ -1,6 +1,7 @@
 //! The entry points of the object layer.
 
 use crate::quota::Quotas;
+use crate::tier::Tiers;
 use crate::{Actor, Invocation};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, Catalog};
@@ -23,6 +24,7 @@ pub struct Objects {
     pub(crate) catalog: Catalog,
     quotas: Arc<Quotas>,
     feeds: Feeds,
+    tiers: Tiers,
     lifecycle_day: LifecycleDay,
     default_encryption: Option<ManagedEncryption>,
 }
@@ -34,6 +36,7 @@ impl Objects {
         Self {
             quotas: Quotas::new(catalog.clone()),
             feeds: Feeds::new(catalog.clone()),
+            tiers: Tiers::new(catalog.clone(), None),
             catalog,
             lifecycle_day: LifecycleDay::lasting(Duration::from_hours(24)),
             default_encryption: None,
@@ -59,6 +62,23 @@ impl Objects {
     pub fn with_feeds(mut self, feeds: Feeds) -> Self {
         self.feeds = feeds;
         self
+    }
+
+    /// Shares the connections of the process's gateway to its tiers.
+    #[must_use]
+    pub fn with_tiers(mut self, tiers: Tiers) -> Self {
+        self.tiers = tiers;
+        self
+    }
+
+    /// The storage classes that live in other stores.
+    #[must_use]
+    pub fn tiers(&self) -> &Tiers {
+        &self.tiers
+    }
+
+    pub(crate) fn lifecycle_day(&self) -> LifecycleDay {
+        self.lifecycle_day
     }
 
     pub(crate) fn default_encryption(&self) -> Option<&ManagedEncryption> {

@@ -29,6 +29,7 @@ mod restore;
 pub mod rewrite;
 #[cfg(test)]
 mod tests;
+pub mod tier;
 pub mod verify;
 mod version_ids;
 

@@ -31,6 +31,7 @@ use parking_lot::Mutex;
 use ringfort_catalog::Catalog;
 use ringfort_import::SourceClient;
 use ringfort_objects::Objects;
+use ringfort_objects::tier::Tiers;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -50,7 +51,8 @@ impl Replicator {
     pub fn new(catalog: Catalog, client: SourceClient) -> Self {
         Self {
             // Not the gateway's own, whose feed holds this as a consumer.
-            objects: Objects::new(catalog.clone()),
+            objects: Objects::new(catalog.clone())
+                .with_tiers(Tiers::new(catalog.clone(), client.0.clone())),
             catalog,
             client,
             remotes: Arc::default(),

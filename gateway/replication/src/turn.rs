@@ -269,7 +269,11 @@ impl Turn<'_> {
             let replicates_deletes =
                 link.replicates_deletes(key.as_str()) && event.source.cause != Cause::Lifecycle;
             let is_ignored = match event.kind {
-                EventKind::AclPut | EventKind::Transition => true,
+                EventKind::AclPut
+                | EventKind::Transition
+                | EventKind::RestorePost
+                | EventKind::RestoreCompleted { .. }
+                | EventKind::RestoreDelete => true,
                 // Any other store needs its current version put right, and cannot send anything back.
                 _ if !link.is_exact() => false,
                 _ if event.source.cause == Cause::Replication => true,

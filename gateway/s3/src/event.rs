@@ -5,7 +5,7 @@ use ringfort_types::event::{Cause, Event, EventKind};
 use serde::{Deserialize, Serialize};
 
 /// The names that [`event_name`] returns.
-const SENT: [&str; 14] = [
+const SENT: [&str; 17] = [
     "s3:ObjectCreated:Put",
     "s3:ObjectCreated:Post",
     "s3:ObjectCreated:Copy",
@@ -20,15 +20,15 @@ const SENT: [&str; 14] = [
     "s3:ObjectRetention:Put",
     "s3:ObjectLegalHold:Put",
     "s3:ObjectAcl:Put",
-];
-
-/// Names that S3 or MinIO knows, and that no event here has.
-const NEVER_SENT: [&str; 26] = [
-    "s3:ReducedRedundancyLostObject",
-    "s3:IntelligentTiering",
     "s3:ObjectRestore:Post",
     "s3:ObjectRestore:Completed",
     "s3:ObjectRestore:Delete",
+];
+
+/// Names that S3 or MinIO knows, and that no event here has.
+const NEVER_SENT: [&str; 23] = [
+    "s3:ReducedRedundancyLostObject",
+    "s3:IntelligentTiering",
     "s3:Replication:OperationFailedReplication",
     "s3:Replication:OperationMissedThreshold",
     "s3:Replication:OperationReplicatedAfterThreshold",
@@ -76,6 +76,9 @@ fn name_of(kind: EventKind, cause: Cause) -> &'static str {
         (EventKind::LegalHoldPut, _) => "s3:ObjectLegalHold:Put",
         (EventKind::AclPut, _) => "s3:ObjectAcl:Put",
         (EventKind::Transition, _) => "s3:LifecycleTransition",
+        (EventKind::RestorePost, _) => "s3:ObjectRestore:Post",
+        (EventKind::RestoreCompleted { .. }, _) => "s3:ObjectRestore:Completed",
+        (EventKind::RestoreDelete, _) => "s3:ObjectRestore:Delete",
     }
 }
 
@@ -107,7 +110,7 @@ impl EventPattern {
         }
     }
 
-    /// Whether it selects any event that Ringfort sends. Reads and restores, for example, have none.
+    /// Whether it selects any event that Ringfort sends. Reads, for example, have none.
     #[must_use]
     pub fn is_ever_sent(&self) -> bool {
         self.overlaps(self)

@@ -24,6 +24,7 @@ use crate::state::Gateway;
 use ringfort_import::run_imports;
 use ringfort_objects::lifecycle::apply_rules;
 use ringfort_objects::rewrite::run_rewrites;
+use ringfort_objects::tier::run_tiers;
 use ringfort_tls::Acceptor;
 use ringfort_tls::slots::Slots;
 use ringfort_wire::transport::BoxFuture;
@@ -69,6 +70,8 @@ impl Gateway {
         jobs.spawn("rewrite", shutdown, move || {
             run_rewrites(objects.clone(), id)
         });
+        let objects = self.objects().clone();
+        jobs.spawn("tiers", shutdown, move || run_tiers(objects.clone(), id));
         let (catalog, objects) = (self.catalog().clone(), self.objects().clone());
         let client = self.config().source_client.clone();
         jobs.spawn("import", shutdown, move || {

@@ -83,7 +83,7 @@ pub(crate) async fn verify(
 ) -> Result<VerifyReport, VerifyError> {
     let mut report = VerifyReport::default();
     loop {
-        let page = verify_page(gateway.catalog(), &request, Duration::ZERO).await?;
+        let page = verify_page(gateway.objects(), &request, Duration::ZERO).await?;
         report.add(page.report);
         request.cursor = page.next;
         if request.cursor.is_none() {
@@ -152,9 +152,9 @@ fn an_object_that_is_deleted_while_it_is_read_is_not_named() {
         store.put("/plain/k", 50 * CHUNKED).await;
         store.lose_chunk("plain", "k").await;
         let (gateway, mut request) = (Arc::clone(&store.gateway), only("plain"));
-        let first = verify_page(gateway.catalog(), &request, Duration::ZERO).await;
+        let first = verify_page(gateway.objects(), &request, Duration::ZERO).await;
         request.cursor = first.unwrap().next;
-        let rest = verify_page(gateway.catalog(), &request, Duration::MAX);
+        let rest = verify_page(gateway.objects(), &request, Duration::MAX);
         let (rest, ()) = tokio::join!(rest, async {
             tokio::time::sleep(Duration::from_millis(30)).await;
             store.delete("/plain/k").await;

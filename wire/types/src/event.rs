@@ -5,6 +5,7 @@ use crate::form::ExtensionTag;
 use crate::id::{BucketId, ObjectKey};
 use crate::manifest::{DecodeError, KeyState, ObjectHead};
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::class::ClassName;
 use ringfort_ring::id::Generation;
 use serde::{Deserialize, Serialize};
 
@@ -32,7 +33,7 @@ impl EventId {
 }
 
 /// What has happened to a version. The order of the variants is stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum EventKind {
     /// It was created by PutObject.
     Put,
@@ -58,6 +59,17 @@ pub enum EventKind {
     AclPut,
     /// A lifecycle rule has moved it to another storage class.
     Transition,
+    /// A client has asked to restore it from its tier.
+    RestorePost,
+    /// It was restored.
+    RestoreCompleted {
+        /// When the copy expires, in milliseconds since 1970. `None`: the body has left its tier.
+        expires_ms: Option<u64>,
+        /// Its storage class.
+        class: Option<ClassName>,
+    },
+    /// Its restored copy has expired.
+    RestoreDelete,
 }
 
 /// What has caused a change. The order of the variants is stored.

@@ -107,6 +107,10 @@ extension_tags! {
     DESTINATION = 3 / 190;
     /// The event notifications of a bucket.
     NOTIFICATIONS = 3 / 191;
+    /// The body of an object in a tier.
+    TIERED_BODY = 3 / 220;
+    /// The state of an object's RestoreObject request.
+    TIER_RESTORE = 3 / 221;
 }
 
 impl ExtensionTag {

@@ -16,4 +16,5 @@ pub mod manifest;
 mod overrides;
 pub mod rewrites;
 pub mod sealed;
+pub mod tier;
 pub mod versions;

@@ -293,6 +293,7 @@ impl HasExtensions for KeyState {
     fn check(&self) -> Result<(), DecodeError> {
         if let Some(head) = &self.head {
             read_lock(&head.extensions)?;
+            head.check_tier()?;
         }
         for upload in &self.uploads {
             upload.extensions.get(UPLOAD_KEY)?;
@@ -304,6 +305,7 @@ impl HasExtensions for KeyState {
             check_forms([&head.extensions], ExtensionTag::ALL)?;
             read_lock(&head.extensions)?;
             access_list(&head.extensions)?;
+            head.check_tier()?;
         }
         self.extensions.get(crate::rewrites::REWRITES)?;
         self.read_outbox()?;

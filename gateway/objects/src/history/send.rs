@@ -3,7 +3,7 @@
 use super::{ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState};
 use crate::{KeyUse, ObjectHandle, ObjectVersion, object_encryption};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::BodyStream;
+use ringfort_coordinator::{BodyStream, export_chunks};
 use ringfort_kms::{Envelope, Scheme};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
@@ -20,7 +20,7 @@ impl ObjectHandle<'_> {
         };
         let envelope = version.head.body.envelope().filter(is_customers);
         let (body, parts) = if let Some(envelope) = envelope.map(<[u8]>::to_vec) {
-            let list = self.coordinator().body_list(&version.head.body).await?;
+            let list = self.body_list(&version.head).await?;
             (ReplicaBody::Sealed { envelope }, list.parts)
         } else {
             self.unlock(version, None, KeyUse::Body).await?;
@@ -53,6 +53,11 @@ impl ObjectHandle<'_> {
         version: &ObjectVersion,
     ) -> Result<(u64, BodyStream), OperationError> {
         let coordinator = self.coordinator();
+        if let Some(remote) = self.remote_body(&version.head).await? {
+            let chunks = remote.list.chunks.clone();
+            let stored = remote.chunks(coordinator, 0..chunks.len());
+            return Ok(export_chunks(chunks, stored));
+        }
         Ok(coordinator
             .export_sealed(&version.head, &version.inline)
             .await?)

@@ -319,7 +319,7 @@ async fn apply(
         .filter(|it| !(is_replaced && it.version == VersionId::Null))
         .collect();
     for planned in transitions {
-        match expiry.transition(key, planned).await {
+        match expiry.begin_transition(key, planned, true).await {
             // A client got in between.
             Ok(()) | Err(OperationError::Write(WriteError::Conflict)) => {}
             // A class that is full or down must not hold up expirations.

@@ -100,7 +100,8 @@ impl ObjectHandle<'_> {
         source: ObjectVersion,
     ) -> Result<(NewObject, PendingChunks), OperationError> {
         let origin = origin(&source.head);
-        let (mut object, chunks) = if source.head.body.named_chunks().len() == 0 {
+        let has_no_chunks = source.head.body.named_chunks().len() == 0;
+        let (mut object, chunks) = if has_no_chunks && source.head.tiered().is_none() {
             let owner = BodyOwner::Operation(self.coordinator().operation(None).id);
             let head = ObjectHead {
                 owner,
@@ -118,6 +119,7 @@ impl ObjectHandle<'_> {
             let copying = self.stage_copy(source, owner).boxed();
             self.while_open(owner, copying).await?.into_new_object()
         };
+        object.head.set_tier_restore(None);
         object.head.extensions.set(RESTORED_FROM, Some(&origin));
         set_lock(&mut object.head.extensions, &Lock::default());
         ReplicationState::default().store(&mut object.head.extensions);

@@ -10,14 +10,13 @@ use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{
-    Body, BodyStream, BodySwap, ClassChange, PlacedBody, SwapOutcome, WriteError,
-};
+use ringfort_coordinator::{Body, BodySwap, ClassChange, PlacedBody, SwapOutcome, WriteError};
 use ringfort_s3::encryption::{EncryptionRequest, ManagedEncryption};
 use ringfort_types::data_key::DataKey;
 use ringfort_types::id::UploadId;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
+use ringfort_types::tier::TierRestore;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,14 +25,14 @@ const RENEW_EVERY: Duration = Duration::from_secs(15);
 
 /// A version's new body, which is stored but not swapped in. Dropping it deletes its chunks.
 pub struct StagedBody {
-    pub(super) old: Box<ObjectHead>,
-    pub(super) new: ObjectHead,
-    pub(super) inline: Bytes,
+    pub(crate) old: Box<ObjectHead>,
+    pub(crate) new: ObjectHead,
+    pub(crate) inline: Bytes,
     /// Of the plaintext that was read from the old body. `None` if ciphertext was copied.
-    pub(super) digest: Option<blake3::Hash>,
-    pub(super) class_change: Option<ClassChange>,
-    pub(super) body: Body,
-    pub(super) placed: PlacedBody,
+    pub(crate) digest: Option<blake3::Hash>,
+    pub(crate) class_change: Option<ClassChange>,
+    pub(crate) body: Body,
+    pub(crate) placed: PlacedBody,
 }
 
 impl StagedBody {
@@ -103,29 +102,45 @@ impl ObjectHandle<'_> {
         // From here on the version may refer to the chunks, even if this future is dropped.
         staged.body.keep();
         staged.placed.keep();
-        let (coordinator, row, mut bucket) =
-            (self.coordinator(), self.row(), self.bucket.reference);
         let swap = BodySwap {
             old: &staged.old,
             new: &staged.new,
             inline: staged.inline.clone(),
             class_change: staged.class_change,
         };
-        let mut swapped = self.commit_swap(self.bucket, &swap).await;
+        let swapped = self
+            .swap_and_release(&swap, staged.new.owner)
+            .boxed()
+            .await?;
+        if swapped.is_err() {
+            staged.body.give_up();
+            staged.placed.give_up();
+        }
+        Ok(swapped?)
+    }
+
+    /// Swaps in the body that `upload` has written, and frees the old one if every replica has the swap. After the outer error,
+    /// the swap may have been applied. The inner one is a refusal.
+    pub(crate) async fn swap_and_release(
+        &self,
+        swap: &BodySwap<'_>,
+        upload: BodyOwner,
+    ) -> Result<Result<RewriteOutcome, WriteError>, OperationError> {
+        let (coordinator, row, mut bucket) =
+            (self.coordinator(), self.row(), self.bucket.reference);
+        let mut swapped = self.commit_swap(self.bucket, swap).await;
         if swapped == Err(WriteError::BucketChanged) {
             let current = self.current_bucket().await?;
             bucket = current.reference;
             if swap.class_change.is_none() || current.lifecycle == self.bucket.lifecycle {
-                swapped = self.commit_swap(&current, &swap).await;
+                swapped = self.commit_swap(&current, swap).await;
             }
         }
         if swapped != Ok(SwapOutcome::Swapped) {
-            self.abort(staged.new.owner).await;
+            self.abort(upload).await;
         }
         if let Err(refusal) = require_swapped(swapped?) {
-            staged.body.give_up();
-            staged.placed.give_up();
-            return Err(refusal.into());
+            return Ok(Err(refusal));
         }
         let released = coordinator
             .release_retired(bucket, &row)
@@ -135,11 +150,11 @@ impl ObjectHandle<'_> {
                 tracing::debug!(%error, "cannot release a rewritten body; garbage collection will");
                 Vec::new()
             });
-        if !released.contains(&staged.old.owner) {
-            return Ok(RewriteOutcome::OldBodyRetained);
+        if !released.contains(&swap.old.owner) {
+            return Ok(Ok(RewriteOutcome::OldBodyRetained));
         }
-        coordinator.delete_replaced(&staged.old);
-        Ok(RewriteOutcome::Rewritten)
+        coordinator.delete_replaced(swap.old);
+        Ok(Ok(RewriteOutcome::Rewritten))
     }
 
     pub(super) async fn seal_again(
@@ -155,7 +170,19 @@ impl ObjectHandle<'_> {
             owner,
             ..(*old).clone()
         };
-        let mut parts = coordinator.body_list(&old.body).await?.parts;
+        // The new body is in the cluster, which completes a restore.
+        let restore = old.tier_restore().map(|restore| match restore {
+            TierRestore::Pending { days } => TierRestore::Ready {
+                expires_ms: self
+                    .objects
+                    .lifecycle_day()
+                    .midnight_after(self.now_ms(), days),
+            },
+            ready @ TierRestore::Ready { .. } => ready,
+        });
+        new.set_tiered(None);
+        new.set_tier_restore(restore);
+        let mut parts = self.body_list(&old).await?.parts;
         for checksums in parts
             .iter_mut()
             .map(|part| &mut part.checksums)
@@ -175,7 +202,8 @@ impl ObjectHandle<'_> {
             .body_writer(chunk_owner.clone(), inline_max, to.key.clone())
             .in_class(class);
         writer.expect(old.size);
-        let mut plaintext = self.plaintext(&old, version.inline, from.data_key().cloned());
+        let mut plaintext =
+            self.plaintext(&old, version.inline, 0..old.size, from.data_key().cloned());
         let mut hasher = blake3::Hasher::new();
         while let Some(bytes) = writer.await_input(plaintext.try_next()).await?? {
             hasher.update(&bytes);
@@ -214,7 +242,8 @@ impl ObjectHandle<'_> {
             return Ok(self.coordinator().read_back_chunks(&staged.new).await?);
         };
         let key = self.data_key_of(&staged.new).await?;
-        let mut plaintext = self.plaintext(&staged.new, staged.inline.clone(), key);
+        let mut plaintext =
+            self.plaintext(&staged.new, staged.inline.clone(), 0..staged.new.size, key);
         let mut hasher = blake3::Hasher::new();
         while let Some(bytes) = plaintext.try_next().await? {
             hasher.update(&bytes);
@@ -225,17 +254,6 @@ impl ObjectHandle<'_> {
             );
         }
         Ok(())
-    }
-
-    fn plaintext(&self, head: &ObjectHead, inline: Bytes, key: Option<DataKey>) -> BodyStream {
-        self.coordinator().read_body_with_key(
-            self.bucket.reference,
-            &self.row(),
-            head,
-            inline,
-            0..head.size,
-            key,
-        )
     }
 
     pub(super) async fn data_key_of(
@@ -296,7 +314,7 @@ impl ObjectHandle<'_> {
     }
 
     /// The bucket in its newest generation. A change of its settings must not cost hours of copying.
-    async fn current_bucket(&self) -> Result<Arc<Bucket>, OperationError> {
+    pub(crate) async fn current_bucket(&self) -> Result<Arc<Bucket>, OperationError> {
         let found = self
             .objects
             .catalog

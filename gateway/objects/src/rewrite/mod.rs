@@ -6,7 +6,7 @@ mod key_usage;
 mod preview;
 mod relocate;
 mod resume;
-mod scan;
+pub(crate) mod scan;
 mod version;
 
 pub use body::StagedBody;
@@ -14,3 +14,4 @@ pub use job::run_rewrites;
 pub use key_usage::key_usage_page;
 pub use preview::relocation_page;
 pub use version::RewriteOutcome;
+pub(crate) use version::backlogged;

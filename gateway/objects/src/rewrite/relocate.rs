@@ -5,14 +5,16 @@
 use super::StagedBody;
 use super::version::{RewriteOutcome, backlogged, require_swapped};
 use crate::encryption::{BodyCipher, KeyUse};
+use crate::tier::RemoteBody;
 use crate::{ObjectHandle, ObjectVersion};
 use bytes::Bytes;
-use futures_util::FutureExt as _;
+use futures_util::{FutureExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Body, BodySwap, ClassChange, PlacedBody};
+use ringfort_coordinator::{Body, BodySwap, ClassChange, PlacedBody, ReadError};
 use ringfort_types::data_key::StoredKey;
 use ringfort_types::labels;
-use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
+use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ObjectHead};
+use std::sync::Arc;
 
 impl ObjectHandle<'_> {
     /// Moves the body if it has to. A transition also changes the version's class. The version must have been found with its body.
@@ -27,6 +29,18 @@ impl ObjectHandle<'_> {
             version.head.clone(),
         );
         let (class, class_change) = transition.unzip();
+        if let Some(class) = class {
+            let tiers = self.objects.tiers();
+            if let Some(tier) = tiers.accepting(class, &self.bucket.owner).boxed().await? {
+                return self
+                    .move_to_tier(version, &tier, class_change)
+                    .boxed()
+                    .await;
+            }
+            if old.tiered().is_some() {
+                return self.bring_home(version, transition).boxed().await;
+            }
+        }
         if let Some(class) = class {
             labels::set_storage_class(&mut version.head.extensions, class);
         }
@@ -85,12 +99,17 @@ impl ObjectHandle<'_> {
                 .await;
         }
         let (body, placed) = self.copy_ciphertext(&version, owner).await?;
+        let mut new = ObjectHead {
+            owner,
+            body: placed.place().clone(),
+            ..(*version.head).clone()
+        };
+        // The copy is in the cluster, and names in a tier are never shared.
+        if new.tiered().is_some() {
+            new.set_tiered(None);
+        }
         Ok(StagedBody {
-            new: ObjectHead {
-                owner,
-                body: placed.place().clone(),
-                ..(*version.head).clone()
-            },
+            new,
             old: version.head,
             inline: Bytes::new(),
             digest: None,
@@ -108,10 +127,19 @@ impl ObjectHandle<'_> {
     ) -> Result<(Body, PlacedBody), OperationError> {
         let (coordinator, head, owner) =
             (self.coordinator(), &version.head, self.chunk_owner(owner)?);
-        let parts = coordinator.body_list(&head.body).await?.parts;
-        let body = coordinator
-            .copy_sealed::<OperationError>(head, version.inline.clone(), owner.clone())
-            .await?;
+        let parts = self.body_list(head).await?.parts;
+        let body = match self.remote_body(head).await? {
+            Some(remote) => {
+                self.copy_remote(head, remote, owner.clone())
+                    .boxed()
+                    .await?
+            }
+            None => {
+                let inline = version.inline.clone();
+                let copied = coordinator.copy_sealed::<OperationError>(head, inline, owner.clone());
+                copied.await?
+            }
+        };
         let list = BodyList {
             chunks: body.chunks().to_vec(),
             parts,
@@ -120,5 +148,23 @@ impl ObjectHandle<'_> {
             .body_place(&owner, list, head.body.key().cloned())
             .await?;
         Ok((body, placed))
+    }
+
+    async fn copy_remote(
+        &self,
+        head: &ObjectHead,
+        remote: RemoteBody,
+        owner: ChunkOwner,
+    ) -> Result<Body, OperationError> {
+        let (coordinator, list) = (self.coordinator(), Arc::clone(&remote.list));
+        let class = labels::storage_class(&head.extensions);
+        let mut writer = coordinator.body_writer(owner, 0, None).in_class(class);
+        let mut stored = remote.chunks(coordinator, 0..list.chunks.len());
+        for chunk in &list.chunks {
+            let short = || ReadError::Corrupt("a tiered body ends early".to_owned());
+            let data = stored.try_next().await?.ok_or_else(short)?;
+            writer.push_sealed(chunk.digest, data).await?;
+        }
+        Ok(writer.finish().await?)
     }
 }

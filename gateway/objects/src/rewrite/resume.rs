@@ -90,14 +90,7 @@ impl ResumableRead {
             _ => object.data_key_of(&head).await?,
         };
         // A rewrite never turns chunks into an inline body.
-        self.body = coordinator.read_body_with_key(
-            bucket.reference,
-            &object.row(),
-            &head,
-            Bytes::new(),
-            self.remaining.clone(),
-            key,
-        );
+        self.body = object.plaintext(&head, Bytes::new(), self.remaining.clone(), key);
         self.owner = head.owner;
         Ok(true)
     }

@@ -16,18 +16,19 @@ use serde::de::DeserializeOwned;
 const READS_AT_ONCE: usize = 16;
 
 /// A walk continues after this version.
-pub(super) type Position = (ObjectKey, Ballot);
+pub(crate) type Position = (ObjectKey, Ballot);
 
 /// A version that is not a delete marker.
-pub(super) struct ListedObject {
-    pub(super) key: ObjectKey,
-    pub(super) version: Version,
+pub(crate) struct ListedObject {
+    pub(crate) key: ObjectKey,
+    pub(crate) version: Version,
     pub(super) id: VersionId,
     pub(super) size: u64,
+    pub(crate) storage_class: Option<String>,
 }
 
 /// The next objects, and where to continue unless they are the last.
-pub(super) async fn list_objects(
+pub(crate) async fn list_objects(
     coordinator: &Coordinator,
     bucket: BucketRef,
     after: Option<Position>,
@@ -57,6 +58,7 @@ pub(super) async fn list_objects(
                 version,
                 id: VersionId::of(version, original_id.as_deref()),
                 size: summary.size,
+                storage_class: summary.storage_class,
             });
         }
     }

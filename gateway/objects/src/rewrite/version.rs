@@ -151,7 +151,7 @@ pub(super) fn require_swapped(outcome: SwapOutcome) -> Result<(), WriteError> {
     }
 }
 
-pub(super) fn backlogged() -> WriteError {
+pub(crate) fn backlogged() -> WriteError {
     WriteError::NotEnoughReplicas(
         "a key with many versions waits until all its replicas are up to date".to_owned(),
     )

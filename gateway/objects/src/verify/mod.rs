@@ -6,6 +6,7 @@
 
 mod version;
 
+use crate::Objects;
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
 use ringfort_admin::verify::{
@@ -71,10 +72,11 @@ impl Cursor {
 /// # Errors
 /// See [`VerifyError`]. Whatever cannot be read within a bucket is part of the page instead.
 pub async fn verify_page(
-    catalog: &Catalog,
+    objects: &Objects,
     request: &VerifyRequest,
     budget: Duration,
 ) -> Result<VerifyPage, VerifyError> {
+    let catalog = &objects.catalog;
     let cursor = match (&request.cursor, &request.bucket) {
         (Some(text), _) => Some(Cursor::decode(text).ok_or(VerifyError::Cursor)?),
         (None, Some(bucket)) => Some(Cursor::start_of(bucket)),
@@ -87,7 +89,7 @@ pub async fn verify_page(
         cursor,
         report: VerifyReport::default(),
     };
-    let has_more = match scan.run(catalog, request.is_quick, budget).await {
+    let has_more = match scan.run(objects, request.is_quick, budget).await {
         Ok(has_more) => has_more,
         Err(CatalogError::Read(ReadError::BucketChanged)) => true,
         // It was deleted after the check had found it.
@@ -134,15 +136,17 @@ impl Scan {
     /// Returns whether the bucket has more to check.
     async fn run(
         &mut self,
-        catalog: &Catalog,
+        objects: &Objects,
         is_quick: bool,
         budget: Duration,
     ) -> Result<bool, CatalogError> {
+        let catalog = &objects.catalog;
         let name =
             BucketName::parse(&self.cursor.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
         let bucket = catalog.bucket_fresh(&name).await?;
         let checker = VersionChecker {
             coordinator: catalog.coordinator(),
+            tiers: objects.tiers(),
             bucket: bucket.ok_or(CatalogError::NoSuchBucket)?.reference,
             is_quick,
             budget,

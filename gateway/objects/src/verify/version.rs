@@ -1,11 +1,14 @@
 //! Reads one version back. A failure counts only if the version is still there afterwards, because a deletion takes its chunks
 //! with it.
 
+use crate::tier::Tiers;
+use futures_util::TryStreamExt as _;
 use futures_util::future::try_join_all;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyPlace, ChunkRef, KeyState};
+use ringfort_types::tier::TieredBody;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -37,11 +40,14 @@ pub(super) enum CheckOutcome {
 struct VersionLocation {
     row: RowKey,
     body: BodyPlace,
+    /// Set if only a tier has the body.
+    remote: Option<TieredBody>,
     size: u64,
 }
 
 pub(super) struct VersionChecker<'a> {
     pub(super) coordinator: &'a Coordinator,
+    pub(super) tiers: &'a Tiers,
     pub(super) bucket: BucketRef,
     /// Whether to read only one byte of each chunk, or of k of its fragments.
     pub(super) is_quick: bool,
@@ -60,7 +66,9 @@ impl VersionChecker<'_> {
         let Some(stored) = self.locate(target).await? else {
             return Ok(CheckOutcome::Gone);
         };
-        let read = if stored.body.is_inline() {
+        let read = if let Some(body) = &stored.remote {
+            Box::pin(self.read_remote(target, body, stored.size)).await
+        } else if stored.body.is_inline() {
             self.read_inline(target, &stored).await
         } else {
             self.read_chunks(target, &stored).await
@@ -88,6 +96,7 @@ impl VersionChecker<'_> {
         Ok(state.head.filter(|_| is_there).map(|head| VersionLocation {
             row,
             size: head.size,
+            remote: head.only_tiered(),
             body: head.body,
         }))
     }
@@ -142,6 +151,36 @@ impl VersionChecker<'_> {
         Ok(CheckOutcome::Read {
             bytes,
             next_chunk: (next < chunks.len()).then_some(next),
+        })
+    }
+
+    async fn read_remote(
+        &self,
+        target: &VersionToCheck,
+        body: &TieredBody,
+        size: u64,
+    ) -> Result<CheckOutcome, ReadError> {
+        let remote = self.tiers.open_body(body, size).await?;
+        let (count, began) = (remote.list.chunks.len(), Instant::now());
+        let (mut next, mut bytes) = (target.first_chunk, 0);
+        let mut stored = remote.clone().chunks(self.coordinator, next..count);
+        while next < count {
+            if self.is_quick {
+                next = remote.probe_from(next).await?;
+                bytes += 1;
+            } else {
+                stored.try_next().await?;
+                let seal = remote.list.chunks[next].seal();
+                bytes += seal.map_or(0, |it| u64::from(it.plain_len));
+                next += 1;
+            }
+            if began.elapsed() >= self.budget {
+                break;
+            }
+        }
+        Ok(CheckOutcome::Read {
+            bytes,
+            next_chunk: (next < count).then_some(next),
         })
     }
 

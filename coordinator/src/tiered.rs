@@ -1,0 +1,71 @@
+//! What the object layer needs to keep bodies in tiers (DESIGN 4.27). The coordinator itself never reaches a tier.
+
+use crate::memory::ChunkDemand;
+use crate::{Coordinator, Reservation};
+use ringfort_ring::id::Era;
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::ChunkRef;
+use std::time::Duration;
+use tokio::sync::{Mutex, mpsc};
+
+/// Any more are left to the tier's sweep.
+const SUSPECTS_MAX: usize = 100_000;
+
+/// A body in a tier that its version may no longer need. This alone justifies no deletion.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SuspectBody {
+    /// Its tier.
+    pub tier: String,
+    /// The id in its name.
+    pub id: UploadId,
+    /// Its size in bytes.
+    pub size: u64,
+    /// An era in which its version or its upload still existed.
+    pub era: Era,
+}
+
+pub(crate) struct Suspects {
+    sender: mpsc::Sender<SuspectBody>,
+    receiver: Mutex<mpsc::Receiver<SuspectBody>>,
+}
+
+impl Default for Suspects {
+    fn default() -> Self {
+        let (sender, receiver) = mpsc::channel(SUSPECTS_MAX);
+        Self {
+            sender,
+            receiver: Mutex::new(receiver),
+        }
+    }
+}
+
+impl Coordinator {
+    /// Asks this process's tier job to check whether a body is still needed.
+    pub fn suspect_tiered(&self, body: SuspectBody) {
+        if self.inner.suspects.sender.try_send(body).is_err() {
+            tracing::debug!("too many tiered bodies wait for deletion; the sweep finds the rest");
+        }
+    }
+
+    /// Waits for the next such body. Cancel-safe.
+    pub async fn next_suspect(&self) -> Option<SuspectBody> {
+        self.inner.suspects.receiver.lock().await.recv().await
+    }
+
+    /// How long a replaced body is kept for reads in progress.
+    #[must_use]
+    pub fn delete_grace(&self) -> Duration {
+        self.inner.options.delete_grace
+    }
+
+    /// Waits for the memory of a whole chunk, which a slow store may keep for long. The caller must hold no other chunk.
+    pub async fn reserve_whole(&self, chunk: &ChunkRef) -> Reservation {
+        let demand = ChunkDemand {
+            wanted: chunk.len as usize,
+            pace: None,
+            least: Some(chunk.len as usize),
+            code: None,
+        };
+        self.inner.memory.reserve_chunk(&demand).await
+    }
+}

@@ -1,0 +1,287 @@
+//! Defines and removes tiers.
+//!
+//! A transition writes to the ledger and then reads the definition. Whoever takes a store away closes the definition and then lists
+//! the ledger. So one of them sees the other.
+
+use super::Tiers;
+use super::ledger::{Verdict, bodies_prefix};
+use futures_util::FutureExt as _;
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{CatalogError, Definition, Destination, Destinations, Offer};
+use ringfort_coordinator::ReadError;
+use ringfort_remote::{Credentials, RemoteConfig, RemoteStore};
+use ringfort_s3::lifecycle::TRANSITION_CLASSES;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// How many entries of the ledger are searched for a body that a new endpoint must have.
+const SAMPLE: usize = 100;
+
+/// Where a tier is, and how it behaves.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TierDefinition {
+    /// The URL of the store.
+    pub endpoint: String,
+    /// The region to sign for.
+    pub region: Option<String>,
+    /// The id of the key that signs.
+    pub access_key: String,
+    /// Its secret.
+    pub secret_key: String,
+    /// Certificate authorities to trust beside the system's.
+    pub ca_pem: Option<String>,
+    /// The store's bucket.
+    pub bucket: String,
+    /// Precedes every name in it. Empty, or ends with a slash.
+    pub prefix: String,
+    /// The store's own class for these objects.
+    pub storage_class: Option<String>,
+    /// Whether clients must restore an object before they read it.
+    pub requires_restore: bool,
+    /// Whether it takes nothing new, and its bodies are brought home.
+    pub is_draining: bool,
+}
+
+impl Definition for TierDefinition {
+    const KIND: &'static str = "tier";
+}
+
+/// Why an operator's request has failed, as a sentence.
+#[derive(Debug, thiserror::Error)]
+pub enum TierError {
+    /// The request must change.
+    #[error("{0}")]
+    Invalid(String),
+    /// There is no such tier.
+    #[error("{0}")]
+    NotFound(String),
+    /// Versions may need the tier as it is.
+    #[error("{0}")]
+    InUse(String),
+    /// The cluster has failed or refused.
+    #[error(transparent)]
+    Catalog(#[from] CatalogError),
+}
+
+impl From<OperationError> for TierError {
+    fn from(error: OperationError) -> Self {
+        Self::Catalog(match error {
+            OperationError::Catalog(error) => error,
+            OperationError::Read(error) => CatalogError::Read(error),
+            OperationError::Write(error) => error.into(),
+            OperationError::Refused(_) | OperationError::BucketChanged => CatalogError::Busy,
+        })
+    }
+}
+
+impl TierDefinition {
+    pub(super) fn place(&self) -> (&str, &str, &str) {
+        (&self.endpoint, &self.bucket, &self.prefix)
+    }
+}
+
+impl Tiers {
+    /// A client for a store. Sends nothing.
+    pub fn connect(&self, definition: &TierDefinition) -> Result<RemoteStore, TierError> {
+        let config = RemoteConfig {
+            endpoint: definition.endpoint.clone(),
+            region: definition.region.clone(),
+            credentials: Credentials {
+                access_key: definition.access_key.clone(),
+                secret_key: definition.secret_key.clone(),
+                session_token: None,
+            },
+        };
+        let environment = self.coordinator().environment().clone();
+        let clock = Arc::new(move || environment.now_ms());
+        RemoteStore::connect(
+            config,
+            definition.ca_pem.as_deref(),
+            self.http.clone(),
+            clock,
+        )
+        .map_err(|why| TierError::Invalid(why.to_string()))
+    }
+
+    /// Stores a definition that the caller has tested. Returns whether the tier is new.
+    pub async fn define(
+        &self,
+        name: &str,
+        offer: &Offer,
+        mut definition: TierDefinition,
+        may_replace: bool,
+    ) -> Result<bool, TierError> {
+        if !TRANSITION_CLASSES.contains(&name) {
+            let names = TRANSITION_CLASSES.join(", ");
+            let why = format!("a tier is named after its storage class: choose one of {names}");
+            return Err(TierError::Invalid(why));
+        }
+        let definitions = self.definitions();
+        if definitions.create(name, offer, &definition).boxed().await? {
+            return Ok(true);
+        }
+        if !may_replace {
+            let why = format!("the tier {name} exists: add --replace to change it");
+            return Err(TierError::Invalid(why));
+        }
+        let (before, old) = match self.open(name).await {
+            Ok((before, old)) => (before, Some(old)),
+            // After the loss of a master key, only a new definition helps.
+            Err(TierError::Catalog(CatalogError::Kms(_))) => (self.get(name).await?, None),
+            Err(error) => return Err(error),
+        };
+        definition.is_draining = old.as_ref().is_some_and(|it| it.is_draining);
+        let new = Some((offer, &definition));
+        match old {
+            Some(old) if old.place() == definition.place() => self.swap(&before, new).await?,
+            Some(old) if !self.has_bodies(name).await? => {
+                self.swap_if_empty(before, old, new).boxed().await?;
+            }
+            old => {
+                self.check_same_store(&before, old.as_ref(), &definition)
+                    .boxed()
+                    .await?;
+                self.swap(&before, new).await?;
+            }
+        }
+        Ok(false)
+    }
+
+    /// All tiers, by name.
+    pub async fn list(&self) -> Result<Vec<Destination>, TierError> {
+        Ok(self.definitions().list().boxed().await?)
+    }
+
+    /// A tier and its definition.
+    pub async fn open(&self, name: &str) -> Result<(Destination, TierDefinition), TierError> {
+        let opened = self.definitions().open(name).boxed().await?;
+        opened.ok_or_else(|| no_such_tier(name))
+    }
+
+    /// Begins to bring a tier's bodies home, or calls that off. The versions keep their class.
+    pub async fn set_draining(&self, name: &str, is_draining: bool) -> Result<(), TierError> {
+        let (before, mut definition) = self.open(name).await?;
+        definition.is_draining = is_draining;
+        self.swap(&before, Some((&before.offer, &definition)))
+            .await?;
+        self.request_sweep(name).await
+    }
+
+    /// Removes a tier, unless a version or a transition may need it.
+    pub async fn remove(&self, name: &str) -> Result<(), TierError> {
+        let (before, definition) = self.open(name).await?;
+        if self.has_bodies(name).await? {
+            return Err(in_use(name));
+        }
+        self.swap_if_empty(before, definition, None).boxed().await?;
+        Ok(self.forget_work(name).boxed().await?)
+    }
+
+    pub(super) fn definitions(&self) -> Destinations<'_, TierDefinition> {
+        self.catalog.destinations()
+    }
+
+    pub(super) async fn get(&self, name: &str) -> Result<Destination, TierError> {
+        let found = self.definitions().get(name).boxed().await?;
+        found.ok_or_else(|| no_such_tier(name))
+    }
+
+    async fn has_bodies(&self, name: &str) -> Result<bool, CatalogError> {
+        let prefix = bodies_prefix(name);
+        let (names, _) = self.catalog.ledger_names(&prefix, None, 1).await?;
+        Ok(!names.is_empty())
+    }
+
+    async fn swap(
+        &self,
+        before: &Destination,
+        new: Option<(&Offer, &TierDefinition)>,
+    ) -> Result<(), TierError> {
+        let is_done = self.definitions().swap(before, new).boxed().await?;
+        is_done.then_some(()).ok_or(CatalogError::Busy.into())
+    }
+
+    async fn swap_if_empty(
+        &self,
+        before: Destination,
+        old: TierDefinition,
+        new: Option<(&Offer, &TierDefinition)>,
+    ) -> Result<(), TierError> {
+        let name = before.name.as_str();
+        if !self.is_ledger_complete(name).await? {
+            return Err(TierError::InUse(format!(
+                "the cluster was recovered, and the tier {name} has not been swept since: wait for the sweep, then try again"
+            )));
+        }
+        let closing = TierDefinition {
+            is_draining: true,
+            ..old.clone()
+        };
+        self.swap(&before, Some((&before.offer, &closing))).await?;
+        let (closed, found) = self.open(name).await?;
+        if found != closing {
+            return Err(CatalogError::Busy.into());
+        }
+        if self.has_bodies(name).await? {
+            self.swap(&closed, Some((&before.offer, &old))).await?;
+            return Err(in_use(name));
+        }
+        self.swap(&closed, new).await
+    }
+
+    /// A tier that is in use can only get another address of the same store.
+    async fn check_same_store(
+        &self,
+        before: &Destination,
+        old: Option<&TierDefinition>,
+        new: &TierDefinition,
+    ) -> Result<(), TierError> {
+        let name = before.name.as_str();
+        if old.is_some_and(|old| (&old.bucket, &old.prefix) != (&new.bucket, &new.prefix)) {
+            return Err(TierError::InUse(format!(
+                "the tier {name} holds objects, so its bucket and prefix must stay: bring it home first"
+            )));
+        }
+        let client = Arc::new(self.new_client(before.clone(), new.clone())?);
+        let prefix = bodies_prefix(name);
+        let (names, mut is_undecided) = self.catalog.ledger_names(&prefix, None, SAMPLE).await?;
+        for register in names {
+            let register = self.catalog.ledger_register(register).await?;
+            let Some(entry) = register.value() else {
+                continue;
+            };
+            match self.judge(entry).await? {
+                Verdict::Needed(head) => {
+                    let Some(body) = head.tiered() else { continue };
+                    let probed = async { client.open_body(&body, head.size).await?.probe().await };
+                    return probed.await.map_err(|why: ReadError| {
+                        TierError::Invalid(format!(
+                            "the new endpoint must lead to the objects of the tier {name}, but {why}"
+                        ))
+                    });
+                }
+                Verdict::Busy => is_undecided = true,
+                Verdict::Garbage | Verdict::Stranded => {}
+            }
+        }
+        if is_undecided {
+            return Err(TierError::InUse(format!(
+                "objects are moving to or from the tier {name}: try again in a few minutes"
+            )));
+        }
+        Ok(())
+    }
+}
+
+fn no_such_tier(name: &str) -> TierError {
+    TierError::NotFound(format!(
+        "there is no tier {name:?}: `ringfort tier list` shows them"
+    ))
+}
+
+fn in_use(name: &str) -> TierError {
+    TierError::InUse(format!(
+        "the tier {name} still holds objects: bring it home, and wait until it is empty"
+    ))
+}

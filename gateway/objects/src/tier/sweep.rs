@@ -1,0 +1,438 @@
+//! Each tier's daily sweep, which finds whatever was missed. One gateway at a time walks the buckets, the ledger and the store.
+
+use super::client::id_in;
+use super::ledger::{LedgerEntry, NamedVersion, Verdict, bodies_prefix, parse_name};
+use super::queue::Queue;
+use super::{TierClient, TierError, Tiers, Work};
+use crate::rewrite::scan::{ListedObject, Position, list_objects};
+use crate::{Objects, System};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, CatalogError, LedgerRecord, LedgerRegister};
+use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease, LeasedJob, Step, report, run_turn};
+use ringfort_ring::id::Era;
+use ringfort_s3::names::BucketName;
+use ringfort_types::id::UploadId;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+
+const LEASE_MS: u64 = 20_000;
+const PAGE: usize = 500;
+const AT_ONCE: usize = 16;
+/// While a tier is brought home, the next sweep begins after this time, unless the queue is still long.
+const DRAINING_EVERY_MS: u64 = 10_000;
+
+/// At `sweep/TIER`.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct SweepRecord {
+    lease: Lease,
+    pub(super) running: Option<Progress>,
+    /// The last sweep that was completed, and when.
+    pub(super) finished: Option<(Progress, u64)>,
+}
+
+impl LedgerRecord for SweepRecord {}
+
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct Progress {
+    era: Era,
+    phase: Phase,
+    pub(super) bodies: u64,
+    pub(super) bytes: u64,
+    pub(super) stranded: u64,
+    pub(super) failed: u64,
+    pub(super) last_error: Option<String>,
+}
+
+/// Each names the last thing that is done. The order of the variants is on disk.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+enum Phase {
+    #[default]
+    Start,
+    Bucket(String, Option<Position>),
+    Ledger(Option<String>),
+    Store(String),
+}
+
+impl Tiers {
+    /// Makes a sweep begin within seconds. One that is running starts over.
+    pub async fn request_sweep(&self, name: &str) -> Result<(), TierError> {
+        self.get(name).await?;
+        for _ in 0..crate::ATTEMPTS_MAX {
+            let mut register = self.sweep_record(name).await?;
+            let record = SweepRecord {
+                lease: Lease::default(),
+                running: Some(Progress::default()),
+                ..register.value().cloned().unwrap_or_default()
+            };
+            if register.set(record).await? {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy.into())
+    }
+
+    /// A recovery can lose entries whose versions survive. The next sweep writes them again.
+    pub(super) async fn is_ledger_complete(&self, tier: &str) -> Result<bool, CatalogError> {
+        let register = self.sweep_record(tier).await?;
+        let finished = register.value().and_then(|it| it.finished.as_ref());
+        let swept = finished.map(|(progress, _)| progress.era);
+        Ok(swept.unwrap_or_default() == self.era().map_err(CatalogError::Read)?)
+    }
+
+    /// Removes the sweep's record and the tasks of a tier that is gone.
+    pub(super) async fn forget_work(&self, tier: &str) -> Result<(), CatalogError> {
+        self.sweep_record(tier).await?.remove().await?;
+        for queue in [Queue::Moves, Queue::Restores] {
+            let prefix = queue.prefix(tier);
+            // Any others stay. They do no harm, even to a new tier of this name.
+            for name in self.catalog.ledger_names(&prefix, None, PAGE).await?.0 {
+                let register = self.catalog.ledger_register::<super::queue::Task>(name);
+                register.await?.remove().await?;
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn sweep_record(
+        &self,
+        tier: &str,
+    ) -> Result<LedgerRegister<SweepRecord>, CatalogError> {
+        self.catalog.ledger_register(format!("sweep/{tier}")).await
+    }
+}
+
+/// One gateway's part in the sweeps of one tier.
+pub(super) struct Sweep<'a> {
+    pub(super) objects: &'a Objects,
+    pub(super) tier: &'a str,
+    pub(super) holder: [u8; 16],
+}
+
+impl Sweep<'_> {
+    /// Takes a turn, if a sweep is due and no other gateway is at it.
+    pub(super) async fn take_turn(&self) -> Result<Step, Interrupted> {
+        let mut register = self.tiers().sweep_record(self.tier).await?;
+        let mut record = register.value().cloned().unwrap_or_default();
+        let is_blocked = self.claimant().is_blocked_by(record.lease);
+        if is_blocked || !self.is_due(&record).await.map_err(interrupted)? {
+            return Ok(Step::Done);
+        }
+        let mut progress = record.running.get_or_insert_default().clone();
+        record.lease = self.claimant().lease();
+        if !register.set(record).await? {
+            return Ok(Step::Done);
+        }
+        report::subject(format!("tier {}", self.tier));
+        let lease = Duration::from_millis(LEASE_MS);
+        run_turn(self, register, &mut progress, lease).await
+    }
+
+    async fn is_due(&self, record: &SweepRecord) -> Result<bool, OperationError> {
+        let (tiers, day) = (self.tiers(), self.objects.lifecycle_day());
+        let (None, Some((last, finished_ms))) = (&record.running, &record.finished) else {
+            return Ok(true);
+        };
+        let now_ms = tiers.now_ms();
+        // Either direction counts, but gateways whose clocks differ by seconds must not take turns at midnight.
+        let is_new_day =
+            day.of(now_ms) > day.of(*finished_ms) || day.of(now_ms) + 1 < day.of(*finished_ms);
+        if is_new_day || last.era != tiers.era()? {
+            return Ok(true);
+        }
+        if last.bodies == 0 || now_ms.abs_diff(*finished_ms) < DRAINING_EVERY_MS {
+            return Ok(false);
+        }
+        let is_draining = tiers.readable(self.tier).await?.definition.is_draining;
+        let queue = (self.tier, Queue::Moves);
+        Ok(is_draining && !tiers.due_tasks(queue, None, AT_ONCE).await?.1)
+    }
+
+    fn tiers(&self) -> &Tiers {
+        self.objects.tiers()
+    }
+
+    fn claimant(&self) -> Claimant {
+        Claimant {
+            holder: self.holder,
+            now_ms: self.tiers().now_ms(),
+            lease_ms: LEASE_MS,
+        }
+    }
+
+    async fn sweep_page(&self, progress: &mut Progress) -> Result<Step, OperationError> {
+        let (client, era) = (self.tiers().readable(self.tier).await?, self.tiers().era()?);
+        if progress.era != era {
+            *progress = Progress {
+                era,
+                ..Progress::default()
+            };
+        }
+        progress.phase = match progress.phase.clone() {
+            Phase::Start => self.next_bucket(None).await?,
+            Phase::Bucket(name, after) => self.sweep_bucket(&client, name, after).boxed().await?,
+            Phase::Ledger(after) => self.sweep_ledger(&client, after, progress).boxed().await?,
+            Phase::Store(after) => match self.sweep_store(&client, &after).boxed().await {
+                Ok(Some(after)) => Phase::Store(after),
+                Ok(None) => return Ok(Step::Done),
+                // A store that is down must not keep the next sweep from its other work.
+                Err(error) => {
+                    progress.note_failure(&error);
+                    return Ok(Step::Done);
+                }
+            },
+        };
+        Ok(Step::More)
+    }
+
+    async fn next_bucket(&self, after: Option<&str>) -> Result<Phase, CatalogError> {
+        let name = self
+            .objects
+            .catalog
+            .bucket_names("", after)
+            .try_next()
+            .await?;
+        Ok(name.map_or(Phase::Ledger(None), |name| {
+            Phase::Bucket(name.as_str().to_owned(), None)
+        }))
+    }
+
+    /// Finds the versions of the class that are not in the tier, or not in the ledger.
+    async fn sweep_bucket(
+        &self,
+        client: &TierClient,
+        name: String,
+        after: Option<Position>,
+    ) -> Result<Phase, OperationError> {
+        let parsed = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
+        let bucket = self.objects.catalog.bucket_fresh(&parsed).await?;
+        let era = self.tiers().era()?;
+        let takes = |bucket: &Bucket| {
+            let is_open = !client.definition.is_draining && !bucket.is_closed();
+            is_open && client.destination.offer.includes(&bucket.owner)
+        };
+        if let Some(bucket) = bucket.filter(|it| takes(it) || era != Era::default()) {
+            let (coordinator, takes) = (self.objects.coordinator(), takes(&bucket));
+            let (listed, next) = list_objects(coordinator, bucket.reference, after, PAGE).await?;
+            let checks: Vec<_> = listed
+                .iter()
+                .filter(|it| it.storage_class.as_deref() == Some(self.tier))
+                .map(|it| self.check_version(&bucket, it, takes).boxed())
+                .collect();
+            let checked = stream::iter(checks).buffer_unordered(AT_ONCE);
+            checked.try_collect::<()>().boxed().await?;
+            if next.is_some() {
+                return Ok(Phase::Bucket(name, next));
+            }
+        }
+        Ok(self.next_bucket(Some(&name)).await?)
+    }
+
+    async fn check_version(
+        &self,
+        bucket: &Bucket,
+        listed: &ListedObject,
+        may_move: bool,
+    ) -> Result<(), OperationError> {
+        let (tiers, object) = (
+            self.tiers(),
+            self.objects.object(&System, bucket, &listed.key),
+        );
+        let era = tiers.era()?;
+        let read =
+            tiers
+                .coordinator()
+                .read_version(bucket.reference, &listed.key, listed.version.id);
+        let Some(head) = read.await?.and_then(|state| state.head) else {
+            return Ok(());
+        };
+        match head.tiered() {
+            None if may_move && !object.is_held_by_restore(&head) => {
+                object.queue(self.tier, &head, None, Work::Tend).await
+            }
+            Some(body) if era != Era::default() => {
+                let register = tiers.entry(&body.tier, body.name.id, head.size).await?;
+                if register.value().is_some() {
+                    return Ok(());
+                }
+                let segments = tiers.open_body(&body, head.size).await?.segments();
+                let named = NamedVersion::Stored(head.version);
+                let entry = LedgerEntry::new(&object, named, (&body, segments), era);
+                Ok(tiers.enter(&body.tier, head.size, entry).await?)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Judges a page of entries.
+    async fn sweep_ledger(
+        &self,
+        client: &TierClient,
+        after: Option<String>,
+        progress: &mut Progress,
+    ) -> Result<Phase, OperationError> {
+        let (catalog, prefix) = (&self.objects.catalog, bodies_prefix(self.tier));
+        let (names, has_more) = catalog
+            .ledger_names(&prefix, after.as_deref(), PAGE)
+            .await?;
+        let entries: Vec<_> = names.iter().filter_map(|name| parse_name(name)).collect();
+        let checks: Vec<_> = entries
+            .iter()
+            .map(|&(id, size)| self.check_entry(client, id, size).boxed())
+            .collect();
+        let results: Vec<_> = stream::iter(checks)
+            .buffered(AT_ONCE)
+            .collect::<Vec<_>>()
+            .boxed()
+            .await;
+        for ((_, size), result) in entries.into_iter().zip(results) {
+            progress.bodies += 1;
+            progress.bytes = progress.bytes.saturating_add(size);
+            match result {
+                Ok(is_stranded) => progress.stranded += u64::from(is_stranded),
+                Err(error) => progress.note_failure(&error),
+            }
+        }
+        report::progress(progress.bodies, None, "bodies");
+        Ok(match names.last().filter(|_| has_more) {
+            Some(last) => Phase::Ledger(Some(last.clone())),
+            None => Phase::Store(String::new()),
+        })
+    }
+
+    /// Returns whether the body is stranded.
+    async fn check_entry(
+        &self,
+        client: &TierClient,
+        id: UploadId,
+        size: u64,
+    ) -> Result<bool, OperationError> {
+        let (tiers, is_draining) = (self.tiers(), client.definition.is_draining);
+        let era = tiers.era()?;
+        let mut register = tiers.entry(self.tier, id, size).await?;
+        let Some(entry) = register.value().cloned() else {
+            return Ok(false);
+        };
+        match tiers.judge(&entry).await? {
+            Verdict::Busy => {}
+            Verdict::Garbage => tiers.discard(self.tier, entry, size),
+            Verdict::Stranded => {
+                // Its objects stay, in the folder of an earlier era.
+                if is_draining {
+                    register.remove().await?;
+                }
+                return Ok(true);
+            }
+            Verdict::Needed(head) => {
+                let seen = LedgerEntry {
+                    version: NamedVersion::Stored(head.version),
+                    era,
+                    ..entry.clone()
+                };
+                if seen != entry {
+                    register.set(seen).await?;
+                }
+                if (is_draining || head.tier_restore().is_some())
+                    && let Some(bucket) = tiers.bucket_of(&entry.address).await?
+                {
+                    let object = self.objects.object(&System, &bucket, &entry.address.key);
+                    if is_draining {
+                        object.queue(self.tier, &head, None, Work::Tend).await?;
+                    } else {
+                        object.queue_restore(self.tier, &head).await?;
+                    }
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    /// Deletes a page's objects that have no entry: PUTs that landed after their body was deleted. Returns where to go on.
+    async fn sweep_store(
+        &self,
+        client: &Arc<TierClient>,
+        after: &str,
+    ) -> Result<Option<String>, OperationError> {
+        let incarnation = self.tiers().incarnation()?;
+        let folder = client.folder(incarnation);
+        let (keys, has_more) = client.list(&folder, after).await?;
+        // An entry is older than its objects, so the ledger must be listed second.
+        let mut unknown: BTreeSet<_> = keys.iter().filter_map(|key| id_in(&folder, key)).collect();
+        self.remove_entered(&mut unknown).await?;
+        if self.tiers().incarnation()? != incarnation {
+            return Err(CatalogError::Busy.into());
+        }
+        for key in &keys {
+            if id_in(&folder, key).is_some_and(|id| unknown.contains(&id)) {
+                client.delete(key).await?;
+            }
+        }
+        Ok(keys.last().cloned().filter(|_| has_more))
+    }
+
+    async fn remove_entered(&self, ids: &mut BTreeSet<UploadId>) -> Result<(), CatalogError> {
+        let (catalog, prefix) = (&self.objects.catalog, bodies_prefix(self.tier));
+        let Some((&first, &last)) = ids.first().zip(ids.last()) else {
+            return Ok(());
+        };
+        let mut after = format!("{prefix}{first}");
+        loop {
+            let limit = self.objects.coordinator().scan_page();
+            let (mut names, has_more) = catalog.ledger_names(&prefix, Some(&after), limit).await?;
+            let mut is_past = false;
+            for (id, _) in names.iter().filter_map(|name| parse_name(name)) {
+                ids.remove(&id);
+                is_past = id >= last;
+            }
+            match names.pop().filter(|_| has_more && !is_past) {
+                Some(name) => after = name,
+                None => return Ok(()),
+            }
+        }
+    }
+}
+
+impl LeasedJob for Sweep<'_> {
+    type Cursor = Progress;
+    type Claim = LedgerRegister<SweepRecord>;
+
+    async fn step(&self, progress: &mut Progress) -> Result<Step, Interrupted> {
+        if !self.tiers().has_room_for_garbage(self.tier) {
+            let why = "the sweep waits until more of the tier's garbage is deleted";
+            return Err(Interrupted::Failed(why.to_owned()));
+        }
+        self.sweep_page(progress).boxed().await.map_err(interrupted)
+    }
+
+    async fn save(
+        &self,
+        claim: &mut Self::Claim,
+        progress: &Progress,
+        checkpoint: Checkpoint,
+    ) -> Result<(), Interrupted> {
+        let mut record = claim.value().cloned().unwrap_or_default();
+        record.lease = self.claimant().lease_at(checkpoint);
+        record.running = Some(progress.clone());
+        if checkpoint == Checkpoint::Finish {
+            record.finished = record.running.take().zip(Some(self.tiers().now_ms()));
+        }
+        let is_saved = claim.set(record).await?;
+        is_saved.then_some(()).ok_or(Interrupted::Superseded)
+    }
+}
+
+impl Progress {
+    fn note_failure(&mut self, error: &OperationError) {
+        self.failed += 1;
+        report::error(self.last_error.insert(error.describe()));
+    }
+}
+
+fn interrupted(error: OperationError) -> Interrupted {
+    match error {
+        OperationError::BucketChanged => Interrupted::Superseded,
+        error => Interrupted::Failed(error.describe()),
+    }
+}
