@@ -14,6 +14,8 @@ pub const BACKUP_REGISTERS_PATH: &str = "/admin/v1/backup/registers";
 pub const BACKUP_OBJECTS_PATH: &str = "/admin/v1/backup/objects";
 /// The path that brings registers back.
 pub const RESTORE_PATH: &str = "/admin/v1/backup/restore";
+/// The path that brings back versions whose bodies are in tiers.
+pub const RESTORE_TIERED_PATH: &str = "/admin/v1/backup/restore-tiered";
 
 /// The layout.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -109,7 +111,62 @@ pub struct Restored {
     pub problems: Vec<String>,
 }
 
+/// Versions of one bucket to bring back.
+#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RestoreTiered {
+    /// The bucket, which must have been restored.
+    pub bucket: String,
+    /// The account that it must belong to.
+    pub owner: String,
+    /// Each key at most once.
+    pub keys: Vec<SavedHistory>,
+}
+
+/// Some versions of a key.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SavedHistory {
+    /// The key.
+    pub key: String,
+    /// Their values (KeyState), hexadecimal, oldest first. They may hold data keys.
+    pub states: Vec<String>,
+}
+
+/// What became of versions whose bodies are in tiers.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct RestoredTiered {
+    /// Those that were restored.
+    pub versions_made: u64,
+    /// Those that were there already, or have been replaced or deleted since the backup.
+    pub versions_skipped: u64,
+    /// What could not be restored, and why.
+    pub problems: Vec<String>,
+}
+
+impl RestoredTiered {
+    /// Adds the outcome of another request.
+    pub fn add(&mut self, more: Self) {
+        self.versions_made += more.versions_made;
+        self.versions_skipped += more.versions_skipped;
+        self.problems.extend(more.problems);
+    }
+}
+
 impl AdminClient {
+    /// Brings back versions whose bodies are in tiers. Safe to repeat.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn restore_tiered(
+        &self,
+        wanted: &RestoreTiered,
+    ) -> Result<RestoredTiered, AdminError> {
+        self.patient()
+            .call(Method::POST, RESTORE_TIERED_PATH, Some(wanted))
+            .await
+    }
+
     /// The layout.
     ///
     /// # Errors

@@ -11,6 +11,7 @@ mod foreign;
 mod kms;
 mod nodes;
 mod replication;
+mod tiers;
 
 pub use foreign::foreign_caller;
 pub use kms::{diagnose_keys, keys_unchecked, secret_on_disk};
@@ -29,6 +30,7 @@ pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     disks::look(status, &mut findings);
     feeds::look(status, &mut findings);
     replication::look(status, &mut findings);
+    tiers::look(status, &mut findings);
     findings.sort_by_key(|finding| (!finding.is_problem, rank(&finding.code)));
     findings
 }

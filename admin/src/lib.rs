@@ -30,4 +30,5 @@ pub mod rewrite;
 pub mod rights;
 pub mod role;
 pub mod target;
+pub mod tier;
 pub mod verify;

@@ -376,7 +376,7 @@ impl AdminClient {
             .await
     }
 
-    fn patient(&self) -> Self {
+    pub(crate) fn patient(&self) -> Self {
         let mut client = self.clone();
         client.timeout = REMOTE_TIMEOUT;
         client

@@ -36,6 +36,7 @@ mod role;
 mod scrub;
 mod status;
 mod target;
+mod tier;
 mod verify;
 
 use crate::failure::Failure;
@@ -90,7 +91,7 @@ pub(crate) enum Command {
     ///
     /// Set --admin-endpoint to the admin port of a surviving storage node.
     UnsafeRecover(recover::RecoverArgs),
-    /// Back up the metadata (not the objects' data), verify a backup, restore buckets and access keys
+    /// Back up the metadata (not the objects' data), verify a backup, restore buckets, access keys and tiered objects
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Move in from MinIO or another S3 store, with versions, locks and users
@@ -102,6 +103,9 @@ pub(crate) enum Command {
     /// Keep copies of buckets in another Ringfort or any S3 store
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
+    /// Keep storage classes in other S3 stores
+    #[command(subcommand)]
+    Tier(tier::TierCommand),
     /// Encrypt existing objects, or rewrap their keys after a rotation
     #[command(subcommand)]
     Rewrite(rewrite::RewriteCommand),
@@ -171,6 +175,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Backup(command) => backup::run(command).await,
         Command::Import(command) => import::run(command).await,
         Command::Remote(command) => remote::run(command).await,
+        Command::Tier(command) => Box::pin(tier::run(command)).await,
         Command::Replication(command) => Box::pin(replication::run(command)).await,
         Command::Rewrite(command) => rewrite::run(command).await,
         Command::Key(command) => key::run(command).await,

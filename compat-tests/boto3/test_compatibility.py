@@ -157,6 +157,9 @@ def use_objects(it, bucket):
     for operation in ("HeadObject", "GetObject", "GetObjectAcl"):
         it.yes(operation, **named)
     it.yes("GetObjectAttributes", **named, ObjectAttributes=["ETag"])
+    # It needs a tier: see faults/test_tiering.py.
+    assert it.call("RestoreObject", **named, RestoreRequest={"Days": 1})[1] == (403, "InvalidObjectState")
+    it.without("RestoreObject", "queries", **named, RestoreRequest={"Type": "SELECT"})
     source = {"Bucket": bucket, "Key": "copy", "CopySource": f"{bucket}/k"}
     it.yes("CopyObject", **source)
     tags = {"TagSet": [{"Key": "a", "Value": "b"}]}

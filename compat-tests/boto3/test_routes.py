@@ -116,6 +116,7 @@ S3 = [
     ("GetObjectRetention", "GET /mine/k?retention", "GetObjectRetention"),
     ("PutObjectLegalHold", "PUT /mine/k?legal-hold", "PutObjectLegalHold", xml("LegalHold/Status", "OFF")),
     ("GetObjectLegalHold", "GET /mine/k?legal-hold", "GetObjectLegalHold"),
+    ("RestoreObject", "POST /mine/k?restore", "RestoreObject", xml("RestoreRequest/Days", "1")),
     ("CreateMultipartUpload", "POST /mine/k?uploads", "PutObject"),
     ("UploadPart", "PUT /mine/k?uploadId=UPLOAD&partNumber=1", "PutObject", "x"),
     ("UploadPartCopy", "PUT /mine/k?uploadId=UPLOAD&partNumber=2", "PutObject GetObject", SOURCE),
@@ -287,7 +288,8 @@ def test_s3(server, ownership):
 
         answer = ask(server.session(Action=permissions), *row)
         is_absent = answer[0] == 404 and "NoSuchConfiguration" in answer[1]
-        assert is_absent or answer[0] < 300 and "<Error>" not in answer[1], (row, answer)
+        is_local = operation == "RestoreObject" and "<Code>InvalidObjectState<" in answer[1]
+        assert is_absent or is_local or answer[0] < 300 and "<Error>" not in answer[1], (row, answer)
         for who in ("admin", *(["read-only"] if is_read else [])):
             again = ask(server.callers[who], *row)
             is_gone = again[0] == 404 and row[1].startswith("DELETE")

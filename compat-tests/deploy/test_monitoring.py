@@ -146,6 +146,13 @@ def test_alerts_of_event_targets(tmp_path):
         assert not fires_by_rates(alert, {series: 0}, tmp_path)
 
 
+def test_alerts_of_tiers(tmp_path):
+    for alert, metric in [("RingfortTierFails", "errors_total"), ("RingfortTierBehind", "waiting")]:
+        series = f'ringfort_tier_{metric}{{job="ringfort", tier="GLACIER"}}'
+        assert fires_by_rates(alert, {series: 60}, tmp_path, minutes=13 * 60)
+        assert not fires_by_rates(alert, {series: 0}, tmp_path, minutes=13 * 60)
+
+
 def test_every_alert_has_a_cause_here():
     source = Path(__file__).read_text()
     assert not [name for name in alerts() if f'"{name}"' not in source]

@@ -94,15 +94,15 @@ def promtool(*arguments):
     return subprocess.run([tool("promtool"), *arguments], cwd=MONITORING, capture_output=True, text=True)
 
 
-def fires_by_rates(alert, rates, folder):
-    """Whether it fires, by promtool, after half an hour in which series have grown by so much a minute."""
+def fires_by_rates(alert, rates, folder, minutes=30):
+    """Whether it fires, by promtool, after `minutes` in which series have grown by so much a minute."""
     firing = f'count(ALERTS{{alertname="{alert}", alertstate="firing"}})'
     for is_firing in (True, False):
         samples = [{"labels": "{}", "value": 1}] if is_firing else []
         case = {
             "interval": "1m",
-            "input_series": [{"series": series, "values": f"0+{rate}x30"} for series, rate in rates.items()],
-            "promql_expr_test": [{"expr": firing, "eval_time": "30m", "exp_samples": samples}],
+            "input_series": [{"series": series, "values": f"0+{rate}x{minutes}"} for series, rate in rates.items()],
+            "promql_expr_test": [{"expr": firing, "eval_time": f"{minutes}m", "exp_samples": samples}],
         }
         rules = {"rule_files": [str(MONITORING / "alerts.yaml")], "evaluation_interval": "1m", "tests": [case]}
         (folder / "rules.json").write_text(json.dumps(rules))

@@ -25,6 +25,8 @@ DOCUMENTS = {
     "PUT buckets/fuzz/limit": {"requests": 5, "bytes": 5_000_000},
     "POST backup/objects/fuzz": {"after": "k"},
     "POST backup/restore": {"registers": [{"name": "bucket/b", "ballot": "0", "record": "0100"}]},
+    "POST backup/restore-tiered": {"bucket": "fuzz", "owner": "root", "keys": [{"key": "k", "states": ["0100"]}]},
+    "POST tiers/GLACIER": {"action": "sweep"},
     "POST tokens": {"role": "node", "valid_for_s": 600},
     "POST tokens/revoked": {"token": "none"},
     "POST layout/plan": {"changes": [{"zone": {"node": "n2", "zone": "z"}}, {"replicas": {"count": 1}}], "node_bytes_per_s": 9},

@@ -144,6 +144,22 @@ groups:
           summary: "{{ $labels.subscription }} may have missed events"
           description: They expired before they were delivered, or the cluster was recovered. `ringfort target list --json` names the buckets.
 
+      - alert: RingfortTierFails
+        expr: sum by (tier) (rate(ringfort_tier_errors_total{job="ringfort"}[10m])) > 0
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "Calls to the tier {{ $labels.tier }} keep failing"
+          description: Its objects may be unreadable. `ringfort tier test` says why.
+
+      - alert: RingfortTierBehind
+        expr: max by (tier, action) (ringfort_tier_waiting{job="ringfort"}) > 0
+        for: 12h
+        labels: {severity: warning}
+        annotations:
+          summary: "Versions have been waiting to {{ $labels.action }} for half a day in the tier {{ $labels.tier }}"
+          description: The other store is down or too slow. `ringfort tier show` has the backlog.
+
       - alert: RingfortCertificateExpires
         expr: ringfort_tls_certificate_ends_seconds{job="ringfort"} - time() < 7 * 86400
         labels: {severity: warning}

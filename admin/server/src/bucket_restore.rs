@@ -8,7 +8,7 @@ use axum::extract::State;
 use ringfort_admin::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
-use ringfort_objects::{ATTEMPTS_MAX, Objects};
+use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::time::iso8601;
 use std::time::Duration;
@@ -29,7 +29,7 @@ pub(crate) async fn page(
     JsonBody(request): JsonBody<BucketRestoreRequest>,
 ) -> Result<Json<BucketRestorePage>, ApiError> {
     let name = BucketName::parse(&request.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
-    let objects = Objects::new(state.catalog.clone()).with_feeds(state.feeds.clone());
+    let objects = state.objects();
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.bucket_fresh(&name).await?;
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;

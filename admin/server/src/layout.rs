@@ -1,8 +1,8 @@
 //! Shows the layout, previews changes and applies them.
 
-use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::{ApiError, JsonBody};
+use crate::{AdminState, tiers};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
@@ -57,6 +57,7 @@ pub(crate) async fn plan(
     JsonBody(request): JsonBody<ChangeRequest>,
 ) -> Result<Json<LayoutPlan>, ApiError> {
     let layout = current(&state)?;
+    tiers::check_layout_change(&state, &request).await?;
     let next = if request.changes.is_empty() {
         Layout::clone(&layout)
     } else {
@@ -99,6 +100,7 @@ pub(crate) async fn change(
 ) -> Result<Json<Changed>, ApiError> {
     let layout = current(&state)?;
     let change = request.resolve(&layout).map_err(invalid)?;
+    tiers::check_layout_change(&state, &request).await?;
     // Leave validation to the deciding node: the layout known here may be slightly stale and lack the previous change.
     let change_layout = state.change_layout.ok_or_else(|| {
         refused(

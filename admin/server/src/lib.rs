@@ -6,6 +6,7 @@
 
 mod auth;
 mod backup;
+mod backup_tiered;
 mod bad_disks;
 mod bucket_restore;
 mod buckets;
@@ -41,6 +42,7 @@ mod targets;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;
+mod tiers;
 mod tokens;
 mod traffic;
 mod verify;
@@ -59,6 +61,8 @@ use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
 use ringfort_feed::Feeds;
 use ringfort_notify::Notifier;
+use ringfort_objects::Objects;
+use ringfort_objects::tier::Tiers;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use std::path::PathBuf;
@@ -78,6 +82,8 @@ pub struct AdminState {
     pub identities: Arc<IdentityService>,
     /// The targets of event notifications.
     pub notifier: Notifier,
+    /// The storage classes in other stores.
+    pub tiers: Tiers,
     /// Verifies the admin token.
     pub access: AdminAccess,
     /// The process's gateway.
@@ -103,6 +109,11 @@ pub struct AdminState {
 }
 
 impl AdminState {
+    fn objects(&self) -> Objects {
+        let objects = Objects::new(self.catalog.clone()).with_feeds(self.feeds.clone());
+        objects.with_tiers(self.tiers.clone())
+    }
+
     fn now_ms(&self) -> u64 {
         self.coordinator.environment().now_ms()
     }

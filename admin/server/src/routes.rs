@@ -4,13 +4,13 @@ use crate::auth::rule::Rule::{
     AccountInPath, Bucket, BucketAdmin, Operator, OwnAccount, Public, SignedIn,
 };
 use crate::auth::{oidc, sign_in};
-use crate::replication;
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
     backup, bucket_restore, buckets, feed, health, identities, import, jobs, keys, kms, layout,
     lifecycle, openapi, policy, policy_validation,
 };
+use crate::{backup_tiered, replication, tiers};
 use crate::{
     quotas, rate_limits, recovery, repair, rewrite, roles, scrub, status, targets, tokens, traffic,
     verify,
@@ -103,6 +103,12 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::InspectObjects), routes!(replication::parked))
         .add(Operator(Right::InspectObjects), routes!(replication::compare))
 
+        .add(Operator(Right::ReadCluster), routes!(tiers::list))
+        .add(Operator(Right::ReadCluster), routes!(tiers::show))
+        .add(Operator(Right::ManageTiers), routes!(tiers::add))
+        .add(Operator(Right::ManageTiers), routes!(tiers::change))
+        .add(Operator(Right::ManageTiers), routes!(tiers::remove))
+
         .add(Operator(Right::ReadCluster), routes!(targets::list))
         .add(Operator(Right::ManageTargets), routes!(targets::add))
         .add(Operator(Right::ManageTargets), routes!(targets::test))
@@ -120,6 +126,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::Backup), routes!(backup::registers))
         .add(Operator(Right::Backup), routes!(backup::objects))
         .add_with(Limits::RESTORE, Operator(Right::Restore), routes!(backup::restore))
+        .add_with(Limits::RESTORE, Operator(Right::Restore), routes!(backup_tiered::restore_tiered))
 
         .add(Operator(Right::ReadCluster), routes!(recovery::history))
         .add(Operator(Right::Recover), routes!(recovery::plan))

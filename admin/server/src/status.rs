@@ -27,13 +27,16 @@ pub(crate) async fn status(State(state): State<AdminState>) -> Json<ClusterStatu
 
 /// Asks all nodes, and builds the status from those that answer.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
-    let (status, links) = tokio::join!(
+    let (status, links, tiers) = tokio::join!(
         Box::pin(gather_nodes(state)),
-        crate::replication::for_status(state)
+        crate::replication::for_status(state),
+        crate::tiers::for_status(state)
     );
     ClusterStatus {
         bucket_replication_error: links.as_ref().err().cloned(),
         bucket_replication: links.unwrap_or_default(),
+        tiers_error: tiers.as_ref().err().cloned(),
+        tiers: tiers.unwrap_or_default(),
         ..status
     }
 }

@@ -2,6 +2,7 @@
 
 mod rights;
 mod sessions;
+mod tiers;
 
 use crate::{AdminAccess, AdminState, S3Backend, TrafficReporter, hash_token, router};
 use axum::Router;
@@ -41,6 +42,7 @@ impl Process {
             feeds: ringfort_feed::Feeds::new(catalog.clone()),
             identities: IdentityService::new(catalog.clone(), &[], &[]),
             notifier: ringfort_notify::Notifier::new(catalog.clone(), Default::default()),
+            tiers: ringfort_objects::tier::Tiers::new(catalog.clone(), None),
             access: AdminAccess {
                 token_hash: hash_token(token),
                 authority: None,

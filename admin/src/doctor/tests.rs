@@ -687,3 +687,32 @@ fn a_code_that_lacks_disks_is_retired_or_is_outgrown_is_reported() {
         );
     }
 }
+
+#[test]
+fn a_tier_that_fails_or_is_never_swept_is_a_problem() {
+    let findings = |change: fn(&mut crate::tier::TierInfo)| {
+        let mut status = ClusterStatus::default();
+        status.tiers.push(crate::tier::TierInfo::default());
+        change(&mut status.tiers[0]);
+        let mut findings = Vec::new();
+        tiers::look(&status, &mut findings);
+        Vec::from_iter(findings.into_iter().map(|it| (it.code, it.is_problem)))
+    };
+    assert_eq!(findings(|it| it.moves_waiting = 5), []);
+    assert_eq!(
+        findings(|it| it.moves_waiting = 1_000),
+        [("tier-busy".to_owned(), false)]
+    );
+    assert_eq!(
+        findings(|it| it.stranded = 1),
+        [("tier-stranded".to_owned(), false)]
+    );
+    assert_eq!(
+        findings(|it| it.is_sweep_overdue = true),
+        [("tier-behind".to_owned(), true)]
+    );
+    assert_eq!(
+        findings(|it| it.last_error = Some("down".to_owned())),
+        [("tier-failing".to_owned(), true)]
+    );
+}

@@ -48,6 +48,12 @@ pub struct ClusterStatus {
     /// Why that could not be read.
     #[serde(default)]
     pub bucket_replication_error: Option<String>,
+    /// The storage classes that live in other stores.
+    #[serde(default)]
+    pub tiers: Vec<crate::tier::TierInfo>,
+    /// Why they could not be read.
+    #[serde(default)]
+    pub tiers_error: Option<String>,
     /// Who decides the layout.
     #[serde(default)]
     pub control: ControlState,

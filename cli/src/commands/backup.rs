@@ -1,6 +1,8 @@
 //! `ringfort backup`: a cluster's metadata in one file, without object data.
 
 mod file;
+mod restore;
+mod tiered;
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, moment, print_json};
@@ -8,7 +10,6 @@ use crate::failure::Failure;
 use crate::process::kms::read_keys;
 use clap::{Args, Subcommand};
 use file::{BackupHeader, BackupWriter, BucketHead, Object, Register, Section};
-use ringfort_admin::backup::{RestoreRequest, SavedRegister};
 use ringfort_admin::client::AdminError;
 use ringfort_catalog::{BackupEntry, DESTINATIONS_PREFIX};
 use ringfort_kms::SecretKey;
@@ -28,12 +29,12 @@ use std::process::ExitCode;
 #[derive(Subcommand)]
 pub(crate) enum BackupCommand {
     /// Write the layout, buckets, access keys and the index of all objects to a file, without the objects' data. The file
-    /// contains the SECRETS of all access keys and targets: protect it, or seal it with --key-file
+    /// contains the SECRETS of all access keys, targets, remotes and tiers: protect it, or seal it with --key-file
     Metadata(MetadataArgs),
     /// Verify a backup and show its contents
     Show(ShowArgs),
-    /// Restore buckets and access keys into a new cluster. The buckets are empty and have new ids. Objects, the layout
-    /// and open uploads are NOT restored
+    /// Restore buckets and access keys into a new cluster. The buckets have new ids. The layout, open uploads and all objects
+    /// outside tiers are NOT restored
     Restore(RestoreArgs),
 }
 
@@ -96,9 +97,12 @@ pub(crate) struct RestoreArgs {
     file: PathBuf,
     #[command(flatten)]
     seal: SealArgs,
-    /// Restore the buckets (without objects), access keys, users, groups, roles and managed policies
+    /// Restore the buckets (without objects), access keys, users, groups, roles, managed policies, targets, remotes and tiers
     #[arg(long, required = true)]
     buckets_and_keys: bool,
+    /// Also restore the versions whose bodies are in tiers
+    #[arg(long)]
+    tiered_objects: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -121,6 +125,8 @@ struct BackupSummary {
     /// Of buckets with versions.
     delete_markers: u64,
     object_bytes: u64,
+    /// Those objects whose bodies are in tiers.
+    tiered_objects: u64,
     chunks: u64,
     /// Objects whose list of chunks is in chunks itself, and so not in the file.
     listed_elsewhere: u64,
@@ -131,7 +137,7 @@ pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
     match command {
         BackupCommand::Metadata(args) => metadata(&args).await?,
         BackupCommand::Show(args) => show(&args)?,
-        BackupCommand::Restore(args) => restore(&args).await?,
+        BackupCommand::Restore(args) => restore::run(&args).await?,
     }
     Ok(ExitCode::SUCCESS)
 }
@@ -219,7 +225,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
     let advice = if key.is_some() {
         "is sealed: it cannot be read without its key"
     } else {
-        "contains the secrets of all access keys: protect it"
+        "contains the secrets of all access keys, targets, remotes and tiers: protect it"
     };
     anstream::println!("\n{} {advice}", args.output.display());
     Ok(())
@@ -359,6 +365,7 @@ fn count_object(contents: &mut BackupSummary, object: &Object) -> Result<(), Fai
         contents.delete_markers += 1;
         return Ok(());
     }
+    contents.tiered_objects += u64::from(tiered::is_tiered(&state));
     let head = state
         .head
         .ok_or_else(|| Failure::failed(format!("{}: not an object", object.key)))?;
@@ -392,6 +399,12 @@ fn print_contents(contents: &BackupSummary) {
         bytes(contents.object_bytes),
         contents.chunks
     );
+    if contents.tiered_objects > 0 {
+        let count = contents.tiered_objects;
+        anstream::println!(
+            "             {count} of them are in tiers, and can be restored from this file"
+        );
+    }
     if contents.listed_elsewhere > 0 {
         anstream::println!(
             "             {} of them are so large that their lists of chunks are not in this file",
@@ -399,61 +412,4 @@ fn print_contents(contents: &BackupSummary) {
         );
     }
     anstream::println!("all checksums match");
-}
-
-async fn restore(args: &RestoreArgs) -> Result<(), Failure> {
-    let mut registers = Vec::new();
-    // All of it is verified before anything is restored.
-    file::read(&args.file, args.seal.key()?.as_ref(), |section| {
-        if let Section::Register(register) = section {
-            registers.push(SavedRegister {
-                name: register.name,
-                ballot: register.ballot,
-                record: hex::encode(register.record),
-            });
-        }
-        Ok(())
-    })?;
-    let has_named_keys = registers
-        .iter()
-        .any(|it| it.name.starts_with("kms/") && it.name != "kms/master");
-    registers.retain(|register| {
-        let kinds = [
-            "bucket/",
-            "key/",
-            "account/",
-            "identity/",
-            DESTINATIONS_PREFIX,
-        ];
-        kinds.iter().any(|kind| register.name.starts_with(kind))
-    });
-    let client = args.admin.client()?;
-    let restored = client
-        .restore(&RestoreRequest { registers })
-        .await
-        .map_err(Failure::failed)?;
-    if args.admin.json {
-        print_json(&restored)?;
-    } else {
-        anstream::println!(
-            "buckets: {} created, {} already there; access keys: {} created, {} already there",
-            restored.buckets_made,
-            restored.buckets_there,
-            restored.keys_made,
-            restored.keys_there
-        );
-        for problem in &restored.problems {
-            anstream::println!("not restored: {problem}");
-        }
-        anstream::println!("the buckets are empty: objects are not restored");
-        if has_named_keys {
-            anstream::println!(
-                "a backup has no KMS keys: restore built-in ones with `ringfort kms import`"
-            );
-        }
-    }
-    match restored.problems.is_empty() {
-        true => Ok(()),
-        false => Err(Failure::failed("not everything could be restored")),
-    }
 }

@@ -15,7 +15,7 @@ use std::process::ExitCode;
 /// What to do.
 #[derive(Subcommand)]
 pub(crate) enum RemoteCommand {
-    /// Test another S3 store, and offer it to accounts
+    /// Test another S3 store, and offer it to accounts. They can write wherever its key can
     Add(Box<AddArgs>),
     /// List the remotes
     List(AdminArgs),
@@ -33,13 +33,12 @@ pub(crate) struct NameArgs {
     admin: AdminArgs,
 }
 
+/// How to reach another store, and who may use it.
 #[derive(Args)]
-pub(crate) struct AddArgs {
-    #[command(flatten)]
-    remote: NameArgs,
+pub(super) struct StoreArgs {
     /// Its S3 endpoint as the gateways reach it, such as https://s3.example:9000
     url: String,
-    /// Its access key. Whoever may use the remote can write wherever this key can
+    /// Its access key
     #[arg(long, env = "RINGFORT_REMOTE_ACCESS_KEY")]
     remote_access_key: String,
     /// A file with that key's secret [default: RINGFORT_REMOTE_SECRET_KEY]
@@ -57,6 +56,14 @@ pub(crate) struct AddArgs {
     /// Offer it to every account
     #[arg(long, conflicts_with = "account")]
     all_accounts: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    remote: NameArgs,
+    #[command(flatten)]
+    store: StoreArgs,
     /// The most that each gateway sends to it per second, such as 20MiB [default: none]
     #[arg(long, value_parser = quota::size)]
     bandwidth: Option<Limit>,
@@ -112,8 +119,8 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-impl AddArgs {
-    fn request(&self) -> Result<AddRemote, Failure> {
+impl StoreArgs {
+    pub(super) fn definition(&self) -> Result<RemoteDefinition, Failure> {
         let missing =
             "give the remote's secret key: --remote-secret-key-file, or RINGFORT_REMOTE_SECRET_KEY";
         let secret_key = match &self.remote_secret_key_file {
@@ -123,17 +130,31 @@ impl AddArgs {
         };
         let ca_file = self.remote_ca_file.as_deref();
         let ca_pem = ca_file.map(|path| text::read("certificate", path));
+        Ok(RemoteDefinition {
+            endpoint: text::unquote(&self.url).to_owned(),
+            region: self.remote_region.clone(),
+            access_key: self.remote_access_key.clone(),
+            secret_key,
+            ca_pem: ca_pem.transpose()?,
+            ..RemoteDefinition::default()
+        })
+    }
+
+    /// `None`: all of them.
+    pub(super) fn accounts(&self) -> Option<Vec<String>> {
+        (!self.all_accounts).then(|| self.account.clone())
+    }
+}
+
+impl AddArgs {
+    fn request(&self) -> Result<AddRemote, Failure> {
         Ok(AddRemote {
             definition: RemoteDefinition {
-                endpoint: text::unquote(&self.url).to_owned(),
-                region: self.remote_region.clone(),
-                access_key: self.remote_access_key.clone(),
-                secret_key,
-                ca_pem: ca_pem.transpose()?,
                 bandwidth: self.bandwidth.and_then(|it| it.0),
                 allows_version_deletes: self.allow_version_deletes,
+                ..self.store.definition()?
             },
-            accounts: (!self.all_accounts).then(|| self.account.clone()),
+            accounts: self.store.accounts(),
             replace: self.replace,
         })
     }

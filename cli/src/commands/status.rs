@@ -98,6 +98,12 @@ fn print_status(status: &ClusterStatus) {
     if let Some(why) = &status.bucket_replication_error {
         anstream::println!("remote copy unknown: {why}");
     }
+    for tier in &status.tiers {
+        anstream::println!("tier        {}", tier.sentence());
+    }
+    if let Some(why) = &status.tiers_error {
+        anstream::println!("tier        unknown: {why}");
+    }
     anstream::println!("control set {}", deciding(&status.control));
     anstream::println!();
     let header = [

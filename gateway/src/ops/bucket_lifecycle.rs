@@ -7,8 +7,9 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_objects::tier::TierDefinition;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::lifecycle::TransitionMinimumSize;
+use ringfort_s3::lifecycle::{Lifecycle, TransitionMinimumSize};
 use ringfort_s3::xml::lifecycle::{read_lifecycle, write_lifecycle};
 use ringfort_types::form::ExtensionTag;
 use std::collections::BTreeSet;
@@ -48,6 +49,7 @@ pub(super) async fn put_bucket_lifecycle(
     }
     if lifecycle.has_transitions() {
         request.require_form(ExtensionTag::LIFECYCLE_TRANSITIONS, "lifecycle")?;
+        check_offers(request, bucket, &lifecycle).await?;
     }
     request.require_form(ExtensionTag::LIFECYCLE, "lifecycle")?;
     let catalog = request.gateway.catalog();
@@ -68,6 +70,32 @@ pub(super) async fn delete_bucket_lifecycle(
         .set_lifecycle(bucket, None)
         .await?;
     Ok(empty(StatusCode::NO_CONTENT))
+}
+
+/// Refuses an enabled rule that names a tier which the bucket's account may not use.
+async fn check_offers(
+    request: &RequestContext,
+    bucket: &Bucket,
+    lifecycle: &Lifecycle,
+) -> Result<(), OperationError> {
+    let tiers = request.gateway.catalog().destinations::<TierDefinition>();
+    let enabled = lifecycle.rules.iter().filter(|rule| rule.is_enabled);
+    let named: BTreeSet<&String> = enabled
+        .flat_map(|rule| &rule.transitions)
+        .map(|it| &it.class)
+        .collect();
+    for class in named {
+        let tier = tiers.get(class).await?;
+        if tier.is_some_and(|tier| !tier.offer.includes(&bucket.owner)) {
+            let why =
+                format!("The storage class {class} is a tier that is not offered to this account.");
+            let refused = S3Error::with_message(ErrorCode::InvalidStorageClass, why);
+            return Err(refused
+                .with_extra("StorageClassRequested", class.as_str())
+                .into());
+        }
+    }
+    Ok(())
 }
 
 fn smallest_of(headers: &HeaderMap) -> Result<TransitionMinimumSize, S3Error> {

@@ -2,6 +2,7 @@
 
 use super::list_objects::listed;
 use super::list_position::after_marker;
+use super::restore_object::add_restore_status;
 use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
@@ -51,6 +52,14 @@ pub(super) async fn list_object_versions(
     } else {
         add_objects(request, bucket, after, &mut page).await?;
     }
+    let objects = page
+        .versions
+        .iter_mut()
+        .filter_map(|entry| match &mut entry.what {
+            VersionEntryKind::Object(object) => Some((object, Some(entry.id.as_str()))),
+            VersionEntryKind::Marker { .. } => None,
+        });
+    add_restore_status(request, bucket, objects).await?;
     Ok(xml(list_versions(&page)))
 }
 

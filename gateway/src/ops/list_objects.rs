@@ -1,6 +1,7 @@
 //! ListObjects and ListObjectsV2 (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
 
 use super::list_position::{after_key, after_marker, from_payload, to_payload};
+use super::restore_object::add_restore_status;
 use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
@@ -153,6 +154,8 @@ impl ListRequest {
                 Listed::Uploads { .. } | Listed::Versions(_) => {}
             }
         }
+        let objects = page.objects.iter_mut().map(|object| (object, None));
+        add_restore_status(request, bucket, objects).await?;
         Ok((page, last))
     }
 }

@@ -13,6 +13,7 @@ import { useLive } from "./queries";
 import { Replication } from "./Replication";
 import { Rewrites } from "./Rewrites";
 import { Targets } from "./Targets";
+import { Tiers } from "./Tiers";
 
 type Process = Received<"ProcessJobs">;
 type Job = Received<"JobInfo">;
@@ -68,6 +69,7 @@ export function JobsPage() {
       <Replication />
       <Rewrites />
       <Targets />
+      <Tiers />
       <Loaded query={jobs}>
         {({ processes }) => (
           <>

@@ -12,6 +12,7 @@ import { Empty, Loaded } from "../ui/states";
 import { Notice } from "../ui/status";
 import { DeleteObjects } from "./DeleteObjects";
 import { download } from "./download";
+import { LocalCopy } from "./LocalCopy";
 import { folderCrumbs, folderHref, objectHref, parentFolder } from "./links";
 import { Preview } from "./Preview";
 import { Protection } from "./Protection";
@@ -74,6 +75,7 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
               </Card>
               <div className="stack">
                 <Details object={object} headers={headers} size={size} />
+                {headers["x-ringfort-tier"] && <LocalCopy object={object} headers={headers} />}
                 <Tags object={object} />
                 {hasLock && (
                   <Protection object={{ bucket, key, version: headers["x-amz-version-id"] }} headers={headers} />

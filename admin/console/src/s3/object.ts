@@ -62,6 +62,9 @@ export const putLegalHold = (object: ObjectRef, isOn: boolean) =>
     xml: { LegalHold: { Status: isOn ? "ON" : "OFF" } },
   });
 
+export const restoreFromTier = (object: ObjectRef, Days: string) =>
+  s3("POST", "RestoreObject", object, { query: { restore: "" }, xml: { RestoreRequest: { Days } } });
+
 export const putRetention = (
   object: ObjectRef,
   retention: { Mode?: string; RetainUntilDate?: string },

@@ -46,6 +46,7 @@ const RESPONSE_HEADERS: &[&str] = &[
     "last-modified",
     "accept-ranges",
     "retry-after",
+    "x-ringfort-tier",
 ];
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(30);
 

@@ -2,6 +2,7 @@
 
 mod downloads;
 mod listings;
+mod probes;
 mod requests;
 
 use crate::xml::url_decode;

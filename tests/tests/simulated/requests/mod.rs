@@ -10,5 +10,6 @@ mod notifications;
 mod replicas;
 mod rights;
 mod spellings;
+mod tiers;
 mod uploads;
 mod values;

@@ -1,0 +1,107 @@
+//! Restores, from a metadata backup, the versions whose bodies are in tiers.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use axum::Json;
+use axum::extract::State;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_admin::backup::{RESTORE_TIERED_PATH, RestoreTiered, RestoredTiered, SavedHistory};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_objects::{ATTEMPTS_MAX, Objects, System};
+use ringfort_s3::names::BucketName;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::KeyState;
+
+const KEYS_AT_ONCE: usize = 16;
+
+/// Restores versions whose bodies are in tiers.
+#[utoipa::path(post, path = RESTORE_TIERED_PATH, request_body = RestoreTiered,
+    responses((status = 200, body = RestoredTiered)))]
+pub(crate) async fn restore_tiered(
+    State(state): State<AdminState>,
+    caller: Caller,
+    JsonBody(request): JsonBody<RestoreTiered>,
+) -> Result<Json<RestoredTiered>, ApiError> {
+    let name = BucketName::parse(&request.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
+    let objects = state.objects();
+    for _ in 0..ATTEMPTS_MAX {
+        let bucket = state.catalog.bucket_fresh(&name).await?;
+        let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+        check_bucket(&bucket, &request.owner)?;
+        // Logged first: a request that fails halfway has an effect, too.
+        let count = request.keys.len().to_string();
+        caller.changed(&bucket.owner, "RestoreTieredObjects", name.as_str(), &count);
+        let keys = request.keys.iter();
+        let work: Vec<_> = keys
+            .map(|it| restore_key(&objects, &bucket, it).boxed())
+            .collect();
+        let outcomes = stream::iter(work).buffered(KEYS_AT_ONCE);
+        match outcomes.try_collect::<Vec<_>>().boxed().await {
+            Ok(outcomes) => {
+                let mut total = RestoredTiered::default();
+                outcomes.into_iter().for_each(|it| total.add(it));
+                return Ok(Json(total));
+            }
+            Err(OperationError::BucketChanged) => {}
+            Err(OperationError::Catalog(error)) => return Err(error.into()),
+            Err(error) => return Err(ApiError::unavailable(error.describe())),
+        }
+    }
+    Err(CatalogError::Busy.into())
+}
+
+fn check_bucket(bucket: &Bucket, owner: &str) -> Result<(), ApiError> {
+    if bucket.owner != owner {
+        return Err(ApiError::invalid(
+            "another account has a bucket of this name",
+        ));
+    }
+    // Older versions and the delete markers for lost ones would cover the newer versions of the copy.
+    if bucket.settings.replication.is_some() {
+        return Err(ApiError::invalid(format!(
+            "it is replicated: fail back from its copy, or run `ringfort replication remove {}` and repeat this",
+            bucket.name
+        )));
+    }
+    Ok(())
+}
+
+/// Stops at the first version that is refused, so that a later try keeps the order.
+async fn restore_key(
+    objects: &Objects,
+    bucket: &Bucket,
+    saved: &SavedHistory,
+) -> Result<RestoredTiered, OperationError> {
+    let mut restored = RestoredTiered::default();
+    let key = ObjectKey::parse(&saved.key).filter(|key| !key.as_str().contains('\0'));
+    for state in &saved.states {
+        let state = hex::decode(state)
+            .ok()
+            .and_then(|it| KeyState::decode(&it).ok());
+        let (Some(key), Some(state)) = (&key, state) else {
+            restored
+                .problems
+                .push(format!("{}/{}: it is malformed", bucket.name, saved.key));
+            break;
+        };
+        let is_tiered = state.head.as_ref().is_some_and(|it| it.tiered().is_some());
+        let object = objects.object(&System, bucket, key);
+        match object.adopt_tiered(&state).boxed().await {
+            Ok(true) if is_tiered => restored.versions_made += 1,
+            Ok(false) if is_tiered => restored.versions_skipped += 1,
+            Ok(_) => {}
+            Err(OperationError::Refused(error)) if error.status() < 500 => {
+                let why = OperationError::Refused(error).describe();
+                restored
+                    .problems
+                    .push(format!("{}/{key}: {why}", bucket.name));
+                break;
+            }
+            Err(error) => return Err(error),
+        }
+    }
+    Ok(restored)
+}

@@ -1,0 +1,276 @@
+//! Defines, tests and removes tiers, and brings them home. The gateways move the bodies.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, JsonBody};
+use axum::Json;
+use axum::extract::{Path, State};
+use axum::http::{HeaderMap, HeaderValue, StatusCode};
+use futures_util::FutureExt as _;
+use futures_util::future::try_join_all;
+use ringfort_admin::change::{ChangeRequest, WantedChange};
+use ringfort_admin::message::Deleted;
+use ringfort_admin::tier::{
+    AddTier, ChangeTier, TIERS_PATH, TierAction, TierInfo, TierList, TierSettings,
+};
+use ringfort_catalog::Offer;
+use ringfort_objects::tier::{TierDefinition, TierError};
+use ringfort_ring::class::ClassName;
+use ringfort_s3::lifecycle::TRANSITION_CLASSES;
+use ringfort_s3::storage_class::STORAGE_CLASS;
+use std::time::Duration;
+
+/// `status` and `doctor` must answer even if the catalog cannot be read.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+/// A sweep is due once a day.
+const SWEEP_OVERDUE_DAYS: u32 = 3;
+const PREFIX_BYTES_MAX: usize = 512;
+
+/// Lists tiers.
+#[utoipa::path(get, path = TIERS_PATH, responses((status = 200, body = TierList)))]
+pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<TierList>, ApiError> {
+    let tiers = describe_all(&state).boxed().await?;
+    Ok(Json(TierList { tiers }))
+}
+
+/// Shows a tier.
+#[utoipa::path(get, path = "/admin/v1/tiers/{name}", responses((status = 200, body = TierInfo)))]
+pub(crate) async fn show(
+    State(state): State<AdminState>,
+    Path(name): Path<String>,
+) -> Result<Json<TierInfo>, ApiError> {
+    Ok(Json(describe(&state, name).boxed().await?))
+}
+
+/// Tests and defines a tier.
+#[utoipa::path(put, path = "/admin/v1/tiers/{name}", request_body = AddTier, responses((status = 200, body = TierInfo)))]
+pub(crate) async fn add(
+    State(state): State<AdminState>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(mut request): JsonBody<AddTier>,
+) -> Result<Json<TierInfo>, ApiError> {
+    if !TRANSITION_CLASSES.contains(&name.as_str()) {
+        let names = TRANSITION_CLASSES.join(", ");
+        let why = format!("a tier is named after a storage class: choose one of {names}");
+        return Err(ApiError::invalid(why));
+    }
+    let known = state.tiers.list().boxed().await?;
+    if !known.iter().any(|it| it.name == name) {
+        refuse_local_class(&state, &name)?;
+    } else if !request.replace {
+        let why = format!("the tier {name} exists: add --replace to change it");
+        return Err(ApiError::invalid(why));
+    }
+    let (accounts, may_replace) = (request.accounts.take(), request.replace);
+    let offer = accounts.map_or(Offer::AllAccounts, Offer::Accounts);
+    let definition = definition_of(request)?;
+    test(&state, &definition).boxed().await?;
+    let place = format!(
+        "{} {}/{}",
+        definition.endpoint, definition.bucket, definition.prefix
+    );
+    let defined = state.tiers.define(&name, &offer, definition, may_replace);
+    defined.boxed().await?;
+    caller.changed("", "AddTier", &name, &place);
+    show(State(state), Path(name)).await
+}
+
+/// Tests or sweeps a tier, brings it home, or calls that off.
+#[utoipa::path(post, path = "/admin/v1/tiers/{name}", request_body = ChangeTier, responses((status = 200, body = TierInfo)))]
+pub(crate) async fn change(
+    State(state): State<AdminState>,
+    caller: Caller,
+    Path(name): Path<String>,
+    JsonBody(ChangeTier { action }): JsonBody<ChangeTier>,
+) -> Result<Json<TierInfo>, ApiError> {
+    let tiers = &state.tiers;
+    let (_, definition) = tiers.open(&name).boxed().await?;
+    match action {
+        TierAction::Test => test(&state, &definition).boxed().await?,
+        TierAction::Sweep => tiers.request_sweep(&name).boxed().await?,
+        TierAction::BringHome | TierAction::Resume => {
+            let is_coming_home = action == TierAction::BringHome;
+            if !is_coming_home {
+                refuse_local_class(&state, &name)?;
+            }
+            tiers.set_draining(&name, is_coming_home).boxed().await?;
+            caller.changed("", "ChangeTier", &name, &format!("{action:?}"));
+        }
+    }
+    show(State(state), Path(name)).await
+}
+
+/// Removes a tier that holds nothing.
+#[utoipa::path(delete, path = "/admin/v1/tiers/{name}", responses((status = 200, body = Deleted)))]
+pub(crate) async fn remove(
+    State(state): State<AdminState>,
+    caller: Caller,
+    Path(name): Path<String>,
+) -> Result<Json<Deleted>, ApiError> {
+    state.tiers.remove(&name).boxed().await?;
+    caller.changed("", "RemoveTier", &name, "");
+    Ok(Json(Deleted { deleted: name }))
+}
+
+/// The tiers for the cluster's status, or why they cannot be read now.
+pub(crate) async fn for_status(state: &AdminState) -> Result<Vec<TierInfo>, String> {
+    let tiers = tokio::time::timeout(STATUS_TIMEOUT, describe_all(state).boxed());
+    let tiers = tiers.await.map_err(|_| "it took too long")?;
+    tiers.map_err(|error| error.to_string())
+}
+
+/// Refuses to give replicas, zones or a code to a class that is a tier, unless it is coming home.
+pub(crate) async fn check_layout_change(
+    state: &AdminState,
+    request: &ChangeRequest,
+) -> Result<(), ApiError> {
+    for change in &request.changes {
+        let WantedChange::Class {
+            name,
+            replicas,
+            code,
+            zones,
+        } = change
+        else {
+            continue;
+        };
+        let has_code = code.as_deref().is_some_and(|code| code != "none");
+        let is_local = replicas.is_some() || has_code || !zones.is_empty();
+        if !is_local || !TRANSITION_CLASSES.contains(&name.as_str()) {
+            continue;
+        }
+        match state.tiers.open(name).boxed().await {
+            Ok((_, tier)) if !tier.is_draining => {
+                return Err(ApiError::invalid(format!(
+                    "{name} is a tier in another store: choose another class, or first run `ringfort tier bring-home {name}`"
+                )));
+            }
+            Ok(_) | Err(TierError::NotFound(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
+}
+
+fn refuse_local_class(state: &AdminState, name: &str) -> Result<(), ApiError> {
+    let layout = state
+        .coordinator
+        .layout()
+        .ok_or_else(ApiError::not_formed)?;
+    if layout.home_for(ClassName::parse(name)) == layout.home_for(None) {
+        return Ok(());
+    }
+    Err(ApiError::invalid(format!(
+        "{name} has its own replicas, zones or code in this cluster: choose another class, or take them away with `ringfort layout apply --class {name}:standard`"
+    )))
+}
+
+fn definition_of(request: AddTier) -> Result<TierDefinition, ApiError> {
+    let settings = request.settings;
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_segment = |text: &str| !matches!(text, "" | "." | "..") && text.bytes().all(is_plain);
+    if !is_segment(&settings.bucket) || settings.bucket.len() > PREFIX_BYTES_MAX {
+        return Err(ApiError::invalid(
+            "give the remote bucket's name alone, without s3:// or a path: a path goes into --prefix",
+        ));
+    }
+    let mut prefix = settings.prefix.trim_matches('/').to_owned();
+    if !prefix.is_empty() {
+        if prefix.len() > PREFIX_BYTES_MAX || !prefix.split('/').all(is_segment) {
+            return Err(ApiError::invalid(format!(
+                "the prefix must be a path such as site-a/cold, with up to {PREFIX_BYTES_MAX} letters, digits, `-`, `_`, `.` and `/`"
+            )));
+        }
+        prefix.push('/');
+    }
+    Ok(TierDefinition {
+        endpoint: settings.endpoint,
+        region: settings.region,
+        access_key: settings.access_key,
+        secret_key: request.secret_key,
+        ca_pem: request.ca_pem,
+        bucket: settings.bucket,
+        prefix,
+        storage_class: settings.storage_class,
+        requires_restore: settings.requires_restore,
+        is_draining: false,
+    })
+}
+
+async fn test(state: &AdminState, tier: &TierDefinition) -> Result<(), ApiError> {
+    let mut headers = HeaderMap::new();
+    if let Some(class) = &tier.storage_class {
+        let value = HeaderValue::from_str(class).ok();
+        let is_readable = !matches!(class.as_str(), "" | "GLACIER" | "DEEP_ARCHIVE");
+        let why = "the remote storage class must be one that can be read at once, such as STANDARD_IA or GLACIER_IR";
+        let value = value
+            .filter(|_| is_readable)
+            .ok_or_else(|| ApiError::invalid(why))?;
+        headers.insert(STORAGE_CLASS, value);
+    }
+    let store = state.tiers.connect(tier)?;
+    let name = format!(
+        "probe-{}",
+        hex::encode(state.coordinator.environment().random_id())
+    );
+    let probed = store.probe((&tier.bucket, &tier.prefix), &name, &headers);
+    let failed = |why| ApiError::new(StatusCode::FAILED_DEPENDENCY, "RemoteFailed", why);
+    probed.boxed().await.map_err(|why| failed(why.to_string()))
+}
+
+async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, TierError> {
+    let known = state.tiers.list().boxed().await?;
+    let described: Vec<_> = known
+        .into_iter()
+        .map(|it| describe(state, it.name).boxed())
+        .collect();
+    try_join_all(described).await
+}
+
+async fn describe(state: &AdminState, name: String) -> Result<TierInfo, TierError> {
+    let (destination, tier) = state.tiers.open(&name).boxed().await?;
+    let status = state.tiers.status(&name).boxed().await?;
+    let since_ms = status.swept_ms.unwrap_or(destination.defined_ms);
+    let unswept = Duration::from_millis(state.now_ms().saturating_sub(since_ms));
+    // The short days of tests would make every slow sweep overdue.
+    let day = state.lifecycle_day.max(Duration::from_hours(1));
+    Ok(TierInfo {
+        name,
+        settings: TierSettings {
+            endpoint: tier.endpoint,
+            region: tier.region,
+            access_key: tier.access_key,
+            bucket: tier.bucket,
+            prefix: tier.prefix,
+            storage_class: tier.storage_class,
+            requires_restore: tier.requires_restore,
+        },
+        accounts: match destination.offer {
+            Offer::AllAccounts => None,
+            Offer::Accounts(accounts) => Some(accounts),
+        },
+        is_coming_home: tier.is_draining,
+        bodies: status.bodies,
+        bytes: status.bytes,
+        moves_waiting: status.moves_waiting,
+        restores_waiting: status.restores_waiting,
+        is_sweeping: status.is_sweeping,
+        swept_ms: status.swept_ms,
+        is_sweep_overdue: unswept > day * SWEEP_OVERDUE_DAYS,
+        stranded: status.stranded,
+        failed: status.failed,
+        last_error: status.last_error,
+    })
+}
+
+impl From<TierError> for ApiError {
+    fn from(error: TierError) -> Self {
+        match error {
+            TierError::Invalid(why) => Self::invalid(why),
+            TierError::NotFound(why) => Self::new(StatusCode::NOT_FOUND, "NotFound", why),
+            TierError::InUse(why) => Self::new(StatusCode::CONFLICT, "TierInUse", why),
+            TierError::Catalog(error) => error.into(),
+        }
+    }
+}

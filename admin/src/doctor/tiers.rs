@@ -1,0 +1,56 @@
+//! Findings about tiers.
+
+use super::{note, problem};
+use crate::health::Finding;
+use crate::message::ClusterStatus;
+use crate::tier::{TierInfo, WAITING_MAX};
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    if let Some(why) = status.tiers_error.as_ref().filter(|_| status.is_ready) {
+        let what = format!("The tiers were not checked: {why}.");
+        findings.push(note("tiers-unchecked", "", what, "Run `ringfort tier list`.").passing());
+    }
+    for tier in &status.tiers {
+        findings.extend(trouble(tier));
+        let name = &tier.name;
+        if tier.stranded > 0 {
+            findings.push(note(
+                "tier-stranded",
+                name,
+                format!("The tier {name} holds bodies of versions that a recovery has lost: {}.", tier.stranded),
+                "They are kept, because a metadata backup from before the recovery can still read them.",
+            ));
+        }
+    }
+}
+
+fn trouble(tier: &TierInfo) -> Option<Finding> {
+    let name = &tier.name;
+    Some(if let Some(error) = &tier.last_error {
+        problem(
+            "tier-failing",
+            name,
+            format!("The tier {name} is failing, so its objects may be unreadable: {error}."),
+            format!("Run `ringfort tier test {name}`. Once the cause is gone, run `ringfort tier sweep {name} --wait`."),
+        )
+        .passing()
+    } else if tier.is_sweep_overdue {
+        problem(
+            "tier-behind",
+            name,
+            format!(
+                "The tier {name} has not been swept for three days, so deleted objects may still take space there."
+            ),
+            "Check that a gateway runs, and what `ringfort jobs` says about the job `tiers`.",
+        )
+    } else if tier.moves_waiting.max(tier.restores_waiting) >= WAITING_MAX {
+        note(
+            "tier-busy",
+            name,
+            format!("At least {WAITING_MAX} versions wait to move to or from the tier {name}."),
+            format!("`ringfort tier show {name}` shows the progress."),
+        )
+    } else {
+        return None;
+    })
+}

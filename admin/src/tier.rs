@@ -1,0 +1,225 @@
+//! Tiers: storage classes whose bodies live in another S3 store.
+
+use crate::client::{AdminClient, AdminError, segment};
+use crate::figures::bytes;
+use crate::message::Deleted;
+use http::Method;
+use serde::{Deserialize, Serialize};
+use utoipa::ToSchema;
+
+/// `GET` lists the tiers.
+pub const TIERS_PATH: &str = "/admin/v1/tiers";
+/// A tier counts no more waiting work than this.
+pub const WAITING_MAX: u64 = 1_000;
+
+/// Where a tier keeps its bodies, and how they are read.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct TierSettings {
+    /// A URL without a path.
+    pub endpoint: String,
+    /// The region to sign for until the store names another.
+    pub region: Option<String>,
+    /// The id of its access key.
+    pub access_key: String,
+    /// The bucket there.
+    pub bucket: String,
+    /// What the keys there begin with. A missing `/` is added.
+    #[serde(default)]
+    pub prefix: String,
+    /// The storage class there.
+    pub storage_class: Option<String>,
+    /// Whether clients must call RestoreObject before they read.
+    #[serde(default)]
+    pub requires_restore: bool,
+}
+
+/// Defines a tier.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct AddTier {
+    /// Where it is.
+    pub settings: TierSettings,
+    /// The secret of its access key.
+    pub secret_key: String,
+    /// Certificate authorities to trust besides the machine's, in PEM.
+    pub ca_pem: Option<String>,
+    /// The accounts that may use it; `null`: all. It must be given.
+    #[serde(deserialize_with = "Option::deserialize")]
+    #[schema(required = true)]
+    pub accounts: Option<Vec<String>>,
+    /// Whether to replace a tier of the same class.
+    #[serde(default)]
+    pub replace: bool,
+}
+
+/// What to do with a tier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "kebab-case")]
+pub enum TierAction {
+    /// Write, read, list and delete an object there.
+    Test,
+    /// Move what waits, and delete what is no longer needed, now.
+    Sweep,
+    /// Move all bodies back, and send no more.
+    BringHome,
+    /// Send bodies there again.
+    Resume,
+}
+
+/// An action on a tier.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ChangeTier {
+    /// What to do.
+    pub action: TierAction,
+}
+
+/// A tier without its secret.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TierInfo {
+    /// Its storage class.
+    pub name: String,
+    /// Where it is.
+    pub settings: TierSettings,
+    /// The accounts that may use it; `None`: all.
+    pub accounts: Option<Vec<String>>,
+    /// Whether it is being brought home.
+    pub is_coming_home: bool,
+    /// The bodies there, with those that await deletion. Above 10,000, as of the last sweep.
+    pub bodies: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// The versions that wait to move there or back; at most 1,000.
+    pub moves_waiting: u64,
+    /// Those that wait for a restored copy; at most 1,000.
+    pub restores_waiting: u64,
+    /// Whether a sweep is running or has been asked for.
+    pub is_sweeping: bool,
+    /// When the last sweep ended, in milliseconds since 1970.
+    pub swept_ms: Option<u64>,
+    /// Whether no sweep has ended for three days.
+    pub is_sweep_overdue: bool,
+    /// Bodies whose version a recovery has lost. They are never deleted.
+    pub stranded: u64,
+    /// What the last sweep had to skip.
+    pub failed: u64,
+    /// Why the last sweep, or the last call to the store, has failed.
+    pub last_error: Option<String>,
+}
+
+impl TierInfo {
+    /// The URL of its bucket and prefix.
+    #[must_use]
+    pub fn place(&self) -> String {
+        let TierSettings { bucket, prefix, .. } = &self.settings;
+        let endpoint = self.settings.endpoint.trim_end_matches('/');
+        format!("{endpoint}/{bucket}/{prefix}")
+    }
+
+    /// Whether it was brought home, and holds nothing any more.
+    #[must_use]
+    pub const fn is_home(&self) -> bool {
+        self.is_coming_home && !self.is_sweeping && self.bodies == 0
+    }
+
+    /// Its state in a word or two.
+    #[must_use]
+    pub const fn state(&self) -> &'static str {
+        if self.last_error.is_some() {
+            "FAILING"
+        } else if self.is_home() {
+            "home"
+        } else if self.is_coming_home {
+            "coming home"
+        } else {
+            "in use"
+        }
+    }
+
+    /// Its state and contents in words, without the error.
+    #[must_use]
+    pub fn sentence(&self) -> String {
+        let (name, state, size) = (&self.name, self.state(), bytes(self.bytes));
+        let mut text = format!("{name}: {state}; {} bodies with {size}", self.bodies);
+        for (what, count) in [
+            ("moves", self.moves_waiting),
+            ("restores", self.restores_waiting),
+        ] {
+            if count > 0 {
+                text += &format!("; {what} waiting: {}", waiting(count));
+            }
+        }
+        text
+    }
+}
+
+/// A count of waiting work, with a `+` if there may be more.
+#[must_use]
+pub fn waiting(count: u64) -> String {
+    format!("{count}{}", if count < WAITING_MAX { "" } else { "+" })
+}
+
+/// All tiers.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TierList {
+    /// By name.
+    pub tiers: Vec<TierInfo>,
+}
+
+impl AdminClient {
+    /// Tests and defines a tier.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn add_tier(&self, name: &str, request: &AddTier) -> Result<TierInfo, AdminError> {
+        self.patient()
+            .call(Method::PUT, &path(name), Some(request))
+            .await
+    }
+
+    /// All tiers.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn tiers(&self) -> Result<TierList, AdminError> {
+        self.call(Method::GET, TIERS_PATH, None::<&()>).await
+    }
+
+    /// One tier.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn tier(&self, name: &str) -> Result<TierInfo, AdminError> {
+        self.call(Method::GET, &path(name), None::<&()>).await
+    }
+
+    /// Carries out a test, or starts another action.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn change_tier(
+        &self,
+        name: &str,
+        action: TierAction,
+    ) -> Result<TierInfo, AdminError> {
+        let request = ChangeTier { action };
+        self.patient()
+            .call(Method::POST, &path(name), Some(&request))
+            .await
+    }
+
+    /// Removes an empty tier.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn remove_tier(&self, name: &str) -> Result<Deleted, AdminError> {
+        self.patient()
+            .call(Method::DELETE, &path(name), None::<&()>)
+            .await
+    }
+}
+
+fn path(name: &str) -> String {
+    format!("{TIERS_PATH}/{}", segment(name))
+}

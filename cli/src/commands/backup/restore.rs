@@ -1,0 +1,101 @@
+//! `ringfort backup restore`.
+
+use super::file::{self, Section};
+use super::{RestoreArgs, tiered};
+use crate::commands::output::{print_json, printable};
+use crate::failure::Failure;
+use ringfort_admin::backup::{RestoreRequest, Restored, RestoredTiered, SavedRegister};
+use ringfort_catalog::DESTINATIONS_PREFIX;
+use serde::Serialize;
+
+const RESTORED_KINDS: [&str; 5] = [
+    "bucket/",
+    "key/",
+    "account/",
+    "identity/",
+    DESTINATIONS_PREFIX,
+];
+
+#[derive(Serialize)]
+struct Outcome {
+    #[serde(flatten)]
+    restored: Restored,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    tiered: Option<RestoredTiered>,
+}
+
+pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
+    let (key, mut registers) = (args.seal.key()?, Vec::new());
+    // All of it is verified before anything is restored.
+    file::read(&args.file, key.as_ref(), |section| {
+        if let Section::Register(register) = section {
+            registers.push(SavedRegister {
+                name: register.name,
+                ballot: register.ballot,
+                record: hex::encode(register.record),
+            });
+        }
+        Ok(())
+    })?;
+    let has_named_keys = registers
+        .iter()
+        .any(|it| it.name.starts_with("kms/") && it.name != "kms/master");
+    let tiers = format!("{DESTINATIONS_PREFIX}tier/");
+    let has_tiers = registers.iter().any(|it| it.name.starts_with(&tiers));
+    registers.retain(|it| RESTORED_KINDS.iter().any(|kind| it.name.starts_with(kind)));
+    let client = args.admin.client()?;
+    let restored = client.restore(&RestoreRequest { registers }).await;
+    let mut outcome = Outcome {
+        restored: restored.map_err(Failure::failed)?,
+        tiered: None,
+    };
+    if args.tiered_objects {
+        outcome.tiered = Some(tiered::restore(&client, args.file.clone(), key).await?);
+    }
+    if args.admin.json {
+        print_json(&outcome)?;
+    } else {
+        outcome.print(has_tiers, has_named_keys);
+    }
+    if outcome.problems().next().is_some() {
+        return Err(Failure::failed("not everything could be restored"));
+    }
+    Ok(())
+}
+
+impl Outcome {
+    fn problems(&self) -> impl Iterator<Item = &String> {
+        let of_objects = self.tiered.iter().flat_map(|it| &it.problems);
+        self.restored.problems.iter().chain(of_objects)
+    }
+
+    fn print(&self, has_tiers: bool, has_named_keys: bool) {
+        let restored = &self.restored;
+        anstream::println!(
+            "buckets: {} created, {} already there; access keys: {} created, {} already there",
+            restored.buckets_made,
+            restored.buckets_there,
+            restored.keys_made,
+            restored.keys_there
+        );
+        for problem in self.problems() {
+            anstream::println!("not restored: {}", printable(problem));
+        }
+        match &self.tiered {
+            Some(tiered) => anstream::println!(
+                "versions in tiers: {} restored, {} already there, or replaced or deleted since; other objects are not restored",
+                tiered.versions_made,
+                tiered.versions_skipped
+            ),
+            None if has_tiers => anstream::println!(
+                "the buckets are empty: add --tiered-objects for the objects in tiers"
+            ),
+            None => anstream::println!("the buckets are empty: objects are not restored"),
+        }
+        if has_named_keys || self.tiered.is_some() {
+            anstream::println!(
+                "a backup has no KMS keys: restore built-in ones with `ringfort kms import`"
+            );
+        }
+    }
+}

@@ -1,0 +1,272 @@
+//! `ringfort tier`: storage classes that live in another S3 store. With `--wait`, exit code 1 if anything had to be skipped.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{bytes, moment, print_json, print_table, printable};
+use crate::commands::remote::StoreArgs;
+use crate::commands::replication::failure;
+use crate::commands::rewrite::retry_outages;
+use crate::failure::Failure;
+use clap::{Args, Subcommand};
+use indicatif::ProgressBar;
+use ringfort_admin::client::AdminClient;
+use ringfort_admin::tier::{AddTier, TierAction, TierInfo, TierSettings, waiting};
+use std::process::ExitCode;
+use std::time::Duration;
+
+const POLL_EVERY: Duration = Duration::from_millis(500);
+
+/// What to do.
+#[derive(Subcommand)]
+pub(crate) enum TierCommand {
+    /// Test a bucket of another S3 store, and keep a storage class there
+    Add(Box<AddArgs>),
+    /// List the tiers, with their contents and waiting work
+    List(AdminArgs),
+    /// Show a tier's settings, contents and last error
+    Show(ClassArgs),
+    /// Write, read, list and delete an object in a tier
+    Test(ClassArgs),
+    /// Move the objects that were uploaded in the class, and delete unused bodies there, now and not within a day
+    Sweep(WaitArgs),
+    /// Move all bodies back into this cluster, and send no more. The objects keep their class
+    BringHome(WaitArgs),
+    /// Call off bring-home: the bodies move to the tier again
+    Resume(ClassArgs),
+    /// Forget a tier that holds nothing. Its class then means the same as STANDARD
+    Remove(ClassArgs),
+}
+
+#[derive(Args)]
+pub(crate) struct ClassArgs {
+    /// The storage class: STANDARD_IA, INTELLIGENT_TIERING, ONEZONE_IA, GLACIER_IR, GLACIER or DEEP_ARCHIVE
+    class: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct WaitArgs {
+    #[command(flatten)]
+    tier: ClassArgs,
+    /// Show the progress until the end, and fail if anything was skipped. Interrupting this command does not stop the work
+    #[arg(long)]
+    wait: bool,
+}
+
+#[derive(Args)]
+pub(crate) struct AddArgs {
+    #[command(flatten)]
+    tier: ClassArgs,
+    #[command(flatten)]
+    store: StoreArgs,
+    /// The bucket there. It must exist, without versioning
+    #[arg(long)]
+    bucket: String,
+    /// A folder in that bucket [default: none]
+    #[arg(long)]
+    prefix: Option<String>,
+    /// The storage class there, such as STANDARD_IA. It must be readable at once [default: the store's]
+    #[arg(long)]
+    remote_storage_class: Option<String>,
+    /// Refuse to read an object until a client has restored it, as AWS does for GLACIER
+    #[arg(long)]
+    require_restore: bool,
+    /// Replace the whole definition of this tier, for example to change its key
+    #[arg(long)]
+    replace: bool,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
+    match command {
+        TierCommand::Add(args) => {
+            let (ClassArgs { class, admin }, request) = (&args.tier, args.request()?);
+            let added = admin.client()?.add_tier(class, &request).await;
+            show(admin, &added.map_err(failure)?, "was tested and defined")?;
+        }
+        TierCommand::List(admin) => {
+            let list = admin.client()?.tiers().await.map_err(failure)?;
+            if admin.json {
+                print_json(&list)?;
+            } else {
+                let header = [
+                    "CLASS",
+                    "PLACE",
+                    "STATE",
+                    "BODIES",
+                    "SIZE",
+                    "TO MOVE",
+                    "TO RESTORE",
+                ];
+                print_table(&header, list.tiers.iter().map(row).collect());
+            }
+        }
+        TierCommand::Show(ClassArgs { class, admin }) => {
+            let tier = admin.client()?.tier(&class).await.map_err(failure)?;
+            show(&admin, &tier, "")?;
+        }
+        TierCommand::Test(tier) => act(&tier, TierAction::Test, false).await?,
+        TierCommand::Sweep(args) => act(&args.tier, TierAction::Sweep, args.wait).await?,
+        TierCommand::BringHome(args) => act(&args.tier, TierAction::BringHome, args.wait).await?,
+        TierCommand::Resume(tier) => act(&tier, TierAction::Resume, false).await?,
+        TierCommand::Remove(ClassArgs { class, admin }) => {
+            let removed = admin.client()?.remove_tier(&class).await.map_err(failure)?;
+            if admin.json {
+                print_json(&removed)?;
+            } else {
+                anstream::println!("removed the tier {}", printable(&class));
+            }
+        }
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+impl AddArgs {
+    fn request(&self) -> Result<AddTier, Failure> {
+        let store = self.store.definition()?;
+        Ok(AddTier {
+            settings: TierSettings {
+                endpoint: store.endpoint,
+                region: store.region,
+                access_key: store.access_key,
+                bucket: self.bucket.clone(),
+                prefix: self.prefix.clone().unwrap_or_default(),
+                storage_class: self.remote_storage_class.clone(),
+                requires_restore: self.require_restore,
+            },
+            secret_key: store.secret_key,
+            ca_pem: store.ca_pem,
+            accounts: self.store.accounts(),
+            replace: self.replace,
+        })
+    }
+}
+
+async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    let mut tier = client
+        .change_tier(&args.class, action)
+        .await
+        .map_err(failure)?;
+    if waits {
+        tier = wait(&client, tier, action == TierAction::BringHome).await?;
+    }
+    let has_failed = waits && has_failed(&tier);
+    let outcome = match (action, waits) {
+        _ if has_failed => "",
+        (TierAction::Test, _) => "has passed its test",
+        (TierAction::Sweep, false) => "is being swept",
+        (TierAction::Sweep, true) => "was swept",
+        (TierAction::BringHome, false) => "is coming home: add --wait to follow that",
+        (TierAction::BringHome, true) => "is home, and can be removed",
+        (TierAction::Resume, _) => "is in use again",
+    };
+    show(&args.admin, &tier, outcome)?;
+    if has_failed {
+        let why = "not everything was done: remove the cause, and repeat this command";
+        return Err(Failure::failed(why));
+    }
+    Ok(())
+}
+
+const fn has_failed(tier: &TierInfo) -> bool {
+    !tier.is_sweeping && tier.failed > 0
+}
+
+async fn wait(
+    client: &AdminClient,
+    mut tier: TierInfo,
+    until_home: bool,
+) -> Result<TierInfo, Failure> {
+    // Drawn on standard error, and only if that is a terminal.
+    let bar = ProgressBar::new_spinner();
+    let mut shown = None;
+    loop {
+        if until_home && !tier.is_coming_home {
+            return Err(Failure::failed(
+                "somebody has called it off with `ringfort tier resume`",
+            ));
+        }
+        let is_done = if until_home {
+            tier.is_home()
+        } else {
+            !tier.is_sweeping && tier.moves_waiting == 0
+        };
+        if is_done || has_failed(&tier) {
+            bar.finish_and_clear();
+            return Ok(tier);
+        }
+        bar.set_message(tier.sentence());
+        if let Some(error) = tier
+            .last_error
+            .as_ref()
+            .filter(|_| tier.last_error != shown)
+        {
+            bar.suspend(|| anstream::eprintln!("{}", printable(error)));
+            shown = Some(error.clone());
+        }
+        tokio::time::sleep(POLL_EVERY).await;
+        let name = tier.name;
+        tier = retry_outages(|| client.tier(&name)).await?;
+    }
+}
+
+fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure> {
+    if admin.json {
+        return print_json(tier);
+    }
+    if !outcome.is_empty() {
+        anstream::println!("the tier {} {outcome}\n", tier.name);
+    }
+    let settings = &tier.settings;
+    let reads = if settings.requires_restore {
+        "only after RestoreObject"
+    } else {
+        "through the gateways"
+    };
+    let if_any = |count: u64| (count > 0).then(|| count.to_string());
+    let lines = [
+        ("state", Some(tier.state().to_owned())),
+        ("place", Some(tier.place())),
+        ("region", settings.region.clone()),
+        ("class there", settings.storage_class.clone()),
+        ("access key", Some(settings.access_key.clone())),
+        (
+            "accounts",
+            Some(
+                tier.accounts
+                    .as_ref()
+                    .map_or("all".to_owned(), |it| it.join(", ")),
+            ),
+        ),
+        ("reads", Some(reads.to_owned())),
+        (
+            "bodies",
+            Some(format!("{} with {}", tier.bodies, bytes(tier.bytes))),
+        ),
+        ("to move", Some(waiting(tier.moves_waiting))),
+        ("to restore", Some(waiting(tier.restores_waiting))),
+        ("last sweep", tier.swept_ms.map(moment)),
+        ("skipped", if_any(tier.failed)),
+        ("stranded", if_any(tier.stranded)),
+        ("last error", tier.last_error.clone()),
+    ];
+    for (label, value) in lines {
+        if let Some(value) = value {
+            anstream::println!("{label:<12}{}", printable(&value));
+        }
+    }
+    Ok(())
+}
+
+fn row(tier: &TierInfo) -> Vec<String> {
+    vec![
+        tier.name.clone(),
+        tier.place(),
+        tier.state().to_owned(),
+        tier.bodies.to_string(),
+        bytes(tier.bytes),
+        waiting(tier.moves_waiting),
+        waiting(tier.restores_waiting),
+    ]
+}

@@ -1,0 +1,339 @@
+"""Tiers in a second Ringfort and in MinIO, checked through boto3 and the aws CLI. With `-s`, the long test prints its figures."""
+
+import hashlib
+import itertools
+import json
+import os
+import random
+import time
+from datetime import UTC, datetime, timedelta
+
+import pytest
+from harness import import_data, peers
+from harness.cli import AwsCli
+from harness.clients import error_of, s3_client
+from harness.cluster import Cluster, Keys
+from harness.imports import describe, histories, in_parallel, running_target
+from harness.names import fresh_name
+from harness.process import wait_until
+from harness.tiers import TIER_BUCKET, files_with, move_everything, refusal, remote_keys, tier_words, versions
+
+PLAINTEXT = b"nobody at the remote may read this"
+CUSTOMER_KEY = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+FAST = ("--partitions", "16", "--lifecycle-day", "1s", "--allow-sse-c-over-http")
+
+
+def body(number, size=200_000):
+    return (b"%s %d " % (PLAINTEXT, number) * (size // len(PLAINTEXT) + 1))[:size]
+
+
+@pytest.fixture(scope="module")
+def remote(tmp_path_factory):
+    with running_target(tmp_path_factory.mktemp("tier") / "remote", more=("--partitions", "16")) as store:
+        yield store
+
+
+@pytest.fixture
+def cold(remote):
+    remote.s3().create_bucket(Bucket=(name := fresh_name()))
+    return name
+
+
+@pytest.fixture
+def store(tmp_path):
+    with running_target(tmp_path / "store", more=FAST) as made:
+        made.s3().create_bucket(Bucket="photos")
+        yield made
+
+
+def add(store, remote, name, bucket, *more, keys=None):
+    return [*tier_words(name, remote.endpoint, keys or remote.keys(), store.folder, bucket), *more]
+
+
+def new_keys(store, *words):
+    made = store.ringfort("key", "create", *words)
+    return Keys(made["access_key"], made["secret_key"])
+
+
+def test_objects_move_out_are_read_and_come_home(store, remote, cold, tmp_path):
+    s3, there, aws = store.s3(), remote.s3(), AwsCli(f"http://{store.endpoint}", store.keys())
+    store.ringfort(*add(store, remote, "GLACIER_IR", cold, "--prefix", "site-a", "--remote-storage-class", "STANDARD_IA"))
+    assert remote_keys(there, cold) == set()
+    import_data.set_versioning(s3, "photos")
+    for number in range(2):
+        s3.put_object(Bucket="photos", Key="a", Body=body(number), Tagging="a=b", ServerSideEncryption="AES256")
+    s3.put_object(Bucket="photos", Key="direct", Body=body(2), StorageClass="GLACIER_IR")
+    named = [{"Bucket": "photos", "Key": it["Key"], "VersionId": it["VersionId"]} for it in versions(s3, "photos")]
+    expected = [describe(s3, **it) | {"x-amz-storage-class": "GLACIER_IR"} for it in named]
+    move_everything(s3, "photos", "GLACIER_IR")
+    wait_until(lambda: all("x-ringfort-tier" in s3.head_object(**it)["ResponseMetadata"]["HTTPHeaders"] for it in named), "the moves", 60)
+
+    assert [describe(s3, **it) for it in named] == expected
+    assert s3.get_object(Bucket="photos", Key="a", Range="bytes=70000-70099")["Body"].read() == body(1)[70_000:70_100]
+    assert s3.get_object_attributes(Bucket="photos", Key="a", ObjectAttributes=["StorageClass"])["StorageClass"] == "GLACIER_IR"
+    aws.run("s3", "cp", "s3://photos/direct", str(tmp_path / "direct"))
+    assert (tmp_path / "direct").read_bytes() == body(2)
+    stored = there.list_objects_v2(Bucket=cold)["Contents"]
+    assert {(it["Key"].split("/")[0], it["StorageClass"]) for it in stored} == {("site-a", "STANDARD_IA")}
+    assert not any(PLAINTEXT in there.get_object(Bucket=cold, Key=it["Key"])["Body"].read() for it in stored)
+    (shown,) = store.ringfort("status", codes=(0, 1))["tiers"]
+    assert (shown["name"], shown["bodies"], shown["last_error"]) == ("GLACIER_IR", 3, None)
+    assert remote.keys().secret_key not in json.dumps(shown)
+    assert not files_with(store.data, remote.keys().secret_key.encode())
+
+    assert "bring-home GLACIER_IR" in refusal(store, "tier", "remove", "GLACIER_IR")
+    assert "prefix" in refusal(store, *add(store, remote, "GLACIER_IR", cold, "--replace"))
+    with running_target(tmp_path / "empty", more=FAST) as empty:
+        empty.s3().create_bucket(Bucket=cold)
+        refusal(store, *add(store, empty, "GLACIER_IR", cold, "--prefix", "site-a", "--replace"))
+    keys = new_keys(remote, "--role", "read-write", "--bucket", cold)
+    replaced = store.ringfort(*add(store, remote, "GLACIER_IR", cold, "--prefix", "site-a", "--replace", keys=keys))
+    assert replaced["settings"]["access_key"] == keys.access_key
+
+    assert store.ringfort("tier", "bring-home", "GLACIER_IR", "--wait", timeout_seconds=150)["bodies"] == 0
+    store.ringfort("tier", "remove", "GLACIER_IR")
+    assert remote_keys(there, cold) == set()
+    assert [describe(s3, **it) for it in named] == expected
+
+
+def test_restore_object(store, remote, cold):
+    s3, aws, named = store.s3(), AwsCli(f"http://{store.endpoint}", store.keys()), {"Bucket": "photos", "Key": "a"}
+    store.ringfort(*add(store, remote, "GLACIER", cold, "--require-restore"))
+    s3.put_object(**named, Body=body(1), StorageClass="GLACIER")
+    s3.put_object(Bucket="photos", Key="warm", Body=b"x")
+    assert store.ringfort("tier", "sweep", "GLACIER", "--wait")["bodies"] == 1
+
+    def restore(key="a", days=1000, client=s3):
+        return client.restore_object(Bucket="photos", Key=key, RestoreRequest={"Days": days})["ResponseMetadata"]["HTTPStatusCode"]
+
+    def listed(operation=s3.list_objects_v2, entries="Contents"):
+        return [it.get("RestoreStatus") for it in operation(Bucket="photos", OptionalObjectAttributes=["RestoreStatus"])[entries]]
+
+    assert error_of(s3.get_object, **named) == (403, "InvalidObjectState")
+    assert error_of(s3.copy_object, Bucket="photos", Key="copy", CopySource=named) == (403, "InvalidObjectState")
+    assert "Restore" not in s3.head_object(**named) and listed() == [None, None]
+    assert error_of(restore, "warm") == (403, "InvalidObjectState")
+    assert error_of(restore, "none") == (404, "NoSuchKey")
+    assert error_of(restore, days=0) == (400, "InvalidArgument")
+    assert error_of(restore, client=s3_client(f"http://{store.endpoint}", new_keys(store, "--role", "read-only"))) == (403, "AccessDenied")
+
+    remote.process.kill()
+    try:
+        assert restore() == 202
+        assert error_of(restore) == (409, "RestoreAlreadyInProgress")
+        assert s3.head_object(**named)["Restore"] == 'ongoing-request="true"'
+        assert listed() == [{"IsRestoreInProgress": True}, None]
+    finally:
+        remote.start()
+    wait_until(lambda: "expiry-date" in s3.head_object(**named)["Restore"], "the restored copy", 120)
+    status = listed()[0]
+    date = status["RestoreExpiryDate"].strftime("%a, %d %b %Y %H:%M:%S GMT")
+    assert (status["IsRestoreInProgress"], s3.get_object(**named)["Restore"]) == (False, f'ongoing-request="false", expiry-date="{date}"')
+    assert listed(s3.list_objects) == listed(s3.list_object_versions, "Versions") == [status, None]
+    assert "RestoreStatus" not in s3.list_objects_v2(Bucket="photos")["Contents"][0]
+    assert aws.run("s3", "cp", "s3://photos/a", "-") == body(1).decode()
+
+    assert restore() == 200
+    aws.run("s3api", "restore-object", "--bucket", "photos", "--key", "a", "--restore-request", "Days=1,GlacierJobParameters={Tier=Bulk}")
+    wait_until(lambda: "Restore" not in s3.head_object(**named), "the end of the copy", 60)
+    assert error_of(s3.get_object, **named) == (403, "InvalidObjectState")
+
+
+def test_a_definition_is_tested_and_offered_only_to_its_accounts(store, remote, cold):
+    there, (versioned, expiring) = remote.s3(), (fresh_name(), fresh_name())
+    there.create_bucket(Bucket=versioned, ObjectLockEnabledForBucket=True)
+    there.create_bucket(Bucket=expiring)
+    rule = {"Status": "Enabled", "Filter": {}, "Expiration": {"Days": 90}}
+    there.put_bucket_lifecycle_configuration(Bucket=expiring, LifecycleConfiguration={"Rules": [rule]})
+    for words, reason in [
+        (add(store, remote, "WARM", cold), "GLACIER_IR"),
+        (add(store, remote, "GLACIER", "no-such-bucket"), "create it there"),
+        (add(store, remote, "GLACIER", f"s3://{cold}"), "name alone"),
+        (add(store, remote, "GLACIER", versioned), "versioning"),
+        (add(store, remote, "GLACIER", expiring), "lifecycle rule"),
+        (add(store, remote, "GLACIER", cold, "--prefix", "a/../b"), "prefix"),
+        (add(store, remote, "GLACIER", cold, "--account", "nobody"), "no account"),
+        (add(store, remote, "GLACIER", cold, "--remote-storage-class", "DEEP_ARCHIVE"), "at once"),
+        (add(store, remote, "GLACIER", cold, keys=Keys("WRONG", "wrong")), "InvalidAccessKeyId"),
+        (add(store, remote, "GLACIER", cold, keys=new_keys(remote, "--role", "read-only")), "cannot write"),
+    ]:
+        assert reason in refusal(store, *words)
+    assert store.ringfort("tier", "list") == {"tiers": []}
+    assert remote_keys(there, cold) == set() and not versions(there, versioned)
+
+    store.ringfort("layout", "apply", "--class", "ONEZONE_IA:replicas=1")
+    assert "own replicas" in refusal(store, *add(store, remote, "ONEZONE_IA", cold))
+    store.ringfort(*add(store, remote, "GLACIER", cold))
+    assert "--replace" in refusal(store, *add(store, remote, "GLACIER", cold))
+    assert "is a tier" in refusal(store, "layout", "apply", "--class", "GLACIER:replicas=1")
+
+    other = s3_client(f"http://{store.endpoint}", new_keys(store, "--role", "admin", "--owner", "tenant"))
+    other.create_bucket(Bucket="theirs")
+    assert error_of(move_everything, other, "theirs", "GLACIER") == (400, "InvalidStorageClass")
+    other.put_object(Bucket="theirs", Key="a", Body=body(1), StorageClass="GLACIER")
+    assert store.ringfort("tier", "sweep", "GLACIER", "--wait")["bodies"] == 0
+    store.ringfort(*add(store, remote, "GLACIER", cold, "--replace", "--account", "root,tenant"))
+    move_everything(other, "theirs", "GLACIER")
+    assert store.ringfort("tier", "sweep", "GLACIER", "--wait")["bodies"] == 1
+
+
+def test_a_backup_brings_back_tiered_objects_after_the_cluster_is_lost(store, remote, cold, tmp_path):
+    s3, there, backup, exported = store.s3(), remote.s3(), tmp_path / "backup", tmp_path / "keys"
+    store.ringfort(*add(store, remote, "GLACIER", cold))
+    for name in ("locked", "taken"):
+        s3.create_bucket(Bucket=name, ObjectLockEnabledForBucket=True)
+    tiered = {"StorageClass": "GLACIER"}
+    s3.put_object(Bucket="taken", Key="a", Body=body(0), **tiered)
+    s3.put_object(Bucket="photos", Key="sse-c", Body=body(1), **tiered, **CUSTOMER_KEY)
+    s3.put_object(Bucket="photos", Key="local", Body=body(2))
+    import_data.put_parts(s3, "photos", "parts", **tiered)
+    for number, key in enumerate(["held", "held", "deleted", "overwritten"]):
+        options = {"ObjectLockLegalHoldStatus": "ON", "ServerSideEncryption": "AES256", "Tagging": "a=b"}
+        s3.put_object(Bucket="locked", Key=key, Body=body(number), **tiered, **options)
+    s3.delete_object(Bucket="locked", Key="deleted")
+    named = [{"Bucket": "locked", "Key": it["Key"], "VersionId": it["VersionId"]} for it in versions(s3, "locked")]
+    named.append({"Bucket": "photos", "Key": "parts"})
+    s3.put_object(Bucket="locked", Key="overwritten", Body=b"this one is lost")
+    store.ringfort("tier", "sweep", "GLACIER", "--wait")
+    expected, listed, bodies = [describe(s3, **it) for it in named], histories(s3, "locked"), remote_keys(there, cold)
+    store.ringfort("kms", "export", "--output", exported)
+    assert store.ringfort("backup", "metadata", "--output", backup)["tiered_objects"] == 7
+    store.process.kill()
+
+    with running_target(tmp_path / "new", more=FAST) as new:
+        stranger = s3_client(f"http://{new.endpoint}", new_keys(new, "--role", "admin", "--owner", "stranger"))
+        stranger.create_bucket(Bucket="taken", ObjectLockEnabledForBucket=True)
+        new.ringfort("kms", "import", exported)
+        restore = ("backup", "restore", backup, "--buckets-and-keys", "--tiered-objects")
+        first, again = (new.ringfort(*restore, codes=(1,))["tiered"] for _ in range(2))
+        assert (first["versions_made"], again["versions_made"], again["versions_skipped"]) == (6, 0, 6)
+        assert first["problems"] == ["the objects of taken: another account has a bucket of this name"]
+        assert not versions(stranger, "taken")
+        for _ in range(2):
+            new.ringfort("tier", "sweep", "GLACIER", "--wait")
+        assert remote_keys(there, cold) == bodies
+
+        s3 = s3_client(f"http://{new.endpoint}", store.keys())
+        assert [describe(s3, **it) for it in named] == expected
+        assert s3.get_object(Bucket="photos", Key="sse-c", **CUSTOMER_KEY)["Body"].read() == body(1)
+        found = histories(s3, "locked")
+        assert [found[key] for key in ("held", "deleted")] == [listed[key] for key in ("held", "deleted")]
+        for bucket, key in (("locked", "overwritten"), ("photos", "local")):
+            assert error_of(s3.get_object, Bucket=bucket, Key=key) == (404, "NoSuchKey")
+        assert error_of(s3.delete_object, **named[0]) == (403, "AccessDenied")
+
+        refusal(new, "tier", "remove", "GLACIER")
+        new.ringfort("tier", "bring-home", "GLACIER", "--wait", timeout_seconds=150)
+        new.ringfort("tier", "remove", "GLACIER")
+        assert [describe(s3, **it) for it in named] == expected
+        assert remote_keys(there, cold) == bodies
+
+
+def fill(s3, chance, count):
+    """Returns each version's name and digest."""
+    until = datetime.now(UTC) + timedelta(days=1)
+    kinds = [{}, {"ServerSideEncryption": "AES256"}, CUSTOMER_KEY, {"ObjectLockMode": "GOVERNANCE", "ObjectLockRetainUntilDate": until}]
+    sizes = [chance.choice([0, 40, 5_000, 150_000, 150_000, 700_000]) for _ in range(count)]
+
+    def put(number):
+        bucket, options = ("plain", kinds[number % 3]) if number % 5 == 0 else ("versions", kinds[number % 4])
+        named = {"Bucket": bucket, "Key": f"{number if bucket == 'plain' else number // 3}"}
+        customer = CUSTOMER_KEY if options is CUSTOMER_KEY else {}
+        if number < 6:
+            content = body(number, 11 << 20)
+            upload = named | {"UploadId": s3.create_multipart_upload(**named, **options)["UploadId"]}
+            pieces = enumerate([content[: 6 << 20], content[6 << 20 :]], 1)
+            parts = [{"PartNumber": at, "ETag": s3.upload_part(**upload, **customer, PartNumber=at, Body=it)["ETag"]} for at, it in pieces]
+            answer = s3.complete_multipart_upload(**upload, **customer, MultipartUpload={"Parts": parts})
+        else:
+            content = body(number, sizes[number])
+            answer = s3.put_object(**named, **options, Body=content)
+        return named | customer | {"VersionId": answer.get("VersionId", "null")}, hashlib.sha256(content).digest()
+
+    s3.create_bucket(Bucket="plain")
+    s3.create_bucket(Bucket="versions", ObjectLockEnabledForBucket=True)
+    return in_parallel(put, range(count))
+
+
+def test_to_minio_and_back_with_kills(tmp_path):
+    print("seed:", seed := int(os.environ.get("SEED", time.time())))
+    chance, buckets = random.Random(seed), ("plain", "versions")
+    settings = {"RINGFORT_LIFECYCLE_DAY": "3s", "RINGFORT_ALLOW_SSE_C_OVER_HTTP": "true"}
+    with peers.minio(tmp_path / "minio") as minio:
+        cluster, there = Cluster(folder=tmp_path, settings=settings).start(), minio.client()
+        try:
+            clients = [s3_client(it, cluster.keys, retries={"max_attempts": 5, "mode": "standard"}) for it in cluster.endpoints]
+            s3, victims = clients[0], itertools.cycle(["gateways", "minio", "node"])
+            there.create_bucket(Bucket=TIER_BUCKET)
+            cluster.admin(*tier_words("GLACIER", minio.address, minio, tmp_path))
+            stored = fill(s3, chance, 900)
+            listed = [histories(s3, it) for it in buckets]
+
+            def check():
+                def is_equal(entry):
+                    return hashlib.sha256(chance.choice(clients).get_object(**entry[0])["Body"].read()).digest() == entry[1]
+
+                assert [it[0] for it, same in zip(stored, in_parallel(is_equal, stored), strict=True) if not same] == []
+
+            def with_kills(what, is_done):
+                """Kills something whenever the remote has gained or lost an eighth of the bodies."""
+                began, last, kills = time.monotonic(), len(remote_keys(there)), []
+
+                def probe():
+                    nonlocal last
+                    if abs((now := len(remote_keys(there))) - last) >= len(stored) // 8 and len(kills) < 6:
+                        last = now
+                        kills.append(victim := next(victims))
+                        if victim == "minio":
+                            minio.stop()
+                            minio.start()
+                        else:
+                            for process in cluster.gateways if victim == "gateways" else [chance.choice(cluster.nodes)]:
+                                process.kill()
+                            cluster.ensure_all_running()
+                    return is_done()
+
+                wait_until(probe, what, 900, 0.3)
+                print(f"{what}: {time.monotonic() - began:.0f} s, killed {kills}")
+                assert set(kills) == {"gateways", "minio", "node"}
+
+            def tier():
+                return cluster.admin("tier", "show", "GLACIER")
+
+            def is_out():
+                if len(remote_keys(there)) < len(stored) // 2 or tier()["moves_waiting"]:
+                    return False
+                return all(it["StorageClass"] == "GLACIER" for bucket in buckets for it in versions(s3, bucket))
+
+            for bucket in buckets:
+                move_everything(s3, bucket, "GLACIER")
+            with_kills("moving out", is_out)
+            out = cluster.admin("tier", "sweep", "GLACIER", "--wait", timeout_seconds=300)
+            print(f"{len(stored)} versions; in the tier: {out['bodies']} bodies with {out['bytes'] >> 20} MiB")
+            assert out["bodies"] >= sum(it["Size"] > 0 for bucket in buckets for it in versions(s3, bucket))
+            check()
+            assert not files_with(minio.folder, PLAINTEXT)
+
+            cluster.admin("tier", "bring-home", "GLACIER")
+            with_kills("coming home", lambda: not remote_keys(there))
+            cluster.admin("tier", "bring-home", "GLACIER", "--wait", timeout_seconds=300)
+            minio.stop()
+            check()
+            minio.start()
+            assert [histories(s3, it) for it in buckets] == listed
+
+            cluster.admin("tier", "resume", "GLACIER")
+            cluster.admin("tier", "sweep", "GLACIER", "--wait", timeout_seconds=300)
+            assert len(remote_keys(there)) > len(stored) // 2
+            began = time.monotonic()
+            locked = next(it for it, _ in stored if "ObjectLockMode" in s3.head_object(**it))
+            assert error_of(s3.delete_object, **locked) == (403, "AccessDenied")
+            bypass = {"plain": {}, "versions": {"BypassGovernanceRetention": True}}
+            names = [{name: it[name] for name in ("Bucket", "Key", "VersionId")} for it, _ in stored]
+            in_parallel(lambda it: s3.delete_object(**it, **bypass[it["Bucket"]]), names)
+            wait_until(lambda: not remote_keys(there), "an empty remote", 300, 0.5)
+            print(f"no remote object is left {time.monotonic() - began:.0f} s after the first deletion")
+            assert not there.list_multipart_uploads(Bucket=TIER_BUCKET).get("Uploads")
+            assert not cluster.panics()
+        finally:
+            cluster.stop()

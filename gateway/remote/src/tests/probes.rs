@@ -1,0 +1,71 @@
+use super::{ENDPOINT, error, ok, parameter, reply, serve};
+use http::HeaderMap;
+
+/// Probes a store that hides its settings and has this flaw. Returns the error, and whether the object was deleted.
+async fn probe(flaw: &'static str) -> (String, bool) {
+    let mut stored: Option<String> = None;
+    let (store, sent) = serve(ENDPOINT, move |request| {
+        let range = request
+            .headers()
+            .get("range")
+            .map(|it| it.to_str().unwrap());
+        match (request.method().as_str(), range) {
+            ("PUT", _) => {
+                stored = String::from_utf8(request.body().to_vec()).ok();
+                let version = if flaw == "versions" { "v1" } else { "null" };
+                reply(200, &[("etag", "e"), ("x-amz-version-id", version)], "")
+            }
+            ("DELETE", _) => {
+                stored.take_if(|_| flaw != "keeps");
+                reply(204, &[], "")
+            }
+            (_, Some(range)) => {
+                let range = range.trim_start_matches("bytes=");
+                let (first, last) = range.split_once('-').unwrap();
+                let bytes = &stored.as_ref().unwrap()
+                    [first.parse::<usize>().unwrap()..=last.parse().unwrap()];
+                let bytes = if flaw == "damages" {
+                    bytes.to_uppercase()
+                } else {
+                    bytes.to_owned()
+                };
+                reply(
+                    206,
+                    &[
+                        ("etag", "e"),
+                        ("content-range", &format!("bytes {range}/99")),
+                    ],
+                    &bytes,
+                )
+            }
+            _ if parameter(request, "list-type") == "2" => {
+                let entry = stored
+                    .as_ref()
+                    .map_or("", |_| "<Contents><Key>p/n</Key></Contents>");
+                ok(&format!(
+                    "<ListBucketResult><IsTruncated>false</IsTruncated>{entry}</ListBucketResult>"
+                ))
+            }
+            _ => error(403, "AccessDenied"),
+        }
+    });
+    let probed = store.probe(("b", "p/"), "n", &HeaderMap::new()).await;
+    let is_deleted = sent.lock().iter().any(|it| it.method() == "DELETE");
+    (
+        probed.err().map(|it| it.to_string()).unwrap_or_default(),
+        is_deleted,
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_store_must_return_what_it_got_and_free_what_is_deleted() {
+    assert_eq!(probe("none").await, (String::new(), true));
+    for (flaw, reason) in [
+        ("versions", "versioning"),
+        ("keeps", "still listed"),
+        ("damages", "other bytes"),
+    ] {
+        let (why, is_deleted) = probe(flaw).await;
+        assert!(why.contains(reason) && is_deleted, "{flaw}: {why}");
+    }
+}
