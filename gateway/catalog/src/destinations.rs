@@ -5,6 +5,7 @@
 
 use crate::access_keys::READS_AT_ONCE;
 use crate::record::{self, SecretRecord, read_extension};
+use crate::registers::CasOutcome;
 use crate::registers::Update;
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
