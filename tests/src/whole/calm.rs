@@ -35,7 +35,11 @@ pub fn on_coded_cluster<F: Future<Output = ()>>(
     on_cluster_with(seed, settings, work);
 }
 
-fn on_cluster_with<F: Future<Output = ()>>(
+/// The same with any settings.
+///
+/// # Panics
+/// As [`on_cluster`].
+pub fn on_cluster_with<F: Future<Output = ()>>(
     seed: u64,
     settings: Settings,
     work: impl FnOnce(Arc<Cluster>) -> F + Send + 'static,

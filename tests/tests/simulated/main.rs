@@ -17,5 +17,6 @@ mod requests;
 mod rewrites;
 mod simulation;
 mod stale_buckets;
+mod tiers;
 mod verify;
 mod versions;

@@ -9,6 +9,7 @@ use crate::{Objects, System};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, LedgerRecord, LedgerRegister};
+use ringfort_coordinator::ReadError;
 use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease, LeasedJob, Step, report, run_turn};
 use ringfort_ring::id::Era;
 use ringfort_s3::names::BucketName;
@@ -257,7 +258,11 @@ impl Sweep<'_> {
                 if register.value().is_some() {
                     return Ok(());
                 }
-                let segments = tiers.open_body(&body, head.size).await?.segments();
+                let segments = match tiers.open_body(&body, head.size).await {
+                    // A lost list must not stop every sweep.
+                    Err(ReadError::Corrupt(_)) => 0,
+                    opened => opened?.segments(),
+                };
                 let named = NamedVersion::Stored(head.version);
                 let entry = LedgerEntry::new(&object, named, (&body, segments), era);
                 Ok(tiers.enter(&body.tier, head.size, entry).await?)

@@ -1,0 +1,210 @@
+//! What is deleted from a tier, what is spared, and when a tier can be removed.
+
+use super::*;
+use tokio::time::{Instant, timeout};
+
+#[test]
+fn a_deleted_body_goes_after_the_grace_period_without_a_sweep() {
+    on_store(LONG_DAY_S, async |store| {
+        let (large, kept) = (
+            store.put_in_tier("k", LARGE).await,
+            store.put_in_tier("k", 100).await,
+        );
+        let status = store.status().await;
+        assert_eq!((status.bodies, status.bytes), (2, LARGE as u64 + 100));
+        store.delete(&large).await;
+        pass_seconds(3).await;
+        assert_eq!(store.remote.keys().len(), 4);
+        store.remote.behave(Behaviour::RefusesConnections);
+        pass_seconds(10).await;
+        store.remote.behave(Behaviour::Works);
+        until("one object", async || store.remote.keys().len() == 1).await;
+        store.check(&kept).await;
+
+        store.send("PUT /plain", &[], "").await;
+        store.send("PUT /plain/k", &[IN_TIER], body(CHUNKED)).await;
+        store.sweep().await;
+        until("two objects", async || store.remote.keys().len() == 2).await;
+        pass_seconds(2).await;
+        store.send("PUT /plain/k", &[], "new").await;
+        store.delete(&kept).await;
+        store.await_empty_tier().await;
+    });
+}
+
+#[test]
+fn the_sweep_deletes_what_was_missed_and_nothing_of_anybody_else() {
+    on_store(LONG_DAY_S, async |store| {
+        let kept = store.put_in_tier("kept", LARGE).await;
+        let mut expected = store.remote.keys();
+        store.send("PUT /plain", &[], "").await;
+        store.send("PUT /plain/k", &[IN_TIER], body(CHUNKED)).await;
+        let forgotten = store.put_in_tier("forgotten", CHUNKED).await;
+        store.delete(&forgotten).await;
+        store.send("DELETE /plain/k", &[], "").await;
+        store.send("DELETE /plain", &[], "").await;
+        store.restart_gateways().await;
+        store.send("PUT /plain", &[], "").await;
+
+        let (own, id) = (store.cluster.world.cluster.to_string(), "ab".repeat(16));
+        let key = |cluster: &str, era: u32| format!("site/{cluster}/{TIER}/{era}/ab/{id}.0");
+        expected.extend([
+            key(&id, 0),
+            key(&own, 1),
+            format!("site/{own}/{TIER}/0/notes"),
+        ]);
+        expected.sort();
+        for key in expected.iter().cloned().chain([key(&own, 0)]) {
+            store.remote.objects.lock().entry(key).or_default();
+        }
+        pass_seconds(10).await;
+        assert_eq!(store.remote.keys().len(), expected.len() + 3);
+        store.sweep().await;
+        pass_seconds(10).await;
+        assert_eq!(store.remote.keys(), expected);
+        store.check(&kept).await;
+    });
+}
+
+#[test]
+fn a_body_on_its_way_is_spared_and_keeps_its_tier() {
+    on_store(LONG_DAY_S, async |store| {
+        store.remote.behave(Behaviour::HoldsAnswers);
+        let version = store.put("k", CHUNKED, &[IN_TIER]).await;
+        store.sweep().await;
+        until("an attempt", async || !store.remote.keys().is_empty()).await;
+        let sent = store.remote.keys();
+        store.sweep().await;
+        pass_seconds(10).await;
+        assert!(matches!(
+            store.tiers().remove(TIER).await,
+            Err(TierError::InUse(_))
+        ));
+        store.remote.behave(Behaviour::Works);
+        store.await_tier(&version, Some(TIER)).await;
+        assert_eq!(store.remote.keys(), sent);
+        store.check(&version).await;
+    });
+}
+
+#[test]
+fn a_removal_that_is_paused_at_any_step_takes_no_body_with_it() {
+    on_store(LONG_DAY_S, async |store| {
+        let other = Arc::clone(
+            &store.cluster.gateways.0[1]
+                .lock()
+                .running
+                .as_ref()
+                .unwrap()
+                .1,
+        );
+        let (tiers, began) = (other.objects().tiers(), Instant::now());
+        tiers.remove(TIER).await.unwrap();
+        let (duration, mut refused) = (began.elapsed(), 0);
+        for step in 1..12 {
+            store.define(TIER, definition()).await.unwrap();
+            let mut removal = Box::pin(tiers.remove(TIER));
+            let is_over = timeout(duration * step / 16, &mut removal).await.is_ok();
+            pass_seconds(1).await;
+            if is_over || store.tiers().set_draining(TIER, false).await.is_err() {
+                continue;
+            }
+            let version = store.put("k", 100, &[IN_TIER]).await;
+            store.sweep().await;
+            store.await_tier(&version, Some(TIER)).await;
+            assert!(removal.await.is_err(), "step {step}");
+            refused += 1;
+            store.check(&version).await;
+            store.delete(&version).await;
+            store.await_empty_tier().await;
+        }
+        assert!(refused > 5, "{refused}");
+    });
+}
+
+#[test]
+fn a_removal_notices_a_body_that_arrives_after_its_first_look() {
+    on_store(LONG_DAY_S, async |store| {
+        let (tiers, began) = (store.tiers(), Instant::now());
+        tiers.open(TIER).await.unwrap();
+        let read = began.elapsed();
+        for reads in 2..5 {
+            let mut removal = Box::pin(tiers.remove(TIER));
+            assert!(timeout(read * reads, &mut removal).await.is_err());
+            let version = store.put("k", 100, &[IN_TIER]).await;
+            store.sweep().await;
+            pass_seconds(3).await;
+            let is_removed = removal.await.is_ok();
+            store.check(&version).await;
+            store.delete(&version).await;
+            if is_removed {
+                store.define(TIER, definition()).await.unwrap();
+            }
+            store.await_empty_tier().await;
+        }
+    });
+}
+
+#[test]
+fn a_tier_in_use_keeps_its_place() {
+    on_store(LONG_DAY_S, async |store| {
+        let with = |endpoint: &str, prefix: &str| TierDefinition {
+            endpoint: endpoint.to_owned(),
+            prefix: prefix.to_owned(),
+            ..definition()
+        };
+        store
+            .define(TIER, with("http://cold.test", "other/"))
+            .await
+            .unwrap();
+        let version = store.put_in_tier("k", CHUNKED).await;
+        let moved = store.define(TIER, definition()).await;
+        assert!(matches!(moved, Err(TierError::InUse(_))));
+        let elsewhere = store
+            .define(TIER, with("http://empty.test", "other/"))
+            .await;
+        assert!(matches!(elsewhere, Err(TierError::Invalid(_))));
+        store
+            .define(TIER, with("http://renamed.test", "other/"))
+            .await
+            .unwrap();
+        store.check(&version).await;
+        assert!(matches!(
+            store.define("COLD", definition()).await,
+            Err(TierError::Invalid(_))
+        ));
+    });
+}
+
+#[test]
+fn an_account_without_the_offer_keeps_its_bodies_in_the_cluster() {
+    on_store(SHORT_DAY_S, async |store| {
+        let (tiers, nobody) = (store.tiers(), Offer::Accounts(vec!["other".to_owned()]));
+        let key = ringfort_catalog::NewKey {
+            id: None,
+            secret: None,
+            name: "other".to_owned(),
+            role: ringfort_catalog::Role::Admin,
+            buckets: None,
+            owner: Some("other".to_owned()),
+        };
+        Box::pin(store.gateway().catalog().create_key(key))
+            .await
+            .unwrap();
+        Box::pin(tiers.define(TIER, &nobody, definition(), true))
+            .await
+            .unwrap();
+        let version = store.put("k", CHUNKED, &[]).await;
+        store
+            .set_rules("bucket", &[("", &transition(0, TIER))])
+            .await;
+        until("the new class", async || {
+            store.ask("HEAD /bucket/k", &[]).await.header(IN_TIER.0) == Some(TIER)
+        })
+        .await;
+        store.sweep().await;
+        pass_seconds(3).await;
+        assert!(store.remote.keys().is_empty());
+        store.check(&version).await;
+    });
+}

@@ -1,0 +1,302 @@
+//! Storage classes that live in another store: each rule on its own, and all of them amid faults.
+
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+mod deleting;
+mod disasters;
+mod faults;
+mod reading;
+mod remote;
+mod restores;
+
+use bytes::Bytes;
+use remote::{Behaviour, Remote};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, Offer};
+use ringfort_gateway::Gateway;
+use ringfort_import::SourceClient;
+use ringfort_objects::System;
+use ringfort_objects::tier::{RestoreOutcome, TierDefinition, TierError, TierStatus, Tiers};
+use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_tests::clients::client::{Answer, Client, Request};
+use ringfort_tests::model::digest::md5_base64;
+use ringfort_tests::whole::calm::on_cluster_with;
+use ringfort_tests::whole::cluster::Cluster;
+use ringfort_tests::whole::settings::Settings;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::ObjectHead;
+use std::sync::Arc;
+use std::time::Duration;
+
+const TIER: &str = "GLACIER";
+const IN_TIER: (&str, &str) = ("x-amz-storage-class", TIER);
+const CHUNKED: usize = 10_000;
+/// Two segments, and a list that is too long for the manifest.
+const LARGE: usize = 400_000;
+const SHORT_DAY_S: u64 = 10;
+/// No sweep begins unless a test asks for it.
+const LONG_DAY_S: u64 = 86_400;
+
+/// A cluster with a tier, and the bucket `bucket`, which has object lock.
+struct Store {
+    cluster: Arc<Cluster>,
+    remote: Arc<Remote>,
+}
+
+/// A version as clients name it.
+#[derive(Clone, Debug)]
+struct Version {
+    key: String,
+    id: String,
+    len: usize,
+}
+
+fn on_store(day_s: u64, test: impl AsyncFnOnce(Store) + Send + 'static) {
+    on_store_with(1, Settings::calm(), day_s, test);
+}
+
+fn on_store_with(
+    seed: u64,
+    settings: Settings,
+    day_s: u64,
+    test: impl AsyncFnOnce(Store) + Send + 'static,
+) {
+    on_cluster_with(seed, settings, move |cluster| async move {
+        let store = Store::open(cluster, Remote::new(seed), day_s).await;
+        Box::pin(test(store)).await;
+    });
+}
+
+fn definition() -> TierDefinition {
+    TierDefinition {
+        endpoint: "http://cold.test".to_owned(),
+        access_key: "key".to_owned(),
+        secret_key: "secret".to_owned(),
+        bucket: "cold".to_owned(),
+        prefix: "site/".to_owned(),
+        ..TierDefinition::default()
+    }
+}
+
+/// Bodies of different lengths differ everywhere.
+fn body(len: usize) -> Bytes {
+    (0..=250).cycle().skip(len % 251).take(len).collect()
+}
+
+fn transition(days: u32, class: &str) -> String {
+    format!(
+        "<Transition><Days>{days}</Days><StorageClass>{class}</StorageClass></Transition>\
+         <NoncurrentVersionTransition><NoncurrentDays>{}</NoncurrentDays><StorageClass>{class}</StorageClass></NoncurrentVersionTransition>",
+        days.max(1)
+    )
+}
+
+async fn pass_seconds(seconds: u64) {
+    tokio::time::sleep(Duration::from_secs(seconds)).await;
+}
+
+async fn until(what: &str, mut is_reached: impl AsyncFnMut() -> bool) {
+    for _ in 0..300 {
+        if is_reached().await {
+            return;
+        }
+        pass_seconds(1).await;
+    }
+    panic!("this never came about: {what}");
+}
+
+impl Version {
+    fn line(&self, method: &str) -> String {
+        format!("{method} /bucket/{}?versionId={}", self.key, self.id)
+    }
+}
+
+impl Store {
+    async fn open(cluster: Arc<Cluster>, remote: Arc<Remote>, day_s: u64) -> Self {
+        for gateway in &cluster.gateways.0 {
+            let config = &mut gateway.lock().config;
+            config.source_client = SourceClient(Some(remote.clone()));
+            config.lifecycle_day = Duration::from_secs(day_s);
+            config.allow_sse_c_over_http = true;
+        }
+        let store = Self { cluster, remote };
+        store.restart_gateways().await;
+        store.define(TIER, definition()).await.unwrap();
+        let lock = [("x-amz-bucket-object-lock-enabled", "true")];
+        store.send("PUT /bucket", &lock, "").await;
+        store
+    }
+
+    async fn restart_gateways(&self) {
+        for gateway in &self.cluster.gateways.0 {
+            let mut gateway = gateway.lock();
+            gateway.crash();
+            gateway.start();
+        }
+        pass_seconds(3).await;
+    }
+
+    /// One that runs, and the first if it does.
+    fn gateway(&self) -> Arc<Gateway> {
+        let mut machines = self.cluster.gateways.0.iter();
+        let running = machines.find_map(|it| Some(Arc::clone(&it.lock().running.as_ref()?.1)));
+        running.unwrap()
+    }
+
+    fn tiers(&self) -> Tiers {
+        self.gateway().objects().tiers().clone()
+    }
+
+    async fn define(&self, name: &str, definition: TierDefinition) -> Result<bool, TierError> {
+        let tiers = self.tiers();
+        Box::pin(tiers.define(name, &Offer::AllAccounts, definition, true)).await
+    }
+
+    async fn status(&self) -> TierStatus {
+        self.tiers().status(TIER).await.unwrap()
+    }
+
+    /// Waits for a whole sweep.
+    async fn sweep(&self) {
+        self.tiers().request_sweep(TIER).await.unwrap();
+        until("a sweep", async || !self.status().await.is_sweeping).await;
+    }
+
+    async fn bucket(&self) -> Arc<Bucket> {
+        let (gateway, name) = (self.gateway(), BucketName::parse("bucket").unwrap());
+        gateway
+            .catalog()
+            .bucket_fresh(&name)
+            .await
+            .unwrap()
+            .unwrap()
+    }
+
+    /// `line` is a method and a target, such as `PUT /bucket/key?tagging`. `None` if the connection broke.
+    async fn try_ask(
+        &self,
+        gateway: usize,
+        line: &str,
+        headers: &[(&str, &str)],
+        body: Bytes,
+    ) -> Option<Answer> {
+        let (method, target) = line.split_once(' ').unwrap();
+        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let query = query.split_terminator('&');
+        let query: Vec<_> = query
+            .map(|it| it.split_once('=').unwrap_or((it, "")))
+            .collect();
+        let md5 = md5_base64(&body);
+        let request = Request {
+            method: method.parse().unwrap(),
+            path,
+            query: &query,
+            headers: &[headers, &[("content-md5", md5.as_str())]].concat(),
+            body,
+        };
+        let mut client = Client::new(&self.cluster.clients(1), Duration::from_secs(60));
+        Box::pin(client.ask(gateway, request)).await.answer.ok()
+    }
+
+    async fn ask(&self, line: &str, headers: &[(&str, &str)]) -> Answer {
+        self.try_ask(1, line, headers, Bytes::new()).await.unwrap()
+    }
+
+    async fn send(&self, line: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Answer {
+        let answer = self.try_ask(1, line, headers, body.into()).await.unwrap();
+        assert!(answer.status().is_success(), "{line}: {answer:?}");
+        answer
+    }
+
+    async fn put(&self, key: &str, len: usize, headers: &[(&str, &str)]) -> Version {
+        let line = format!("PUT /bucket/{key}");
+        let answer = self.send(&line, headers, body(len)).await;
+        Version {
+            key: key.to_owned(),
+            id: answer.header("x-amz-version-id").unwrap().to_owned(),
+            len,
+        }
+    }
+
+    /// Stores an object in the tier's class, and waits until the sweep has moved it and its chunks are gone.
+    async fn put_in_tier(&self, key: &str, len: usize) -> Version {
+        let version = self.put(key, len, &[IN_TIER]).await;
+        self.sweep().await;
+        self.await_tier(&version, Some(TIER)).await;
+        pass_seconds(8).await;
+        version
+    }
+
+    /// Each rule is a prefix and its actions. They cover objects of every size.
+    async fn set_rules(&self, bucket: &str, rules: &[(&str, &str)]) {
+        let rules = rules.iter().map(|(prefix, actions)| {
+            format!(
+                "<Rule><Filter><And><Prefix>{prefix}</Prefix><ObjectSizeGreaterThan>0</ObjectSizeGreaterThan></And></Filter>\
+                 <Status>Enabled</Status>{actions}</Rule>"
+            )
+        });
+        let rules = rules.collect::<Vec<_>>().concat();
+        let document = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
+        self.send(&format!("PUT /{bucket}?lifecycle"), &[], document)
+            .await;
+    }
+
+    async fn head(&self, version: &Version) -> ObjectHead {
+        let (gateway, bucket) = (self.gateway(), self.bucket().await);
+        let key = ObjectKey::parse(version.key.as_str()).unwrap();
+        let id = VersionId::parse(&version.id).unwrap();
+        let object = gateway.objects().object(&System, &bucket, &key);
+        *object.find(Some(&id), false).await.unwrap().head
+    }
+
+    async fn await_tier(&self, version: &Version, tier: Option<&str>) {
+        until(&format!("{version:?} in {tier:?}"), async || {
+            self.head(version)
+                .await
+                .tiered()
+                .map(|it| it.tier)
+                .as_deref()
+                == tier
+        })
+        .await;
+    }
+
+    async fn restore(
+        &self,
+        version: &Version,
+        days: u32,
+    ) -> Result<RestoreOutcome, OperationError> {
+        let (gateway, name) = (self.gateway(), BucketName::parse("bucket").unwrap());
+        let bucket = gateway.catalog().bucket_fresh(&name).await?.unwrap();
+        let key = ObjectKey::parse(version.key.as_str()).unwrap();
+        let object = gateway.objects().object(&System, &bucket, &key);
+        let found = object
+            .find(Some(&VersionId::parse(&version.id)?), false)
+            .await?;
+        Box::pin(object.restore_from_tier(&found, days)).await
+    }
+
+    async fn check(&self, version: &Version) {
+        let read = self.send(&version.line("GET"), &[], "").await;
+        assert!(read.body == body(version.len), "{version:?}");
+    }
+
+    async fn delete(&self, version: &Version) {
+        self.send(&version.line("DELETE"), &[], "").await;
+    }
+
+    async fn await_empty_tier(&self) {
+        until("an empty tier", async || {
+            self.remote.keys().is_empty() && self.status().await.bodies == 0
+        })
+        .await;
+    }
+
+    /// How many running nodes hold the first chunk of a body.
+    fn copies(&self, head: &ObjectHead) -> usize {
+        let first = head.body.named_chunks().next().unwrap().id;
+        let machines = self.cluster.machines.iter();
+        let engines = machines.filter_map(|it| it.lock().running.as_ref()?.node.engines().pop());
+        engines.filter(|it| it.has_chunk(first).unwrap()).count()
+    }
+}
