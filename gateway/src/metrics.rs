@@ -7,7 +7,8 @@ use metrics::{
 use parking_lot::RwLock;
 use ringfort_objects::metrics::{
     LIFECYCLE_FAILED, LIFECYCLE_REMOVED, LIFECYCLE_REMOVED_BYTES, LIFECYCLE_TRANSITIONED_BYTES,
-    QUOTA_EXCEEDED, lifecycle_removed,
+    QUOTA_EXCEEDED, TIER_BODIES, TIER_BYTES, TIER_ERRORS, TIER_STORED_BYTES, TIER_WAITING,
+    lifecycle_removed,
 };
 use ringfort_s3::operation::Operation;
 use std::collections::BTreeMap;
@@ -98,6 +99,7 @@ pub fn describe() {
         "Keys that were skipped until the next day, and interrupted runs; the log has the reason."
     );
     ringfort_feed::metrics::describe();
+    describe_tiers();
     describe_counter!(
         QUOTA_EXCEEDED,
         "Writes refused because they exceed a quota, by whose it is."
@@ -109,6 +111,31 @@ pub fn describe() {
     );
     ringfort_coordinator::metrics::describe();
     begin_at_zero();
+}
+
+fn describe_tiers() {
+    describe_counter!(
+        TIER_BYTES,
+        Unit::Bytes,
+        "Bytes sent to and received from the other store. Labels: `tier`, `direction` (`sent`, `received`)."
+    );
+    describe_counter!(
+        TIER_ERRORS,
+        "Calls that failed, or found a body missing or damaged; `ringfort tier show` has the reason. Labels: `tier`."
+    );
+    describe_counter!(
+        TIER_BODIES,
+        "Bodies that this process has handled. Labels: `tier`, `action` (`moved`, `restored`, `expired`, `brought_home`, `deleted`)."
+    );
+    describe_gauge!(
+        TIER_STORED_BYTES,
+        Unit::Bytes,
+        "The size of the bodies in the tier. Every gateway reports all of them. Labels: `tier`."
+    );
+    describe_gauge!(
+        TIER_WAITING,
+        "Versions that wait, up to 1,000. Every gateway reports all of them. Labels: `tier`, `action` (`move`, `restore`)."
+    );
 }
 
 /// A request met the rate limit of an access key or a bucket: it was refused or slowed down.

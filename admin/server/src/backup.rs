@@ -335,13 +335,17 @@ pub(crate) async fn restore(
                     .restore_destination(&saved)
                     .await
                     .map_err(Into::into);
-                note_made(
+                let problem = note_made(
                     &caller,
                     made,
                     ROOT_ACCOUNT,
                     "RestoreDestination",
                     saved.label(),
-                )
+                );
+                match saved.definition().filter(|_| problem.is_none()) {
+                    Some((name, tier)) => crate::tiers::why_elsewhere(&state, name, &tier).await,
+                    None => problem,
+                }
             }
             Ok(BackupEntry::Account(account, quota)) => match quotas::why_none(catalog) {
                 None => match catalog.set_account_quota(&account, quota).await {

@@ -71,6 +71,10 @@ pub(crate) async fn start(
             started.warnings.extend(warning(&bucket).map(str::to_owned));
         }
     }
+    if action.encrypts() && !state.tiers.list().await?.is_empty() {
+        let why = "this brings the bucket's tiered bodies into the cluster before they move back: make sure that it has room";
+        started.warnings.push(why.to_owned());
+    }
     if !busy.is_empty() {
         let message = format!(
             "skipped {}, where another rewrite is unfinished: wait for it, or cancel it",

@@ -153,6 +153,21 @@ pub(crate) async fn check_layout_change(
     Ok(())
 }
 
+/// Says so if the cluster has kept a tier of its own with the name of one in a backup, and it leads to other bodies.
+pub(crate) async fn why_elsewhere(
+    state: &AdminState,
+    name: &str,
+    saved: &TierDefinition,
+) -> Option<String> {
+    match state.tiers.open(name).boxed().await {
+        Ok((_, tier)) if (&tier.bucket, &tier.prefix) == (&saved.bucket, &saved.prefix) => None,
+        Ok(_) => Some(format!(
+            "this cluster has a tier {name} with another bucket or prefix: remove it, and repeat this"
+        )),
+        Err(error) => Some(error.to_string()),
+    }
+}
+
 fn refuse_local_class(state: &AdminState, name: &str) -> Result<(), ApiError> {
     let layout = state
         .coordinator

@@ -6,7 +6,6 @@ use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
 use ringfort_admin::verify::{VerifyPage, VerifyRequest};
-use ringfort_objects::Objects;
 use ringfort_objects::verify::{VerifyError, verify_page};
 use std::time::Duration;
 
@@ -20,8 +19,7 @@ pub(crate) async fn page(
     State(state): State<AdminState>,
     JsonBody(request): JsonBody<VerifyRequest>,
 ) -> Result<Json<VerifyPage>, ApiError> {
-    let objects = Objects::new(state.catalog.clone());
-    match verify_page(&objects, &request, PAGE_BUDGET).await {
+    match verify_page(&state.objects(), &request, PAGE_BUDGET).await {
         Ok(page) => Ok(Json(page)),
         Err(VerifyError::Catalog(error)) => Err(error.into()),
         Err(error @ VerifyError::Cursor) => Err(ApiError::new(

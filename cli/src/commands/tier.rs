@@ -1,4 +1,4 @@
-//! `ringfort tier`: storage classes that live in another S3 store. With `--wait`, exit code 1 if anything had to be skipped.
+//! `ringfort tier`: storage classes that live in another S3 store. With `--wait`, exit code 1 if anything is left undone.
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, moment, print_json, print_table, printable};
@@ -12,8 +12,11 @@ use ringfort_admin::client::AdminClient;
 use ringfort_admin::tier::{AddTier, TierAction, TierInfo, TierSettings, waiting};
 use std::process::ExitCode;
 use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 const POLL_EVERY: Duration = Duration::from_millis(500);
+/// For how long `--wait` outlasts errors without progress.
+const STALL_MAX: Duration = Duration::from_mins(2);
 
 /// What to do.
 #[derive(Subcommand)]
@@ -48,7 +51,7 @@ pub(crate) struct ClassArgs {
 pub(crate) struct WaitArgs {
     #[command(flatten)]
     tier: ClassArgs,
-    /// Show the progress until the end, and fail if anything was skipped. Interrupting this command does not stop the work
+    /// Show the progress until the end, and fail if anything was skipped or keeps failing. Interrupting this command does not stop the work
     #[arg(long)]
     wait: bool,
 }
@@ -149,9 +152,10 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
         .await
         .map_err(failure)?;
     if waits {
-        tier = wait(&client, tier, action == TierAction::BringHome).await?;
+        tier = wait(&client, tier, action).await?;
     }
-    let has_failed = waits && has_failed(&tier);
+    let has_skipped = action == TierAction::Sweep && tier.failed > 0;
+    let has_failed = waits && (has_skipped || !is_done(&tier, action));
     let outcome = match (action, waits) {
         _ if has_failed => "",
         (TierAction::Test, _) => "has passed its test",
@@ -169,46 +173,46 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
     Ok(())
 }
 
-const fn has_failed(tier: &TierInfo) -> bool {
-    !tier.is_sweeping && tier.failed > 0
+fn is_done(tier: &TierInfo, action: TierAction) -> bool {
+    if action == TierAction::BringHome {
+        return tier.is_home();
+    }
+    !tier.is_sweeping && tier.moves_waiting == 0
 }
 
+/// Returns once the action is done, or has stalled.
 async fn wait(
     client: &AdminClient,
     mut tier: TierInfo,
-    until_home: bool,
+    action: TierAction,
 ) -> Result<TierInfo, Failure> {
     // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new_spinner();
-    let mut shown = None;
-    loop {
-        if until_home && !tier.is_coming_home {
+    let (mut shown, mut progressed) = (None, Instant::now());
+    while !is_done(&tier, action) && progressed.elapsed() < STALL_MAX {
+        if action == TierAction::BringHome && !tier.is_coming_home {
             return Err(Failure::failed(
                 "somebody has called it off with `ringfort tier resume`",
             ));
         }
-        let is_done = if until_home {
-            tier.is_home()
-        } else {
-            !tier.is_sweeping && tier.moves_waiting == 0
-        };
-        if is_done || has_failed(&tier) {
-            bar.finish_and_clear();
-            return Ok(tier);
-        }
         bar.set_message(tier.sentence());
-        if let Some(error) = tier
-            .last_error
-            .as_ref()
-            .filter(|_| tier.last_error != shown)
+        if let Some(error) = &tier.last_error
+            && shown.replace(error.clone()).as_ref() != Some(error)
         {
             bar.suspend(|| anstream::eprintln!("{}", printable(error)));
-            shown = Some(error.clone());
         }
-        tokio::time::sleep(POLL_EVERY).await;
-        let name = tier.name;
-        tier = retry_outages(|| client.tier(&name)).await?;
+        sleep(POLL_EVERY).await;
+        let next = retry_outages(|| client.tier(&tier.name)).await?;
+        if next.last_error.is_none()
+            || next.moves_waiting < tier.moves_waiting
+            || next.bodies < tier.bodies
+        {
+            progressed = Instant::now();
+        }
+        tier = next;
     }
+    bar.finish_and_clear();
+    Ok(tier)
 }
 
 fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure> {

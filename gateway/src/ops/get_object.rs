@@ -7,6 +7,7 @@ use super::expiration::put_expiration;
 use super::object_headers::{
     modified, wants_checksums, write_checksums, write_not_modified, write_object,
 };
+use super::restore_object::write_tier_headers;
 use super::{RequestContext, put_header};
 use crate::exchange::{Response, ResponseBody, empty};
 use http::header::{CONTENT_LENGTH, HeaderValue, RANGE};
@@ -135,6 +136,7 @@ fn respond(
     let headers = response.headers_mut();
     headers.reserve(HEADERS_USUAL);
     write_object(head, overrides, headers);
+    write_tier_headers(head, request.now_ms(), headers);
     headers.insert(CONTENT_LENGTH, HeaderValue::from(length));
     if is_partial {
         let range = format!(

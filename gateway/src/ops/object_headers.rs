@@ -1,6 +1,5 @@
 //! The headers that describe an object in answers to GET and HEAD.
 
-use super::restore_object::restore_status;
 use super::{RequestContext, put_header};
 use http::header::{ACCEPT_RANGES, CACHE_CONTROL, ETAG, EXPIRES, HeaderValue, LAST_MODIFIED};
 use http::{HeaderMap, HeaderName};
@@ -9,7 +8,6 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::{ResponseOverrides, write_stored};
 use ringfort_s3::operation::Operation;
-use ringfort_s3::restore::RESTORE_HEADER;
 use ringfort_s3::storage_class::STORAGE_CLASS;
 use ringfort_s3::time::http_date;
 use ringfort_s3::{object_lock, stored_checksums};
@@ -19,8 +17,6 @@ use ringfort_types::manifest::{ObjectHead, StoredChecksum};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const CHECKSUM_MODE: HeaderName = HeaderName::from_static("x-amz-checksum-mode");
-/// The class alone does not tell whether the body has moved.
-const TIER: HeaderName = HeaderName::from_static("x-ringfort-tier");
 const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count");
 
 /// Headers that S3 shows only to those who may call the operation that reads them
@@ -93,12 +89,6 @@ pub(super) fn write_object(
     write_validators(head, headers);
     if let Some(class) = labels::storage_class(&head.extensions) {
         put_header(headers, STORAGE_CLASS, class);
-    }
-    if let Some(body) = head.tiered() {
-        put_header(headers, TIER, &body.tier);
-    }
-    if let Some(status) = restore_status(head) {
-        put_header(headers, RESTORE_HEADER, &status.header_value());
     }
     let tags = labels::tags(&head.extensions);
     if !tags.is_empty() {

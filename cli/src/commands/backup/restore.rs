@@ -49,13 +49,15 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
         restored: restored.map_err(Failure::failed)?,
         tiered: None,
     };
-    if args.tiered_objects {
+    // Without its tier, or at the wrong place, a body would pass for lost.
+    let lacks_tier = outcome.problems().any(|it| it.starts_with(&tiers));
+    if args.tiered_objects && !lacks_tier {
         outcome.tiered = Some(tiered::restore(&client, args.file.clone(), key).await?);
     }
     if args.admin.json {
         print_json(&outcome)?;
     } else {
-        outcome.print(has_tiers, has_named_keys);
+        outcome.print(has_tiers && !args.tiered_objects, has_named_keys);
     }
     if outcome.problems().next().is_some() {
         return Err(Failure::failed("not everything could be restored"));
@@ -69,7 +71,7 @@ impl Outcome {
         self.restored.problems.iter().chain(of_objects)
     }
 
-    fn print(&self, has_tiers: bool, has_named_keys: bool) {
+    fn print(&self, has_left_tiers: bool, has_named_keys: bool) {
         let restored = &self.restored;
         anstream::println!(
             "buckets: {} created, {} already there; access keys: {} created, {} already there",
@@ -87,7 +89,7 @@ impl Outcome {
                 tiered.versions_made,
                 tiered.versions_skipped
             ),
-            None if has_tiers => anstream::println!(
+            None if has_left_tiers => anstream::println!(
                 "the buckets are empty: add --tiered-objects for the objects in tiers"
             ),
             None => anstream::println!("the buckets are empty: objects are not restored"),

@@ -25,7 +25,10 @@ const SECTIONS: &[(&[&str], &str)] = &[
         "Change feeds\n\n`subscription` is a consumer's kind and target, such as `notify/orders`, and covers all buckets.",
     ),
     (&["bucket_replication_"], "Replication to other stores"),
-    (&["tier_"], "Tiers\n\n`tier` is the storage class."),
+    (
+        &["tier_"],
+        "Tiers\n\n`tier` is the storage class. Its counters appear with their first event.",
+    ),
     (&["disk_", "scrub_"], "Disks\n\n`disk` is the disk's id."),
     (
         &["replication_", "nodes", "slow_"],

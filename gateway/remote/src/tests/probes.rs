@@ -13,7 +13,7 @@ async fn probe(flaw: &'static str) -> (String, bool) {
             ("PUT", _) => {
                 stored = String::from_utf8(request.body().to_vec()).ok();
                 let version = if flaw == "versions" { "v1" } else { "null" };
-                reply(200, &[("etag", "e"), ("x-amz-version-id", version)], "")
+                reply(200, &[("etag", "e"), ("x-amz-version-id", version)], " ")
             }
             ("DELETE", _) => {
                 stored.take_if(|_| flaw != "keeps");
