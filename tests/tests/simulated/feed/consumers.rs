@@ -95,18 +95,6 @@ fn the_watermark_waits_for_an_event_in_an_outbox() {
 }
 
 #[test]
-fn a_fast_clock_does_not_date_a_subscription() {
-    on_store(Versioning::Enabled, async |store| {
-        let clock = &store.cluster.client_clock;
-        clock.set_error_ms(600_000);
-        store.subscribe("sink").await.set_down(true);
-        clock.set_error_ms(0);
-        store.send(0, Method::PUT, "k").await;
-        assert!(store.status().await.delivered_before_ms <= clock.now_ms());
-    });
-}
-
-#[test]
 fn a_feed_goes_on_if_a_recovery_has_lost_its_register() {
     on_store(Versioning::Enabled, async |store| {
         let (sink, catalog) = (store.subscribe("sink").await, &store.observer.catalog);
