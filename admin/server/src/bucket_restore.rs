@@ -9,7 +9,6 @@ use ringfort_admin::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::ATTEMPTS_MAX;
-use ringfort_s3::names::BucketName;
 use ringfort_s3::time::iso8601;
 use std::time::Duration;
 
@@ -28,11 +27,10 @@ pub(crate) async fn page(
     caller: Caller,
     JsonBody(request): JsonBody<BucketRestoreRequest>,
 ) -> Result<Json<BucketRestorePage>, ApiError> {
-    let name = BucketName::parse(&request.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
+    let name = &request.bucket;
     let objects = state.objects();
     for _ in 0..ATTEMPTS_MAX {
-        let bucket = state.catalog.bucket_fresh(&name).await?;
-        let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+        let bucket = state.catalog.require_bucket(name).await?;
         objects.check_restore(&bucket, &request)?;
         if request.after.is_none() {
             match objects.reaches_back(&bucket, &request, SEARCH_BUDGET).await {

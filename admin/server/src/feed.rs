@@ -12,7 +12,7 @@ use ringfort_admin::feed::{
     ChangeFeed, EventInfo, EventPage, FeedInfo, LAG_SHOWN_MS, SubscriptionInfo,
 };
 use ringfort_admin::rights::Right;
-use ringfort_catalog::{Bucket, CatalogError, FeedState};
+use ringfort_catalog::{CatalogError, FeedState};
 use ringfort_feed::{Cursor, Start, SubscriptionStatus, WatchError};
 use ringfort_s3::event::event_name;
 use ringfort_s3::names::BucketName;
@@ -20,7 +20,6 @@ use ringfort_s3::replication::ReplicationTarget;
 use ringfort_types::event::KeyEvent;
 use serde::Deserialize;
 use std::cmp::Reverse;
-use std::sync::Arc;
 use std::time::Duration;
 use utoipa::IntoParams;
 
@@ -68,7 +67,7 @@ pub(crate) async fn change(
             "the retention must be 1 second to 366 days",
         ));
     }
-    let bucket = find(&state, &name).await?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     let apply = |feed: &mut FeedState| {
         feed.retention_s = request.retention_s.or(feed.retention_s);
         if let Some(is_enabled) = request.is_enabled {
@@ -156,17 +155,8 @@ impl From<WatchError> for ApiError {
     }
 }
 
-async fn find(state: &AdminState, name: &str) -> Result<Arc<Bucket>, CatalogError> {
-    let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
-    state
-        .catalog
-        .bucket_fresh(&name)
-        .await?
-        .ok_or(CatalogError::NoSuchBucket)
-}
-
 async fn info(state: &AdminState, name: &str) -> Result<FeedInfo, ApiError> {
-    let bucket = find(state, name).await?;
+    let bucket = state.catalog.require_bucket(name).await?;
     let status = state.feeds.status(&bucket).await?;
     Ok(FeedInfo {
         is_on: bucket.has_feed(),

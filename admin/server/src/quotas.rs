@@ -7,9 +7,8 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::quota::{AccountInfo, AccountList, QuotaInfo, UsageInfo};
-use ringfort_catalog::{Catalog, CatalogError, Quota};
+use ringfort_catalog::{Catalog, Quota};
 use ringfort_coordinator::{BucketRef, Coordinator};
-use ringfort_s3::names::BucketName;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::message::Usage;
 use std::collections::BTreeMap;
@@ -30,9 +29,7 @@ pub(crate) async fn set_of_bucket(
     JsonBody(request): JsonBody<QuotaInfo>,
 ) -> Result<Json<QuotaInfo>, ApiError> {
     check_level(&state.catalog)?;
-    let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
-    let bucket = state.catalog.bucket_fresh(&name).await?;
-    let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+    let bucket = state.catalog.require_bucket(&name).await?;
     let quota = of_info(request);
     state.catalog.set_bucket_quota(&bucket, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);

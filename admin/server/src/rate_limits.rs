@@ -8,8 +8,7 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use ringfort_admin::rate_limit::RateLimitInfo;
-use ringfort_catalog::{Catalog, CatalogError, RateLimit};
-use ringfort_s3::names::BucketName;
+use ringfort_catalog::{Catalog, RateLimit};
 use ringfort_types::form::ExtensionTag;
 
 /// Sets a bucket's rate limit.
@@ -23,9 +22,7 @@ pub(crate) async fn set_of_bucket(
 ) -> Result<Json<RateLimitInfo>, ApiError> {
     let catalog = &state.catalog;
     check_level(catalog)?;
-    let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
-    let bucket = catalog.bucket_fresh(&name).await?;
-    let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
+    let bucket = catalog.require_bucket(&name).await?;
     let limit = of_info(request);
     catalog.set_bucket_rate_limit(&bucket, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);

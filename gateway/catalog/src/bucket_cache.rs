@@ -54,6 +54,17 @@ impl Catalog {
         Ok(Some(bucket))
     }
 
+    /// The same for a name that an operator has typed, and a bucket that must exist.
+    ///
+    /// # Errors
+    /// `NoSuchBucket`, or as [`Catalog::bucket`].
+    pub async fn require_bucket(&self, name: &str) -> Result<Arc<Bucket>, CatalogError> {
+        let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
+        self.bucket_fresh(&name)
+            .await?
+            .ok_or(CatalogError::NoSuchBucket)
+    }
+
     /// The bucket with this name, at a bounded cost however many ask: one read of a name runs at a time. As with unknown keys, only
     /// a few unknown names are read at once.
     ///

@@ -33,10 +33,8 @@ pub trait Consumer: Send + Sync + 'static {
 /// Events for one subscription.
 #[derive(Clone, Copy)]
 pub struct Delivery<'a> {
-    /// The bucket, with settings that are at least as new as every event's.
+    /// The bucket, with settings that are at least as new as every event's. It may have been removed since.
     pub bucket: &'a Arc<Bucket>,
-    /// Whether it has been removed. `bucket` then has its last settings, and its objects cannot be read.
-    pub is_removed: bool,
     /// The subscription's whole name.
     pub name: &'a str,
     /// 1 to about 1,000 events, in the order of the log.

@@ -197,7 +197,6 @@ impl Turn<'_> {
             let (consumer, owner, name) = (self.consumer, self.owner.clone(), &self.key.1);
             let delivering = consumer.deliver(Delivery {
                 bucket: &owner.bucket,
-                is_removed: owner.removed_ms.is_some(),
                 name,
                 events: &events,
             });

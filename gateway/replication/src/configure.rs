@@ -6,11 +6,10 @@ use crate::record::{Life, LinkName};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use ringfort_admin::replication::{AddReplication, LinkAction};
+use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_remote::RemoteError;
 use ringfort_s3::lifecycle::{Filter, FilterPlace};
-use ringfort_s3::names::BucketName;
 use ringfort_s3::replication::{ARN_PREFIX, Replication, ReplicationRule, ReplicationTarget};
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml::replication::{read_replication, write_replication};
@@ -127,9 +126,7 @@ impl Replicator {
     }
 
     pub(crate) async fn bucket(&self, name: &str) -> Result<Arc<Bucket>, ReplicationError> {
-        let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
-        let found = self.catalog.bucket_fresh(&name).boxed().await?;
-        Ok(found.ok_or(CatalogError::NoSuchBucket)?)
+        Ok(self.catalog.require_bucket(name).boxed().await?)
     }
 
     /// The bucket's targets that are named `REMOTE` or `REMOTE/BUCKET`, or all. There is at least one.
