@@ -235,3 +235,22 @@ def test_a_cut_line_a_lost_cluster_and_the_way_back(first, second, tmp_path):
             assert_same_history(second, rebuilt, bucket)
     finally:
         rebuilt.process.kill()
+
+
+def test_a_key_that_minio_changes_spares_its_neighbour(first, tmp_path):
+    with peers.minio(tmp_path / "minio") as minio:
+        s3, copy = first.s3(), minio.client()
+        s3.create_bucket(Bucket="paths")
+        add_remote(first, "minio", minio.address, minio)
+        first.ringfort("replication", "add", "paths", "--to", "minio")
+        s3.put_object(Bucket="paths", Key="a", Body=b"kept")
+        catch_up(first)
+        written = [(key, s3.put_object(Bucket="paths", Key=key, Body=b"other")["VersionId"]) for key in ("/a", "/b", "./c")]
+        written += [(key, s3.delete_object(Bucket="paths", Key=key)["VersionId"]) for key in ("/a", "./c")]
+        wait_until(lambda: links(first)[0]["parked_keys"] == 3, "the keys to fail", 60, 0.5)
+        assert [it["key"] for it in links(first)[0]["parked"] if "another key" in it["error"]] == ["/a", "/b"]
+        for key, version in written:
+            s3.delete_object(Bucket="paths", Key=key, VersionId=version)
+        catch_up(first)
+        listing = copy.list_object_versions(Bucket="paths")
+        assert [(it["Key"], it["Size"]) for it in listing["Versions"] + listing.get("DeleteMarkers", [])] == [("a", 4)]

@@ -20,7 +20,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::replication::ReplicationRule;
 use ringfort_s3::versioning::id_text;
-use ringfort_types::event::{Event, EventKind};
+use ringfort_types::event::{Cause, Event, EventKind};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::ObjectHead;
 use serde::{Deserialize, Serialize};
@@ -44,6 +44,8 @@ pub(crate) struct KeyWork {
     pub(crate) removed: BTreeMap<String, Option<String>>,
     /// The position and date of the last new version, if that is a delete marker.
     pub(crate) marker: Option<(Ballot, u64)>,
+    /// The newest version that a client has deleted for good.
+    pub(crate) purged: Option<Ballot>,
 }
 
 impl KeyWork {
@@ -55,12 +57,16 @@ impl KeyWork {
             first_new: None,
             removed: BTreeMap::new(),
             marker: None,
+            purged: None,
         }
     }
 
     pub(crate) fn add_event(&mut self, event: &Event, replicates_deletes: bool) {
         if let Some(changed) = &mut self.changed {
             changed.insert(event.version);
+        }
+        if event.kind == EventKind::Delete && event.source.cause != Cause::Lifecycle {
+            self.purged = self.purged.max(Some(event.version));
         }
         match event.kind {
             EventKind::Put
@@ -98,6 +104,7 @@ impl KeyWork {
         if self.first_new.is_none() {
             self.marker = parked.marker;
         }
+        self.purged = self.purged.max(parked.purged);
         self.note_new(parked.first_new);
         self.removed.extend(parked.removed);
     }
@@ -158,7 +165,8 @@ impl<'a> KeyTask<'a> {
     /// The delete marker of a key that has no versions left. A marker does not record its delivery, so lifecycle rules do not wait
     /// for it. Without it, the target would show the deleted object for good.
     fn lost_marker(&self) -> Option<HistoryEntry> {
-        let (position, modified_ms) = self.work.marker?;
+        let marker = self.work.marker.filter(|it| Some(it.0) > self.work.purged);
+        let (position, modified_ms) = marker?;
         Some(HistoryEntry {
             id: VersionId::Id(id_text(position)),
             position,

@@ -24,6 +24,7 @@ pub(crate) struct ParkedKey {
     pub(crate) life: Life,
     pub(crate) work: KeyWork,
     pub(crate) error: String,
+    /// Tells the record from that of an earlier failure.
     pub(crate) failed_ms: u64,
 }
 
@@ -134,5 +135,42 @@ impl ParkedKeys<'_> {
     /// If a crash leaves two registers for a key, the one with the earlier time is listed last, and counts.
     fn name(&self, hash: &str, since_ms: u64) -> String {
         format!("{}{hash}-{:020}", self.folder, u64::MAX - since_ms)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::plan::Reason;
+    use ringfort_catalog::testing::OneNode;
+    use ringfort_ring::id::Generation;
+    use ringfort_types::id::BucketId;
+
+    #[tokio::test]
+    async fn a_deposed_turn_does_not_forget_a_newer_failure() {
+        let (catalog, key) = (
+            OneNode::default().catalog(),
+            ObjectKey::parse("key").unwrap(),
+        );
+        let [deposed, current] = [(); 2].map(|()| ParkedKeys {
+            catalog: &catalog,
+            folder: "parked/link/".to_owned(),
+            index: Mutex::default(),
+        });
+        let failure = |failed_ms| ParkedKey {
+            life: Life {
+                bucket: BucketId([1; 16]),
+                since: Generation(0),
+            },
+            work: KeyWork::new(key.clone(), Reason::Change),
+            error: String::new(),
+            failed_ms,
+        };
+        deposed.park(failure(1), 0).await.unwrap();
+        current.park(failure(2), 0).await.unwrap();
+        let hash = hash_of(&key);
+        deposed.remove(&hash, Some(&failure(1))).await.unwrap();
+        assert_eq!(current.get(&hash).await.unwrap(), Some(failure(2)));
     }
 }

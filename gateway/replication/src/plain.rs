@@ -14,7 +14,7 @@ use ringfort_objects::ObjectVersion;
 use ringfort_objects::history::{
     HistoryEntry, ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState,
 };
-use ringfort_remote::{ObjectHead as RemoteHead, Payload, StoredObject};
+use ringfort_remote::{ObjectHead as RemoteHead, Payload, RemoteError, StoredObject};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::encryption::{KMS_KEY_ID, SSE_HEADER, SseAlgorithm};
@@ -33,6 +33,7 @@ const PART_BYTES_MIN: u64 = 5 << 20;
 const PART_BYTES_MAX: u64 = 5 << 30;
 /// For an object whose own parts S3 would refuse. The largest then has 5,120.
 const PART_BYTES: u64 = 1 << 30;
+const RENAMED: &str = "the target would store it under another key: copy it to a key without empty, `.` or `..` segments, and delete its versions";
 
 /// Whether an object at the target is the copy that was recorded.
 pub(crate) fn is_copy(delivery: &ReplicaDelivery, there: &StoredObject) -> bool {
@@ -49,6 +50,16 @@ impl KeyTask<'_> {
         let (mut pending, last_sent) = self.pending(&versions).await?;
         if !pending.is_empty() || last_sent.is_some() {
             let current = self.head_there(None).await?;
+            if current.is_some() && self.is_renamed_there().boxed().await? {
+                // That is the object of another key.
+                let has_object = pending.iter().any(|it| it.object.is_some());
+                self.sending = pending.last().map(|it| it.position);
+                return if has_object {
+                    Err(ReplicationError::invalid(RENAMED))
+                } else {
+                    Ok(())
+                };
+            }
             let stored = current.as_ref().map(|it| StoredObject::of(&it.headers));
             let is_known = Option::zip(last_sent.as_ref(), stored.as_ref())
                 .is_some_and(|((_, delivery), stored)| is_copy(delivery, stored));
@@ -174,6 +185,9 @@ impl KeyTask<'_> {
             let body = self.verified(&version, 0..replica.size).await?;
             store.put_object(there, &headers, body).boxed().await?
         };
+        if self.is_renamed_there().boxed().await? {
+            return self.take_back(&stored, RENAMED).await;
+        }
         if headers.contains_key(SSE_HEADER) {
             self.confirm_encrypted(&stored).boxed().await?;
         }
@@ -191,11 +205,38 @@ impl KeyTask<'_> {
         if head.is_none_or(|it| it.headers.contains_key(SSE_HEADER)) {
             return Ok(());
         }
-        let there = self.link.at(self.key(), id);
+        let why = "it is encrypted, but the target does not encrypt its copy";
+        self.take_back(stored, why).await
+    }
+
+    /// Deletes a copy that is not what was asked for, and fails.
+    async fn take_back<T>(
+        &self,
+        stored: &StoredObject,
+        why: &'static str,
+    ) -> Result<T, ReplicationError> {
+        let there = self.link.at(self.key(), stored.version_id.as_deref());
         self.link.store().delete_object(there).boxed().await?;
-        Err(ReplicationError::invalid(
-            "it is encrypted, but the target does not encrypt its copy",
-        ))
+        Err(ReplicationError::invalid(why))
+    }
+
+    /// Whether the object that the target shows for this key is listed under another. Some stores clean keys as they would paths:
+    /// MinIO stores `/a` as `a`.
+    async fn is_renamed_there(&self) -> Result<bool, ReplicationError> {
+        let key = self.key();
+        let mut segments = key.strip_suffix('/').unwrap_or(key).split('/');
+        if !segments.any(|it| matches!(it, "" | "." | "..")) {
+            return Ok(false);
+        }
+        let mut listing = self
+            .link
+            .store()
+            .list_histories(&self.link.target.bucket, key, None);
+        match listing.next_page().boxed().await {
+            Ok(page) => Ok(!page.unwrap_or_default().iter().any(|it| it.key == key)),
+            Err(RemoteError::Refused { status: 400, .. }) => Ok(true),
+            Err(error) => Err(error.into()),
+        }
     }
 
     async fn send_parts(

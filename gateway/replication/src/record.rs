@@ -56,7 +56,7 @@ impl fmt::Display for LinkName {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Life {
     pub(crate) bucket: BucketId,
-    since: Generation,
+    pub(crate) since: Generation,
 }
 
 impl Life {

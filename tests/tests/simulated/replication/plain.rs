@@ -8,6 +8,7 @@ fn the_copy_has_the_same_versions_in_the_same_order() {
         here.fill("existing/").await;
         here.replicate(rule()).await;
         here.fill("").await;
+        here.send("PUT /bucket//a//b", "path").await;
         here.upload("large", &[&"x".repeat(5 << 20), "last"]).await;
         here.catch_up().await;
         here.relabel().await;
