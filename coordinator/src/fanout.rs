@@ -15,7 +15,7 @@ use ringfort_wire::transport::Lane;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::mpsc;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout_at};
 
@@ -38,6 +38,8 @@ struct Reserve {
     due: Instant,
     /// The replicas that were asked first and have answered.
     heard: Vec<Replica>,
+    /// Closes when they all have answered.
+    first_calls: oneshot::Receiver<()>,
     ask: Box<AskReserve>,
 }
 
@@ -51,6 +53,15 @@ impl<R> Answers<R> {
             transfers: Vec::new(),
             awaited,
             reserve: None,
+        }
+    }
+
+    /// If there is a reserve, waits until the other replicas have all answered, or are late. A caller that needs all their answers
+    /// then wakes once, not once for each. Call it only once.
+    pub(super) async fn wait_for_first_calls(&mut self) {
+        if let Some(reserve) = &mut self.reserve {
+            // `next` tells the two outcomes apart.
+            let _ = timeout_at(reserve.due, &mut reserve.first_calls).await;
         }
     }
 
@@ -187,22 +198,28 @@ impl Coordinator {
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let (coordinator, inner) = (self.clone(), Arc::clone(&self.inner));
-        let ask = move |targets: &[(Replica, NodeId)]| {
+        let ask = move |targets: &[(Replica, NodeId)], held: Option<Arc<oneshot::Sender<()>>>| {
             let request = |replica| (request(replica), Bytes::new());
-            coordinator.start_calls(Lane::Metadata, targets, request, |_, _| {}, &sender);
+            // Each call drops its clone after it has delivered its answer.
+            let hold = move |_, _: &_| {
+                let _held = &held;
+            };
+            coordinator.start_calls(Lane::Metadata, targets, request, hold, &sender);
             targets.len()
         };
-        let mut answers = Answers::new(receiver, ask(&targets[..count]));
-        answers.reserve = (count < targets.len()).then(|| Reserve {
+        let (held, first_calls) = (count < targets.len()).then(oneshot::channel).unzip();
+        let mut answers = Answers::new(receiver, ask(&targets[..count], held.map(Arc::new)));
+        answers.reserve = first_calls.map(|first_calls| Reserve {
             due: Instant::now() + RESERVE_AFTER,
             heard: Vec::new(),
+            first_calls,
             ask: Box::new(move |heard| {
                 // If nobody has answered, this process may be the slow one.
                 let late = targets[..count]
                     .iter()
                     .filter(|(replica, _)| !heard.is_empty() && !heard.contains(replica));
                 late.for_each(|(replica, _)| inner.health.note_late(replica.disk));
-                ask(&targets[count..])
+                ask(&targets[count..], None)
             }),
         });
         answers

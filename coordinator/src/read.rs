@@ -14,6 +14,7 @@ use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_types::id::RowKey;
 use ringfort_wire::message::{ReadReply, ReadRequest};
 use ringfort_wire::transport::Lane;
+use std::borrow::Cow;
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
@@ -62,7 +63,7 @@ impl Coordinator {
         let deadline = Instant::now() + self.inner.options.operation_timeout;
         let mut budget = RetryBudget::until(deadline);
         let (mut has_split, mut is_retry) = (false, false);
-        let mut last = "no majority answered in time".to_owned();
+        let mut last = Cow::from("no majority answered in time");
         let mut body_from = if wants_body {
             BodyFrom::Nearest
         } else {
@@ -87,7 +88,7 @@ impl Coordinator {
                         return Ok(row);
                     }
                     // The row changed while we fetched the body, or the reachable replicas cannot read it. Read again.
-                    last = "no reachable replica has the body".to_owned();
+                    last = "no reachable replica has the body".into();
                     if self.is_behind_slow_link(bucket, row) {
                         body_from = BodyFrom::All;
                     }
@@ -98,7 +99,8 @@ impl Coordinator {
                     has_split = true;
                     self.pause(10).await;
                 }
-                Round::Split => self.settle::<S>(bucket, row, false).await?,
+                // Rare branches are boxed, because every read allocates and copies this future.
+                Round::Split => Box::pin(self.settle::<S>(bucket, row, false)).await?,
                 Round::Refused(refusal) => match refusal.reason {
                     Reason::Generation => return Err(ReadError::BucketChanged),
                     _ => self.await_newer_layout(&place.view).await,
@@ -107,7 +109,7 @@ impl Coordinator {
                     if !self.may_try_again(&mut budget).await {
                         return Err(ReadError::NotEnoughReplicas(why));
                     }
-                    last = why;
+                    last = why.into();
                 }
             }
             // Noted last, so that the time spent acting on the answers does not count as silence.
@@ -116,7 +118,7 @@ impl Coordinator {
                 budget.note_answers();
             }
         }
-        Err(ReadError::NotEnoughReplicas(last))
+        Err(ReadError::NotEnoughReplicas(last.into_owned()))
     }
 
     /// Waits between `ms` and twice `ms` milliseconds.
@@ -161,6 +163,7 @@ impl Coordinator {
         let mut deadline = round_deadline();
         let mut hedge: Option<Instant> = None;
         let mut agreed: Option<Ballot> = None;
+        answers.wait_for_first_calls().await;
         loop {
             let until = hedge.unwrap_or(deadline);
             let Ok(answer) = timeout_at(until, answers.next()).await else {
@@ -290,10 +293,9 @@ impl Coordinator {
                     if rotten.is_some() {
                         self.rewrite_later(bucket, row);
                     }
-                    let found = self
-                        .fetch_inline(bucket, row, place, (agreed.ballot, len), &agreed.holders)
-                        .await;
-                    match found {
+                    let wanted = (agreed.ballot, len);
+                    let fetch = self.fetch_inline(bucket, row, place, wanted, &agreed.holders);
+                    match Box::pin(fetch).await {
                         Some(found) => body = found,
                         None => return Ok(None),
                     }

@@ -139,6 +139,43 @@ async fn a_silent_replica_does_not_hold_up_a_busy_coordinator() {
     }
 }
 
+/// A cluster in which no two nodes answer at the same moment.
+struct Staggered(FakeCluster);
+
+impl Transport for Staggered {
+    fn send(
+        &self,
+        node: NodeId,
+        lane: Lane,
+        request: Request,
+        payload: Bytes,
+        deadline: Duration,
+    ) -> BoxFuture<Reply> {
+        let (_, delay_ms) = (0..3).zip(1..).find(|(n, _)| node_id(*n) == node).unwrap();
+        let reply = self.0.send(node, lane, request, payload, deadline);
+        Box::pin(async move {
+            tokio::time::sleep(Duration::from_millis(3 * delay_ms)).await;
+            reply.await
+        })
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_busy_read_wakes_once_for_both_answers() {
+    let mut rig = Rig::new();
+    rig.put_on_all("new").await;
+    let transport = Arc::new(Staggered(rig.cluster.clone()));
+    rig.coordinator =
+        Coordinator::new(transport, rig.layout.subscribe(), Environment::os(), busy());
+    let (mut read, mut polls) = (Box::pin(body(&rig)), 0);
+    let counted = std::future::poll_fn(|cx| {
+        polls += 1;
+        read.as_mut().poll(cx)
+    });
+    assert_eq!(counted.await, "new");
+    assert_eq!(polls, 2);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_chunk_is_always_read_from_the_same_replica_and_from_the_own_one_first() {
     for (local, expected) in [(None, vec![0, 1, 2]), (Some(node_id(1)), vec![1])] {
