@@ -62,6 +62,7 @@ impl DiskReplica {
                 digest: request.chunk.digest,
                 data,
             };
+            let caching = self.inner.cache_budget.admit(caching, bytes);
             self.inner.engine.submit_with(chunk, caching)
         };
         // A separate task: the caller may go away, but the memory must stay reserved until the bytes are written.
@@ -124,6 +125,7 @@ impl DiskReplica {
                     "the range exceeds the maximum chunk size",
                 )
             })?;
+        self.inner.cache_budget.note_read();
         match read(request.from..end).await {
             Ok(Some(data)) => Ok((FetchChunkReply::Found, Some(data))),
             Ok(None) => Ok((FetchChunkReply::Missing, None)),

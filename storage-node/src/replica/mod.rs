@@ -4,6 +4,7 @@
 //! covered by the horizon on disk before it is given, an Accept is fsynced before it is acknowledged, and only durable state is
 //! shown.
 
+mod cache_budget;
 mod chunks;
 mod compare;
 pub(crate) mod compare_list;
@@ -68,6 +69,7 @@ struct Inner {
     horizon: HorizonKeeper,
     members: Members,
     generations: Generations,
+    cache_budget: cache_budget::CacheBudget,
     missing: MissingChunks,
     rebuilds: parking_lot::Mutex<RebuildQueue>,
     deletions: Deletions,
@@ -106,6 +108,7 @@ impl DiskReplica {
                 lines: Lines::default(),
                 deletions: Deletions::new(engine.clone()),
                 log_changes: feeds::LogChanges::default(),
+                cache_budget: cache_budget::CacheBudget::default(),
                 missing,
                 rebuilds: parking_lot::Mutex::default(),
                 engine,

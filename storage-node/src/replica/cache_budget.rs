@@ -1,0 +1,45 @@
+//! Keeps a bulk upload out of the page cache. No I/O.
+//!
+//! Caching a new chunk costs more CPU time than writing it, and evicts data in use. That pays only if clients read what they write.
+
+use ringfort_engine::CachePolicy;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// How much a disk caches while nobody reads a chunk from it.
+const UNREAD_BYTES_MAX: u64 = 128 << 20;
+
+/// Counts the bytes of chunks that asked to be cached since the last read.
+#[derive(Default)]
+pub(super) struct CacheBudget(AtomicU64);
+
+impl CacheBudget {
+    /// How to write a chunk that asks for `wanted`.
+    pub(super) fn admit(&self, wanted: CachePolicy, bytes: u32) -> CachePolicy {
+        if wanted == CachePolicy::Keep
+            && self.0.fetch_add(bytes.into(), Ordering::Relaxed) >= UNREAD_BYTES_MAX
+        {
+            return CachePolicy::Bypass;
+        }
+        wanted
+    }
+
+    pub(super) fn note_read(&self) {
+        self.0.store(0, Ordering::Relaxed);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use CachePolicy::{Bypass, Keep};
+
+    #[test]
+    fn chunks_bypass_the_cache_from_the_limit_until_the_next_read() {
+        let (budget, half) = (CacheBudget::default(), 64 << 20);
+        let admit = |wanted| budget.admit(wanted, half);
+        assert_eq!([Bypass, Keep, Keep].map(admit), [Bypass, Keep, Keep]);
+        assert_eq!([Keep, Keep].map(admit), [Bypass, Bypass]);
+        budget.note_read();
+        assert_eq!([Keep, Bypass].map(admit), [Keep, Bypass]);
+    }
+}
