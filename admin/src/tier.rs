@@ -141,7 +141,7 @@ impl TierInfo {
     #[must_use]
     pub fn sentence(&self) -> String {
         let (name, state, size) = (&self.name, self.state(), bytes(self.bytes));
-        let mut text = format!("{name}: {state}; {} bodies with {size}", self.bodies);
+        let mut text = format!("{name}: {state}; {size}; bodies: {}", self.bodies);
         for (what, count) in [
             ("moves", self.moves_waiting),
             ("restores", self.restores_waiting),

@@ -30,7 +30,7 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
         problem(
             "tier-failing",
             name,
-            format!("The tier {name} is failing, so its objects may be unreadable: {error}."),
+            format!("Objects of the class {name} may be unreadable, or unable to move: {error}."),
             format!("Run `ringfort tier test {name}`. Once the cause is gone, run `ringfort tier sweep {name} --wait`."),
         )
         .passing()

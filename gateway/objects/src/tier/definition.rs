@@ -282,6 +282,6 @@ fn no_such_tier(name: &str) -> TierError {
 
 fn in_use(name: &str) -> TierError {
     TierError::InUse(format!(
-        "the tier {name} still holds objects: bring it home, and wait until it is empty"
+        "the tier {name} still holds objects: first run `ringfort tier bring-home {name} --wait`"
     ))
 }
