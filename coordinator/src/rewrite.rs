@@ -19,6 +19,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_types::rewrites::{OpenRewrite, Rewrites};
+use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Coordinator {
     /// Opens a hidden upload for a version, and returns the owner of its chunks. `None`: too many old bodies of this key still wait
@@ -95,6 +96,31 @@ impl Coordinator {
             rewrites.open.len() < before
         };
         self.update_rewrites(bucket, key, &expire).await.map(drop)
+    }
+
+    /// Whether a rewrite of a version was renewed within `age_ms`, by the replicas' clocks.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn is_being_rewritten(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        version: Ballot,
+        age_ms: u64,
+    ) -> Result<bool, WriteError> {
+        let read = self.read::<KeyState>(bucket, key, false).await?;
+        let open = read.state.unwrap_or_default().rewrites().open;
+        let Some(open) = open.into_iter().find(|it| it.version == version) else {
+            return Ok(false);
+        };
+        let is_alive = AtomicBool::new(false);
+        let look = |_: &mut Rewrites, now_ms| {
+            is_alive.store(!open.is_expired(now_ms, age_ms), Ordering::Relaxed);
+            false
+        };
+        self.update_rewrites(bucket, key, &look).await?;
+        Ok(is_alive.load(Ordering::Relaxed))
     }
 
     /// Swaps the storage half of a version's manifest, if it still has the old one. Object lock allows it.

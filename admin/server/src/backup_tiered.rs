@@ -10,6 +10,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_admin::backup::{RESTORE_TIERED_PATH, RestoreTiered, RestoredTiered, SavedHistory};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_objects::tier::Adoption;
 use ringfort_objects::{ATTEMPTS_MAX, Objects, System};
 use ringfort_s3::names::BucketName;
 use ringfort_types::id::ObjectKey;
@@ -90,8 +91,10 @@ async fn restore_key(
         let is_tiered = state.head.as_ref().is_some_and(|it| it.tiered().is_some());
         let object = objects.object(&System, bucket, key);
         match object.adopt_tiered(&state).boxed().await {
-            Ok(true) if is_tiered => restored.versions_made += 1,
-            Ok(false) if is_tiered => restored.versions_skipped += 1,
+            Ok(Adoption::Added) if is_tiered => restored.versions_made += 1,
+            Ok(Adoption::Skipped | Adoption::Missing) if is_tiered => {
+                restored.versions_skipped += 1
+            }
             Ok(_) => {}
             Err(OperationError::Refused(error)) if error.status() < 500 => {
                 let why = OperationError::Refused(error).describe();

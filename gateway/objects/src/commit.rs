@@ -268,6 +268,11 @@ impl ObjectHandle<'_> {
             {
                 state.publish(recorder);
             }
+            if let Proposed::Written { ballot, state, .. } = &outcome
+                && let Some(head) = state.object().filter(|it| it.version == *ballot)
+            {
+                object.queue_move(head);
+            }
             mutation.clean_up(object, &outcome);
             return Ok(CommitResult { outcome, reloaded });
         }

@@ -5,7 +5,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodySwap, Change, Seen, SwapOutcome, VersionEdit, WriteError};
 use ringfort_feed::{OutboxFull, Recorder};
-use ringfort_types::manifest::{KeyState, PartState};
+use ringfort_types::manifest::{KeyState, ObjectHead, PartState};
 
 /// A register's value, which may have an outbox.
 pub trait EventHolder: Sized {
@@ -23,6 +23,11 @@ pub trait EventHolder: Sized {
 
     /// Publishes the events of a value that is chosen.
     fn publish(&self, _recorder: &Recorder<'_>) {}
+
+    /// Its newest object.
+    fn object(&self) -> Option<&ObjectHead> {
+        None
+    }
 }
 
 impl EventHolder for PartState {}
@@ -34,6 +39,10 @@ impl EventHolder for KeyState {
 
     fn publish(&self, recorder: &Recorder<'_>) {
         recorder.publish(Some(self));
+    }
+
+    fn object(&self) -> Option<&ObjectHead> {
+        self.head.as_deref()
     }
 }
 

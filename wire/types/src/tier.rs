@@ -92,6 +92,12 @@ impl ObjectHead {
             .filter(|_| !matches!(self.tier_restore(), Some(TierRestore::Ready { .. })))
     }
 
+    /// Whether its body is both in a tier and in the cluster.
+    #[must_use]
+    pub fn has_restored_copy(&self) -> bool {
+        self.tiered().is_some() && self.only_tiered().is_none()
+    }
+
     /// Sets or removes its body in a tier, and forgets any restore.
     pub fn set_tiered(&mut self, body: Option<&TieredBody>) {
         self.extensions.set(TIERED_BODY, body);

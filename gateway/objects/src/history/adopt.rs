@@ -11,62 +11,113 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Proposed, ReadError};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::{Versioning, id_text};
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::tier::TieredBody;
 
+/// Marks a version that has come from a backup.
+const ADOPTED: Extension<()> = Extension::new(ExtensionTag::optional(220));
+
+/// What became of a version in a backup.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Adoption {
+    /// It was appended.
+    Added,
+    /// The key has this version or a newer one, or needs no delete marker.
+    Skipped,
+    /// Its body was in no tier, or is not there any more.
+    Missing,
+}
+
 impl ObjectHandle<'_> {
-    /// Appends the newest version of `saved`, with its id and date. An object that was in no tier is lost, and becomes a delete
-    /// marker. Returns `false` if the key has this version or a newer one, or its body was deleted. Safe to repeat.
-    pub async fn adopt_tiered(&self, saved: &KeyState) -> Result<bool, OperationError> {
-        let Some((version, mut id)) = saved.versions().newest.zip(VersionId::of_state(saved))
-        else {
-            return Ok(false);
+    /// Appends the newest version of `saved`, with its id and date. One whose body is missing becomes a delete marker, so that an
+    /// older version from the backup does not pass for the current one. Safe to repeat.
+    pub async fn adopt_tiered(&self, saved: &KeyState) -> Result<Adoption, OperationError> {
+        let Some((version, id)) = saved.versions().newest.zip(VersionId::of_state(saved)) else {
+            return Ok(Adoption::Skipped);
         };
-        let tiered = saved
-            .head
-            .as_deref()
-            .and_then(|it| Some((it, it.tiered()?)));
-        if saved.head.is_some() && tiered.is_none() {
-            id = VersionId::Id(format!("lost-{}", id_text(version.id)));
-        }
-        if id != VersionId::Null {
-            if self.bucket.versioning == Versioning::Unversioned {
-                return Ok(false);
-            }
-            if !self.bucket.has_original_ids() {
-                self.objects
-                    .catalog
-                    .admit_replicas(self.bucket)
-                    .boxed()
-                    .await?;
-                return Err(OperationError::BucketChanged);
-            }
-        }
         let state = self.state().await?;
-        let newest = state.versions().newest;
-        let is_late = newest.map_or(tiered.is_none(), |it| it.made_ms > version.made_ms);
+        let is_late = state
+            .versions()
+            .newest
+            .is_some_and(|it| it.made_ms > version.made_ms);
         if is_late || self.has_version(&state, &id).await? {
+            return Ok(Adoption::Skipped);
+        }
+        let Some(head) = &saved.head else {
+            return self.append_marker(&state, id, version.made_ms).await;
+        };
+        if let Some(body) = head.tiered() {
+            if !self.admit_id(&id).await? {
+                return Ok(Adoption::Skipped);
+            }
+            match self.claim_body(&id, head, &body).boxed().await? {
+                Ok(object) => {
+                    let appended = self.append_saved(&state, id, version.made_ms, Some(object));
+                    return appended.await;
+                }
+                Err(Adoption::Missing) => {}
+                Err(outcome) => return Ok(outcome),
+            }
+        }
+        let lost = VersionId::Id(format!("lost-{}", id_text(version.id)));
+        if !self.has_version(&state, &lost).await? {
+            self.append_marker(&state, lost, version.made_ms).await?;
+        }
+        Ok(Adoption::Missing)
+    }
+
+    /// A marker from a backup never hides an object that the cluster has kept.
+    async fn append_marker(
+        &self,
+        state: &KeyState,
+        id: VersionId,
+        modified_ms: u64,
+    ) -> Result<Adoption, OperationError> {
+        let is_adopted = |head: &ObjectHead| head.extensions.get(ADOPTED) == Ok(Some(()));
+        let may_hide = state.head.as_deref().map_or(state.is_marked(), is_adopted);
+        if !may_hide || !self.admit_id(&id).await? {
+            return Ok(Adoption::Skipped);
+        }
+        self.append_saved(state, id, modified_ms, None).await
+    }
+
+    /// Returns whether the bucket can hold a version with this id.
+    async fn admit_id(&self, id: &VersionId) -> Result<bool, OperationError> {
+        if *id == VersionId::Null || self.bucket.has_original_ids() {
+            return Ok(true);
+        }
+        if self.bucket.versioning == Versioning::Unversioned {
             return Ok(false);
         }
-        let mut object = None;
-        if let Some((head, body)) = tiered {
-            object = self.claim_body(&id, head, &body).boxed().await?;
-            if object.is_none() {
-                return Ok(false);
-            }
-        }
+        let admitted = self.objects.catalog.admit_replicas(self.bucket);
+        admitted.boxed().await?;
+        Err(OperationError::BucketChanged)
+    }
+
+    async fn append_saved(
+        &self,
+        state: &KeyState,
+        id: VersionId,
+        modified_ms: u64,
+        object: Option<NewObject>,
+    ) -> Result<Adoption, OperationError> {
         let owner = object.as_ref().map(|it| it.head.owner);
         let mut append = Append {
             version: &ForeignVersion {
                 id,
-                modified_ms: version.made_ms,
-                after: newest.map(|it| it.id),
+                modified_ms,
+                after: state.versions().newest.map(|it| it.id),
             },
             object,
             keeps_id: true,
         };
         let outcome = self.commit_owned(owner, &mut append, PendingChunks::default());
-        Ok(!matches!(outcome.boxed().await?, Proposed::Refused(_)))
+        Ok(match outcome.boxed().await? {
+            Proposed::Refused(_) => Adoption::Skipped,
+            Proposed::Written { .. } | Proposed::AlreadyDone { .. } => Adoption::Added,
+        })
     }
 
     /// A recovered cluster may have the version under its own id, and not as an original one.
@@ -84,35 +135,35 @@ impl ObjectHandle<'_> {
         Ok(read.await?.is_some())
     }
 
-    /// Enters the body in the ledger for a new version. `None` if it is gone, is being deleted, or belongs to another version.
+    /// Enters the body in the ledger for a new version. The inner error says why not.
     async fn claim_body(
         &self,
         id: &VersionId,
         saved: &ObjectHead,
         body: &TieredBody,
-    ) -> Result<Option<NewObject>, OperationError> {
+    ) -> Result<Result<NewObject, Adoption>, OperationError> {
         let tiers = self.objects.tiers();
-        let (cluster, era) = tiers.incarnation()?;
+        let (cluster, _) = tiers.incarnation()?;
         let mut register = tiers.entry(&body.tier, body.name.id, saved.size).await?;
-        let is_free = match register.value() {
-            None => (body.name.cluster, body.name.era) != (cluster, era),
+        let is_deleted = match register.value() {
+            None => tiers.was_deleted(&body.tier, body.name.id).await?,
             Some(entry) => match tiers.judge(entry).await? {
-                Verdict::Needed(_) => false,
                 // An earlier attempt has left its upload open. Opening the next one ends it.
-                Verdict::Busy => entry.is_adopting(self, id),
-                Verdict::Garbage => body.name.cluster != cluster,
-                Verdict::Stranded => true,
+                Verdict::Busy if entry.is_adopting(self, id) => false,
+                Verdict::Needed(_) | Verdict::Busy => return Ok(Err(Adoption::Skipped)),
+                Verdict::Garbage => body.name.cluster == cluster,
+                Verdict::Stranded => false,
             },
         };
-        let Some(key) = saved.body.key().filter(|_| is_free) else {
-            return Ok(None);
+        let Some(key) = saved.body.key().filter(|_| !is_deleted) else {
+            return Ok(Err(Adoption::Missing));
         };
         let probed = async {
             let remote = tiers.open_body(body, saved.size).await?;
             remote.probe().await.map(|()| remote.segments())
         };
         let segments = match probed.await {
-            Err(ReadError::Corrupt(_)) => return Ok(None),
+            Err(ReadError::Corrupt(_)) => return Ok(Err(Adoption::Missing)),
             segments => segments?,
         };
         let upload = self.open_hidden_upload(id).await?;
@@ -120,10 +171,9 @@ impl ObjectHandle<'_> {
             id: id.as_str().to_owned(),
             upload,
         };
-        if !register
-            .set(LedgerEntry::new(self, named, (body, segments), era))
-            .await?
-        {
+        // Until the version is seen, a failure must leave the body stranded, and not garbage.
+        let entry = LedgerEntry::new(self, named, (body, segments), None);
+        if !register.set(entry).await? {
             return Err(CatalogError::Busy.into());
         }
         // As for a transition: from here on, the tier cannot be removed.
@@ -137,9 +187,10 @@ impl ObjectHandle<'_> {
         }
         let mut head = self.without_chunks(saved, key.clone());
         head.owner = upload;
+        head.extensions.set(ADOPTED, Some(&()));
         head.set_tier_restore(None);
         ReplicationState::default().store(&mut head.extensions);
         let inline = Bytes::new();
-        Ok(Some(NewObject { head, inline }))
+        Ok(Ok(NewObject { head, inline }))
     }
 }

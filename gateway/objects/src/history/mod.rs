@@ -3,7 +3,7 @@
 //! A history grows only at its newest end. An importer never reloads a bucket that has changed, so raising its generation stops
 //! every importer that began before.
 
-mod adopt;
+pub(crate) mod adopt;
 mod append;
 mod foreign;
 mod handle;

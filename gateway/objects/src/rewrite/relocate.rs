@@ -98,7 +98,19 @@ impl ObjectHandle<'_> {
                 .seal_again(version, (&BodyCipher::default(), &cipher), owner, false)
                 .await;
         }
-        let (body, placed) = self.copy_ciphertext(&version, owner).await?;
+        let mut copied = self
+            .copy_ciphertext(&version.head, &version.inline, owner)
+            .boxed()
+            .await;
+        if matches!(copied, Err(OperationError::Read(_))) && version.head.has_restored_copy() {
+            let mut in_tier = version.head.clone();
+            in_tier.set_tier_restore(None);
+            copied = self
+                .copy_ciphertext(&in_tier, &version.inline, owner)
+                .boxed()
+                .await;
+        }
+        let (body, placed) = copied?;
         let mut new = ObjectHead {
             owner,
             body: placed.place().clone(),
@@ -122,11 +134,11 @@ impl ObjectHandle<'_> {
     /// Copies a sealed body that is not empty into chunks of `owner`.
     async fn copy_ciphertext(
         &self,
-        version: &ObjectVersion,
+        head: &ObjectHead,
+        inline: &Bytes,
         owner: BodyOwner,
     ) -> Result<(Body, PlacedBody), OperationError> {
-        let (coordinator, head, owner) =
-            (self.coordinator(), &version.head, self.chunk_owner(owner)?);
+        let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
         let parts = self.body_list(head).await?.parts;
         let body = match self.remote_body(head).await? {
             Some(remote) => {
@@ -135,7 +147,7 @@ impl ObjectHandle<'_> {
                     .await?
             }
             None => {
-                let inline = version.inline.clone();
+                let inline = inline.clone();
                 let copied = coordinator.copy_sealed::<OperationError>(head, inline, owner.clone());
                 copied.await?
             }

@@ -21,6 +21,8 @@ struct ResumableRead {
     owner: BodyOwner,
     /// A relocation keeps the key, and with SSE-C only the client can unwrap it.
     data_key: Option<(StoredKey, DataKey)>,
+    /// Whether `body` reads a restored copy, so that the tier is left to try.
+    is_restored_copy: bool,
     remaining: Range<u64>,
     body: BodyStream,
 }
@@ -44,6 +46,7 @@ impl ObjectHandle<'_> {
             version: head.version,
             owner: head.owner,
             data_key: head.body.key().cloned().zip(data_key),
+            is_restored_copy: head.has_restored_copy(),
             remaining: range,
             body,
         });
@@ -69,7 +72,7 @@ impl ResumableRead {
         }
     }
 
-    /// Returns whether the version has other chunks by now.
+    /// Returns whether the version has other chunks by now, or another copy in its tier.
     async fn reopen(&mut self) -> Result<bool, OperationError> {
         let Some(bucket) = self.objects.catalog.bucket_fresh(&self.bucket).await? else {
             return Ok(false);
@@ -78,12 +81,16 @@ impl ResumableRead {
         let state = coordinator
             .read_version(bucket.reference, &self.key, self.version)
             .await?;
-        let Some(head) = state
-            .and_then(|it| it.head)
-            .filter(|it| it.owner != self.owner)
-        else {
+        let Some(mut head) = state.and_then(|it| it.head) else {
             return Ok(false);
         };
+        if head.owner == self.owner {
+            if !self.is_restored_copy {
+                return Ok(false);
+            }
+            head.set_tier_restore(None);
+        }
+        self.is_restored_copy = head.has_restored_copy();
         let object = self.objects.object(&System, &bucket, &self.key);
         let key = match &self.data_key {
             Some((stored, key)) if head.body.key() == Some(stored) => Some(key.clone()),

@@ -102,7 +102,11 @@ impl ObjectHandle<'_> {
             None => own,
         };
         let staged = self.stage_body(version, target).boxed().await?;
-        self.swap_in(staged).boxed().await
+        let new = staged.head().clone();
+        let outcome = self.swap_in(staged).boxed().await?;
+        // A tiered body has come home for this.
+        self.queue_move(&new);
+        Ok(outcome)
     }
 
     async fn rewrap(&self, old: &ObjectHead) -> Result<RewriteOutcome, OperationError> {

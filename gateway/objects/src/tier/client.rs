@@ -220,6 +220,18 @@ impl TierClient {
         }
     }
 
+    /// Fails quickly if the last call has failed, and the store still does not answer.
+    pub(super) async fn check_answers(&self) -> Result<(), ReadError> {
+        if self.last_error().is_none() {
+            return Ok(());
+        }
+        let nothing = self.folder(Default::default());
+        let listed = self.store.list_keys(&self.definition.bucket, &nothing, "");
+        let listed = timeout(ANSWER_TIMEOUT, listed.boxed()).await;
+        let listed = listed.unwrap_or_else(|_| Err(no_answer()));
+        self.note(&nothing, listed).map(drop)
+    }
+
     /// The next keys in a folder, and whether more follow.
     pub(super) async fn list(
         &self,

@@ -4,6 +4,7 @@
 use super::Tiers;
 use super::client::Piece;
 use super::ledger::{LedgerEntry, Verdict};
+use super::leftovers::LATE_PUT_MS;
 use crate::metrics;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
@@ -46,8 +47,8 @@ impl Tiers {
         let Some(mut entry) = register.value().cloned() else {
             return Ok(());
         };
-        if entry.era < suspect.era {
-            entry.era = suspect.era;
+        if entry.seen_in < Some(suspect.era) {
+            entry.seen_in = Some(suspect.era);
             register.set(entry.clone()).await?;
         }
         let verdict = match self.judge(&entry).await {
@@ -120,7 +121,7 @@ impl Tiers {
         let register = self.entry(tier, entry.name.id, *size).await?;
         let (cluster, era) = self.incarnation()?;
         // A recovery may have brought its version back.
-        if register.value() != Some(entry) || era != entry.era {
+        if register.value() != Some(entry) || entry.seen_in != Some(era) {
             return Ok(());
         }
         // The cluster that wrote an adopted body may still be running.
@@ -134,6 +135,9 @@ impl Tiers {
                 client
                     .delete(&client.key_of(entry.name, Piece::List))
                     .await?;
+            }
+            if self.now_ms().abs_diff(entry.entered_ms) < LATE_PUT_MS {
+                self.remember_deletion(tier, entry.name.id).await?;
             }
             metrics::tier_handled(tier, "deleted");
         }

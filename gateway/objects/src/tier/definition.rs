@@ -11,11 +11,11 @@ use ringfort_catalog::{CatalogError, Definition, Destination, Destinations, Offe
 use ringfort_coordinator::ReadError;
 use ringfort_remote::{Credentials, RemoteConfig, RemoteStore};
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
+use ringfort_types::manifest::ObjectHead;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
-/// How many entries of the ledger are searched for a body that a new endpoint must have.
-const SAMPLE: usize = 100;
+const PAGE: usize = 100;
 
 /// Where a tier is, and how it behaves.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,6 +79,19 @@ impl TierDefinition {
     pub(super) fn place(&self) -> (&str, &str, &str) {
         (&self.endpoint, &self.bucket, &self.prefix)
     }
+
+    fn folder(&self) -> (&str, &str) {
+        (&self.bucket, &self.prefix)
+    }
+}
+
+/// Whether versions need a tier's store.
+enum Usage {
+    /// This one does.
+    Needed(Box<ObjectHead>),
+    /// None does now, but a body is on its way in or out.
+    Undecided,
+    Unused,
 }
 
 impl Tiers {
@@ -118,8 +131,16 @@ impl Tiers {
             return Err(TierError::Invalid(why));
         }
         let definitions = self.definitions();
-        if definitions.create(name, offer, &definition).boxed().await? {
-            return Ok(true);
+        if definitions.get(name).boxed().await?.is_none() {
+            // A recovery may have lost only the definition.
+            if let Usage::Needed(head) = self.usage(name).boxed().await? {
+                self.probe(name, &definition, &head)
+                    .await
+                    .map_err(not_there)?;
+            }
+            if definitions.create(name, offer, &definition).boxed().await? {
+                return Ok(true);
+            }
         }
         if !may_replace {
             let why = format!("the tier {name} exists: add --replace to change it");
@@ -133,17 +154,27 @@ impl Tiers {
         };
         definition.is_draining = old.as_ref().is_some_and(|it| it.is_draining);
         let new = Some((offer, &definition));
-        match old {
-            Some(old) if old.place() == definition.place() => self.swap(&before, new).await?,
-            Some(old) if !self.has_bodies(name).await? => {
-                self.swap_if_empty(before, old, new).boxed().await?;
+        if old
+            .as_ref()
+            .is_some_and(|it| it.place() == definition.place())
+        {
+            self.swap(&before, new).await?;
+        } else if let Usage::Needed(head) = self.usage(name).boxed().await? {
+            // One body does not vouch for a copy of all, so a place that works is not given up.
+            if let Some(old) = old.filter(|it| it.folder() != definition.folder())
+                && self.probe(name, &old, &head).await.is_ok()
+            {
+                return Err(TierError::InUse(format!(
+                    "the tier {name} holds objects, so its bucket and prefix must stay: bring it home first"
+                )));
             }
-            old => {
-                self.check_same_store(&before, old.as_ref(), &definition)
-                    .boxed()
-                    .await?;
-                self.swap(&before, new).await?;
-            }
+            self.probe(name, &definition, &head)
+                .await
+                .map_err(not_there)?;
+            self.swap(&before, new).await?;
+        } else {
+            let old = old.unwrap_or_else(|| definition.clone());
+            self.swap_if_unused(before, old, new).boxed().await?;
         }
         Ok(false)
     }
@@ -174,7 +205,9 @@ impl Tiers {
         if self.has_bodies(name).await? {
             return Err(in_use(name));
         }
-        self.swap_if_empty(before, definition, None).boxed().await?;
+        self.swap_if_unused(before, definition, None)
+            .boxed()
+            .await?;
         Ok(self.forget_work(name).boxed().await?)
     }
 
@@ -202,7 +235,8 @@ impl Tiers {
         is_done.then_some(()).ok_or(CatalogError::Busy.into())
     }
 
-    async fn swap_if_empty(
+    /// A new place may inherit garbage, but a removal must wait until that is deleted.
+    async fn swap_if_unused(
         &self,
         before: Destination,
         old: TierDefinition,
@@ -223,55 +257,70 @@ impl Tiers {
         if found != closing {
             return Err(CatalogError::Busy.into());
         }
-        if self.has_bodies(name).await? {
+        let is_used = match new {
+            Some(_) => !matches!(self.usage(name).await?, Usage::Unused),
+            None => self.has_bodies(name).await?,
+        };
+        if is_used {
             self.swap(&closed, Some((&before.offer, &old))).await?;
             return Err(in_use(name));
         }
         self.swap(&closed, new).await
     }
 
-    /// A tier that is in use can only get another address of the same store.
-    async fn check_same_store(
-        &self,
-        before: &Destination,
-        old: Option<&TierDefinition>,
-        new: &TierDefinition,
-    ) -> Result<(), TierError> {
-        let name = before.name.as_str();
-        if old.is_some_and(|old| (&old.bucket, &old.prefix) != (&new.bucket, &new.prefix)) {
-            return Err(TierError::InUse(format!(
-                "the tier {name} holds objects, so its bucket and prefix must stay: bring it home first"
-            )));
-        }
-        let client = Arc::new(self.new_client(before.clone(), new.clone())?);
-        let prefix = bodies_prefix(name);
-        let (names, mut is_undecided) = self.catalog.ledger_names(&prefix, None, SAMPLE).await?;
-        for register in names {
-            let register = self.catalog.ledger_register(register).await?;
-            let Some(entry) = register.value() else {
-                continue;
-            };
-            match self.judge(entry).await? {
-                Verdict::Needed(head) => {
-                    let Some(body) = head.tiered() else { continue };
-                    let probed = async { client.open_body(&body, head.size).await?.probe().await };
-                    return probed.await.map_err(|why: ReadError| {
-                        TierError::Invalid(format!(
-                            "the new endpoint must lead to the objects of the tier {name}, but {why}"
-                        ))
-                    });
+    /// Searches the ledger for a body that a version needs.
+    async fn usage(&self, name: &str) -> Result<Usage, TierError> {
+        let (prefix, mut after, mut usage) = (bodies_prefix(name), None::<String>, Usage::Unused);
+        loop {
+            let listed = self.catalog.ledger_names(&prefix, after.as_deref(), PAGE);
+            let (mut names, has_more) = listed.await?;
+            for register in &names {
+                let register = self.catalog.ledger_register(register.clone()).await?;
+                let Some(entry) = register.value() else {
+                    continue;
+                };
+                match self.judge(entry).boxed().await? {
+                    // An empty body has no object that could show a place to be right.
+                    Verdict::Needed(head) if head.size == 0 => {}
+                    Verdict::Needed(head) => return Ok(Usage::Needed(head)),
+                    Verdict::Busy => usage = Usage::Undecided,
+                    Verdict::Garbage | Verdict::Stranded => {}
                 }
-                Verdict::Busy => is_undecided = true,
-                Verdict::Garbage | Verdict::Stranded => {}
+            }
+            after = names.pop();
+            if !has_more {
+                return Ok(usage);
             }
         }
-        if is_undecided {
-            return Err(TierError::InUse(format!(
-                "objects are moving to or from the tier {name}: try again in a few minutes"
-            )));
-        }
-        Ok(())
     }
+
+    /// Checks that a definition leads to a version's body.
+    async fn probe(
+        &self,
+        name: &str,
+        definition: &TierDefinition,
+        head: &ObjectHead,
+    ) -> Result<(), ReadError> {
+        let destination = Destination {
+            name: name.to_owned(),
+            offer: Offer::AllAccounts,
+            defined_ms: 0,
+            revision: [0; 16],
+        };
+        let client = self.new_client(destination, definition.clone());
+        let client = Arc::new(client.map_err(|why| ReadError::TierUnavailable(why.to_string()))?);
+        let Some(body) = head.tiered() else {
+            return Ok(());
+        };
+        let remote = client.open_body(&body, head.size).boxed().await?;
+        remote.probe().boxed().await
+    }
+}
+
+fn not_there(why: ReadError) -> TierError {
+    TierError::Invalid(format!(
+        "the endpoint, bucket and prefix must lead to the tier's objects, but {why}"
+    ))
 }
 
 fn no_such_tier(name: &str) -> TierError {

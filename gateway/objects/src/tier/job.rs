@@ -16,9 +16,9 @@ const GAUGES_EVERY: Duration = Duration::from_secs(30);
 
 /// Moves, restores, deletes and sweeps for all tiers, as the process `holder`. Never returns.
 pub async fn run_tiers(objects: Objects, holder: [u8; 16]) {
-    let defined = watch::Sender::new(Vec::new());
+    let defined = &objects.tiers().shared.defined;
     let mut loops = vec![
-        follow_definitions(&objects, &defined).boxed(),
+        follow_definitions(&objects, defined).boxed(),
         objects.tiers().judge_suspects().boxed(),
     ];
     for tier in TRANSITION_CLASSES {

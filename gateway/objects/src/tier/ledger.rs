@@ -43,8 +43,10 @@ pub(crate) struct LedgerEntry {
     pub(super) name: RemoteName,
     pub(super) segments: usize,
     pub(super) has_list: bool,
-    /// The last era in which its version or its upload was seen.
-    pub(super) era: Era,
+    /// The last era in which its version or its upload was seen. `None` until an adopted version is.
+    pub(super) seen_in: Option<Era>,
+    /// When it was written, in milliseconds since 1970.
+    pub(super) entered_ms: u64,
 }
 
 impl LedgerRecord for LedgerEntry {}
@@ -56,7 +58,7 @@ pub(crate) enum Verdict {
     Busy,
     /// No version has it, and none ever will.
     Garbage,
-    /// No version has it, but a recovery may have lost that version. The body may be the last copy.
+    /// No version has it, but a recovery may have lost that version, or its adoption has failed. The body may be the last copy.
     Stranded,
 }
 
@@ -75,7 +77,7 @@ impl LedgerEntry {
         object: &ObjectHandle<'_>,
         version: NamedVersion,
         (body, segments): (&TieredBody, usize),
-        era: Era,
+        seen_in: Option<Era>,
     ) -> Self {
         Self {
             address: KeyAddress::of(object),
@@ -83,7 +85,8 @@ impl LedgerEntry {
             name: body.name,
             segments,
             has_list: matches!(body.list, TieredList::Remote { .. }),
-            era,
+            seen_in,
+            entered_ms: object.now_ms(),
         }
     }
 
@@ -135,7 +138,7 @@ impl Tiers {
             None => Verdict::Garbage,
         };
         Ok(match verdict {
-            Verdict::Garbage if entry.era != self.era()? => Verdict::Stranded,
+            Verdict::Garbage if entry.seen_in != Some(self.era()?) => Verdict::Stranded,
             verdict => verdict,
         })
     }

@@ -7,6 +7,7 @@ mod collect;
 mod definition;
 mod job;
 pub(crate) mod ledger;
+mod leftovers;
 mod queue;
 mod remote_body;
 mod restore;
@@ -15,6 +16,7 @@ mod sweep;
 mod tend;
 mod upload;
 
+pub use crate::history::adopt::Adoption;
 pub(crate) use client::TierClient;
 pub use definition::{TierDefinition, TierError};
 pub use job::run_tiers;
@@ -45,6 +47,8 @@ struct Shared {
     clients: Mutex<BTreeMap<String, Arc<TierClient>>>,
     /// By tier, oldest first.
     garbage: Mutex<BTreeMap<String, VecDeque<collect::Garbage>>>,
+    /// The names of the tiers, as the job saw them last.
+    defined: watch::Sender<Vec<String>>,
     /// Changes when this process has queued a task.
     queued: watch::Sender<()>,
 }

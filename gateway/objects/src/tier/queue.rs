@@ -15,6 +15,7 @@ use ringfort_jobs::report;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_types::extensions::encode;
+use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
 use serde::{Deserialize, Serialize};
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -28,9 +29,10 @@ const TASKS_AT_ONCE: usize = 8;
 const PAGE: usize = 256;
 const CLAIM_MS: u64 = 20_000;
 const RETRY_FIRST_MS: u64 = 5_000;
-const RETRY_MAX_MS: u64 = 3_600_000;
+const RETRY_MAX_MS: u64 = 40_000;
+const DAMAGE_RETRY_MAX_MS: u64 = 3_600_000;
 /// A hidden upload that was renewed this recently has a live writer.
-const WRITER_ALIVE_MS: u64 = 30_000;
+const WRITER_ALIVE_MS: u64 = 35_000;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Queue {
@@ -93,6 +95,26 @@ impl Tiers {
 }
 
 impl ObjectHandle<'_> {
+    /// Queues the move of a body that was just stored in the cluster, if its class has a tier. The sweep finds what this misses.
+    pub(crate) fn queue_move(&self, head: &ObjectHead) {
+        let Some(class) = labels::storage_class(&head.extensions) else {
+            return;
+        };
+        let defined = &self.objects.tiers().shared.defined;
+        let has_tier = defined.borrow().iter().any(|name| name == class);
+        if !has_tier || head.tiered().is_some() || self.bucket.is_closed() {
+            return;
+        }
+        let (objects, bucket, key) = (self.objects.clone(), self.bucket.clone(), self.key.clone());
+        let (tier, head) = (class.to_owned(), head.clone());
+        tokio::spawn(async move {
+            let object = objects.object(&System, &bucket, &key);
+            if let Err(error) = object.queue(&tier, &head, None, Work::Tend).boxed().await {
+                tracing::debug!(?error, "cannot queue a move to a tier; the sweep will");
+            }
+        });
+    }
+
     /// Queues work on a version as it is stored now, unless it is queued. With a time, it is a step of a restore.
     pub(crate) async fn queue(
         &self,
@@ -132,8 +154,8 @@ pub(super) struct Worker<'a> {
     objects: &'a Objects,
     tier: &'a str,
     queue: Queue,
-    /// Whether the last task has failed because of the store.
-    is_store_down: AtomicBool,
+    /// Whether the last task has failed as the next one probably will.
+    has_outage: AtomicBool,
 }
 
 /// Where a worker is in its queue.
@@ -150,7 +172,7 @@ impl<'a> Worker<'a> {
             objects,
             tier,
             queue,
-            is_store_down: AtomicBool::new(false),
+            has_outage: AtomicBool::new(false),
         }
     }
 
@@ -177,7 +199,7 @@ impl<'a> Worker<'a> {
     async fn next_task(&self, position: &mut Position) -> String {
         loop {
             if let Some(name) = position.page.next() {
-                if self.is_store_down.load(Relaxed) {
+                if self.has_outage.load(Relaxed) {
                     sleep(POLL_EVERY / 5).await;
                 }
                 return name;
@@ -232,11 +254,14 @@ impl<'a> Worker<'a> {
             }
         };
         let (result, ()) = tokio::join!(work, renew);
-        let is_store_down = matches!(
+        let is_outage = !matches!(
             result,
-            Err(OperationError::Read(ReadError::TierUnavailable(_)))
+            Ok(())
+                | Err(OperationError::Read(ReadError::Corrupt(_))
+                    | OperationError::Write(WriteError::Conflict)
+                    | OperationError::BucketChanged)
         );
-        self.is_store_down.store(is_store_down, Relaxed);
+        self.has_outage.store(is_outage, Relaxed);
         let pause_ms = match result {
             Ok(()) => return register.remove().await.map(drop),
             // A client or another job got in between.
@@ -249,10 +274,14 @@ impl<'a> Worker<'a> {
                 tracing::warn!(tier = self.tier, %bucket, %key, %why, "cannot move a version to or from its tier; trying again");
                 report::error(&why);
                 task.last_error = Some(why);
-                if matches!(error, OperationError::Read(ReadError::Corrupt(_))) {
-                    task.failures += 1;
+                let pause_ms = RETRY_FIRST_MS << task.failures.min(16);
+                task.failures = task.failures.saturating_add(1);
+                match error {
+                    OperationError::Read(ReadError::Corrupt(_)) => {
+                        pause_ms.min(DAMAGE_RETRY_MAX_MS)
+                    }
+                    _ => pause_ms.min(RETRY_MAX_MS),
                 }
-                (RETRY_FIRST_MS << task.failures.min(16)).min(RETRY_MAX_MS)
             }
         };
         self.pause(&mut register, task, pause_ms).await.map(drop)
@@ -279,9 +308,10 @@ impl<'a> Worker<'a> {
         };
         let object = self.objects.object(&System, &bucket, key);
         // Opening another upload would end that one, and two long transfers would end each other for ever.
-        let open = object.state().await?.rewrites().open;
-        let open = open.into_iter().find(|it| it.version == task.version);
-        if open.is_some_and(|it| !it.is_expired(tiers.now_ms(), WRITER_ALIVE_MS)) {
+        let (coordinator, row) = (tiers.coordinator(), object.row());
+        let is_busy =
+            coordinator.is_being_rewritten(bucket.reference, &row, task.version, WRITER_ALIVE_MS);
+        if is_busy.boxed().await? {
             return Err(WriteError::Conflict.into());
         }
         match (&task.work, &bucket.lifecycle) {

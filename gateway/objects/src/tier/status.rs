@@ -26,7 +26,7 @@ pub struct TierStatus {
     pub is_sweeping: bool,
     /// When the last sweep ended, in milliseconds since 1970.
     pub swept_ms: Option<u64>,
-    /// The bodies whose version a recovery has lost. They are never deleted.
+    /// The bodies whose version is unknown, as after a recovery or a rollback. They are never deleted.
     pub stranded: u64,
     /// How many checks of the last sweep failed.
     pub failed: u64,

@@ -1,8 +1,8 @@
 //! Each tier's daily sweep, which finds whatever was missed. One gateway at a time walks the buckets, the ledger and the store.
 
-use super::client::id_in;
 use super::ledger::{LedgerEntry, NamedVersion, Verdict, bodies_prefix, parse_name};
-use super::queue::Queue;
+use super::leftovers::{Deletion, deletions_prefix};
+use super::queue::{Queue, Task};
 use super::{TierClient, TierError, Tiers, Work};
 use crate::rewrite::scan::{ListedObject, Position, list_objects};
 use crate::{Objects, System};
@@ -15,8 +15,6 @@ use ringfort_ring::id::Era;
 use ringfort_s3::names::BucketName;
 use ringfort_types::id::UploadId;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 
 const LEASE_MS: u64 = 20_000;
@@ -55,6 +53,7 @@ enum Phase {
     Bucket(String, Option<Position>),
     Ledger(Option<String>),
     Store(String),
+    Deletions(Option<String>),
 }
 
 impl Tiers {
@@ -83,16 +82,19 @@ impl Tiers {
         Ok(swept.unwrap_or_default() == self.era().map_err(CatalogError::Read)?)
     }
 
-    /// Removes the sweep's record and the tasks of a tier that is gone.
+    /// Removes the registers of a tier that is gone.
     pub(super) async fn forget_work(&self, tier: &str) -> Result<(), CatalogError> {
         self.sweep_record(tier).await?.remove().await?;
-        for queue in [Queue::Moves, Queue::Restores] {
-            let prefix = queue.prefix(tier);
-            // Any others stay. They do no harm, even to a new tier of this name.
-            for name in self.catalog.ledger_names(&prefix, None, PAGE).await?.0 {
-                let register = self.catalog.ledger_register::<super::queue::Task>(name);
-                register.await?.remove().await?;
-            }
+        self.forget::<Task>(Queue::Moves.prefix(tier)).await?;
+        self.forget::<Task>(Queue::Restores.prefix(tier)).await?;
+        self.forget::<Deletion>(deletions_prefix(tier)).await
+    }
+
+    /// Removes one page. Any others do no harm, even to a new tier of this name.
+    async fn forget<T: LedgerRecord>(&self, prefix: String) -> Result<(), CatalogError> {
+        for name in self.catalog.ledger_names(&prefix, None, PAGE).await?.0 {
+            let register = self.catalog.ledger_register::<T>(name).await?;
+            register.remove().await?;
         }
         Ok(())
     }
@@ -175,15 +177,24 @@ impl Sweep<'_> {
             Phase::Start => self.next_bucket(None).await?,
             Phase::Bucket(name, after) => self.sweep_bucket(&client, name, after).boxed().await?,
             Phase::Ledger(after) => self.sweep_ledger(&client, after, progress).boxed().await?,
-            Phase::Store(after) => match self.sweep_store(&client, &after).boxed().await {
-                Ok(Some(after)) => Phase::Store(after),
-                Ok(None) => return Ok(Step::Done),
+            Phase::Store(after) => match self.tiers().sweep_store(&client, &after).boxed().await {
+                Ok((stranded, next)) => {
+                    progress.stranded += stranded;
+                    next.map_or(Phase::Deletions(None), Phase::Store)
+                }
                 // A store that is down must not keep the next sweep from its other work.
                 Err(error) => {
                     progress.note_failure(&error);
                     return Ok(Step::Done);
                 }
             },
+            Phase::Deletions(after) => {
+                let next = self.tiers().forget_deletions(self.tier, after.as_deref());
+                match next.boxed().await? {
+                    Some(next) => Phase::Deletions(Some(next)),
+                    None => return Ok(Step::Done),
+                }
+            }
         };
         Ok(Step::More)
     }
@@ -264,7 +275,7 @@ impl Sweep<'_> {
                     opened => opened?.segments(),
                 };
                 let named = NamedVersion::Stored(head.version);
-                let entry = LedgerEntry::new(&object, named, (&body, segments), era);
+                let entry = LedgerEntry::new(&object, named, (&body, segments), Some(era));
                 Ok(tiers.enter(&body.tier, head.size, entry).await?)
             }
             _ => Ok(()),
@@ -333,7 +344,7 @@ impl Sweep<'_> {
             Verdict::Needed(head) => {
                 let seen = LedgerEntry {
                     version: NamedVersion::Stored(head.version),
-                    era,
+                    seen_in: Some(era),
                     ..entry.clone()
                 };
                 if seen != entry {
@@ -352,50 +363,6 @@ impl Sweep<'_> {
             }
         }
         Ok(false)
-    }
-
-    /// Deletes a page's objects that have no entry: PUTs that landed after their body was deleted. Returns where to go on.
-    async fn sweep_store(
-        &self,
-        client: &Arc<TierClient>,
-        after: &str,
-    ) -> Result<Option<String>, OperationError> {
-        let incarnation = self.tiers().incarnation()?;
-        let folder = client.folder(incarnation);
-        let (keys, has_more) = client.list(&folder, after).await?;
-        // An entry is older than its objects, so the ledger must be listed second.
-        let mut unknown: BTreeSet<_> = keys.iter().filter_map(|key| id_in(&folder, key)).collect();
-        self.remove_entered(&mut unknown).await?;
-        if self.tiers().incarnation()? != incarnation {
-            return Err(CatalogError::Busy.into());
-        }
-        for key in &keys {
-            if id_in(&folder, key).is_some_and(|id| unknown.contains(&id)) {
-                client.delete(key).await?;
-            }
-        }
-        Ok(keys.last().cloned().filter(|_| has_more))
-    }
-
-    async fn remove_entered(&self, ids: &mut BTreeSet<UploadId>) -> Result<(), CatalogError> {
-        let (catalog, prefix) = (&self.objects.catalog, bodies_prefix(self.tier));
-        let Some((&first, &last)) = ids.first().zip(ids.last()) else {
-            return Ok(());
-        };
-        let mut after = format!("{prefix}{first}");
-        loop {
-            let limit = self.objects.coordinator().scan_page();
-            let (mut names, has_more) = catalog.ledger_names(&prefix, Some(&after), limit).await?;
-            let mut is_past = false;
-            for (id, _) in names.iter().filter_map(|name| parse_name(name)) {
-                ids.remove(&id);
-                is_past = id >= last;
-            }
-            match names.pop().filter(|_| has_more && !is_past) {
-                Some(name) => after = name,
-                None => return Ok(()),
-            }
-        }
     }
 }
 

@@ -54,6 +54,8 @@ impl ObjectHandle<'_> {
         tier: &TierClient,
         class_change: Option<ClassChange>,
     ) -> Result<RewriteOutcome, OperationError> {
+        // Each attempt leaves an entry, which only a store that answers can clear.
+        tier.check_answers().await?;
         if version.head.body.key().is_none() && !version.head.body.is_inline() {
             version = self.seal_in_place(version).boxed().await?;
         }
@@ -122,7 +124,7 @@ impl ObjectHandle<'_> {
         };
         let segments = source.list.chunks.len().div_ceil(SEGMENT_CHUNKS);
         let named = NamedVersion::Stored(old.version);
-        let entry = LedgerEntry::new(self, named, (&body, segments), name.era);
+        let entry = LedgerEntry::new(self, named, (&body, segments), Some(name.era));
         tiers.enter(tier, old.size, entry).await?;
         // Read after the entry is written, so that the tier cannot be removed from here on.
         let client = tiers.accepting(tier, &self.bucket.owner).await?;
@@ -143,11 +145,11 @@ impl ObjectHandle<'_> {
             store(&client, &key, length, move || once(bytes.clone())).await?;
         }
 
-        // The operator may have changed the endpoint meanwhile. Readers will use the new one.
-        let client = tiers.readable(tier).await?;
         self.read_back_remote(&client, &body, old.size).await?;
-        let now = tiers.readable(tier).await?;
-        if now.definition.place() != client.definition.place() || tiers.era()? != name.era {
+        // The operator may have changed the endpoint meanwhile, and readers will use the new one.
+        let now = tiers.accepting(tier, &self.bucket.owner).await?;
+        let is_same = now.is_some_and(|it| it.definition.place() == client.definition.place());
+        if !is_same || tiers.era()? != name.era {
             return Err(WriteError::Conflict.into());
         }
         let mut new = self.without_chunks(old, source.key);

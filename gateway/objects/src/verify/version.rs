@@ -40,7 +40,7 @@ pub(super) enum CheckOutcome {
 struct VersionLocation {
     row: RowKey,
     body: BodyPlace,
-    /// Set if only a tier has the body.
+    /// Set if a tier has the body. A restored copy of it is temporary, and not checked.
     remote: Option<TieredBody>,
     size: u64,
 }
@@ -96,7 +96,7 @@ impl VersionChecker<'_> {
         Ok(state.head.filter(|_| is_there).map(|head| VersionLocation {
             row,
             size: head.size,
-            remote: head.only_tiered(),
+            remote: head.tiered(),
             body: head.body,
         }))
     }

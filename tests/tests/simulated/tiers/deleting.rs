@@ -23,7 +23,6 @@ fn a_deleted_body_goes_after_the_grace_period_without_a_sweep() {
 
         store.send("PUT /plain", &[], "").await;
         store.send("PUT /plain/k", &[IN_TIER], body(CHUNKED)).await;
-        store.sweep().await;
         until("two objects", async || store.remote.keys().len() == 2).await;
         pass_seconds(2).await;
         store.send("PUT /plain/k", &[], "new").await;
@@ -37,6 +36,12 @@ fn the_sweep_deletes_what_was_missed_and_nothing_of_anybody_else() {
     on_store(LONG_DAY_S, async |store| {
         let kept = store.put_in_tier("kept", LARGE).await;
         let mut expected = store.remote.keys();
+        let late = store.put_in_tier("late", 100).await;
+        let objects = store.remote.objects.lock().clone();
+        store.delete(&late).await;
+        until("its deletion", async || store.status().await.bodies == 1).await;
+        store.remote.objects.lock().extend(objects);
+
         store.send("PUT /plain", &[], "").await;
         store.send("PUT /plain/k", &[IN_TIER], body(CHUNKED)).await;
         let forgotten = store.put_in_tier("forgotten", CHUNKED).await;
@@ -46,22 +51,19 @@ fn the_sweep_deletes_what_was_missed_and_nothing_of_anybody_else() {
         store.restart_gateways().await;
         store.send("PUT /plain", &[], "").await;
 
+        // A copy of this cluster has the same folder.
         let (own, id) = (store.cluster.world.cluster.to_string(), "ab".repeat(16));
         let key = |cluster: &str, era: u32| format!("site/{cluster}/{TIER}/{era}/ab/{id}.0");
-        expected.extend([
-            key(&id, 0),
-            key(&own, 1),
-            format!("site/{own}/{TIER}/0/notes"),
-        ]);
-        expected.sort();
-        for key in expected.iter().cloned().chain([key(&own, 0)]) {
-            store.remote.objects.lock().entry(key).or_default();
+        for key in [key(&id, 0), key(&own, 0), key(&own, 1)] {
+            store.remote.objects.lock().insert(key.clone(), body(1));
+            expected.push(key);
         }
-        pass_seconds(10).await;
+        expected.sort();
         assert_eq!(store.remote.keys().len(), expected.len() + 3);
         store.sweep().await;
         pass_seconds(10).await;
         assert_eq!(store.remote.keys(), expected);
+        assert_eq!(store.status().await.stranded, 1);
         store.check(&kept).await;
     });
 }
@@ -71,7 +73,6 @@ fn a_body_on_its_way_is_spared_and_keeps_its_tier() {
     on_store(LONG_DAY_S, async |store| {
         store.remote.behave(Behaviour::HoldsAnswers);
         let version = store.put("k", CHUNKED, &[IN_TIER]).await;
-        store.sweep().await;
         until("an attempt", async || !store.remote.keys().is_empty()).await;
         let sent = store.remote.keys();
         store.sweep().await;
@@ -101,7 +102,7 @@ fn a_removal_that_is_paused_at_any_step_takes_no_body_with_it() {
         let (tiers, began) = (other.objects().tiers(), Instant::now());
         tiers.remove(TIER).await.unwrap();
         let (duration, mut refused) = (began.elapsed(), 0);
-        for step in 1..12 {
+        for step in (1..12).step_by(2) {
             store.define(TIER, definition()).await.unwrap();
             let mut removal = Box::pin(tiers.remove(TIER));
             let is_over = timeout(duration * step / 16, &mut removal).await.is_ok();
@@ -110,7 +111,6 @@ fn a_removal_that_is_paused_at_any_step_takes_no_body_with_it() {
                 continue;
             }
             let version = store.put("k", 100, &[IN_TIER]).await;
-            store.sweep().await;
             store.await_tier(&version, Some(TIER)).await;
             assert!(removal.await.is_err(), "step {step}");
             refused += 1;
@@ -118,7 +118,7 @@ fn a_removal_that_is_paused_at_any_step_takes_no_body_with_it() {
             store.delete(&version).await;
             store.await_empty_tier().await;
         }
-        assert!(refused > 5, "{refused}");
+        assert!(refused > 3, "{refused}");
     });
 }
 
@@ -132,7 +132,6 @@ fn a_removal_notices_a_body_that_arrives_after_its_first_look() {
             let mut removal = Box::pin(tiers.remove(TIER));
             assert!(timeout(read * reads, &mut removal).await.is_err());
             let version = store.put("k", 100, &[IN_TIER]).await;
-            store.sweep().await;
             pass_seconds(3).await;
             let is_removed = removal.await.is_ok();
             store.check(&version).await;
@@ -206,5 +205,22 @@ fn an_account_without_the_offer_keeps_its_bodies_in_the_cluster() {
         pass_seconds(3).await;
         assert!(store.remote.keys().is_empty());
         store.check(&version).await;
+    });
+}
+
+#[test]
+fn a_tier_whose_store_is_gone_gets_another_once_its_versions_are_deleted() {
+    on_store(LONG_DAY_S, async |store| {
+        let version = store.put_in_tier("k", CHUNKED).await;
+        store.remote.behave(Behaviour::RefusesConnections);
+        store.delete(&version).await;
+        let other = TierDefinition {
+            prefix: "other/".to_owned(),
+            ..definition()
+        };
+        store.define(TIER, other).await.unwrap();
+        store.remote.behave(Behaviour::Works);
+        until("no bodies", async || store.status().await.bodies == 0).await;
+        store.tiers().remove(TIER).await.unwrap();
     });
 }

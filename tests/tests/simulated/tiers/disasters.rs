@@ -3,6 +3,7 @@
 use super::*;
 use ringfort_control::recover::Wanted;
 use ringfort_coordinator::BucketRef;
+use ringfort_objects::tier::Adoption;
 use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::trace::Trace;
 use ringfort_types::id::{BucketId, RowKey};
@@ -56,14 +57,27 @@ impl Store {
         KeyState::decode(&read.unwrap().unwrap().encode()).unwrap()
     }
 
-    async fn adopt(&self, key: &str, saved: &KeyState) -> bool {
+    async fn set_quota(&self, bytes: Option<u64>) {
+        let (gateway, bucket) = (self.gateway(), self.bucket().await);
+        let quota = ringfort_catalog::Quota {
+            bytes,
+            ..Default::default()
+        };
+        gateway
+            .catalog()
+            .set_bucket_quota(&bucket, quota)
+            .await
+            .unwrap();
+    }
+
+    async fn adopt(&self, key: &str, saved: &KeyState) -> Result<Adoption, String> {
         let (gateway, key) = (self.gateway(), ObjectKey::parse(key).unwrap());
         loop {
             let bucket = self.bucket().await;
             let object = gateway.objects().object(&System, &bucket, &key);
             match Box::pin(object.adopt_tiered(saved)).await {
                 Err(OperationError::BucketChanged) => {}
-                adopted => return adopted.unwrap(),
+                adopted => return adopted.map_err(|error| error.describe()),
             }
         }
     }
@@ -87,10 +101,10 @@ fn a_survivor_that_missed_the_way_home_still_finds_the_body_in_the_tier() {
 #[test]
 fn a_survivor_that_missed_the_transition_still_has_the_chunks() {
     on_store(LONG_DAY_S, async |store| {
-        let version = store.put("k", CHUNKED, &[IN_TIER]).await;
+        let version = store.put_in_outage("k", CHUNKED, &[]).await;
         pass_seconds(1).await;
         store.cluster.machines[2].lock().crash(false);
-        store.sweep().await;
+        store.remote.behave(Behaviour::Works);
         store.await_tier(&version, Some(TIER)).await;
         pass_seconds(20).await;
         store.remote.behave(Behaviour::RefusesConnections);
@@ -115,8 +129,17 @@ fn a_recovery_strands_the_bodies_of_lost_versions_and_a_backup_brings_them_back(
             (1, 1)
         );
 
-        assert!(!store.adopt("deleted", &saved_deleted).await);
-        assert!(store.adopt("lost", &saved).await);
+        assert_eq!(
+            store.adopt("deleted", &saved_deleted).await,
+            Ok(Adoption::Missing)
+        );
+        // An adoption that fails halfway must leave the body as it was.
+        store.set_quota(Some(1)).await;
+        assert!(store.adopt("lost", &saved).await.is_err());
+        store.sweep().await;
+        pass_seconds(10).await;
+        store.set_quota(None).await;
+        assert_eq!(store.adopt("lost", &saved).await, Ok(Adoption::Added));
         store.sweep().await;
         pass_seconds(10).await;
         store.check(&lost).await;
@@ -173,11 +196,16 @@ fn a_new_cluster_reads_the_bodies_of_a_backup_and_never_deletes_them() {
         cluster.form().await.unwrap();
         let new = Store::open(Arc::new(cluster), Arc::clone(&old.remote), SHORT_DAY_S).await;
         new.sweep().await;
-        for is_new in [true, false] {
-            for state in &saved {
-                assert_eq!(new.adopt("k", state).await, is_new);
+        for of_tiered in [Adoption::Added, Adoption::Skipped] {
+            for (state, outcome) in saved.iter().zip([of_tiered, of_tiered, Adoption::Missing]) {
+                assert_eq!(new.adopt("k", state).await, Ok(outcome));
+                assert_eq!(old.adopt("k", state).await, Ok(Adoption::Skipped));
             }
         }
+        // No marker hides what a cluster has kept.
+        old.delete(&local).await;
+        assert_eq!(old.adopt("k", &saved[2]).await, Ok(Adoption::Missing));
+        old.send("GET /bucket/k", &[], "").await;
         assert_eq!(new.ask("GET /bucket/k", &[]).await.status(), 404);
         new.sweep().await;
         assert!(matches!(

@@ -124,6 +124,8 @@ impl Store {
         store.define(TIER, definition()).await.unwrap();
         let lock = [("x-amz-bucket-object-lock-enabled", "true")];
         store.send("PUT /bucket", &lock, "").await;
+        // The gateways' jobs find the tier.
+        pass_seconds(5).await;
         store
     }
 
@@ -218,13 +220,18 @@ impl Store {
         }
     }
 
-    /// Stores an object in the tier's class, and waits until the sweep has moved it and its chunks are gone.
+    /// Stores an object in the tier's class, and waits until it has moved.
     async fn put_in_tier(&self, key: &str, len: usize) -> Version {
         let version = self.put(key, len, &[IN_TIER]).await;
-        self.sweep().await;
         self.await_tier(&version, Some(TIER)).await;
-        pass_seconds(8).await;
+        pass_seconds(1).await;
         version
+    }
+
+    /// The same, but it stays in the cluster until the store works again.
+    async fn put_in_outage(&self, key: &str, len: usize, headers: &[(&str, &str)]) -> Version {
+        self.remote.behave(Behaviour::RefusesConnections);
+        self.put(key, len, &[headers, &[IN_TIER]].concat()).await
     }
 
     /// Each rule is a prefix and its actions. They cover objects of every size.

@@ -195,7 +195,6 @@ fn a_body_that_does_not_read_back_is_not_swapped_in() {
     on_store(LONG_DAY_S, async |store| {
         store.remote.behave(Behaviour::DamagesWrites);
         let version = store.put("k", CHUNKED, &[IN_TIER]).await;
-        store.sweep().await;
         until("an attempt", async || !store.remote.keys().is_empty()).await;
         pass_seconds(3).await;
         store.remote.behave(Behaviour::Works);
@@ -236,6 +235,8 @@ fn a_store_that_is_down_holds_up_only_its_own_objects() {
         assert_eq!(store.status().await.moves_waiting, 10);
         store.check(&waiting[0]).await;
 
+        // Attempts leave no growing pile of entries.
+        assert!(store.status().await.bodies <= 21);
         store.remote.behave(Behaviour::Works);
         store.check(&cold).await;
         for version in &waiting {
@@ -265,13 +266,13 @@ fn a_body_moves_on_to_a_colder_tier_and_then_to_a_class_without_one() {
 #[test]
 fn a_download_outlasts_the_moves_of_its_body() {
     on_store(LONG_DAY_S, async |store| {
-        let version = store.put("k", LARGE, &[IN_TIER]).await;
+        let version = store.put_in_outage("k", LARGE, &[]).await;
         let (gateway, bucket) = (store.gateway(), store.bucket().await);
         let key = ObjectKey::parse("k").unwrap();
         let object = gateway.objects().object(&System, &bucket, &key);
         let found = object.find(None, true).await.unwrap();
         let mut download = object.read(&found, 0..LARGE as u64).await.unwrap();
-        store.sweep().await;
+        store.remote.behave(Behaviour::Works);
         until("free chunks", async || store.copies(&found.head) == 0).await;
         let mut read = Vec::new();
         while read.len() < 100_000 {
@@ -290,6 +291,7 @@ fn a_download_outlasts_the_moves_of_its_body() {
 fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
     on_store(LONG_DAY_S, async |store| {
         let version = store.put_in_tier("k", CHUNKED).await;
+        let first = store.remote.keys().remove(0);
         let to_ms = store.head(&version).await.modified_ms;
         store.put("k", 100, &[]).await;
         let (gateway, bucket) = (store.gateway(), store.bucket().await);
@@ -313,12 +315,14 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
         Box::pin(object.rewrite(&id, RewriteAction::Encrypt))
             .await
             .unwrap();
-        store.await_empty_tier().await;
+        until("two new bodies", async || {
+            let keys = store.remote.keys();
+            keys.len() == 2 && !keys.contains(&first)
+        })
+        .await;
         store.check(&version).await;
         assert!(store.send("GET /bucket/k", &[], "").await.body == body(CHUNKED));
 
-        store.sweep().await;
-        store.await_tier(&version, Some(TIER)).await;
         let (before, master) = (store.head(&version).await, ringfort_kms::KeyName::master());
         gateway
             .catalog()
@@ -338,9 +342,7 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
 #[test]
 fn replication_gets_the_same_ciphertext_from_the_tier_as_from_the_nodes() {
     on_store(LONG_DAY_S, async |store| {
-        let version = store
-            .put("k", CHUNKED, &[&SSE_C[..], &[IN_TIER]].concat())
-            .await;
+        let version = store.put_in_outage("k", CHUNKED, &SSE_C).await;
         let (gateway, bucket) = (store.gateway(), store.bucket().await);
         let key = ObjectKey::parse("k").unwrap();
         let object = gateway.objects().object(&System, &bucket, &key);
@@ -355,8 +357,36 @@ fn replication_gets_the_same_ciphertext_from_the_tier_as_from_the_nodes() {
             )
         };
         let before = export().await;
-        store.sweep().await;
+        store.remote.behave(Behaviour::Works);
         store.await_tier(&version, Some(TIER)).await;
         assert!(export().await == before);
+    });
+}
+
+#[test]
+fn the_sweep_moves_what_had_the_class_before_it_had_a_tier() {
+    on_store(LONG_DAY_S, async |store| {
+        let version = store.put("k", 100, &[(IN_TIER.0, "STANDARD_IA")]).await;
+        store.define("STANDARD_IA", definition()).await.unwrap();
+        store.await_tier(&version, Some("STANDARD_IA")).await;
+        store.check(&version).await;
+    });
+}
+
+#[test]
+fn a_slow_clock_does_not_make_a_long_move_start_over() {
+    on_store(LONG_DAY_S, async |store| {
+        store.cluster.gateways.0[0]
+            .lock()
+            .clock
+            .set_error_ms(-60_000);
+        store.remote.behave(Behaviour::HoldsAnswers);
+        let version = store.put("k", CHUNKED, &[IN_TIER]).await;
+        pass_seconds(5).await;
+        let sent = store.remote.keys();
+        pass_seconds(25).await;
+        assert_eq!(store.remote.keys(), sent);
+        store.remote.behave(Behaviour::Works);
+        store.await_tier(&version, Some(TIER)).await;
     });
 }

@@ -160,3 +160,22 @@ fn a_restore_during_the_move_keeps_the_body_in_the_cluster_for_its_days() {
         store.check(&version).await;
     });
 }
+
+#[test]
+fn the_tier_stands_in_for_a_restored_copy_that_is_lost() {
+    on_store(LONG_DAY_S, async |store| {
+        let version = store.put_in_tier("k", CHUNKED).await;
+        store.restore(&version, 1).await.unwrap();
+        let copy = store.await_copy(&version).await;
+        let last = *copy.body.named_chunks().next_back().unwrap();
+        store
+            .gateway()
+            .coordinator()
+            .delete_chunks(vec![last], Duration::ZERO);
+        pass_seconds(10).await;
+        store.check(&version).await;
+        store.tiers().set_draining(TIER, true).await.unwrap();
+        store.await_empty_tier().await;
+        store.check(&version).await;
+    });
+}
