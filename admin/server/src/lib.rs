@@ -8,6 +8,7 @@ mod auth;
 mod backup;
 mod backup_tiered;
 mod bad_disks;
+mod boxed_handler;
 mod bucket_restore;
 mod buckets;
 mod caller;
