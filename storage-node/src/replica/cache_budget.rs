@@ -7,8 +7,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 /// How much a disk caches while nobody reads a chunk from it.
 const UNREAD_BYTES_MAX: u64 = 128 << 20;
+/// Smaller chunks are exempt: once they are read back from the disk, each later read of them costs more.
+const LARGE_BYTES: u32 = 2 << 20;
 
-/// Counts the bytes of chunks that asked to be cached since the last read.
+/// Counts the bytes of large chunks that asked to be cached since the last read.
 #[derive(Default)]
 pub(super) struct CacheBudget(AtomicU64);
 
@@ -16,6 +18,7 @@ impl CacheBudget {
     /// How to write a chunk that asks for `wanted`.
     pub(super) fn admit(&self, wanted: CachePolicy, bytes: u32) -> CachePolicy {
         if wanted == CachePolicy::Keep
+            && bytes >= LARGE_BYTES
             && self.0.fetch_add(bytes.into(), Ordering::Relaxed) >= UNREAD_BYTES_MAX
         {
             return CachePolicy::Bypass;
@@ -34,11 +37,12 @@ mod tests {
     use CachePolicy::{Bypass, Keep};
 
     #[test]
-    fn chunks_bypass_the_cache_from_the_limit_until_the_next_read() {
+    fn large_chunks_bypass_the_cache_from_the_limit_until_the_next_read() {
         let (budget, half) = (CacheBudget::default(), 64 << 20);
         let admit = |wanted| budget.admit(wanted, half);
         assert_eq!([Bypass, Keep, Keep].map(admit), [Bypass, Keep, Keep]);
         assert_eq!([Keep, Keep].map(admit), [Bypass, Bypass]);
+        assert_eq!(budget.admit(Keep, LARGE_BYTES - 1), Keep);
         budget.note_read();
         assert_eq!([Keep, Bypass].map(admit), [Keep, Bypass]);
     }
