@@ -4,6 +4,7 @@ use crate::auth::rule::Rule::{
     AccountInPath, Bucket, BucketAdmin, Operator, OwnAccount, Public, SignedIn,
 };
 use crate::auth::{oidc, sign_in};
+use crate::boxed_handler::route;
 use crate::route_table::{Limits, RouteTable};
 use crate::s3::{proxy, share};
 use crate::{
