@@ -100,7 +100,7 @@ pub struct TierInfo {
     pub swept_ms: Option<u64>,
     /// Whether no sweep has ended for three days.
     pub is_sweep_overdue: bool,
-    /// Bodies whose version a recovery has lost. They are never deleted.
+    /// Bodies that no version here names, after a recovery or a rollback. They are never deleted.
     pub stranded: u64,
     /// What the last sweep had to skip.
     pub failed: u64,

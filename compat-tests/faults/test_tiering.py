@@ -192,6 +192,9 @@ def test_a_backup_brings_back_tiered_objects(store, remote, cold, tmp_path, then
     for name in ("locked", "taken"):
         s3.create_bucket(Bucket=name, ObjectLockEnabledForBucket=True)
     tiered = {"StorageClass": "GLACIER"}
+    s3.put_object(Bucket="photos", Key="gone", Body=body(0), **tiered)
+    store.ringfort("tier", "sweep", "GLACIER", "--wait")
+    (gone,) = remote_keys(there, cold)
     s3.put_object(Bucket="taken", Key="a", Body=body(0), **tiered)
     s3.put_object(Bucket="photos", Key="sse-c", Body=body(1), **tiered, **CUSTOMER_KEY)
     s3.put_object(Bucket="photos", Key="local", Body=body(2))
@@ -204,10 +207,11 @@ def test_a_backup_brings_back_tiered_objects(store, remote, cold, tmp_path, then
     named.append({"Bucket": "photos", "Key": "parts"})
     s3.put_object(Bucket="locked", Key="overwritten", Body=b"this one is lost")
     store.ringfort("tier", "sweep", "GLACIER", "--wait")
-    expected, listed, bodies = [describe(s3, **it) for it in named], histories(s3, "locked"), remote_keys(there, cold)
+    expected, listed, bodies = [describe(s3, **it) for it in named], histories(s3, "locked"), remote_keys(there, cold) - {gone}
     store.ringfort("kms", "export", "--output", exported)
-    assert store.ringfort("backup", "metadata", "--output", backup)["tiered_objects"] == 7
+    assert store.ringfort("backup", "metadata", "--output", backup)["tiered_objects"] == 8
     store.process.kill()
+    there.delete_object(Bucket=cold, Key=gone)
 
     with running_target(tmp_path / "new", more=FAST) as new:
         stranger = s3_client(f"http://{new.endpoint}", new_keys(new, "--role", "admin", "--owner", "stranger"))
@@ -218,11 +222,10 @@ def test_a_backup_brings_back_tiered_objects(store, remote, cold, tmp_path, then
         assert "another bucket or prefix" in refusal(new, *restore)
         new.ringfort("tier", "remove", "GLACIER")
         first, again = (new.ringfort(*restore, codes=(1,))["tiered"] for _ in range(2))
-        assert (first["versions_made"], again["versions_made"], again["versions_skipped"]) == (6, 0, 6)
+        assert [[it[f"versions_{what}"] for what in ("made", "skipped", "missing")] for it in (first, again)] == [[6, 0, 1], [0, 6, 1]]
         assert first["problems"] == ["the objects of taken: another account has a bucket of this name"]
         assert not versions(stranger, "taken")
-        for _ in range(2):
-            new.ringfort("tier", "sweep", "GLACIER", "--wait")
+        new.ringfort("tier", "sweep", "GLACIER", "--wait")
         assert remote_keys(there, cold) == bodies
 
         s3 = s3_client(f"http://{new.endpoint}", store.keys())
@@ -230,7 +233,7 @@ def test_a_backup_brings_back_tiered_objects(store, remote, cold, tmp_path, then
         assert s3.get_object(Bucket="photos", Key="sse-c", **CUSTOMER_KEY)["Body"].read() == body(1)
         found = histories(s3, "locked")
         assert [found[key] for key in ("held", "deleted")] == [listed[key] for key in ("held", "deleted")]
-        for bucket, key in (("locked", "overwritten"), ("photos", "local")):
+        for bucket, key in (("locked", "overwritten"), ("photos", "local"), ("photos", "gone")):
             assert error_of(s3.get_object, Bucket=bucket, Key=key) == (404, "NoSuchKey")
         assert error_of(s3.delete_object, **named[0]) == (403, "AccessDenied")
 

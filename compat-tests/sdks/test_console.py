@@ -16,6 +16,7 @@ from harness.cluster import Cluster
 from harness.imports import running_target
 from harness.oidc import CodeProvider
 from harness.ports import free_ports
+from harness.tiers import TIER_BUCKET, tier_words
 
 CONSOLE = Path(__file__).resolve().parents[2] / "admin" / "console"
 VITEST = CONSOLE / "node_modules" / ".bin" / "vitest"
@@ -111,6 +112,17 @@ def test_scenario_with_imports(tmp_path):
             cluster.admin(*start, "--name", "trial", "--dry-run")
         cluster.admin(*start, "--name", "slow", "--rate", "64KiB", "--parallel", "1", "--detach")
         run_scenario("imports", cluster)
+
+
+def test_scenario_with_a_tier(tmp_path):
+    with three_nodes() as cluster, running_target(tmp_path / "remote") as remote:
+        remote.s3().create_bucket(Bucket=TIER_BUCKET)
+        cluster.admin(*tier_words("GLACIER_IR", remote.endpoint, remote.keys(), tmp_path))
+        s3 = s3_client(cluster.endpoints[0], cluster.keys)
+        s3.create_bucket(Bucket="photos")
+        s3.put_object(Bucket="photos", Key="old", Body=b"old", ContentType="text/plain", StorageClass="GLACIER_IR")
+        cluster.admin("tier", "sweep", "GLACIER_IR", "--wait")
+        run_scenario("tiers", cluster)
 
 
 def test_scenario_with_single_sign_on(tmp_path, request):

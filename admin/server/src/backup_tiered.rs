@@ -92,9 +92,8 @@ async fn restore_key(
         let object = objects.object(&System, bucket, key);
         match object.adopt_tiered(&state).boxed().await {
             Ok(Adoption::Added) if is_tiered => restored.versions_made += 1,
-            Ok(Adoption::Skipped | Adoption::Missing) if is_tiered => {
-                restored.versions_skipped += 1
-            }
+            Ok(Adoption::Skipped) if is_tiered => restored.versions_skipped += 1,
+            Ok(Adoption::Missing) if is_tiered => restored.versions_missing += 1,
             Ok(_) => {}
             Err(OperationError::Refused(error)) if error.status() < 500 => {
                 let why = OperationError::Refused(error).describe();

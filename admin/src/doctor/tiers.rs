@@ -17,8 +17,8 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             findings.push(note(
                 "tier-stranded",
                 name,
-                format!("The tier {name} holds bodies of versions that a recovery has lost: {}.", tier.stranded),
-                "They are kept, because a metadata backup from before the recovery can still read them.",
+                format!("The tier {name} holds bodies that no version of this cluster names: {}.", tier.stranded),
+                "They are kept. After a recovery or a rollback, `ringfort backup restore --tiered-objects` can bring their versions back. Otherwise, look for a copy of this cluster that is running.",
             ));
         }
     }

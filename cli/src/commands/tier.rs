@@ -29,7 +29,7 @@ pub(crate) enum TierCommand {
     Show(ClassArgs),
     /// Write, read, list and delete an object in a tier
     Test(ClassArgs),
-    /// Move the objects that were uploaded in the class, and delete unused bodies there, now and not within a day
+    /// Move the objects that already have the class, and delete unused bodies there, now and not within a day
     Sweep(WaitArgs),
     /// Move all bodies back into this cluster, and send no more. The objects keep their class
     BringHome(WaitArgs),

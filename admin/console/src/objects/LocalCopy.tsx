@@ -14,7 +14,7 @@ export function LocalCopy({ object, headers }: { object: ObjectRef; headers: Hea
   const ask = () =>
     openDialog(
       <FormDialog title={action} submit="Save" onSubmit={(values) => restoreFromTier(object, values.text("days"))}>
-        <Field label="Days to keep it" name="days" type="number" min={1} defaultValue={7} isRequired />
+        <Field label="Days to keep it" name="days" type="number" min={1} defaultValue="7" isRequired />
       </FormDialog>,
     );
   return (

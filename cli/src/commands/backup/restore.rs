@@ -85,9 +85,10 @@ impl Outcome {
         }
         match &self.tiered {
             Some(tiered) => anstream::println!(
-                "versions in tiers: {} restored, {} already there, or replaced or deleted since; other objects are not restored",
+                "versions in tiers: {} restored, {} already there or replaced, {} no longer in their tier; other objects are not restored",
                 tiered.versions_made,
-                tiered.versions_skipped
+                tiered.versions_skipped,
+                tiered.versions_missing
             ),
             None if has_left_tiers => anstream::println!(
                 "the buckets are empty: add --tiered-objects for the objects in tiers"
