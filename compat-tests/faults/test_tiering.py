@@ -291,13 +291,19 @@ def test_to_minio_and_back_with_kills(tmp_path):
 
                 assert [it[0] for it, same in zip(stored, in_parallel(is_equal, stored), strict=True) if not same] == []
 
-            def with_kills(what, is_done):
-                """Kills something whenever the remote has gained or lost an eighth of the bodies."""
-                began, last, kills = time.monotonic(), len(remote_keys(there)), []
+            def share_at_remote():
+                return len(remote_keys(there)) / len(stored)
+
+            def share_tiered(sample=stored[::18]):
+                return count_tiered(s3, [it for it, _ in sample]) / len(sample)
+
+            def with_kills(what, share, is_done):
+                """Kills both gateways, MinIO and a node in turn, each time that `share` has changed by a tenth."""
+                began, last, kills = time.monotonic(), share(), []
 
                 def probe():
                     nonlocal last
-                    if abs((now := len(remote_keys(there))) - last) >= len(stored) // 8 and len(kills) < 6:
+                    if len(kills) < 3 and abs((now := share()) - last) >= 0.1:
                         last = now
                         kills.append(victim := next(victims))
                         if victim == "minio":
@@ -309,9 +315,9 @@ def test_to_minio_and_back_with_kills(tmp_path):
                             cluster.ensure_all_running()
                     return is_done()
 
-                wait_until(probe, what, 900, 0.3)
+                wait_until(probe, what, 900, 0.5)
                 print(f"{what}: {time.monotonic() - began:.0f} s, killed {kills}")
-                assert set(kills) == {"gateways", "minio", "node"}
+                return len(kills)
 
             def tier():
                 return cluster.admin("tier", "show", "GLACIER")
@@ -323,7 +329,7 @@ def test_to_minio_and_back_with_kills(tmp_path):
 
             for bucket in buckets:
                 move_everything(s3, bucket, "GLACIER")
-            with_kills("moving out", is_out)
+            assert with_kills("moving out", share_at_remote, is_out) == 3
             out = cluster.admin("tier", "sweep", "GLACIER", "--wait", timeout_seconds=300)
             print(f"{len(stored)} versions; in the tier: {out['bodies']} bodies with {out['bytes'] >> 20} MiB")
             assert out["bodies"] >= sum(it["Size"] > 0 for bucket in buckets for it in versions(s3, bucket))
@@ -331,7 +337,8 @@ def test_to_minio_and_back_with_kills(tmp_path):
             assert not files_with(minio.folder, PLAINTEXT)
 
             cluster.admin("tier", "bring-home", "GLACIER")
-            with_kills("coming home", lambda: not remote_keys(there))
+            assert with_kills("coming home", share_tiered, lambda: not share_tiered()) == 3
+            assert with_kills("emptying the remote", share_at_remote, lambda: not share_at_remote()) > 0
             cluster.admin("tier", "bring-home", "GLACIER", "--wait", timeout_seconds=300)
             minio.stop()
             check()
