@@ -10,6 +10,8 @@ use tokio::sync::{Mutex, mpsc};
 
 /// Any more are left to the tier's sweep.
 const SUSPECTS_MAX: usize = 100_000;
+/// A frame, and the buffer of its connection.
+const DOWNLOAD_BYTES: usize = 192 << 10;
 
 /// A body in a tier that its version may no longer need. This alone justifies no deletion.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -56,6 +58,12 @@ impl Coordinator {
     #[must_use]
     pub fn delete_grace(&self) -> Duration {
         self.inner.options.delete_grace
+    }
+
+    /// Counts the buffers of a download from a tier. Like any download, it goes on when no memory is left.
+    #[must_use]
+    pub fn reserve_download(&self) -> Reservation {
+        self.inner.memory.reserve_piece(DOWNLOAD_BYTES)
     }
 
     /// Waits for the memory of a whole chunk, which a slow store may keep for long. The caller must hold no other chunk.

@@ -115,7 +115,11 @@ impl ObjectHandle<'_> {
         let start = async move {
             let wrapped = || ReadError::Corrupt("the body's key was not unwrapped".to_owned());
             let remote = tiers.open_body(&body, size).await?;
-            Ok::<_, ReadError>(remote.plaintext(key.ok_or_else(wrapped)?, range))
+            Ok::<_, ReadError>(remote.plaintext(
+                tiers.coordinator(),
+                key.ok_or_else(wrapped)?,
+                range,
+            ))
         };
         Box::pin(stream::once(start).try_flatten())
     }

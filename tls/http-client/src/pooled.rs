@@ -33,6 +33,8 @@ const POOL_LIFETIME: Duration = Duration::from_secs(60);
 const POOL_LIFETIME_UNTRUSTED: Duration = Duration::from_secs(1);
 /// Each entry of an S3 object's metadata is a header.
 const HEADERS_MAX: usize = 2048;
+/// For each connection. A gateway has one for every client that reads from a tier.
+const BUFFER_BYTES_MAX: usize = 128 << 10;
 const AGENT: &str = concat!("ringfort/", env!("CARGO_PKG_VERSION"));
 
 type RequestBody = UnsyncBoxBody<Bytes, HttpError>;
@@ -180,6 +182,7 @@ impl PooledClient {
             .pool_timer(TokioTimer::new())
             .pool_idle_timeout(IDLE_MAX)
             .http1_max_headers(HEADERS_MAX)
+            .http1_max_buf_size(BUFFER_BYTES_MAX)
             .build(ProxyConnector::with_tls(self.tls_config(route)?, proxies));
         let pool = Pool {
             client: client.clone(),

@@ -30,7 +30,7 @@ const PAGE: usize = 256;
 const CLAIM_MS: u64 = 20_000;
 const RETRY_FIRST_MS: u64 = 5_000;
 const RETRY_MAX_MS: u64 = 40_000;
-const DAMAGE_RETRY_MAX_MS: u64 = 3_600_000;
+const DAMAGE_RETRY_MAX_MS: u64 = 600_000;
 /// A hidden upload that was renewed this recently has a live writer.
 const WRITER_ALIVE_MS: u64 = 35_000;
 

@@ -6,7 +6,7 @@ use super::client::{Download, Piece};
 use super::{TierClient, Tiers};
 use bytes::Bytes;
 use futures_util::stream;
-use ringfort_coordinator::{BodyStream, Coordinator, ReadError};
+use ringfort_coordinator::{BodyStream, Coordinator, ReadError, Reservation};
 use ringfort_types::data_key::DataKey;
 use ringfort_types::manifest::{BodyList, ChunkRef};
 use ringfort_types::sealed::FRAME_BYTES;
@@ -90,8 +90,13 @@ impl TierClient {
 }
 
 impl RemoteBody {
-    /// A range of the plaintext. It holds one frame at a time, like a download that has found no memory.
-    pub(crate) fn plaintext(self, key: DataKey, range: Range<u64>) -> BodyStream {
+    /// A range of the plaintext. It holds one frame at a time.
+    pub(crate) fn plaintext(
+        self,
+        coordinator: &Coordinator,
+        key: DataKey,
+        range: Range<u64>,
+    ) -> BodyStream {
         let reader = FrameReader {
             body: self,
             key,
@@ -99,6 +104,7 @@ impl RemoteBody {
             offset: range.start,
             remaining: range.end.saturating_sub(range.start),
             download: None,
+            _memory: coordinator.reserve_download(),
         };
         Box::pin(stream::try_unfold(Box::new(reader), FrameReader::next))
     }
@@ -163,6 +169,7 @@ struct FrameReader {
     offset: u64,
     remaining: u64,
     download: Option<Download>,
+    _memory: Reservation,
 }
 
 impl FrameReader {
