@@ -128,12 +128,17 @@ fn a_removal_notices_a_body_that_arrives_after_its_first_look() {
         let (tiers, began) = (store.tiers(), Instant::now());
         tiers.open(TIER).await.unwrap();
         let read = began.elapsed();
+        let mut has_reopened = false;
         for reads in 2..5 {
+            let (before, _) = tiers.open(TIER).await.unwrap();
             let mut removal = Box::pin(tiers.remove(TIER));
             assert!(timeout(read * reads, &mut removal).await.is_err());
             let version = store.put("k", 100, &[IN_TIER]).await;
             pass_seconds(3).await;
-            let is_removed = removal.await.is_ok();
+            let outcome = removal.await;
+            let is_removed = outcome.is_ok();
+            has_reopened |= matches!(outcome, Err(TierError::InUse(_)))
+                && tiers.open(TIER).await.unwrap().0 != before;
             store.check(&version).await;
             store.delete(&version).await;
             if is_removed {
@@ -141,6 +146,7 @@ fn a_removal_notices_a_body_that_arrives_after_its_first_look() {
             }
             store.await_empty_tier().await;
         }
+        assert!(has_reopened);
     });
 }
 
@@ -157,6 +163,10 @@ fn a_tier_in_use_keeps_its_place() {
             .await
             .unwrap();
         let version = store.put_in_tier("k", CHUNKED).await;
+        let (gateway, (before, _)) = (store.gateway(), store.tiers().open(TIER).await.unwrap());
+        store.tiers().set_draining(TIER, false).await.unwrap();
+        let definitions = gateway.catalog().destinations::<TierDefinition>();
+        assert!(!definitions.swap(&before, None).await.unwrap());
         let moved = store.define(TIER, definition()).await;
         assert!(matches!(moved, Err(TierError::InUse(_))));
         let elsewhere = store
@@ -193,14 +203,7 @@ fn an_account_without_the_offer_keeps_its_bodies_in_the_cluster() {
         Box::pin(tiers.define(TIER, &nobody, definition(), true))
             .await
             .unwrap();
-        let version = store.put("k", CHUNKED, &[]).await;
-        store
-            .set_rules("bucket", &[("", &transition(0, TIER))])
-            .await;
-        until("the new class", async || {
-            store.ask("HEAD /bucket/k", &[]).await.header(IN_TIER.0) == Some(TIER)
-        })
-        .await;
+        let version = store.put("k", CHUNKED, &[IN_TIER]).await;
         store.sweep().await;
         pass_seconds(3).await;
         assert!(store.remote.keys().is_empty());
