@@ -138,8 +138,10 @@ pub struct SavedHistory {
 pub struct RestoredTiered {
     /// Those that were restored.
     pub versions_made: u64,
-    /// Those that were there already, or whose key has a newer version.
+    /// Those that were there already.
     pub versions_skipped: u64,
+    /// Those that were left out, because their key has a newer version.
+    pub versions_superseded: u64,
     /// Those whose bodies have left their tier since the backup.
     pub versions_missing: u64,
     /// What could not be restored, and why.
@@ -151,6 +153,7 @@ impl RestoredTiered {
     pub fn add(&mut self, more: Self) {
         self.versions_made += more.versions_made;
         self.versions_skipped += more.versions_skipped;
+        self.versions_superseded += more.versions_superseded;
         self.versions_missing += more.versions_missing;
         self.problems.extend(more.problems);
     }

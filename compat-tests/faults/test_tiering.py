@@ -238,6 +238,8 @@ def test_a_backup_brings_back_tiered_objects(store, remote, cold, tmp_path, then
         assert error_of(s3.delete_object, **named[0]) == (403, "AccessDenied")
 
         refusal(new, "tier", "remove", "GLACIER")
+        s3.put_object(Bucket="photos", Key="gone", Body=b"new")
+        assert "have been written since: 1" in refusal(new, *restore)
         if then == "home":
             new.ringfort("tier", "bring-home", "GLACIER", "--wait", timeout_seconds=150)
             new.ringfort("tier", "remove", "GLACIER")

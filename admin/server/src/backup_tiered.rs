@@ -11,10 +11,10 @@ use ringfort_admin::backup::{RESTORE_TIERED_PATH, RestoreTiered, RestoredTiered,
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_objects::tier::Adoption;
-use ringfort_objects::{ATTEMPTS_MAX, Objects, System};
-use ringfort_s3::names::BucketName;
+use ringfort_objects::{ATTEMPTS_MAX, ObjectHandle, Objects, System};
+use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_types::id::ObjectKey;
-use ringfort_types::manifest::KeyState;
+use ringfort_types::manifest::{KeyState, ObjectHead};
 
 const KEYS_AT_ONCE: usize = 16;
 
@@ -92,7 +92,13 @@ async fn restore_key(
         let object = objects.object(&System, bucket, key);
         match object.adopt_tiered(&state).boxed().await {
             Ok(Adoption::Added) if is_tiered => restored.versions_made += 1,
-            Ok(Adoption::Skipped) if is_tiered => restored.versions_skipped += 1,
+            Ok(Adoption::Skipped) if is_tiered => {
+                if is_present(object, &state).boxed().await? {
+                    restored.versions_skipped += 1;
+                } else {
+                    restored.versions_superseded += 1;
+                }
+            }
             Ok(Adoption::Missing) if is_tiered => restored.versions_missing += 1,
             Ok(_) => {}
             Err(OperationError::Refused(error)) if error.status() < 500 => {
@@ -106,4 +112,16 @@ async fn restore_key(
         }
     }
     Ok(restored)
+}
+
+async fn is_present(object: ObjectHandle<'_>, saved: &KeyState) -> Result<bool, OperationError> {
+    let identity = |head: &ObjectHead| (head.modified_ms, head.etag.clone());
+    match object
+        .find(VersionId::of_state(saved).as_ref(), false)
+        .await
+    {
+        Ok(found) => Ok(saved.head.as_deref().map(identity) == Some(identity(&found.head))),
+        Err(OperationError::Refused(error)) if error.status() < 500 => Ok(false),
+        Err(error) => Err(error),
+    }
 }

@@ -9,7 +9,7 @@ use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
 use ringfort_admin::client::AdminClient;
-use ringfort_admin::tier::{AddTier, TierAction, TierInfo, TierSettings, waiting};
+use ringfort_admin::tier::{AddTier, TierAction, TierInfo, TierSettings, WAITING_MAX, waiting};
 use std::process::ExitCode;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -167,7 +167,7 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
     };
     show(&args.admin, &tier, outcome)?;
     if has_failed {
-        let why = "not everything was done: remove the cause, and repeat this command";
+        let why = "some bodies keep failing, while the gateways go on: remove the cause, and repeat this command";
         return Err(Failure::failed(why));
     }
     Ok(())
@@ -206,6 +206,7 @@ async fn wait(
         if next.last_error.is_none()
             || next.moves_waiting < tier.moves_waiting
             || next.bodies < tier.bodies
+            || (next.moves_waiting >= WAITING_MAX && next.bodies != tier.bodies)
         {
             progressed = Instant::now();
         }

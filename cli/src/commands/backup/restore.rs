@@ -85,7 +85,7 @@ impl Outcome {
         }
         match &self.tiered {
             Some(tiered) => anstream::println!(
-                "versions in tiers: {} restored, {} already there or replaced, {} no longer in their tier; other objects are not restored",
+                "versions in tiers: {} restored, {} already there, {} no longer in their tier; other objects are not restored",
                 tiered.versions_made,
                 tiered.versions_skipped,
                 tiered.versions_missing

@@ -59,7 +59,22 @@ pub(super) async fn restore(
         .await
         .map_err(Failure::failed)?
         .map_err(Failure::failed)?;
+    let warning = warning(&total);
+    total.problems.extend(warning);
     Ok(total)
+}
+
+fn warning(total: &RestoredTiered) -> Option<String> {
+    if total.versions_superseded > 0 {
+        return Some(format!(
+            "versions whose keys have been written since: {}. Keep their bodies, and restore the backup into another cluster to read them",
+            total.versions_superseded
+        ));
+    }
+    let has_none = total.versions_missing > 0 && total.versions_made + total.versions_skipped == 0;
+    let why =
+        "no body was found: check with `ringfort tier list` that the tiers lead to the right store";
+    has_none.then(|| why.to_owned())
 }
 
 /// Turns the sections of a file, in which the versions of a key are adjacent, into requests.
