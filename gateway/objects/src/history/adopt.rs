@@ -9,6 +9,7 @@ use futures_util::FutureExt as _;
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Proposed, ReadError};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::{Versioning, id_text};
 use ringfort_types::extensions::Extension;
@@ -16,8 +17,8 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::tier::TieredBody;
 
-/// Marks a version that has come from a backup.
-const ADOPTED: Extension<()> = Extension::new(ExtensionTag::optional(220));
+/// Marks a version that has come from a backup, with its stored id there and its date. A copy of it has another date.
+const ADOPTED: Extension<(Ballot, u64)> = Extension::new(ExtensionTag::optional(220));
 
 /// What became of a version in a backup.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -38,10 +39,14 @@ impl ObjectHandle<'_> {
             return Ok(Adoption::Skipped);
         };
         let state = self.state().await?;
-        let is_late = state
-            .versions()
-            .newest
-            .is_some_and(|it| it.made_ms > version.made_ms);
+        let is_late = match state.head.as_deref().and_then(saved_id) {
+            // Within one history, ids only grow. Dates may not.
+            Some(newest) => newest > version.id,
+            None => state
+                .versions()
+                .newest
+                .is_some_and(|it| it.made_ms > version.made_ms),
+        };
         if is_late || self.has_version(&state, &id).await? {
             return Ok(Adoption::Skipped);
         }
@@ -75,7 +80,7 @@ impl ObjectHandle<'_> {
         id: VersionId,
         modified_ms: u64,
     ) -> Result<Adoption, OperationError> {
-        let is_adopted = |head: &ObjectHead| head.extensions.get(ADOPTED) == Ok(Some(()));
+        let is_adopted = |head: &ObjectHead| saved_id(head).is_some();
         let may_hide = state.head.as_deref().map_or(state.is_marked(), is_adopted);
         if !may_hide || !self.admit_id(&id).await? {
             return Ok(Adoption::Skipped);
@@ -187,10 +192,16 @@ impl ObjectHandle<'_> {
         }
         let mut head = self.without_chunks(saved, key.clone());
         head.owner = upload;
-        head.extensions.set(ADOPTED, Some(&()));
+        head.extensions
+            .set(ADOPTED, Some(&(saved.version, saved.modified_ms)));
         head.set_tier_restore(None);
         ReplicationState::default().store(&mut head.extensions);
         let inline = Bytes::new();
         Ok(Ok(NewObject { head, inline }))
     }
+}
+
+fn saved_id(head: &ObjectHead) -> Option<Ballot> {
+    let (id, modified_ms) = head.extensions.get(ADOPTED).ok()??;
+    (modified_ms == head.modified_ms).then_some(id)
 }

@@ -4,18 +4,14 @@
 //! the ledger. So one of them sees the other.
 
 use super::Tiers;
-use super::ledger::{Verdict, bodies_prefix};
+use super::ledger::bodies_prefix;
 use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{CatalogError, Definition, Destination, Destinations, Offer};
-use ringfort_coordinator::ReadError;
 use ringfort_remote::{Credentials, RemoteConfig, RemoteStore};
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
-use ringfort_types::manifest::ObjectHead;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
-
-const PAGE: usize = 100;
 
 /// Where a tier is, and how it behaves.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -79,19 +75,6 @@ impl TierDefinition {
     pub(super) fn place(&self) -> (&str, &str, &str) {
         (&self.endpoint, &self.bucket, &self.prefix)
     }
-
-    fn folder(&self) -> (&str, &str) {
-        (&self.bucket, &self.prefix)
-    }
-}
-
-/// Whether versions need a tier's store.
-enum Usage {
-    /// This one does.
-    Needed(Box<ObjectHead>),
-    /// None does now, but a body is on its way in or out.
-    Undecided,
-    Unused,
 }
 
 impl Tiers {
@@ -133,11 +116,7 @@ impl Tiers {
         let definitions = self.definitions();
         if definitions.get(name).boxed().await?.is_none() {
             // A recovery may have lost only the definition.
-            if let Usage::Needed(head) = self.usage(name).boxed().await? {
-                self.probe(name, &definition, &head)
-                    .await
-                    .map_err(not_there)?;
-            }
+            self.check_place(name, None, &definition).boxed().await?;
             if definitions.create(name, offer, &definition).boxed().await? {
                 return Ok(true);
             }
@@ -154,23 +133,15 @@ impl Tiers {
         };
         definition.is_draining = old.as_ref().is_some_and(|it| it.is_draining);
         let new = Some((offer, &definition));
-        if old
+        let is_same = old
             .as_ref()
-            .is_some_and(|it| it.place() == definition.place())
+            .is_some_and(|it| it.place() == definition.place());
+        if is_same
+            || self
+                .check_place(name, old.as_ref(), &definition)
+                .boxed()
+                .await?
         {
-            self.swap(&before, new).await?;
-        } else if let Usage::Needed(head) = self.usage(name).boxed().await? {
-            // One body does not vouch for a copy of all, so a place that works is not given up.
-            if let Some(old) = old.filter(|it| it.folder() != definition.folder())
-                && self.probe(name, &old, &head).await.is_ok()
-            {
-                return Err(TierError::InUse(format!(
-                    "the tier {name} holds objects, so its bucket and prefix must stay: bring it home first"
-                )));
-            }
-            self.probe(name, &definition, &head)
-                .await
-                .map_err(not_there)?;
             self.swap(&before, new).await?;
         } else {
             let old = old.unwrap_or_else(|| definition.clone());
@@ -258,69 +229,15 @@ impl Tiers {
             return Err(CatalogError::Busy.into());
         }
         let is_used = match new {
-            Some(_) => !matches!(self.usage(name).await?, Usage::Unused),
-            None => self.has_bodies(name).await?,
+            Some(_) => self.is_needed(name).boxed().await,
+            None => self.has_bodies(name).await.map_err(TierError::from),
         };
-        if is_used {
+        if !matches!(is_used, Ok(false)) {
             self.swap(&closed, Some((&before.offer, &old))).await?;
-            return Err(in_use(name));
+            return Err(is_used.err().unwrap_or_else(|| in_use(name)));
         }
         self.swap(&closed, new).await
     }
-
-    /// Searches the ledger for a body that a version needs.
-    async fn usage(&self, name: &str) -> Result<Usage, TierError> {
-        let (prefix, mut after, mut usage) = (bodies_prefix(name), None::<String>, Usage::Unused);
-        loop {
-            let listed = self.catalog.ledger_names(&prefix, after.as_deref(), PAGE);
-            let (mut names, has_more) = listed.await?;
-            for register in &names {
-                let register = self.catalog.ledger_register(register.clone()).await?;
-                let Some(entry) = register.value() else {
-                    continue;
-                };
-                match self.judge(entry).boxed().await? {
-                    // An empty body has no object that could show a place to be right.
-                    Verdict::Needed(head) if head.size == 0 => {}
-                    Verdict::Needed(head) => return Ok(Usage::Needed(head)),
-                    Verdict::Busy => usage = Usage::Undecided,
-                    Verdict::Garbage | Verdict::Stranded => {}
-                }
-            }
-            after = names.pop();
-            if !has_more {
-                return Ok(usage);
-            }
-        }
-    }
-
-    /// Checks that a definition leads to a version's body.
-    async fn probe(
-        &self,
-        name: &str,
-        definition: &TierDefinition,
-        head: &ObjectHead,
-    ) -> Result<(), ReadError> {
-        let destination = Destination {
-            name: name.to_owned(),
-            offer: Offer::AllAccounts,
-            defined_ms: 0,
-            revision: [0; 16],
-        };
-        let client = self.new_client(destination, definition.clone());
-        let client = Arc::new(client.map_err(|why| ReadError::TierUnavailable(why.to_string()))?);
-        let Some(body) = head.tiered() else {
-            return Ok(());
-        };
-        let remote = client.open_body(&body, head.size).boxed().await?;
-        remote.probe().boxed().await
-    }
-}
-
-fn not_there(why: ReadError) -> TierError {
-    TierError::Invalid(format!(
-        "the endpoint, bucket and prefix must lead to the tier's objects, but {why}"
-    ))
 }
 
 fn no_such_tier(name: &str) -> TierError {

@@ -8,6 +8,7 @@ mod definition;
 mod job;
 pub(crate) mod ledger;
 mod leftovers;
+mod place;
 mod queue;
 mod remote_body;
 mod restore;

@@ -109,7 +109,13 @@ impl ObjectHandle<'_> {
         let (tier, head) = (class.to_owned(), head.clone());
         tokio::spawn(async move {
             let object = objects.object(&System, &bucket, &key);
-            if let Err(error) = object.queue(&tier, &head, None, Work::Tend).boxed().await {
+            let queued = async {
+                match objects.tiers().accepting(&tier, &bucket.owner).await? {
+                    Some(_) => object.queue(&tier, &head, None, Work::Tend).await,
+                    None => Ok(()),
+                }
+            };
+            if let Err(error) = queued.boxed().await {
                 tracing::debug!(?error, "cannot queue a move to a tier; the sweep will");
             }
         });

@@ -136,9 +136,18 @@ impl ObjectHandle<'_> {
         expires_ms: u64,
     ) -> Result<(), OperationError> {
         let old = &*version.head;
-        // If the tier has lost the body, the copy is the last one.
-        let remote = self.objects.tiers().open_body(body, old.size).await?;
-        remote.probe().await?;
+        let probed = async {
+            let remote = self.objects.tiers().open_body(body, old.size).await?;
+            remote.probe().await
+        };
+        match probed.await {
+            // The copy is the last one. Storing it in the tier again repairs the loss.
+            Err(ReadError::Corrupt(why)) => {
+                tracing::warn!(%why, "a tier has lost a body; keeping its restored copy");
+                return self.bring_home(version, None).boxed().await.map(drop);
+            }
+            probed => probed?,
+        }
         let no_key = || ReadError::Corrupt("a tiered body has no key".to_owned());
         let mut new = self.without_chunks(old, old.body.key().cloned().ok_or_else(no_key)?);
         new.set_tier_restore(None);

@@ -67,7 +67,14 @@ impl VersionChecker<'_> {
             return Ok(CheckOutcome::Gone);
         };
         let read = if let Some(body) = &stored.remote {
-            Box::pin(self.read_remote(target, body, stored.size)).await
+            match Box::pin(self.read_remote(target, body, stored.size)).await {
+                Err(ReadError::Corrupt(why)) if stored.body.named_chunks().len() > 0 => {
+                    Err(ReadError::Corrupt(format!(
+                        "{why}. Do not delete it: its restored copy replaces that object when it expires"
+                    )))
+                }
+                read => read,
+            }
         } else if stored.body.is_inline() {
             self.read_inline(target, &stored).await
         } else {

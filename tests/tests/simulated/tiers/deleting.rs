@@ -227,3 +227,31 @@ fn a_tier_whose_store_is_gone_gets_another_once_its_versions_are_deleted() {
         store.tiers().remove(TIER).await.unwrap();
     });
 }
+
+#[test]
+fn a_partial_copy_of_the_store_is_refused_and_a_wrong_place_can_be_corrected() {
+    on_store(LONG_DAY_S, async |store| {
+        let mut versions = Vec::new();
+        for len in 100..104 {
+            versions.push(store.put_in_tier("k", len).await);
+        }
+        let copy = TierDefinition {
+            prefix: "copy/".to_owned(),
+            ..definition()
+        };
+        let move_to_copy = |key: &str| {
+            let mut objects = store.remote.objects.lock();
+            let bytes = objects.remove(key).unwrap();
+            objects.insert(key.replace("site/", "copy/"), bytes);
+        };
+        let keys = store.remote.keys();
+        move_to_copy(&keys[0]);
+        let partial = store.define(TIER, copy.clone()).await;
+        assert!(matches!(partial, Err(TierError::Invalid(_))));
+        keys[1..].iter().for_each(|key| move_to_copy(key));
+        store.define(TIER, copy).await.unwrap();
+        for version in &versions {
+            store.check(version).await;
+        }
+    });
+}

@@ -122,18 +122,8 @@ fn a_copy_stays_if_the_tier_has_lost_the_body() {
         store.restore(&version, 1).await.unwrap();
         store.await_copy(&version).await;
         store.remote.objects.lock().clear();
-        pass_seconds(4 * SHORT_DAY_S).await;
-        store.check(&version).await;
-        assert!(
-            store
-                .status()
-                .await
-                .last_error
-                .unwrap()
-                .contains("is missing")
-        );
-        store.tiers().set_draining(TIER, true).await.unwrap();
-        store.await_empty_tier().await;
+        store.await_expiry(&version).await;
+        store.await_tier(&version, Some(TIER)).await;
         store.check(&version).await;
     });
 }
