@@ -16,6 +16,7 @@ from harness.cluster import Cluster, Keys
 from harness.imports import describe, histories, in_parallel, running_target
 from harness.names import fresh_name
 from harness.process import wait_until
+from harness.release import binary_of
 from harness.tiers import TIER_BUCKET, files_with, move_everything, refusal, remote_keys, tier_words, versions
 
 PLAINTEXT = b"nobody at the remote may read this"
@@ -100,6 +101,40 @@ def test_objects_move_out_are_read_and_come_home(store, remote, cold, tmp_path):
     for key in remote_keys(there, cold):
         there.delete_object(Bucket=cold, Key=key)
     assert [describe(s3, **it) for it in named] == expected
+
+
+def test_objects_of_an_earlier_release_are_sealed_on_their_way_out(remote, cold, tmp_path, monkeypatch):
+    current, there = os.environ["RINGFORT_BIN"], remote.s3()
+    monkeypatch.setenv("RINGFORT_BIN", binary_of("e07a261"))
+    with running_target(tmp_path / "store", more=("--partitions", "16")) as store:
+        s3 = store.s3()
+        s3.create_bucket(Bucket="photos", ObjectLockEnabledForBucket=True)
+        for size in (0, 100, 5 << 20, 200_000):
+            s3.put_object(Bucket="photos", Key="a", Body=body(size, size), ObjectLockLegalHoldStatus="ON")
+        import_data.put_parts(s3, "photos", "parts", (1, 2, 3), ChecksumAlgorithm="CRC32")
+        named = [{"Bucket": "photos", "Key": it["Key"], "VersionId": it["VersionId"]} for it in versions(s3, "photos")]
+        expected, parts = [describe(s3, **it) for it in named], s3.get_object(**named[-1])["Body"].read()
+        store.stop()
+        store.binary = store.process.restart_argv[0] = current
+        store.process.restart_argv += ["--lifecycle-day", "1s"]
+        store.start()
+        assert "level 3" in refusal(store, *add(store, remote, "GLACIER_IR", cold))
+        wait_until(lambda: not store.ringfort("status", codes=(0, 1))["features"]["obstacles"], "every process on this release", 60)
+        store.ringfort("layout", "apply", "--level", "3", "--yes")
+        store.ringfort(*add(store, remote, "GLACIER_IR", cold))
+        move_everything(s3, "photos", "GLACIER_IR")
+        wait_until(lambda: count_tiered(s3, named) == len(named), "the moves", 60)
+
+        for version, before in zip(named, expected, strict=True):
+            after = describe(s3, **version)
+            assert {name: after[name] for name in before} == before
+        assert not any(PLAINTEXT in there.get_object(Bucket=cold, Key=key)["Body"].read() for key in remote_keys(there, cold))
+        s3.create_bucket(Bucket="copies")
+        upload = {"Bucket": "copies", "Key": "a"}
+        upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
+        copied = s3.upload_part_copy(**upload, PartNumber=1, CopySource=named[-1], CopySourceRange="bytes=4000000-6000000")
+        s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": copied["CopyPartResult"]["ETag"]}]})
+        assert s3.get_object(Bucket="copies", Key="a")["Body"].read() == parts[4_000_000:6_000_001]
 
 
 def test_restore_object(store, remote, cold):
