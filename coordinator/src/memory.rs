@@ -9,7 +9,7 @@
 use bytes::Bytes;
 use ringfort_ring::code::Code;
 use ringfort_types::sealed::FRAME_BYTES;
-use ringfort_wire::buffers::size_for;
+use ringfort_wire::buffers::footprint;
 use std::sync::Arc;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
 
@@ -109,7 +109,7 @@ impl MemoryBudget {
         // The rest is left to uploads that have to pin their chunks.
         if self.pinned.free_eighths() >= 2
             && let permits @ [Some(_), Some(_)] =
-                [&self.pinned, &self.chunks].map(|pool| pool.try_take(size_for(bytes)))
+                [&self.pinned, &self.chunks].map(|pool| pool.try_take(footprint(bytes)))
         {
             return Reservation::new(bytes, permits);
         }
@@ -172,8 +172,8 @@ impl ChunkDemand {
     }
 
     fn cost(&self, bytes: usize) -> usize {
-        let parity = |code: Code| code.m() * size_for(bytes.div_ceil(code.k()));
-        size_for(bytes) + self.code.map_or(0, parity)
+        let parity = |code: Code| code.m() * footprint(bytes.div_ceil(code.k()));
+        footprint(bytes) + self.code.map_or(0, parity)
     }
 }
 

@@ -115,12 +115,20 @@ pub async fn free_unused() {
     }
 }
 
-/// The memory that a buffer of `len` bytes takes. Similar lengths share a size, and large ones waste at most a quarter.
+/// The memory that a buffer of `len` bytes keeps resident while many come and go. Shared pages end up about half empty.
 #[must_use]
-pub fn size_for(len: usize) -> usize {
+pub fn footprint(len: usize) -> usize {
     if len < REUSED_FROM_BYTES {
         return len;
     }
+    match size_for(len) {
+        size @ ..=SHARED_PAGES_BYTES_MAX => 2 * size,
+        size => size,
+    }
+}
+
+/// Rounds up, so that similar lengths share buffers. Large ones waste at most a quarter.
+fn size_for(len: usize) -> usize {
     let main = len - SLACK_BYTES;
     let step = match main.next_power_of_two() {
         // Each further size would keep partly empty pages of its own.
