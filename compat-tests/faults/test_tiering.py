@@ -311,7 +311,8 @@ def fill(s3, chance, count):
 def test_to_minio_and_back_with_kills(tmp_path):
     print("seed:", seed := int(os.environ.get("SEED", time.time())))
     chance, buckets = random.Random(seed), ("plain", "versions")
-    settings = {"RINGFORT_LIFECYCLE_DAY": "3s", "RINGFORT_ALLOW_SSE_C_OVER_HTTP": "true"}
+    # If a gateway dies right after a swap, only garbage collection releases the old body.
+    settings = {"RINGFORT_LIFECYCLE_DAY": "3s", "RINGFORT_GC_INTERVAL": "3s", "RINGFORT_ALLOW_SSE_C_OVER_HTTP": "true"}
     with peers.minio(tmp_path / "minio") as minio:
         cluster, there = Cluster(folder=tmp_path, settings=settings).start(), minio.client()
         try:
