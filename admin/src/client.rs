@@ -12,6 +12,7 @@ use bytes::Bytes;
 use http::{Method, Request, Uri, header};
 use ringfort_http_client::{HttpClient, HttpError, Limits, PooledClient, Proxies};
 use ringfort_tls::Trust;
+use ringfort_wire::task::boxed;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
@@ -290,6 +291,17 @@ impl AdminClient {
             Some(body) => serde_json::to_vec(body).map_err(|error| self.foreign(error))?,
             None => Vec::new(),
         };
+        let answer = self.call_encoded(method, path, body).await?;
+        serde_json::from_slice(&answer).map_err(|error| self.foreign(error))
+    }
+
+    #[boxed]
+    async fn call_encoded(
+        &self,
+        method: Method,
+        path: &str,
+        body: Vec<u8>,
+    ) -> Result<Bytes, AdminError> {
         let began = tokio::time::Instant::now();
         let exchange = async {
             // A process that starts is waited for; then it says for what it waits.
@@ -306,7 +318,7 @@ impl AdminClient {
             Err(_) => return Err(self.unreachable("timed out")),
         };
         if (200..300).contains(&status) {
-            return serde_json::from_slice(&bytes).map_err(|error| self.foreign(error));
+            return Ok(bytes);
         }
         match serde_json::from_slice(&bytes) {
             Ok(problem) => Err(AdminError::Refused { status, problem }),

@@ -22,6 +22,7 @@ use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     Call, ControlAcceptReply, ControlAcceptRequest, ControlPrepareReply, ControlPrepareRequest,
 };
+use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};
 use std::collections::BTreeMap;
 use std::convert::Infallible;
@@ -287,7 +288,7 @@ impl ControlPlane {
                 }
                 Step::Chosen(layout) => {
                     // The slower members take it too, if they can.
-                    tokio::spawn(async move { while calls.next().await.is_some() {} });
+                    spawn_boxed(async move { while calls.next().await.is_some() {} });
                     self.keep(&layout).await?;
                     self.inner.push.offer(proposer.base(), &layout);
                     tracing::info!(version = layout.version, "a new layout is chosen");

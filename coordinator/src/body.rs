@@ -5,6 +5,7 @@ use bytes::{Bytes, BytesMut};
 use ringfort_types::data_key::{BodyKey, DataKey, StoredKey};
 use ringfort_types::manifest::{BodyList, BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
 use ringfort_wire::seal::seal_inline;
+use ringfort_wire::task::{boxed, spawn_boxed};
 use std::time::Duration;
 
 /// A body that no register refers to yet, with every chunk on a majority. If dropped without [`Body::keep`], it deletes its
@@ -65,6 +66,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If a chunk could not be fetched. A list that cannot be decoded is [`ReadError::Corrupt`].
+    #[boxed]
     pub async fn body_list(&self, place: &BodyPlace) -> Result<BodyList, ReadError> {
         if let Some(list) = place.embedded_list() {
             return Ok(list);
@@ -124,7 +126,7 @@ impl Coordinator {
             return self.delete_chunks(head.body.named_chunks().copied().collect(), grace);
         }
         let (coordinator, place) = (self.clone(), head.body.clone());
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             match coordinator.all_chunks(&place).await {
                 Ok(chunks) => coordinator.delete_chunks(chunks.collect(), grace),
                 Err(error) => tracing::warn!(
@@ -178,6 +180,7 @@ impl Body {
     ///
     /// # Errors
     /// If a long chunk list could not be stored.
+    #[boxed]
     pub async fn place(&self) -> Result<(PlacedBody, Bytes), WriteError> {
         if let StoredBody::Inline(plain) = &self.stored {
             let (place, bytes) = self.place_inline(plain);

@@ -23,6 +23,7 @@ use ringfort_wire::message::{
     FetchChunkReply, FetchChunkRequest, FetchSealedChunkRequest, VerifyChunkRequest,
 };
 use ringfort_wire::seal::matches_digest;
+use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 use std::ops::Range;
 use std::sync::Arc;
@@ -122,6 +123,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Self::read_chunk`].
+    #[boxed]
     pub async fn probe_chunk(&self, chunk: ChunkRef) -> Result<(), ReadError> {
         let range = chunk.len.saturating_sub(1)..chunk.len;
         let read = ChunkRead {

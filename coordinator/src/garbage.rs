@@ -8,6 +8,7 @@ use ringfort_types::catalog;
 use ringfort_types::id::{BucketId, RowKey};
 use ringfort_types::manifest::{KeyState, PartState};
 use ringfort_wire::message::{After, ListWhat};
+use ringfort_wire::task::boxed;
 use std::collections::HashSet;
 
 impl Coordinator {
@@ -15,6 +16,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn empty_part(&self, bucket: BucketRef, row: &RowKey) -> Result<bool, WriteError> {
         let decide = |seen: Seen<'_, PartState>| match seen.state {
             Some(state) if !state.is_collectable() => {
@@ -38,6 +40,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn empty_key(&self, bucket: BucketRef, row: &RowKey) -> Result<bool, WriteError> {
         let decide = |seen: Seen<'_, KeyState>| match seen.state {
             Some(state)
@@ -64,6 +67,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If listing or reading fails, or a record cannot be decoded. The caller may then draw no conclusions.
+    #[boxed]
     pub async fn bucket_ids(&self) -> Result<HashSet<BucketId>, ReadError> {
         let mut ids = self
             .ids_under(catalog::BUCKET_PREFIX, &HashSet::new())

@@ -15,6 +15,7 @@ use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{ClusterHealth, ClusterHealthRequest, NodeCondition, PingReply};
+use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -232,6 +233,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If there is a newer one, and it does not arrive.
+    #[boxed]
     pub async fn refresh_layout(&self) -> Result<(), ReadError> {
         let control = self.layout().map(|it| it.control_ids().0);
         let pings = control.into_iter().flatten().map(|node| self.probe(node));

@@ -13,6 +13,7 @@ use ringfort_ring::quorum::Replica;
 use ringfort_types::id::{ChunkId, RowKey};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::message::{DeleteChunksRequest, NoteChunksRequest};
+use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -177,7 +178,7 @@ impl Coordinator {
         let Some(layout) = self.layout() else { return };
         for disk in self.inner.hints.begin(serving, &layout) {
             let coordinator = self.clone();
-            tokio::spawn(async move {
+            spawn_boxed(async move {
                 coordinator.deliver_to(disk).await;
                 coordinator.inner.hints.end(disk);
             });

@@ -87,6 +87,7 @@ use ringfort_wire::message::{
     Call, ChangeLayoutReply, ChangeLayoutRequest, GarbageStatusReply, GarbageStatusRequest,
     NodeStatusReply, NodeStatusRequest,
 };
+use ringfort_wire::task::boxed;
 use ringfort_wire::transport::{Lane, Transport, call, typed};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -320,6 +321,7 @@ impl Coordinator {
     }
 
     /// Asks every node for its status.
+    #[boxed]
     pub async fn node_statuses(&self) -> Vec<(NodeId, Result<NodeStatusReply, CallError>)> {
         self.ask_all_nodes(&NodeStatusRequest {}).await
     }
@@ -352,6 +354,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// A sentence that says why the change was refused, or that no control node answers.
+    #[boxed]
     pub async fn change_layout(&self, change: Bytes) -> Result<u64, String> {
         /// Longer than any change can take.
         const CHANGE_WITHIN: Duration = Duration::from_secs(15);

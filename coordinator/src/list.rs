@@ -32,6 +32,7 @@ use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{
     After, ListWhat, ObjectSummary, UploadSummary, VersionsSummary, common_prefix,
 };
+use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
@@ -67,6 +68,7 @@ impl Coordinator {
     }
 
     /// At the deadline, returns what it has found so far as a truncated page.
+    #[boxed]
     async fn list_until(
         &self,
         bucket: BucketRef,

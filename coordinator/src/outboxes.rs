@@ -10,6 +10,7 @@ use ringfort_types::event::EventId;
 use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{ChangeMark, DiskFeeds, SurveyFeedsRequest};
+use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -100,6 +101,7 @@ impl FeedSurvey {
 
 impl Coordinator {
     /// Asks every node about all feeds. `marks` are those of earlier answers. `None` until the cluster has formed.
+    #[boxed]
     pub async fn survey_feeds(&self, marks: &BTreeMap<DiskId, ChangeMark>) -> Option<FeedSurvey> {
         let (view, began_ms) = (self.view()?, self.environment().now_ms());
         let layout = Arc::clone(&view.layout);
@@ -141,6 +143,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn clear_outbox(
         &self,
         bucket: BucketRef,

@@ -11,6 +11,7 @@ use super::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::id::{Generation, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner, KeyState};
+use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
 /// How many newer generations a job may run into while it reads one row.
@@ -32,6 +33,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If no replica answers, or the generation keeps changing.
+    #[boxed]
     pub async fn bucket_of_row(
         &self,
         bucket: BucketId,
@@ -53,6 +55,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If the read fails.
+    #[boxed]
     pub async fn owned(&self, owner: &ChunkOwner, held: Generation) -> Result<Owned, ReadError> {
         let row = RowKey::object(owner.bucket, owner.key.clone());
         let bucket = self

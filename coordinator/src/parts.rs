@@ -11,6 +11,7 @@ use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::PartState;
 use ringfort_wire::message::{ReadPartsReply, ReadPartsRequest};
+use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashSet};
 use tokio::time::{Instant, timeout_at};
@@ -31,6 +32,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::read`].
+    #[boxed]
     pub async fn parts(
         &self,
         bucket: BucketRef,

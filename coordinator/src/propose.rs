@@ -32,6 +32,7 @@ use ringfort_ring::register::operations::OperationRecord;
 use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value};
 use ringfort_types::id::{BucketId, RowKey};
 use ringfort_wire::message::PrepareReply;
+use ringfort_wire::task::boxed;
 use rows::RowsFirst;
 use split::Split;
 use std::time::Duration;
@@ -41,6 +42,9 @@ use unresolved::UnresolvedAccepts;
 /// How long to wait for the last answers when the others already suggest what to do.
 pub(super) const STRAGGLER: Duration = Duration::from_millis(250);
 
+/// An operation's closure without its own types, so that a round is compiled once for all operations.
+type Decide<'a, S> = dyn FnMut(Seen<'_, S>) -> Change<S, ()> + Send + 'a;
+
 /// A value to send: the encoded state and the inline body.
 struct EncodedValue {
     state: Bytes,
@@ -48,11 +52,11 @@ struct EncodedValue {
 }
 
 /// What the operation's closure decided, kept until the outcome of the Accept is known.
-enum PendingOutcome<S, R> {
+enum PendingOutcome<S> {
     Nothing,
     Write { state: S, replaced: Option<S> },
     AlreadyDone { record: OperationRecord, state: S },
-    Refuse(R),
+    Refuse,
 }
 
 impl Coordinator {
@@ -75,13 +79,45 @@ impl Coordinator {
         R: Send,
         F: FnMut(Seen<'_, S>) -> Change<S, R> + Send,
     {
+        let mut refusal = None;
+        let mut decide = |seen: Seen<'_, S>| move_refusal(decide(seen), &mut refusal);
+        Ok(
+            match self
+                .run_attempts(bucket, row, operation, &mut decide)
+                .await?
+            {
+                Proposed::Written {
+                    ballot,
+                    state,
+                    replaced,
+                } => Proposed::Written {
+                    ballot,
+                    state,
+                    replaced,
+                },
+                Proposed::AlreadyDone { record, state } => Proposed::AlreadyDone { record, state },
+                Proposed::Refused(()) => {
+                    Proposed::Refused(refusal.expect("the last decision was a refusal"))
+                }
+            },
+        )
+    }
+
+    #[boxed]
+    async fn run_attempts<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        operation: &OperationContext,
+        decide: &mut Decide<'_, S>,
+    ) -> Result<Proposed<S, ()>, WriteError> {
         let Some((_turn, deadline)) = self.row_turn(bucket, row, operation.deadline).await else {
             return Err(WriteError::Conflict);
         };
         let _busy = self.inner.load.enter();
         let mut round = Round::begin(self, bucket, row, operation, deadline)?;
         let outcome = loop {
-            let setback = match round.attempt(&mut decide).await {
+            let setback = match round.attempt(decide).await {
                 Ok(done) => break done,
                 Err(setback) => setback,
             };
@@ -97,7 +133,36 @@ impl Coordinator {
     }
 }
 
-struct Round<'a, S, R> {
+/// Moves the answer of a refusal out of `change`, into `refusal`.
+fn move_refusal<S, R>(change: Change<S, R>, refusal: &mut Option<R>) -> Change<S, ()> {
+    match change {
+        Change::Write {
+            state,
+            body,
+            answer,
+        } => Change::Write {
+            state,
+            body,
+            answer,
+        },
+        Change::WriteBehind {
+            rows,
+            is_in_place,
+            then,
+        } => Change::WriteBehind {
+            rows,
+            is_in_place,
+            then: Box::new(move_refusal(*then, refusal)),
+        },
+        Change::ReadRows(rows) => Change::ReadRows(rows),
+        Change::Refuse(answer) => {
+            *refusal = Some(answer);
+            Change::Refuse(())
+        }
+    }
+}
+
+struct Round<'a, S> {
     coordinator: &'a Coordinator,
     bucket: BucketRef,
     row: &'a RowKey,
@@ -108,7 +173,7 @@ struct Round<'a, S, R> {
     identity: Option<Decision>,
     /// The birth bound that an identity write carries.
     bound: Option<Timestamp>,
-    pending: PendingOutcome<S, R>,
+    pending: PendingOutcome<S>,
     /// What the Accepts of earlier attempts may have written and replaced. Their outcome is learnt later.
     sent: Vec<Sent<S>>,
     shown: Option<PromisedValue>,
@@ -144,7 +209,7 @@ struct PromisedValue {
     holders: Vec<Replica>,
 }
 
-impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
+impl<'a, S: RegisterState> Round<'a, S> {
     fn begin(
         coordinator: &'a Coordinator,
         bucket: BucketRef,
@@ -212,8 +277,8 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
 
     async fn attempt(
         &mut self,
-        mut decide: impl FnMut(Seen<'_, S>) -> Change<S, R> + Send,
-    ) -> Result<Result<Proposed<S, R>, WriteError>, Setback> {
+        decide: &mut Decide<'_, S>,
+    ) -> Result<Result<Proposed<S, ()>, WriteError>, Setback> {
         self.note_sent();
         self.refresh_place();
         let ballot = self.coordinator.environment().ballot_past(self.past);
@@ -234,7 +299,7 @@ impl<'a, S: RegisterState, R: Send> Round<'a, S, R> {
         self.read_clocks(&reached).await?;
         let mut settles_first = false;
         let step = loop {
-            let (mut step, mut encoded) = match self.decide_with_rows(&mut decide).await {
+            let (mut step, mut encoded) = match self.decide_with_rows(decide).await {
                 Ok(decided) => decided,
                 Err(error) => {
                     self.withdraw();

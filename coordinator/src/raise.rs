@@ -10,6 +10,7 @@ use ringfort_ring::id::Generation;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_wire::message::RaiseRequest;
+use ringfort_wire::task::{boxed, spawn_boxed};
 use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
 use tokio::time::{Instant, timeout_at};
@@ -20,6 +21,7 @@ impl Coordinator {
     /// # Errors
     /// [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
     /// [`WriteError::BucketChanged`] if a replica already holds a higher generation.
+    #[boxed]
     pub async fn raise(&self, bucket: BucketRef, generation: Generation) -> Result<(), WriteError> {
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         loop {
@@ -35,7 +37,7 @@ impl Coordinator {
                     shards: claims.clone(),
                 };
                 let (coordinator, sender) = (self.clone(), sender.clone());
-                tokio::spawn(async move {
+                spawn_boxed(async move {
                     let reply = coordinator
                         .call(node, Lane::Metadata, request, Bytes::new())
                         .await;

@@ -13,6 +13,7 @@ use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_types::id::RowKey;
 use ringfort_wire::message::{ReadReply, ReadRequest};
+use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 use std::borrow::Cow;
 use std::time::Duration;
@@ -310,6 +311,7 @@ impl Coordinator {
     }
 
     /// Fetches a row's inline body with exactly this ballot and length, from the first of `holders` that has it intact.
+    #[boxed]
     pub(super) async fn fetch_inline(
         &self,
         bucket: BucketRef,

@@ -17,6 +17,7 @@ use ringfort_types::id::{BucketId, RowKey};
 use ringfort_types::manifest::{KeyState, PartState};
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{AcceptReply, AcceptRequest, ReadReply, ReadRequest};
+use ringfort_wire::task::{boxed, spawn_boxed};
 use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
 use std::time::Duration;
@@ -131,7 +132,7 @@ impl Coordinator {
             return;
         };
         let (coordinator, row, place) = (self.clone(), row.clone(), place.clone());
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             let permit = permit;
             while let Some(answer) = round.answers.next().await {
                 round.take_in(answer);
@@ -156,7 +157,7 @@ impl Coordinator {
             return;
         }
         let (coordinator, row) = (self.clone(), row.clone());
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             let before = coordinator.survey(bucket, &row).await.map(|(_, now)| now);
             tokio::time::sleep(IN_FLIGHT).await;
             // The semaphore closes only when the process exits. The row counts as waiting until it gets a permit; otherwise
@@ -188,7 +189,7 @@ impl Coordinator {
             return;
         }
         let (coordinator, row) = (self.clone(), row.clone());
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             if let Err(error) = coordinator.rewrite(bucket, &row, true).await {
                 debug!(%error, "cannot replace a damaged body yet; the next read tries again");
             }
@@ -241,6 +242,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If the replicas do not answer: try again later.
+    #[boxed]
     pub async fn mend_row(&self, bucket: BucketRef, row: &RowKey) -> Result<Mended, ReadError> {
         let lacking = || ReadError::NotEnoughReplicas("no majority answered".to_owned());
         let mut bucket = bucket;
@@ -280,6 +282,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If no majority answers, or no replica that answers can read the body: try again later.
+    #[boxed]
     pub async fn rewrite_row(
         &self,
         bucket: BucketId,

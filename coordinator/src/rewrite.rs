@@ -19,6 +19,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_types::rewrites::{OpenRewrite, Rewrites};
+use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Coordinator {
@@ -27,6 +28,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn open_rewrite(
         &self,
         bucket: BucketRef,
@@ -50,6 +52,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn renew_rewrite(
         &self,
         bucket: BucketRef,
@@ -70,6 +73,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn abort_rewrite(
         &self,
         bucket: BucketRef,
@@ -84,6 +88,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn expire_rewrites(
         &self,
         bucket: BucketRef,
@@ -102,6 +107,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn is_being_rewritten(
         &self,
         bucket: BucketRef,

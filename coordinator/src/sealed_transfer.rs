@@ -13,6 +13,7 @@ use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkRef, ObjectHead};
 use ringfort_types::sealed::ChunkSeal;
 use ringfort_wire::seal::matches_digest;
+use ringfort_wire::task::boxed;
 
 const DIGEST_BYTES: usize = 32;
 const PREFIX_BYTES: usize = size_of::<u32>() + DIGEST_BYTES;
@@ -22,6 +23,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If its chunk list cannot be read.
+    #[boxed]
     pub async fn export_sealed(
         &self,
         head: &ObjectHead,
@@ -97,6 +99,7 @@ impl BodyWriter {
     ///
     /// # Errors
     /// If a chunk could not be stored.
+    #[boxed]
     pub async fn import_sealed(
         &mut self,
         chunk: &mut IncomingChunk,

@@ -9,6 +9,7 @@ use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::BucketId;
 use ringfort_wire::message::{DiskUsage, Usage, UsageRequest};
+use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -25,6 +26,7 @@ impl Coordinator {
     /// longer if it has many objects.
     ///
     /// The figure includes every write acknowledged before the call, as long as a majority of the replicas answers.
+    #[boxed]
     pub async fn usage(&self, buckets: &[BucketRef]) -> Vec<Option<Usage>> {
         let Some(view) = self.view() else {
             return vec![None; buckets.len()];

@@ -15,6 +15,7 @@ use ringfort_ring::register::versions::{self, Version, Versions};
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_wire::message::ObjectSummary;
+use ringfort_wire::task::boxed;
 
 /// An older version and its object's summary, which is `None` for a delete marker.
 pub type OlderVersion = (Version, Option<(ObjectSummary, BodyOwner)>);
@@ -129,6 +130,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If the read fails.
+    #[boxed]
     pub async fn noncurrent_since_ms(
         &self,
         bucket: BucketRef,
@@ -154,6 +156,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If the listing fails.
+    #[boxed]
     pub async fn version_before(
         &self,
         bucket: BucketRef,
@@ -169,6 +172,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If the listing fails.
+    #[boxed]
     pub async fn older_versions(
         &self,
         bucket: BucketRef,

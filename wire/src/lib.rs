@@ -24,6 +24,7 @@ pub mod release;
 pub mod seal;
 pub mod server;
 mod socket;
+pub mod task;
 #[cfg(test)]
 mod testing;
 pub mod tls;

@@ -7,6 +7,7 @@ use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
 use ringfort_admin::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
+use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
 
@@ -66,7 +67,7 @@ pub(crate) async fn carry_out(
         ));
     }
     // Runs to completion even if the caller disconnects. If it is interrupted, repeating the request finishes it.
-    let doing = tokio::spawn(async move { recover.carry_out(request).await });
+    let doing = spawn_boxed(async move { recover.carry_out(request).await });
     let done = doing.await.unwrap_or_else(|_| {
         Err("the recovery was interrupted: run the same command again to finish it".to_owned())
     });

@@ -11,6 +11,7 @@ use ringfort_admin_server::{
     parse_endpoint,
 };
 use ringfort_gateway::{Gateway, traffic};
+use ringfort_wire::task::spawn_boxed;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -67,7 +68,7 @@ impl AdminApi {
         let (coordinator, backend) = (gateway.coordinator(), Arc::clone(gateway));
         let reporter = TrafficReporter::default();
         let job = (reporter.clone(), Arc::clone(coordinator));
-        tokio::spawn(coordinator.jobs().supervise("traffic-report", move || {
+        spawn_boxed(coordinator.jobs().supervise("traffic-report", move || {
             job.0.clone().run(Arc::clone(&job.1), traffic::take)
         }));
         ringfort_admin_server::router(AdminState {

@@ -26,6 +26,7 @@ use ringfort_wire::client::ClientOptions;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::join::Applicant;
 use ringfort_wire::message::Role;
+use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::Transport;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
@@ -222,7 +223,7 @@ pub(crate) async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
         environment,
         coordinator_options,
     );
-    tokio::spawn(follow_layout_job(
+    spawn_boxed(follow_layout_job(
         coordinator.jobs(),
         Arc::clone(&layouts),
         membership.seeds.clone(),

@@ -18,6 +18,7 @@ use ringfort_admin::message::{Problem, STARTING};
 use ringfort_s3::origin::Peer;
 use ringfort_tls::slots::{Slot, Slots};
 use ringfort_tls::{Acceptor, Greeted, refuse_http};
+use ringfort_wire::task::spawn_boxed;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
@@ -102,7 +103,7 @@ impl ReservedListener {
     /// Turns connections away from now on.
     pub(crate) fn new(listener: TcpListener) -> Self {
         let (open, mut opens) = oneshot::channel();
-        let turning_away = tokio::spawn(async move {
+        let turning_away = spawn_boxed(async move {
             loop {
                 tokio::select! {
                     _ = &mut opens => return listener,
@@ -139,7 +140,7 @@ impl AdminListener {
         shutdown: watch::Receiver<bool>,
     ) -> Self {
         let (routes, shown) = watch::channel(starting(waits));
-        tokio::spawn(serve(listener, tls, shown, shutdown));
+        spawn_boxed(serve(listener, tls, shown, shutdown));
         Self { routes }
     }
 
@@ -228,7 +229,7 @@ async fn serve(
             slot = slots.take() => slot,
         };
         let (routes, tls) = (routes.borrow().clone(), tls.clone());
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             let conversation = greet(stream, tls, routes, Arc::clone(&slot));
             tokio::select! {
                 served = conversation => {
@@ -348,7 +349,7 @@ mod tests {
             "{ready}"
         );
         let client = AdminClient::new(&format!("http://{address}"), "any").unwrap();
-        let asked = tokio::spawn(async move { client.status().await });
+        let asked = spawn_boxed(async move { client.status().await });
         assert!(ask(address, STATUS_PATH).await.contains(STARTING));
         admin.show(Router::new().fallback(async || Json(ClusterStatus::default())));
         // Whoever asked too early has waited.

@@ -20,6 +20,7 @@ use ringfort_wire::hello::CurrentEra;
 use ringfort_wire::identity::{Identity, NodeKey};
 use ringfort_wire::join::{Applicant, JoinError, join};
 use ringfort_wire::message::{GetLayoutRequest, Request, Response, Role};
+use ringfort_wire::task::spawn_boxed;
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -323,7 +324,7 @@ pub(crate) fn follow_addresses(
     transport: Arc<TcpTransport>,
     layouts: Arc<LayoutStore>,
 ) {
-    tokio::spawn(jobs.supervise("update-addresses", move || {
+    spawn_boxed(jobs.supervise("update-addresses", move || {
         update_addresses(Arc::clone(&transport), Arc::clone(&layouts))
     }));
 }

@@ -46,6 +46,7 @@ use ringfort_wire::foreign::ForeignCalls;
 use ringfort_wire::join::Applicant;
 use ringfort_wire::message::Role;
 use ringfort_wire::server::{ServerOptions, serve};
+use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::Transport;
 use settings::{check, gateway_flags, layers};
 use std::path::Path;
@@ -319,7 +320,7 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
     let (stop_serving, serving_stops) = watch::channel(false);
     member::follow_addresses(&early_jobs, Arc::clone(&remote), Arc::clone(&layouts));
     for job in jobs.into_iter().chain(assembly.jobs(&all_stops)) {
-        tokio::spawn(job);
+        spawn_boxed(job);
     }
     let drain_options = storage.drain();
     let options = ServerOptions {
@@ -330,7 +331,7 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
     let access = admin_token::access(token_hash, Some(&identity));
     let foreign = Arc::new(ForeignCalls::default());
     let for_doctor = axum::Extension(Arc::clone(&foreign));
-    let serving = tokio::spawn(async move {
+    let serving = spawn_boxed(async move {
         serve(
             listener,
             &identity,
@@ -367,12 +368,12 @@ async fn serve_until_signal(running: OpenedProcess) -> Result<ExitCode, Failure>
     );
     admin_listener.show(routes);
     let (watched, id) = (Arc::clone(&layouts), node.id());
-    tokio::spawn(coordinator.jobs().supervise("watch-membership", move || {
+    spawn_boxed(coordinator.jobs().supervise("watch-membership", move || {
         removed::tell(Arc::clone(&watched), id, all_stops.clone())
     }));
     {
         let data = data.clone();
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             match first_key::propose_kept(&data, &catalog).await {
                 Ok(()) => owes_key.store(false, Ordering::Relaxed),
                 Err(failure) => tracing::error!(%failure, "cannot create the first access key"),

@@ -13,6 +13,7 @@ use ringfort_ring::placement::partition_of_shard;
 use ringfort_ring::recover::Fate;
 use ringfort_wire::blocking::wait_in_place;
 use ringfort_wire::message::RecoveryAccount;
+use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::BoxFuture;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,7 +41,7 @@ impl Recover for NodeRecovery {
         Box::pin(async move {
             let resolved = resolve(&recoverer, &wanted)?;
             let done = recoverer.carry_out(&resolved).await?;
-            tokio::spawn(overtake_generations(catalog));
+            spawn_boxed(overtake_generations(catalog));
             let layout = recoverer
                 .layouts
                 .current()

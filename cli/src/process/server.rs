@@ -50,6 +50,7 @@ use ringfort_storage_node::assembly::{Assembly, Options};
 use ringfort_storage_node::node::Node;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::foreign::ForeignCalls;
+use ringfort_wire::task::spawn_boxed;
 pub(crate) use settings::ServerArgs;
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -273,10 +274,10 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
                 stops.clone(),
             )
         });
-        tokio::spawn(keeping);
+        spawn_boxed(keeping);
     }
     for job in jobs.into_iter().chain(assembly.jobs(&all_stops)) {
-        tokio::spawn(job);
+        spawn_boxed(job);
     }
 
     let (stop_serving, serving_stops) = watch::channel(false);

@@ -8,6 +8,7 @@ use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::message::{JobState, JobStatus};
+use ringfort_wire::task::spawn_boxed;
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
@@ -73,7 +74,7 @@ impl JobRunner {
         start: impl Fn() -> F + Send + 'static,
     ) {
         let (job, mut shutdown) = (self.supervise(name, start), shutdown.clone());
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             tokio::select! {
                 biased;
                 _ = shutdown.wait_for(|is_over| *is_over) => {}

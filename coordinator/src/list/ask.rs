@@ -14,6 +14,7 @@ use ringfort_ring::quorum::QuorumRule;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{After, ListReply, ListRequest, ListWhat, SPARSE_LISTING, ShardClaim};
+use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -126,7 +127,7 @@ impl Coordinator {
         for ((node, disk), mut claims) in claims_by_disk(shards) {
             let mut request = size.request(list, &claims);
             let (coordinator, sender) = (self.clone(), sender.clone());
-            tokio::spawn(async move {
+            spawn_boxed(async move {
                 let mut behind = None;
                 loop {
                     request.shards.clone_from(&claims);

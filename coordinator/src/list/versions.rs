@@ -16,6 +16,7 @@ use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, AmendedSummary, ListWhat, common_prefix};
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -38,6 +39,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// [`ReadError::NotEnoughReplicas`] if a shard has no majority.
+    #[boxed]
     pub async fn list_versions(
         &self,
         bucket: BucketRef,

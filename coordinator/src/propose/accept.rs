@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use tokio::time::{Instant, timeout_at};
 
-impl<S: RegisterState, R: Send> Round<'_, S, R> {
+impl<S: RegisterState> Round<'_, S> {
     /// Whether the new value only rewrites what is stored, but is so large that a full disk would refuse it. It is then sent like
     /// a repair, without a birth time. It names no new chunks, so birth bounds do not concern it.
     fn needs_reserve(&self, encoded: &EncodedValue) -> bool {

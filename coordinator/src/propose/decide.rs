@@ -1,17 +1,17 @@
 //! Asks the operation what to do with the value that the promises showed, and checks the value that it wants to write.
 
-use super::{PendingOutcome, PromisedValue, Round};
+use super::{Decide, PendingOutcome, PromisedValue, Round};
 use crate::{Change, InlineBody, RegisterState, Seen, WriteError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::proposer::{Decision, Step};
 
-impl<S: RegisterState, R: Send> Round<'_, S, R> {
+impl<S: RegisterState> Round<'_, S> {
     /// Decides what to do with the value seen. Also returns the state and body if there is a new value.
     #[allow(clippy::type_complexity, reason = "read in one place only")]
     pub(super) fn decide(
         &mut self,
-        decide: &mut impl FnMut(Seen<'_, S>) -> Change<S, R>,
+        decide: &mut Decide<'_, S>,
     ) -> Result<(Step, Option<(S, InlineBody)>), WriteError> {
         let Some(view) = self.proposer.view() else {
             return Ok((self.proposer.abandon(), None));
@@ -86,8 +86,8 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
                 (self.wanted, self.has_read_rows) = (wanted, true);
                 Ok((Step::Decide, None))
             }
-            Change::Refuse(answer) => {
-                self.pending = PendingOutcome::Refuse(answer);
+            Change::Refuse(()) => {
+                self.pending = PendingOutcome::Refuse;
                 Ok((self.proposer.decide(Decision::Refuse, since), None))
             }
             Change::Write {

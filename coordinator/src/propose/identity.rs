@@ -8,6 +8,7 @@ use ringfort_ring::ballots::Failed;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::proposer::Decision;
 use ringfort_types::id::RowKey;
+use ringfort_wire::task::boxed;
 
 impl Coordinator {
     /// Gets the register's highest value chosen. With `must_write`, rewrites it even if it is chosen already.
@@ -65,6 +66,7 @@ impl Coordinator {
 
     /// Runs an identity round above `past`, with an optional birth bound. Returns the encoded value that it chose, or `None` for
     /// the empty register.
+    #[boxed]
     async fn identity_round<S: RegisterState>(
         &self,
         bucket: BucketRef,
@@ -76,7 +78,7 @@ impl Coordinator {
         let Some((_turn, deadline)) = self.row_turn(bucket, row, operation.deadline).await else {
             return Err(WriteError::Conflict);
         };
-        let mut round: Round<'_, S, ()> = Round::begin(self, bucket, row, &operation, deadline)?;
+        let mut round: Round<'_, S> = Round::begin(self, bucket, row, &operation, deadline)?;
         round.identity = Some(decision);
         round.bound = bound;
         round.past = self.environment().learn(&Failed {
@@ -85,8 +87,8 @@ impl Coordinator {
             why: None,
         });
         loop {
-            let never = |_: Seen<'_, S>| Change::Refuse(());
-            match round.attempt(never).await {
+            let mut never = |_: Seen<'_, S>| Change::Refuse(());
+            match round.attempt(&mut never).await {
                 // The last attempt's Accept carried the value that its promises showed.
                 Ok(done) => return done.map(|_| round.shown.and_then(|shown| shown.state)),
                 Err(setback) => {
@@ -99,7 +101,7 @@ impl Coordinator {
     }
 }
 
-impl<S: RegisterState, R: Send> Round<'_, S, R> {
+impl<S: RegisterState> Round<'_, S> {
     /// Called when an identity round cannot fetch the body of the value to rewrite, for example because its only copy is corrupt.
     /// Returns whether all promises together show that the value was never chosen. If so, the round uses the next lower value;
     /// otherwise the lost one would keep the row from ever being settled.

@@ -3,10 +3,9 @@
 //! Every change to a version is chosen in the key's register. So if the Accept is chosen, no version has changed since its row was
 //! read, however busy the key is. The rows are valid for one attempt only.
 
-use super::Round;
+use super::{Decide, Round};
 use crate::{
-    BucketRef, Change, Coordinator, FoundRow, InlineBody, ReadError, RegisterState, RowRead, Seen,
-    WriteError,
+    BucketRef, Coordinator, FoundRow, InlineBody, ReadError, RegisterState, RowRead, WriteError,
 };
 use bytes::Bytes;
 use futures_util::future::{BoxFuture, join, try_join_all};
@@ -22,11 +21,11 @@ pub(super) struct Lookups {
     pub(super) body: Option<Bytes>,
 }
 
-impl<S: RegisterState, R: Send> Round<'_, S, R> {
+impl<S: RegisterState> Round<'_, S> {
     /// Calls `decide` until it has all the rows that it needs.
     pub(super) async fn decide_with_rows(
         &mut self,
-        decide: &mut (impl FnMut(Seen<'_, S>) -> Change<S, R> + Send),
+        decide: &mut Decide<'_, S>,
     ) -> Result<(Step, Option<(S, InlineBody)>), WriteError> {
         self.lookups = Lookups::default();
         loop {

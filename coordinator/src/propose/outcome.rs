@@ -43,7 +43,7 @@ impl Setback {
     }
 }
 
-impl<S: RegisterState, R: Send> Round<'_, S, R> {
+impl<S: RegisterState> Round<'_, S> {
     /// Records what the attempt that just failed may have written.
     pub(super) fn note_sent(&mut self) {
         let pending = std::mem::replace(&mut self.pending, PendingOutcome::Nothing);
@@ -59,7 +59,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
         }
     }
 
-    pub(super) fn finish(&mut self, outcome: Outcome) -> Result<Proposed<S, R>, WriteError> {
+    pub(super) fn finish(&mut self, outcome: Outcome) -> Result<Proposed<S, ()>, WriteError> {
         let pending = std::mem::replace(&mut self.pending, PendingOutcome::Nothing);
         match (outcome, pending) {
             (
@@ -79,7 +79,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
             (Outcome::AlreadyDone, PendingOutcome::AlreadyDone { record, state }) => {
                 Ok(self.already_done(record, state))
             }
-            (Outcome::Refused, PendingOutcome::Refuse(answer)) => Ok(Proposed::Refused(answer)),
+            (Outcome::Refused, PendingOutcome::Refuse) => Ok(Proposed::Refused(())),
             // An identity round has no answer of its own; its caller only checks for success.
             (Outcome::Settled(ballot), _) => Ok(Proposed::Written {
                 ballot,
@@ -94,7 +94,7 @@ impl<S: RegisterState, R: Send> Round<'_, S, R> {
 
     /// If an earlier attempt of this same operation was applied after all, reports a normal write, so that the caller deletes
     /// what it replaced.
-    fn already_done(&mut self, record: OperationRecord, state: S) -> Proposed<S, R> {
+    fn already_done(&mut self, record: OperationRecord, state: S) -> Proposed<S, ()> {
         let own = self
             .sent
             .iter()

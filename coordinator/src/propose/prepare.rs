@@ -12,7 +12,7 @@ use ringfort_wire::message::{PrepareBoundRequest, PrepareReply, PrepareRequest, 
 use ringfort_wire::transport::Lane;
 use tokio::time::{Instant, timeout_at};
 
-impl<S: RegisterState, R: Send> Round<'_, S, R> {
+impl<S: RegisterState> Round<'_, S> {
     pub(super) async fn prepare(&mut self, reached: &mut Reached) -> Step {
         let claim = self.claim(self.identity.is_none());
         let (partition, key) = (self.place.partition, self.row.clone());

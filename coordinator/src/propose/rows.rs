@@ -22,7 +22,7 @@ pub(super) enum RowsFirst {
     Settle(Step),
 }
 
-impl<S: RegisterState, R: Send> Round<'_, S, R> {
+impl<S: RegisterState> Round<'_, S> {
     /// Writes the rows, so that the new value can be proposed.
     pub(super) async fn write_rows_first(&mut self, rows: Vec<RowWrite>) -> RowsFirst {
         if !self.proposer.view().is_some_and(|view| view.is_settled) {

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use ringfort_ring::register::operations::RecentOperations;
 use tokio::time::timeout_at;
 
-impl<S: RegisterState, R: Send> Round<'_, S, R> {
+impl<S: RegisterState> Round<'_, S> {
     /// The new value with its body, or `None` if the body to keep cannot be fetched.
     pub(super) async fn complete(&self, (state, body): (S, InlineBody)) -> Option<EncodedValue> {
         let body = match body {

@@ -11,6 +11,7 @@ use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_types::rewrites::{RetiredBody, Rewrites};
 use ringfort_wire::message::{ReadReply, ReadRequest};
+use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 use std::time::Duration;
 
@@ -26,6 +27,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn release_retired(
         &self,
         bucket: BucketRef,

@@ -11,6 +11,7 @@ use ringfort_types::labels;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef, ObjectHead};
 use ringfort_types::sealed::{ChunkSeal, Salt};
 use ringfort_wire::seal::mac;
+use ringfort_wire::task::boxed;
 use tokio::sync::SemaphorePermit;
 
 pub(crate) const COPYING_BYTES_MAX: usize = 3 * ChunkRef::MAX_BYTES as usize;
@@ -33,6 +34,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If the cluster has not formed, or the chunk list cannot be read.
+    #[boxed]
     pub async fn plan_relocation(
         &self,
         bucket: BucketRef,
@@ -122,6 +124,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Self::read_chunk`] and [`Self::data_chunks`].
+    #[boxed]
     pub async fn read_back_chunks(&self, head: &ObjectHead) -> Result<(), ReadError> {
         for chunk in self.data_chunks(&head.body, head.size).await? {
             let _room = self.room_to_copy(chunk).await;

@@ -12,6 +12,7 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_wire::message::AcceptRequest;
+use ringfort_wire::task::{boxed, spawn_boxed};
 use ringfort_wire::transport::Lane;
 use std::collections::BTreeMap;
 use tokio::time::Instant;
@@ -73,6 +74,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
+    #[boxed]
     pub async fn tidy_key(&self, bucket: BucketRef, key: &RowKey) -> Result<bool, WriteError> {
         let edited = self.edit_versions(bucket, key, self.operation(None), |edit| {
             if !is_untidy(edit.state()) {
@@ -191,7 +193,7 @@ impl Coordinator {
         }
         if has_rows && !has_versions {
             let (coordinator, key) = (self.clone(), key.clone());
-            tokio::spawn(async move {
+            spawn_boxed(async move {
                 if let Err(error) = coordinator.tidy_key(bucket, &key).await {
                     tracing::debug!(%error, "cannot remove a key without versions; garbage collection will");
                 }

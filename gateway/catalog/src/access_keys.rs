@@ -12,6 +12,7 @@ use super::session::Session;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_kms::KmsError;
+use ringfort_wire::task::boxed;
 use std::fmt;
 use std::sync::Arc;
 
@@ -141,6 +142,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::create_key`].
+    #[boxed]
     pub async fn create_first_key(&self, spec: NewKey) -> Result<(), CatalogError> {
         match self.create_key(spec.clone()).await {
             Err(CatalogError::Kms(KmsError::KeyMissing(why))) if !self.kms.is_external() => {
@@ -172,6 +174,7 @@ impl Catalog {
     }
 
     /// The same with a rate limit, in the same write. An existing key keeps its own limit.
+    #[boxed]
     pub async fn create_limited_key(
         &self,
         spec: NewKey,
@@ -218,6 +221,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn list_keys(&self) -> Result<Vec<AccessKey>, CatalogError> {
         let mut keys = Vec::new();
         let mut after: Option<String> = None;
@@ -245,6 +249,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchKey`; or if registers could not be changed, in which case the key may still work until the call is repeated.
+    #[boxed]
     pub async fn delete_key(&self, id: &str) -> Result<(), CatalogError> {
         let register = register_name(id)?;
         let was_there = self.registers.remove(&register).await?;
@@ -272,6 +277,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchKey`; or if registers could not be changed, in which case the call should be repeated.
+    #[boxed]
     pub async fn set_key_active(&self, id: &str, is_active: bool) -> Result<(), CatalogError> {
         if !self.may_have_identities() {
             let why = "switching keys off needs feature level 1: ringfort layout apply --level 1";

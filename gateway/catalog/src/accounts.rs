@@ -3,12 +3,14 @@
 use super::access_keys::ROOT_ACCOUNT;
 use super::{Catalog, CatalogError};
 use ringfort_policy::account_id;
+use ringfort_wire::task::boxed;
 
 impl Catalog {
     /// Whether an account exists.
     ///
     /// # Errors
     /// If the access keys or the names of registers could not be read.
+    #[boxed]
     pub async fn has_account(&self, name: &str) -> Result<bool, CatalogError> {
         if self.accounts.get(name).is_some() {
             return Ok(true);
@@ -30,6 +32,7 @@ impl Catalog {
     }
 
     /// Refuses an account whose number in ARNs collides with another's: policies would confuse the two.
+    #[boxed]
     pub(super) async fn check_account_id(&self, name: &str) -> Result<(), CatalogError> {
         if name == ROOT_ACCOUNT || self.has_account(name).await? {
             return Ok(());

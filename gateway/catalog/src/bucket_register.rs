@@ -12,6 +12,7 @@ use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;
 use ringfort_types::catalog::{GENERATIONS_OF_AN_ERA, first_generation};
+use ringfort_wire::task::boxed;
 
 /// The result of trying to advance a register by one step.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -127,6 +128,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register or a node could not be reached. The buckets before it are done.
+    #[boxed]
     pub async fn overtake_generations(&self) -> Result<usize, CatalogError> {
         let mut count = 0;
         let mut after: Option<String> = None;

@@ -25,6 +25,7 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::labels::{self, Tags};
 use ringfort_types::locks::BucketLock;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// K of a new bucket (DESIGN 3), unless an operator chooses another.
@@ -195,6 +196,7 @@ impl Catalog {
     /// # Errors
     /// `BucketNotEmpty`, `NoSuchBucket`; or if the registers or rows could not be read or changed, in which case the next lookup
     /// of the bucket finishes the removal.
+    #[boxed]
     pub async fn delete_bucket(&self, bucket: &Bucket) -> Result<(), CatalogError> {
         let name = &bucket.name;
         let register = bucket_register::register_name(name);

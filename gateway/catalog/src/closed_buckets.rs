@@ -8,6 +8,7 @@ use ringfort_s3::names::BucketName;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -142,6 +143,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `InvalidState` if the caller is shut out itself; as [`Catalog::set_setting`].
+    #[boxed]
     pub async fn fence_import(&self, bucket: &Bucket) -> Result<Arc<Bucket>, CatalogError> {
         let Some(BucketImport::Closed { import, fence }) = bucket.import.clone() else {
             return Err(FENCED);

@@ -15,6 +15,7 @@ use ringfort_kms::{Fingerprint, KeyName, KmsError, SealedSecret};
 use ringfort_types::extensions::{Extension, Extensions};
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::link::Pulse;
+use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -58,6 +59,7 @@ impl Credential for SecretRecord {
 
 impl Catalog {
     /// Keeps the master key loaded, and all credentials sealed under its current generation. Never returns.
+    #[boxed]
     pub async fn keep_credentials_sealed(&self) {
         let pulse = Pulse::new(self.coordinator.environment().now_ms());
         let mut last_pass: Option<(Fingerprint, Instant)> = None;
@@ -93,6 +95,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If registers or keys cannot be reached now. It is safe to repeat the call.
+    #[boxed]
     pub async fn reseal_credentials(&self) -> Result<Vec<String>, CatalogError> {
         let current = self.kms.current(&KeyName::master()).await?.fingerprint;
         let reseal = |register: String| {
@@ -128,6 +131,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be changed.
+    #[boxed]
     pub async fn discard_token_keys(&self, registers: &[String]) -> Result<(), CatalogError> {
         for register in registers.iter().filter(|it| it.starts_with(SECRETS)) {
             let found = self.registers.read::<SecretRecord>(register).await?;
@@ -141,6 +145,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn count_credentials(
         &self,
     ) -> Result<BTreeMap<Option<Fingerprint>, u64>, CatalogError> {

@@ -12,6 +12,7 @@ use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_types::extensions::{Extension, Extensions};
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::marker::PhantomData;
@@ -128,6 +129,7 @@ impl<T: Definition> Destinations<'_, T> {
     ///
     /// # Errors
     /// If the registers could not be listed or read.
+    #[boxed]
     pub async fn list(&self) -> Result<Vec<Destination>, CatalogError> {
         if !self.catalog.supports(ExtensionTag::DESTINATION) {
             return Ok(Vec::new());
@@ -155,6 +157,7 @@ impl<T: Definition> Destinations<'_, T> {
     ///
     /// # Errors
     /// If the register or the master key could not be reached.
+    #[boxed]
     pub async fn open(&self, name: &str) -> Result<Option<(Destination, T)>, CatalogError> {
         let Some((destination, record)) = self.read(name).await? else {
             return Ok(None);
@@ -236,6 +239,7 @@ impl<T: Definition> Destinations<'_, T> {
     ///
     /// # Errors
     /// As [`Destinations::create`].
+    #[boxed]
     pub async fn swap(
         &self,
         before: &Destination,

@@ -20,6 +20,7 @@ use ringfort_ring::id::{Era, Generation};
 use ringfort_types::event::KeyEvent;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 const SHARD_COUNT: u16 = 16;
@@ -146,6 +147,7 @@ impl FeedLog {
     }
 
     /// The place after the last batch, at some time during the call. All batches before `known` must have been written.
+    #[boxed]
     pub async fn end(&self, known: u64) -> Result<LogPosition, CatalogError> {
         let mut first = self.first().await?;
         loop {
@@ -193,6 +195,7 @@ impl FeedLog {
 
     /// Deletes some of the batches that are older than the retention. Returns when there will be more to do, in milliseconds since
     /// 1970, or `None` if the log is empty.
+    #[boxed]
     pub async fn trim(
         &self,
         retention_ms: u64,

@@ -17,6 +17,7 @@ use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -202,6 +203,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::bucket`].
+    #[boxed]
     pub async fn feed_owner(&self, log: BucketId) -> Result<Option<FeedOwner>, CatalogError> {
         let register = register_name(log);
         let Some(first) = self.registers.read::<FeedRecord>(&register).await?.record else {
@@ -231,12 +233,14 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register cannot be removed. It is safe to try again.
+    #[boxed]
     pub async fn end_feed(&self, log: BucketId) -> Result<(), CatalogError> {
         self.feed_log(log).remove_bookkeeping().await?;
         self.registers.remove(&register_name(log)).await.map(drop)
     }
 
     /// Turns the feed on or off, and starts or ends subscriptions, as a record that is about to be written asks for.
+    #[boxed]
     pub(super) async fn follow_settings(
         &self,
         name: &BucketName,

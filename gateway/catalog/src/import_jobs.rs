@@ -7,6 +7,7 @@ use crate::{Catalog, JobClaim};
 use ringfort_jobs::{Claimant, Interrupted, Lease};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -183,6 +184,7 @@ impl ImportPages<'_> {
     ///
     /// # Errors
     /// `Invalid` below the feature level; or if the register or the master key could not be reached.
+    #[boxed]
     pub async fn write(
         &self,
         revision: u64,
@@ -210,6 +212,7 @@ impl ImportPages<'_> {
     ///
     /// # Errors
     /// If the register or the master key could not be reached.
+    #[boxed]
     pub async fn read(&self, revision: u64, page: u64) -> Result<Option<Vec<u8>>, CatalogError> {
         let register = self.register(revision, page);
         match self

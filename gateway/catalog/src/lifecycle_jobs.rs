@@ -12,6 +12,7 @@ use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease};
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::ops::AddAssign;
@@ -203,6 +204,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read or changed.
+    #[boxed]
     pub async fn forget_lifecycle_jobs(
         &self,
         with_rules: &BTreeSet<BucketId>,

@@ -12,6 +12,7 @@ use super::registers::{RegisterValue, Update};
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 const QUOTA: Extension<Quota> = Extension::new(ExtensionTag::QUOTA);
@@ -113,6 +114,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn account_quotas(&self) -> Result<Vec<(String, Quota)>, CatalogError> {
         let mut quotas = Vec::new();
         let mut after: Option<String> = None;

@@ -12,6 +12,7 @@ use super::registers::Update;
 use ringfort_types::extensions::{Extension, encode};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 const RATE_LIMIT: Extension<RateLimit> = Extension::new(ExtensionTag::RATE_LIMIT);
@@ -101,6 +102,7 @@ impl Catalog {
     /// # Errors
     /// `Invalid`, `NoSuchKey`; or if registers could not be changed, in which case some gateways may keep the old limit until the
     /// call is repeated.
+    #[boxed]
     pub async fn set_key_rate_limit(
         &self,
         id: &str,

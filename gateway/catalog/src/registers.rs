@@ -13,6 +13,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
 use ringfort_wire::message::{After, ListWhat};
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 const NAMES_A_PAGE: usize = 1000;
@@ -121,6 +122,7 @@ impl Registers {
         Ok(self.read_head(name, false).await?.is_some())
     }
 
+    #[boxed]
     async fn read_head(
         &self,
         name: &str,
@@ -197,6 +199,7 @@ impl Registers {
     }
 
     /// Returns the new version and its date, or `None` if the register does not hold the expected one.
+    #[boxed]
     async fn write(
         &self,
         name: &str,

@@ -10,6 +10,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -139,6 +140,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn rewrites(&self) -> Result<Vec<RewriteJob>, CatalogError> {
         let mut jobs = BTreeMap::new();
         // In the order in which a job moves, so that none is missed.
@@ -191,6 +193,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be changed, or the job was cancelled, restarted or taken over.
+    #[boxed]
     pub async fn save_rewrite(
         &self,
         claim: &mut JobClaim<RewriteJob>,

@@ -13,6 +13,7 @@ use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_types::event::{Event, EventId, KeyEvent};
 use ringfort_types::id::{BucketId, ObjectKey, RowKey};
 use ringfort_types::manifest::{Extensions, KeyState};
+use ringfort_wire::task::spawn_boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -133,7 +134,7 @@ impl Publisher {
         }
         let mut state = self.state.lock();
         let queue = state.unpublished.get_or_insert_with(|| {
-            tokio::spawn(Arc::clone(self).publish_queue());
+            spawn_boxed(Arc::clone(self).publish_queue());
             Unpublished::new()
         });
         // The newer outbox has every event of the older one that is not published.
@@ -199,7 +200,7 @@ impl Publisher {
     fn clear_later(self: &Arc<Self>, published: Published) {
         let mut state = self.state.lock();
         let queue = state.published.get_or_insert_with(|| {
-            tokio::spawn(Arc::clone(self).clear_queue());
+            spawn_boxed(Arc::clone(self).clear_queue());
             Published::new()
         });
         let room = QUEUED_MAX.saturating_sub(queue.len());

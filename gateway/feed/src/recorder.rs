@@ -16,6 +16,7 @@ use ringfort_types::id::ObjectKey;
 use ringfort_types::labels;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::tier::TierRestore;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// A writer that finds this many unpublished events publishes them first.
@@ -119,6 +120,7 @@ impl Recorder<'_> {
     ///
     /// # Errors
     /// If the key or the log cannot be read or written.
+    #[boxed]
     pub async fn make_room(&self) -> Result<(), CatalogError> {
         self.publisher.publish_now(self.key.clone()).await
     }

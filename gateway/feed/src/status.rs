@@ -7,6 +7,7 @@ use ringfort_coordinator::FeedSurvey;
 use ringfort_jobs::Lease;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -58,6 +59,7 @@ impl Feeds {
     ///
     /// # Errors
     /// If its log cannot be read.
+    #[boxed]
     pub async fn status(&self, bucket: &Bucket) -> Result<FeedStatus, CatalogError> {
         // The survey comes first: whatever it did not find was in the log before the log is read.
         let survey = self.recent_survey().await;

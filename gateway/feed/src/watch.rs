@@ -9,6 +9,7 @@ use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;
 use ringfort_types::event::KeyEvent;
 use ringfort_types::id::BucketId;
+use ringfort_wire::task::boxed;
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -115,6 +116,7 @@ impl Feeds {
     ///
     /// # Errors
     /// `Catalog`, also if there is no such bucket. With a cursor, any other.
+    #[boxed]
     pub async fn watch(&self, name: &BucketName, start: Start) -> Result<Watch, WatchError> {
         let (owner, cursor) = match start {
             Start::At(cursor) => (self.owner_of(name, cursor).boxed().await?, cursor),

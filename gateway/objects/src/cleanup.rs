@@ -10,6 +10,7 @@ use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{ChunkId, RowKey, UploadId};
 use ringfort_types::manifest::{ChunkRef, KeyState};
+use ringfort_wire::task::spawn_boxed;
 use std::collections::HashSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -40,7 +41,7 @@ impl ObjectHandle<'_> {
     fn free_older_version(&self, replaced: KeyState, id: Ballot, removed_at: Ballot) {
         let (coordinator, bucket) = (Arc::clone(self.coordinator()), self.bucket.reference);
         let row = RowKey::object(bucket.id, self.key.row_of(id));
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             match coordinator.read::<KeyState>(bucket, &row, false).await {
                 Ok(read) => {
                     let version = replaced.resolve_row(id, read.state);
@@ -61,7 +62,7 @@ impl ObjectHandle<'_> {
     /// parts again, because one may have been replaced while the end was in flight.
     pub(crate) fn free_parts(&self, upload: UploadId, used: HashSet<ChunkId>) {
         let (objects, bucket, key) = (self.objects.clone(), self.bucket.clone(), self.key.clone());
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             let object = objects.object(&System, &bucket, &key);
             let parts = match object.all_parts(upload).await {
                 Ok(parts) => parts,

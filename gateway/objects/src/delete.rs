@@ -15,6 +15,7 @@ use ringfort_s3::object_lock::refuse_held;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{InvocationDigest, ObjectKey};
 use ringfort_types::manifest::ObjectHead;
+use ringfort_wire::task::boxed;
 use std::cmp::Reverse;
 
 /// The answer that is stored for retries if a delete marker was removed.
@@ -108,6 +109,7 @@ impl ObjectHandle<'_> {
 
     /// Carries out the first of `removals`, and as many more as fit into its proposal. Returns their results, in order. The
     /// bucket must be versioned.
+    #[boxed]
     pub async fn delete_versions(
         &self,
         removals: &[VersionRemoval],

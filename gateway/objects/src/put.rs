@@ -23,6 +23,7 @@ use ringfort_s3::payload::PayloadReader;
 use ringfort_s3::stored_checksums;
 use ringfort_types::id::{InvocationDigest, ObjectKey, OperationId};
 use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// A signed request is valid for 15 minutes before and after its time. An object older than twice that was not written by an
@@ -82,6 +83,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Stores a copy of `source` and makes it the current version. Without `checksum`, it keeps the source's algorithm.
+    #[boxed]
     pub async fn copy(
         &self,
         options: PutOptions,

@@ -12,6 +12,7 @@ use ringfort_import::diff::{HistoryDiff, VersionSummary};
 use ringfort_objects::history::KeyHistory;
 use ringfort_remote::{ListedVersion, StoredObject};
 use ringfort_ring::ballot::Ballot;
+use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, HashSet};
 
 /// Consecutive keys, and the last of the page unless it is the last page.
@@ -19,6 +20,7 @@ type Page = (Vec<KeyHistory>, Option<String>);
 
 impl Replicator {
     /// Compares the next keys of a bucket with its copy.
+    #[boxed]
     pub async fn compare(
         &self,
         bucket: &str,

@@ -13,10 +13,12 @@ use ringfort_s3::lifecycle::{Filter, FilterPlace};
 use ringfort_s3::replication::{ARN_PREFIX, Replication, ReplicationRule, ReplicationTarget};
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml::replication::{read_replication, write_replication};
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 impl Replicator {
     /// PutBucketReplication. Each new target is tested first.
+    #[boxed]
     pub async fn put_rules(
         &self,
         bucket: &Arc<Bucket>,
@@ -46,6 +48,7 @@ impl Replicator {
     }
 
     /// Adds a rule, or replaces the one with the same target and filter. Creates the target, and enables versioning on both sides.
+    #[boxed]
     pub async fn add_rule(
         &self,
         bucket: &str,
@@ -115,6 +118,7 @@ impl Replicator {
     }
 
     /// Starts the links of a bucket that got its rules from a backup.
+    #[boxed]
     pub async fn note_restored(&self, bucket: &str) -> Result<(), ReplicationError> {
         let (bucket, now_ms) = (self.bucket(bucket).await?, self.now_ms());
         let rules = bucket.settings.replication.clone().unwrap_or_default();

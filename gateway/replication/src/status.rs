@@ -8,6 +8,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_admin::replication::{LinkInfo, LinkState, ParkedKeyInfo, ParkedPage};
 use ringfort_catalog::Bucket;
 use ringfort_s3::replication::ReplicationTarget;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 const READS_AT_ONCE: usize = 16;
@@ -22,6 +23,7 @@ pub(crate) struct Surveyed {
 
 impl Replicator {
     /// All links, by bucket.
+    #[boxed]
     pub async fn links(&self) -> Result<Vec<LinkInfo>, ReplicationError> {
         let names = self.catalog.replication_records(LINKS).boxed().await?;
         let names = names.iter().filter_map(|it| LinkName::parse(it));
@@ -33,6 +35,7 @@ impl Replicator {
     }
 
     /// The links of one bucket.
+    #[boxed]
     pub async fn links_of(&self, bucket: &str) -> Result<Vec<LinkInfo>, ReplicationError> {
         let (bucket, mut links) = (self.bucket(bucket).await?, Vec::new());
         let rules = bucket.settings.replication.clone().unwrap_or_default();

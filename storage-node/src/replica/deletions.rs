@@ -5,6 +5,7 @@
 use parking_lot::Mutex;
 use ringfort_engine::{Engine, Mutation};
 use ringfort_types::id::ChunkId;
+use ringfort_wire::task::spawn_boxed;
 use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -67,7 +68,7 @@ impl Deletions {
 
     fn delete_record(&self, chunk: ChunkId) {
         let commit = self.engine.submit(Mutation::DeleteChunk { id: chunk });
-        tokio::spawn(async move {
+        spawn_boxed(async move {
             if let Err(error) = commit.await
                 && !error.is_writes_closed()
             {

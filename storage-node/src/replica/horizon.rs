@@ -4,6 +4,7 @@ use parking_lot::Mutex;
 use ringfort_engine::{Engine, EngineError};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::register::horizon::Horizon;
+use ringfort_wire::task::spawn_boxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Mutex as AsyncMutex;
@@ -88,7 +89,7 @@ impl HorizonKeeper {
             && let Ok(guard) = self.shared.recording.clone().try_lock_owned()
         {
             let shared = self.shared.clone();
-            tokio::spawn(async move {
+            spawn_boxed(async move {
                 let _guard = guard;
                 if let Err(error) = shared.record(state.next(wanted)).await {
                     tracing::warn!(%error, "cannot renew the promise horizon");

@@ -6,6 +6,7 @@ use ringfort_catalog::{BucketPolicy, CreateOutcome, Sharing};
 use ringfort_gateway::Gateway;
 use ringfort_policy::Policy;
 use ringfort_s3::names::BucketName;
+use ringfort_wire::task::spawn_boxed;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -77,7 +78,7 @@ pub(super) async fn create(
         .map(|it| it.name.as_str())
         .collect::<Vec<_>>()
         .join(",");
-    let mut creating = tokio::spawn(async move {
+    let mut creating = spawn_boxed(async move {
         for bucket in &buckets {
             tokio::select! {
                 () = create_once_possible(&gateway, bucket) => {}

@@ -19,6 +19,7 @@ use ringfort_wire::foreign::{ForeignCalls, next_caller};
 use ringfort_wire::hello::CurrentEra;
 use ringfort_wire::identity::Identity;
 use ringfort_wire::server::{ServerOptions, serve};
+use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::{Service, Transport};
 use std::net::SocketAddr;
 use std::path::Path;
@@ -162,7 +163,7 @@ impl ClusterNetwork {
             ..ServerOptions::default()
         };
         let (identity, era) = (self.identity, self.era);
-        Ok(tokio::spawn(async move {
+        Ok(spawn_boxed(async move {
             if let Err(error) =
                 serve(listener, &identity, service, era, foreign, options, stops).await
             {

@@ -11,6 +11,7 @@ use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 use ringfort_storage_node::assembly::OpenNode;
 use ringfort_storage_node::node::Node;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::task::spawn_boxed;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -45,7 +46,7 @@ pub(super) async fn open(
         let mut config = settings.node(*id, name, cluster, disks)?;
         config.awaited = store.map(Store::awaited).unwrap_or_default().to_vec();
         let node = open_node(folder, config, environment.clone(), layouts);
-        opening.push(tokio::spawn(node));
+        opening.push(spawn_boxed(node));
     }
     let mut nodes = Vec::new();
     for node in opening {

@@ -14,6 +14,7 @@ use ringfort_policy::{Bindings, Policy, PrincipalName, account_id};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 use std::collections::HashMap;
 use tokio::sync::OnceCell;
 
@@ -102,6 +103,7 @@ impl Catalog {
     }
 
     /// Binds a user in all policies that were stored without its id, so that they follow it through a rename.
+    #[boxed]
     pub(super) async fn bind_everywhere(&self, user: &Identity) -> IdentityResult<()> {
         let mut buckets = self.buckets_named(self.bucket_names("", None));
         while let Some(bucket) = buckets.try_next().await? {

@@ -12,6 +12,7 @@ use super::store::missing;
 use crate::key_rules::draw_id;
 use crate::{Catalog, CatalogError};
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 
 pub(super) const POLICY_NAME_BYTES_MAX: usize = 128;
 
@@ -40,6 +41,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `AlreadyExists`, `Invalid`; or if the register could not be changed.
+    #[boxed]
     pub async fn create_identity(
         &self,
         account: &str,
@@ -87,6 +89,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `Invalid`, `LimitExceeded`; or if the register could not be changed.
+    #[boxed]
     pub async fn set_tags(
         &self,
         whose: (&str, IdentityKind, &str),
@@ -127,6 +130,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `LimitExceeded`; or if a register could not be read or changed.
+    #[boxed]
     pub async fn set_membership(
         &self,
         account: &str,
@@ -151,6 +155,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`, `Invalid`; or if the register could not be changed.
+    #[boxed]
     pub async fn put_inline(
         &self,
         whose: (&str, IdentityKind, &str),
@@ -175,6 +180,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be changed.
+    #[boxed]
     pub async fn delete_inline(
         &self,
         whose: (&str, IdentityKind, &str),
@@ -216,6 +222,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `LimitExceeded`; or if the register could not be changed.
+    #[boxed]
     pub async fn attach(
         &self,
         whose: (&str, IdentityKind, &str),
@@ -237,6 +244,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity` if it is not attached; or if the register could not be changed.
+    #[boxed]
     pub async fn detach(
         &self,
         whose: (&str, IdentityKind, &str),

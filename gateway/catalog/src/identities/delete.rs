@@ -4,6 +4,7 @@ use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
 use crate::registers::ATTEMPTS_MAX;
 use crate::{Catalog, CatalogError};
+use ringfort_wire::task::boxed;
 
 type IdentityResult<T> = Result<T, IdentityError>;
 
@@ -12,6 +13,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or if the register could not be changed.
+    #[boxed]
     pub async fn delete_identity(
         &self,
         account: &str,
@@ -79,6 +81,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if a register could not be changed, in which case the call should be repeated.
+    #[boxed]
     pub async fn purge_identity(
         &self,
         account: &str,

@@ -6,6 +6,7 @@ use super::record::{Identity, IdentityKind, IdentityRef};
 use super::rules::{NewIdentity, check_inline};
 use super::store::{register, taken};
 use crate::Catalog;
+use ringfort_wire::task::boxed;
 
 /// All that decides what a user or a group may do.
 #[derive(Clone, Debug, Default)]
@@ -26,6 +27,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `AlreadyExists` if the name is in use under another path; `Invalid`, `LimitExceeded`; or if the register could not be changed.
+    #[boxed]
     pub async fn put_identity(
         &self,
         account: &str,

@@ -8,6 +8,7 @@ use super::rules::{NewIdentity, VERSIONS_MAX, check_document, check_name, check_
 use crate::{Catalog, CatalogError};
 use ringfort_policy::account_id;
 use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
 
 impl Catalog {
     /// The policy of this account or of AWS that an ARN names. The account can be given by name, and the policy's name in any case.
@@ -89,6 +90,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `MalformedPolicy`, `LimitExceeded`; or if the register could not be changed.
+    #[boxed]
     pub async fn add_policy_version(
         &self,
         account: &str,
@@ -137,6 +139,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`; or if the register could not be changed.
+    #[boxed]
     pub async fn set_default_version(
         &self,
         account: &str,
@@ -196,6 +199,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `DeleteConflict`; or if a register could not be read or changed.
+    #[boxed]
     pub async fn delete_policy(&self, account: &str, name: &str) -> IdentityResult<()> {
         // It may have been attached concurrently, and so have been in effect for a moment.
         let deleted = self.remove_unattached(account, name).await;

@@ -4,6 +4,7 @@ use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, ManagedPolicy};
 use super::store::{POLICY, register, taken};
 use crate::{Catalog, CatalogError};
+use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
 /// The ids of existing users and groups, by account and kind. Read once for a whole restore.
@@ -15,6 +16,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `AlreadyExists` if another one has its name; or if the register could not be changed.
+    #[boxed]
     pub async fn restore_identity(
         &self,
         kind: IdentityKind,
@@ -55,6 +57,7 @@ impl Catalog {
     ///
     /// # Errors
     /// As [`Catalog::restore_identity`].
+    #[boxed]
     pub async fn restore_policy(&self, policy: &ManagedPolicy) -> Result<bool, IdentityError> {
         let (account, name) = (&policy.account, policy.name.as_str());
         self.check_document_levels(policy.versions.iter().map(|it| it.document.as_str()))?;

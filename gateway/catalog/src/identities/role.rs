@@ -13,6 +13,7 @@ use crate::{Catalog, CatalogError};
 use ringfort_policy::{Policy, PrincipalName, account_id};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::ops::RangeInclusive;
 
@@ -131,6 +132,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `AlreadyExists`, `Invalid`, `MalformedPolicy`, `LimitExceeded`; or if the register could not be changed.
+    #[boxed]
     pub async fn create_role(
         &self,
         account: &str,
@@ -165,6 +167,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchEntity`, `MalformedPolicy`; or if a register could not be read or changed.
+    #[boxed]
     pub async fn set_trust(&self, role: &Identity, document: &str) -> Result<(), IdentityError> {
         let trust = self
             .admit_policy(parse_trust(document)?, Some(&role.trust()?))

@@ -10,6 +10,7 @@ use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 
 const PREFIX: &str = "identity/";
 pub(super) const POLICY: &str = "policy";
@@ -95,6 +96,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be read.
+    #[boxed]
     pub async fn identity_by(
         &self,
         account: &str,

@@ -5,12 +5,14 @@ use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, IdentityRef, KeyTerms};
 use super::rules::KEYS_MAX;
 use crate::{AccessKey, Catalog, CatalogError, NewKey, Role};
+use ringfort_wire::task::boxed;
 
 impl Catalog {
     /// Creates an access key for a user.
     ///
     /// # Errors
     /// `NoSuchEntity`, `LimitExceeded`; or if a register could not be changed, which may leave a key that nobody knows.
+    #[boxed]
     pub async fn create_user_key(
         &self,
         account: &str,
@@ -72,6 +74,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `NoSuchKey`; or if a register could not be changed, in which case the call should be repeated.
+    #[boxed]
     pub async fn delete_any_key(&self, id: &str) -> IdentityResult<()> {
         let key = self.stored_key(id).await?;
         let user = match key.as_ref().map(|key| (&key.owner, &key.terms.user)) {
@@ -90,6 +93,7 @@ impl Catalog {
     ///
     /// # Errors
     /// If a register could not be changed, in which case the call should be repeated.
+    #[boxed]
     pub async fn delete_user_key(&self, user: &Identity, id: &str) -> IdentityResult<()> {
         match self.key_of(user, id).await? {
             Some(_) => self.delete_key(id).await?,

@@ -16,6 +16,7 @@ use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::tier::TieredBody;
+use ringfort_wire::task::boxed;
 
 /// Marks a version that has come from a backup, with its stored id there and its date. A copy of it has another date.
 const ADOPTED: Extension<(Ballot, u64)> = Extension::new(ExtensionTag::optional(220));
@@ -34,6 +35,7 @@ pub enum Adoption {
 impl ObjectHandle<'_> {
     /// Appends the newest version of `saved`, with its id and date. One whose body is missing becomes a delete marker, so that an
     /// older version from the backup does not pass for the current one. Safe to repeat.
+    #[boxed]
     pub async fn adopt_tiered(&self, saved: &KeyState) -> Result<Adoption, OperationError> {
         let Some((version, id)) = saved.versions().newest.zip(VersionId::of_state(saved)) else {
             return Ok(Adoption::Skipped);

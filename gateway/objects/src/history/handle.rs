@@ -21,6 +21,7 @@ use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
+use ringfort_wire::task::boxed;
 
 /// A body up to this size is read before any of it is stored, so a slow source cannot make its chunks orphans. A larger one
 /// belongs to a hidden upload, which costs a second proposal.
@@ -126,6 +127,7 @@ impl HistoryHandle<'_> {
     }
 
     /// Removes a version, unless it is gone. Governance retention does not prevent that.
+    #[boxed]
     pub async fn remove(&self, position: Ballot) -> Result<(), OperationError> {
         let handle = self.0;
         if handle.bucket.versioning == Versioning::Unversioned {

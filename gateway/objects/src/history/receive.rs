@@ -26,6 +26,7 @@ use ringfort_types::extensions::encode;
 use ringfort_types::labels;
 use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, Extensions, ObjectHead};
+use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicU64, Ordering};
 use tokio::sync::mpsc;
 
@@ -39,6 +40,7 @@ impl ObjectHandle<'_> {
     ///
     /// # Errors
     /// `PreconditionFailed` if the history is not what the sender has read.
+    #[boxed]
     pub async fn receive_marker(&self, version: &ForeignVersion) -> Result<Ballot, OperationError> {
         self.check_null_is_free(version).await?;
         Ok(HistoryHandle(*self).append_marker(version).await?)
@@ -133,6 +135,7 @@ impl ObjectHandle<'_> {
     ///
     /// # Errors
     /// As [`Self::receive_marker`].
+    #[boxed]
     pub async fn reinstate(&self, hidden: Ballot, after: Ballot) -> Result<Ballot, OperationError> {
         let read = self
             .coordinator()

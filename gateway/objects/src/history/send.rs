@@ -8,9 +8,11 @@ use ringfort_kms::{Envelope, Scheme};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_types::labels;
+use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
     /// Describes a version that was found with its body, and unlocks it unless only the customer can.
+    #[boxed]
     pub async fn describe_replica(
         &self,
         version: &mut ObjectVersion,
@@ -48,6 +50,7 @@ impl ObjectHandle<'_> {
     }
 
     /// The bytes of a [`ReplicaBody::Sealed`], and how many there are.
+    #[boxed]
     pub async fn read_sealed(
         &self,
         version: &ObjectVersion,

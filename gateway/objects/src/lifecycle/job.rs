@@ -19,6 +19,7 @@ use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::ObjectKey;
+use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
@@ -32,6 +33,7 @@ const KEYS_AT_ONCE: usize = 8;
 const SHORTEST: Duration = Duration::from_millis(500);
 
 /// Applies the rules of all buckets, as the process `holder`. Never returns.
+#[boxed]
 pub async fn apply_rules(objects: Objects, holder: [u8; 16], day: Duration) {
     Worker::new(&objects, holder, day).run().await;
 }

@@ -17,6 +17,7 @@ use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::labels::{self, Tags};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 const PAGE: usize = 1_000;
@@ -146,6 +147,7 @@ struct Candidate {
 
 impl ExpiryScan<'_> {
     /// The next page.
+    #[boxed]
     pub async fn page(&self, place: ScanCursor) -> Result<Page, ReadError> {
         let has_effect = |rule: &Rule| match place.is_at_uploads {
             true => rule.abort_days.is_some(),

@@ -24,6 +24,7 @@ use ringfort_s3::xml::read_complete::CompletePart;
 use ringfort_types::id::{ChunkId, UploadId};
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead, OpenUpload, UploadEnd};
+use ringfort_wire::task::boxed;
 use std::borrow::Cow;
 use std::collections::HashSet;
 
@@ -51,6 +52,7 @@ pub struct Completion {
 
 impl ObjectHandle<'_> {
     /// Assembles the listed parts into the current version. Repeating it with the same list gives the same result.
+    #[boxed]
     pub async fn complete_upload(
         &self,
         id: UploadId,

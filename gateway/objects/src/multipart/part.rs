@@ -28,6 +28,7 @@ use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, Extensions, ObjectHead, OpenUpload, PartHead, PartState,
 };
+use ringfort_wire::task::boxed;
 use std::ops::Range;
 
 /// Parts asked for at once.
@@ -102,6 +103,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Stores a range of another object as a part.
+    #[boxed]
     pub async fn copy_part(
         &self,
         upload: &OpenUpload,
@@ -122,6 +124,7 @@ impl ObjectHandle<'_> {
     }
 
     /// At most `limit` parts with a number above `after`, and whether more follow.
+    #[boxed]
     pub async fn list_parts(
         &self,
         upload: &OpenUpload,

@@ -12,6 +12,7 @@ use ringfort_s3::not_found::no_such_upload;
 use ringfort_s3::stored_checksums;
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{Extensions, OpenUpload};
+use ringfort_wire::task::boxed;
 
 /// How to open an upload.
 #[derive(Default)]
@@ -32,6 +33,7 @@ pub struct UploadOptions {
 
 impl ObjectHandle<'_> {
     /// Opens an upload. A retry gets the upload that its earlier try opened.
+    #[boxed]
     pub async fn create_upload(
         &self,
         options: UploadOptions,
@@ -99,6 +101,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Ends an upload and frees its parts. A concurrent completion competes in the same round.
+    #[boxed]
     pub async fn abort_upload(&self, id: UploadId) -> Result<(), OperationError> {
         let invocation = self.invocation().with(&id.0).digest();
         self.commit_unconditional(invocation, KeyMutation::AbortUpload(id))

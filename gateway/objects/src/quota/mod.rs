@@ -19,6 +19,7 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::Usage;
+use ringfort_wire::task::spawn_boxed;
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
@@ -176,7 +177,7 @@ impl Quotas {
                 // Mark it fresh, so that the next writes do not start lookups too.
                 self.cache_quota(account, known.quota);
                 let (quotas, account) = (Arc::clone(self), account.to_owned());
-                tokio::spawn(async move { quotas.look_up(&account).await });
+                spawn_boxed(async move { quotas.look_up(&account).await });
                 known.quota
             }
             None => {
@@ -254,7 +255,7 @@ impl Quotas {
             return;
         }
         let (quotas, limit) = (Arc::clone(self), limit.clone());
-        let counting = tokio::spawn(async move { quotas.count(&limit, CACHE_TTL).await });
+        let counting = spawn_boxed(async move { quotas.count(&limit, CACHE_TTL).await });
         if !is_known {
             // After the timeout, the count continues in the background.
             drop(timeout(LOOKUP_TIMEOUT, counting).await);

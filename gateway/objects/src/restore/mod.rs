@@ -15,6 +15,7 @@ use ringfort_s3::operation::Operation;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
@@ -32,6 +33,7 @@ const KEYS_AT_ONCE: usize = 16;
 
 impl Objects {
     /// Restores the next keys. After `budget`, it begins no more of them. A key that fails does not stop the others.
+    #[boxed]
     pub async fn restore_page(
         &self,
         bucket: &Bucket,

@@ -17,6 +17,7 @@ use ringfort_types::id::UploadId;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
 use ringfort_types::tier::TierRestore;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -58,6 +59,7 @@ impl StagedBody {
 
 impl ObjectHandle<'_> {
     /// Stores the body of a version once more, with this encryption. The version must have been found with its body.
+    #[boxed]
     pub async fn stage_body(
         &self,
         version: ObjectVersion,
@@ -96,6 +98,7 @@ impl ObjectHandle<'_> {
     ///
     /// # Errors
     /// `Conflict` if the version is gone or stored differently by now, or the rewrite has expired.
+    #[boxed]
     pub async fn swap_in(&self, mut staged: StagedBody) -> Result<RewriteOutcome, OperationError> {
         self.while_open(staged.new.owner, self.read_back(&staged).boxed())
             .await?;

@@ -16,6 +16,7 @@ use ringfort_kms::KmsError;
 use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::names::BucketName;
 use ringfort_wire::link::Pulse;
+use ringfort_wire::task::boxed;
 use std::time::Duration;
 
 const POLL_EVERY: Duration = Duration::from_secs(5);
@@ -28,6 +29,7 @@ const BYTES_PER_STEP: u64 = 256 << 20;
 type VersionResult = Result<RewriteOutcome, OperationError>;
 
 /// Works on the rewrites of all buckets, as the process `holder`. Never returns.
+#[boxed]
 pub async fn run_rewrites(objects: Objects, holder: [u8; 16]) {
     let pulse = Pulse::new(objects.coordinator().environment().now_ms());
     let worker = Worker { objects, holder };

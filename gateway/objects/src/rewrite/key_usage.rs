@@ -14,6 +14,7 @@ use ringfort_types::extensions::encode;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{After, ListWhat};
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 const PAGE: usize = 500;
@@ -32,6 +33,7 @@ type Cursor = (String, Stage);
 ///
 /// # Errors
 /// `Invalid` for a wrong cursor, `NoSuchBucket`, or why a manifest cannot be read. The same page can be requested again.
+#[boxed]
 pub async fn key_usage_page(
     catalog: &Catalog,
     request: &KeyUsageRequest,

@@ -6,6 +6,7 @@ use ringfort_admin::relocation::{RelocationGroup, RelocationPage, RelocationRequ
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_s3::names::BucketName;
 use ringfort_types::extensions::encode;
+use ringfort_wire::task::boxed;
 
 const PAGE: usize = 500;
 
@@ -16,6 +17,7 @@ type Cursor = (String, Option<Position>);
 ///
 /// # Errors
 /// `Invalid` for a wrong cursor, `NoSuchBucket`, or why a manifest cannot be read. The same page can be requested again.
+#[boxed]
 pub async fn relocation_page(
     catalog: &Catalog,
     request: &RelocationRequest,

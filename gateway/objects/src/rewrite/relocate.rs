@@ -14,6 +14,7 @@ use ringfort_coordinator::{Body, BodySwap, ClassChange, PlacedBody, ReadError};
 use ringfort_types::data_key::StoredKey;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ObjectHead};
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 impl ObjectHandle<'_> {
@@ -73,6 +74,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Stores the body of a version once more, with the encryption that it has. The version must have been found with its body.
+    #[boxed]
     pub async fn stage_relocation(
         &self,
         version: ObjectVersion,

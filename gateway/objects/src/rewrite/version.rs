@@ -12,6 +12,7 @@ use ringfort_s3::encryption::{ManagedEncryption, SseAlgorithm};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::names::VersionId;
 use ringfort_types::manifest::ObjectHead;
+use ringfort_wire::task::boxed;
 
 /// What became of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +30,7 @@ impl ObjectHandle<'_> {
     ///
     /// # Errors
     /// The version is then intact, and stored either in the old way or in the new one.
+    #[boxed]
     pub async fn rewrite(
         &self,
         id: &VersionId,

@@ -18,6 +18,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -71,6 +72,7 @@ impl Cursor {
 ///
 /// # Errors
 /// See [`VerifyError`]. Whatever cannot be read within a bucket is part of the page instead.
+#[boxed]
 pub async fn verify_page(
     objects: &Objects,
     request: &VerifyRequest,
