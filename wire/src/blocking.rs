@@ -1,23 +1,52 @@
 //! Work that would hold up other tasks: long hashes, and whatever reads or syncs a disk.
 
+use std::any::Any;
+use std::marker::PhantomData;
+use std::pin::Pin;
+use std::task::{Context, Poll, ready};
 use tokio::runtime::{Handle, RuntimeFlavor};
-use tokio::task::JoinHandle;
+use tokio::task::{JoinError, JoinHandle};
 
 /// Runs work to completion on a thread that may block, whether or not anyone awaits it.
 ///
 /// On a single-threaded runtime it runs as an ordinary task instead. Only tests use such a runtime, and a simulation is
 /// reproducible from its seed only if no second thread affects the order of events.
+pub fn spawn_blocking<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> BlockingTask<T> {
+    BlockingTask {
+        task: spawn_untyped(Box::new(move || Box::new(work()))),
+        result: PhantomData,
+    }
+}
+
+type AnyResult = Box<dyn Any + Send>;
+
+/// Not generic, because each type of work would compile tokio's task three more times.
 #[allow(
     clippy::disallowed_methods,
     reason = "the one place that hands work to other threads"
 )]
-pub fn spawn_blocking<T: Send + 'static>(
-    work: impl FnOnce() -> T + Send + 'static,
-) -> JoinHandle<T> {
+fn spawn_untyped(work: Box<dyn FnOnce() -> AnyResult + Send>) -> JoinHandle<AnyResult> {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         return tokio::spawn(async move { work() });
     }
     tokio::task::spawn_blocking(work)
+}
+
+/// The result of [`spawn_blocking`]. Dropping it does not stop the work.
+pub struct BlockingTask<T> {
+    task: JoinHandle<AnyResult>,
+    result: PhantomData<fn() -> T>,
+}
+
+impl<T: 'static> Future for BlockingTask<T> {
+    type Output = Result<T, JoinError>;
+
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
+        let result = ready!(Pin::new(&mut self.task).poll(context))?;
+        Poll::Ready(Ok(*result.downcast().expect("the work returns this type")))
+    }
 }
 
 /// Runs a hash or a cipher over `len` bytes: on another thread, if that takes about a millisecond or more.
