@@ -4,7 +4,7 @@ use crate::ImportError;
 use ringfort_admin::import::StartImport;
 use ringfort_catalog::{Catalog, ImportPages};
 use ringfort_http_client::HttpClient;
-use ringfort_remote::{Credentials, RemoteConfig, RemoteStore};
+use ringfort_remote::{RemoteConfig, RemoteStore};
 use std::fmt;
 use std::sync::Arc;
 
@@ -24,15 +24,13 @@ impl SourceClient {
         catalog: &Catalog,
         request: &StartImport,
     ) -> Result<RemoteStore, ImportError> {
-        let config = RemoteConfig {
-            endpoint: request.source.clone(),
-            region: request.region.clone(),
-            credentials: Credentials {
-                access_key: request.access_key.clone(),
-                secret_key: request.secret_key.clone(),
-                session_token: request.session_token.clone(),
-            },
-        };
+        let mut config = RemoteConfig::new(
+            &request.source,
+            request.region.as_deref(),
+            &request.access_key,
+            &request.secret_key,
+        );
+        config.credentials.session_token = request.session_token.clone();
         let environment = catalog.coordinator().environment().clone();
         let clock = Arc::new(move || environment.now_ms());
         RemoteStore::connect(config, request.ca_pem.as_deref(), self.0.clone(), clock)

@@ -44,6 +44,20 @@ pub(crate) struct Route {
 }
 
 impl RemoteConfig {
+    /// The settings for a key without a session token.
+    #[must_use]
+    pub fn new(endpoint: &str, region: Option<&str>, access_key: &str, secret_key: &str) -> Self {
+        Self {
+            endpoint: endpoint.to_owned(),
+            region: region.map(str::to_owned),
+            credentials: Credentials {
+                access_key: access_key.to_owned(),
+                secret_key: secret_key.to_owned(),
+                session_token: None,
+            },
+        }
+    }
+
     /// Checks the settings. The errors do not repeat them, because a misplaced value may be a secret.
     pub(crate) fn route(&self) -> Result<Route, RemoteError> {
         let invalid = |why: &str| RemoteError::Config(why.to_owned());

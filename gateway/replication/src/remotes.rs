@@ -6,7 +6,7 @@ use futures_util::FutureExt as _;
 use ringfort_admin::replication::{AddRemote, RemoteDefinition, RemoteInfo};
 use ringfort_catalog::{Definition, Destination, Destinations, Offer};
 use ringfort_jobs::RateLimiter;
-use ringfort_remote::{Credentials, RemoteConfig, RemoteError, RemoteStore};
+use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -151,15 +151,12 @@ impl Replicator {
     }
 
     fn connect(&self, definition: &RemoteDefinition) -> Result<RemoteStore, ReplicationError> {
-        let config = RemoteConfig {
-            endpoint: definition.endpoint.clone(),
-            region: definition.region.clone(),
-            credentials: Credentials {
-                access_key: definition.access_key.clone(),
-                secret_key: definition.secret_key.clone(),
-                session_token: None,
-            },
-        };
+        let config = RemoteConfig::new(
+            &definition.endpoint,
+            definition.region.as_deref(),
+            &definition.access_key,
+            &definition.secret_key,
+        );
         let environment = self.catalog.coordinator().environment().clone();
         let clock = Arc::new(move || environment.now_ms());
         RemoteStore::connect(

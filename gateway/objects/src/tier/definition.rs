@@ -8,7 +8,7 @@ use super::ledger::bodies_prefix;
 use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{CatalogError, Definition, Destination, Destinations, Offer};
-use ringfort_remote::{Credentials, RemoteConfig, RemoteStore};
+use ringfort_remote::{RemoteConfig, RemoteStore};
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -80,15 +80,12 @@ impl TierDefinition {
 impl Tiers {
     /// A client for a store. Sends nothing.
     pub fn connect(&self, definition: &TierDefinition) -> Result<RemoteStore, TierError> {
-        let config = RemoteConfig {
-            endpoint: definition.endpoint.clone(),
-            region: definition.region.clone(),
-            credentials: Credentials {
-                access_key: definition.access_key.clone(),
-                secret_key: definition.secret_key.clone(),
-                session_token: None,
-            },
-        };
+        let config = RemoteConfig::new(
+            &definition.endpoint,
+            definition.region.as_deref(),
+            &definition.access_key,
+            &definition.secret_key,
+        );
         let environment = self.coordinator().environment().clone();
         let clock = Arc::new(move || environment.now_ms());
         RemoteStore::connect(
