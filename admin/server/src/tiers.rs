@@ -50,19 +50,10 @@ pub(crate) async fn add(
     Path(name): Path<String>,
     JsonBody(mut request): JsonBody<AddTier>,
 ) -> Result<Json<TierInfo>, ApiError> {
-    if !TRANSITION_CLASSES.contains(&name.as_str()) {
-        let names = TRANSITION_CLASSES.join(", ");
-        let why = format!("a tier is named after a storage class: choose one of {names}");
-        return Err(ApiError::invalid(why));
-    }
-    let known = state.tiers.list().boxed().await?;
-    if !known.iter().any(|it| it.name == name) {
-        refuse_local_class(&state, &name)?;
-    } else if !request.replace {
-        let why = format!("the tier {name} exists: add --replace to change it");
-        return Err(ApiError::invalid(why));
-    }
     let (accounts, may_replace) = (request.accounts.take(), request.replace);
+    if state.tiers.check_name(&name, may_replace).boxed().await? {
+        refuse_local_class(&state, &name)?;
+    }
     let offer = accounts.map_or(Offer::AllAccounts, Offer::Accounts);
     let definition = definition_of(request)?;
     test(&state, &definition).boxed().await?;
@@ -85,9 +76,11 @@ pub(crate) async fn change(
     JsonBody(ChangeTier { action }): JsonBody<ChangeTier>,
 ) -> Result<Json<TierInfo>, ApiError> {
     let tiers = &state.tiers;
-    let (_, definition) = tiers.open(&name).boxed().await?;
     match action {
-        TierAction::Test => test(&state, &definition).boxed().await?,
+        TierAction::Test => {
+            let (_, definition) = tiers.open(&name).boxed().await?;
+            test(&state, &definition).boxed().await?;
+        }
         TierAction::Sweep => tiers.request_sweep(&name).boxed().await?,
         TierAction::BringHome | TierAction::Resume => {
             let is_coming_home = action == TierAction::BringHome;

@@ -97,6 +97,21 @@ impl Tiers {
         .map_err(|why| TierError::Invalid(why.to_string()))
     }
 
+    /// Checks that a tier of this name may be defined. Returns whether it would be new.
+    pub async fn check_name(&self, name: &str, may_replace: bool) -> Result<bool, TierError> {
+        if !TRANSITION_CLASSES.contains(&name) {
+            let names = TRANSITION_CLASSES.join(", ");
+            let why = format!("a tier is named after a storage class: choose one of {names}");
+            return Err(TierError::Invalid(why));
+        }
+        let is_new = self.definitions().get(name).boxed().await?.is_none();
+        if !is_new && !may_replace {
+            let why = format!("the tier {name} exists: add --replace to change it");
+            return Err(TierError::Invalid(why));
+        }
+        Ok(is_new)
+    }
+
     /// Stores a definition that the caller has tested. Returns whether the tier is new.
     pub async fn define(
         &self,
@@ -105,22 +120,12 @@ impl Tiers {
         mut definition: TierDefinition,
         may_replace: bool,
     ) -> Result<bool, TierError> {
-        if !TRANSITION_CLASSES.contains(&name) {
-            let names = TRANSITION_CLASSES.join(", ");
-            let why = format!("a tier is named after its storage class: choose one of {names}");
-            return Err(TierError::Invalid(why));
-        }
-        let definitions = self.definitions();
-        if definitions.get(name).boxed().await?.is_none() {
+        if self.check_name(name, may_replace).await? {
             // A recovery may have lost only the definition.
             self.check_place(name, None, &definition).boxed().await?;
-            if definitions.create(name, offer, &definition).boxed().await? {
-                return Ok(true);
-            }
-        }
-        if !may_replace {
-            let why = format!("the tier {name} exists: add --replace to change it");
-            return Err(TierError::Invalid(why));
+            let definitions = self.definitions();
+            let is_created = definitions.create(name, offer, &definition).boxed().await?;
+            return is_created.then_some(true).ok_or(CatalogError::Busy.into());
         }
         let (before, old) = match self.open(name).await {
             Ok((before, old)) => (before, Some(old)),
