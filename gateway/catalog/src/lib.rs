@@ -127,6 +127,8 @@ pub struct Catalog {
     documents: Arc<Cache<String, Arc<Policy>>>,
     strangers: Arc<UnknownKeyLimiter>,
     import_updates: tokio::sync::watch::Sender<()>,
+    /// See [`Catalog::pinned_to`].
+    pin: Option<Arc<identities::PinnedName>>,
     region: Arc<str>,
     token_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
     session_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
@@ -157,6 +159,7 @@ impl Catalog {
             documents: Arc::new(Cache::new(DOCUMENTS_CACHED)),
             strangers: Arc::default(),
             import_updates: Default::default(),
+            pin: None,
             region: Arc::from(region),
             token_key: Arc::default(),
             session_key: Arc::default(),

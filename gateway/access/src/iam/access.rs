@@ -161,7 +161,8 @@ pub(super) fn new_principal(
     Ok((key, new))
 }
 
-/// The user or group that the form names, if the requester may perform the action on it.
+/// The user or group that the form names, if the requester may perform the action on it. Change it only through a catalog that is
+/// pinned to it.
 ///
 /// # Errors
 /// `AccessDenied`, whether it exists or not; `NoSuchEntity`; or if its register could not be read.

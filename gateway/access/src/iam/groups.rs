@@ -72,7 +72,7 @@ pub(super) async fn update(call: &QueryRequest) -> IamResult {
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let group = subject(call, KIND).await?;
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&group, KIND);
     let deleted = catalog.delete_identity(&group.account, KIND, &group.name);
     deleted.await?;
     Ok(Reply::default())
@@ -90,7 +90,7 @@ pub(super) async fn remove_user(call: &QueryRequest) -> IamResult {
 async fn set_membership(call: &QueryRequest, is_member: bool) -> IamResult {
     let group = subject(call, KIND).await?;
     let user = call.form.require("UserName")?;
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&group, KIND);
     let changed = catalog.set_membership(&group.account, user, &group.name, is_member);
     changed.await?;
     Ok(Reply::default())

@@ -4,7 +4,7 @@ use super::access::user_or_self;
 use super::paging::page;
 use super::{IamResult, note, own_keys};
 use crate::query_api::{QueryError, QueryRequest, Reply};
-use ringfort_catalog::{AccessKey, Identity, KeyTerms, NewKey, Role};
+use ringfort_catalog::{AccessKey, Identity, IdentityKind, KeyTerms, NewKey, Role};
 
 const fn status(key: &AccessKey) -> &'static str {
     match key.terms.is_inactive {
@@ -18,7 +18,7 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
         own_keys::create(call).await?
     } else {
         let (user, new) = (user_or_self(call).await?, NewKey::drawn(Role::ByPolicy));
-        let catalog = call.service.catalog();
+        let catalog = call.service.catalog().pinned_to(&user, IdentityKind::User);
         catalog
             .create_user_key(&user.account, &user.name, new, KeyTerms::default())
             .await?

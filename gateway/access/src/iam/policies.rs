@@ -127,7 +127,7 @@ pub(super) async fn delete(call: &QueryRequest) -> IamResult {
         let why = "This policy has more than one version. Before you delete a policy, you must delete the policy's versions.";
         return Err(QueryError::new(409, "DeleteConflict", why));
     }
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to_policy(&policy);
     catalog.delete_policy(&policy.account, &policy.name).await?;
     Ok(Reply::default())
 }
@@ -184,7 +184,7 @@ pub(super) async fn attach_to_group(call: &QueryRequest) -> IamResult {
 pub(super) async fn attach(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let link = link_to(&named(call).await?);
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.attach(whose(&holder, kind), &link).await?;
     Ok(Reply::default())
 }
@@ -200,7 +200,7 @@ pub(super) async fn detach_from_group(call: &QueryRequest) -> IamResult {
 pub(super) async fn detach(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let link = link_to(&named(call).await?);
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.detach(whose(&holder, kind), &link).await?;
     Ok(Reply::default())
 }
@@ -250,7 +250,7 @@ pub(super) async fn put_inline(call: &QueryRequest, kind: IdentityKind) -> IamRe
     let holder = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
     let document = call.form.require("PolicyDocument")?;
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&holder, kind);
     let put = catalog.put_inline(whose(&holder, kind), name, document);
     put.await?;
     Ok(Reply::default())
@@ -316,7 +316,7 @@ pub(super) async fn delete_of_group(call: &QueryRequest) -> IamResult {
 pub(super) async fn delete_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.delete_inline(whose(&holder, kind), name).await?;
     Ok(Reply::default())
 }

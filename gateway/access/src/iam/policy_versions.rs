@@ -17,7 +17,7 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let policy = own_policy(call).await?;
     let document = call.form.require("PolicyDocument")?;
     let is_default = call.form.get("SetAsDefault") == Some("true");
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to_policy(&policy);
     let (account, name) = (&policy.account, &policy.name);
     let changed = catalog.add_policy_version(account, name, document, is_default, false);
     let changed = changed.await?;
@@ -60,7 +60,7 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
 
 pub(super) async fn set_default(call: &QueryRequest) -> IamResult {
     let (policy, number) = (own_policy(call).await?, number(call)?);
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to_policy(&policy);
     let set = catalog.set_default_version(&policy.account, &policy.name, number);
     set.await?;
     Ok(Reply::default())
@@ -68,7 +68,7 @@ pub(super) async fn set_default(call: &QueryRequest) -> IamResult {
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let (policy, number) = (own_policy(call).await?, number(call)?);
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to_policy(&policy);
     let deleted = catalog.delete_policy_version(&policy.account, &policy.name, number);
     deleted.await?;
     Ok(Reply::default())

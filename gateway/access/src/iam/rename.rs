@@ -21,6 +21,7 @@ pub(super) async fn update(call: &QueryRequest, kind: IdentityKind, new_name: &s
     let path = call.form.get("NewPath");
     let after = format!("{}{}{name}", kind.name(), path.unwrap_or(&before.path));
     require(call, &arn(signer(call)?, &after), &before.tags)?;
+    let catalog = catalog.pinned_to(&before, kind);
     let renamed = catalog.rename_identity(whose(&before, kind), name, path);
     renamed.await?;
     Ok(Reply::default())

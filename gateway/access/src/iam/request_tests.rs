@@ -333,3 +333,60 @@ async fn a_key_that_is_limited_stays_so_by_way_of_roles() {
     assert_eq!(who.err().unwrap().code, "ValidationError");
     assert_eq!(make(&session).await, "");
 }
+
+/// A form that suits every action on the user, group, role or policy `x`.
+fn form_for_x(action: &str, kind: &str) -> String {
+    let trust = r#"{"Statement":{"Effect":"Allow","Principal":"*","Action":"sts:AssumeRole"}}"#;
+    let text = match action {
+        "UpdateAssumeRolePolicy" => trust.to_owned(),
+        _ => document(ALL),
+    };
+    let policy = match kind {
+        "Policy" => "root:policy/x",
+        _ => "aws:policy/AdministratorAccess",
+    };
+    format!(
+        "Action={action}&UserName=x&GroupName=x&RoleName=x&PolicyName=x&PolicyArn=arn:aws:iam::{policy}&PolicyDocument={text}\
+         &AssumeRolePolicyDocument={trust}&Description=new&NewPath=/new/&VersionId=v1&AccessKeyId=none"
+    )
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_change_reaches_the_successor_of_what_it_was_authorized_for() {
+    for (action, parameters, _) in super::ACTIONS {
+        let kind = match parameters.first().copied() {
+            _ if action.starts_with("Get") || action.starts_with("List") => continue,
+            Some("UserName") => "User",
+            Some("GroupName") => "Group",
+            Some("RoleName") => "Role",
+            Some("PolicyArn") => "Policy",
+            _ => continue,
+        };
+        let node = OneNode::default();
+        let [one, other] = [(); 2].map(|()| IdentityService::new(node.catalog(), &[], &[]));
+        let admin = one.catalog().create_key(NewKey::drawn(Role::Admin));
+        let admin = admin.await.unwrap();
+        for create in ["CreateUser", "CreateGroup", "CreateRole", "CreatePolicy"] {
+            assert_eq!(code(&one, &admin, &form_for_x(create, kind)).await, "");
+        }
+        let rival = admin.clone();
+        let replace = async move {
+            let mut steps = vec![format!("Delete{kind}"), format!("Create{kind}")];
+            if kind != "Policy" {
+                steps.extend([format!("Put{kind}Policy"), format!("Attach{kind}Policy")]);
+            }
+            for step in steps {
+                assert_eq!(code(&other, &rival, &form_for_x(&step, kind)).await, "");
+            }
+        };
+        // The first read only corrects the name's spelling. The second is authorized.
+        let register = format!("identity/root/{}/x", kind.to_lowercase());
+        let same_node = node.clone();
+        node.after_read(&register.clone(), async move {
+            same_node.after_read(&register, replace);
+        });
+        let answer = code(&one, &admin, &form_for_x(action, kind)).await;
+        assert!(node.was_interrupted(), "{action}");
+        assert_eq!(answer, "NoSuchEntity", "{action}");
+    }
+}

@@ -70,6 +70,7 @@ pub(super) async fn update(call: &QueryRequest) -> IamResult {
     let (session_max_s, description) = (session_max(&call.form)?, call.form.get("Description"));
     call.service
         .catalog()
+        .pinned_to(&role, KIND)
         .change_role(&role, session_max_s, description)
         .await?;
     Ok(Reply::default())
@@ -81,25 +82,24 @@ pub(super) async fn update_description(call: &QueryRequest) -> IamResult {
     let Some(description) = call.form.get("Description") else {
         return Err(QueryError::invalid("The parameter Description is missing"));
     };
-    shown(
-        &call
-            .service
-            .catalog()
-            .change_role(&role, None, Some(description))
-            .await?,
-    )
+    let catalog = call.service.catalog().pinned_to(&role, KIND);
+    shown(&catalog.change_role(&role, None, Some(description)).await?)
 }
 
 pub(super) async fn update_trust(call: &QueryRequest) -> IamResult {
     let role = subject(call, KIND).await?;
     let trust = call.form.require("PolicyDocument")?;
-    call.service.catalog().set_trust(&role, trust).await?;
+    call.service
+        .catalog()
+        .pinned_to(&role, KIND)
+        .set_trust(&role, trust)
+        .await?;
     Ok(Reply::default())
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let role = subject(call, KIND).await?;
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&role, KIND);
     let deleted = catalog.delete_identity(&role.account, KIND, &role.name);
     deleted.await?;
     Ok(Reply::default())

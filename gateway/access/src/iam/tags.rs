@@ -47,7 +47,8 @@ pub(super) async fn list_of_policy(call: &QueryRequest) -> IamResult {
 /// Tags a user or a role.
 pub(super) async fn tag(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
-    let (catalog, new) = (call.service.catalog(), of_form(&call.form)?);
+    let new = of_form(&call.form)?;
+    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.set_tags(whose(&holder, kind), &new, &[]).await?;
     Ok(Reply::default())
 }
@@ -55,14 +56,15 @@ pub(super) async fn tag(call: &QueryRequest, kind: IdentityKind) -> IamResult {
 pub(super) async fn untag(call: &QueryRequest, kind: IdentityKind) -> IamResult {
     let holder = subject(call, kind).await?;
     let gone = call.form.list("TagKeys", None);
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.set_tags(whose(&holder, kind), &[], &gone).await?;
     Ok(Reply::default())
 }
 
 pub(super) async fn tag_policy(call: &QueryRequest) -> IamResult {
     let policy = own_policy(call).await?;
-    let (catalog, new) = (call.service.catalog(), of_form(&call.form)?);
+    let new = of_form(&call.form)?;
+    let catalog = call.service.catalog().pinned_to_policy(&policy);
     let set = catalog.set_policy_tags(&policy.account, &policy.name, &new, &[]);
     set.await?;
     Ok(Reply::default())
@@ -71,7 +73,7 @@ pub(super) async fn tag_policy(call: &QueryRequest) -> IamResult {
 pub(super) async fn untag_policy(call: &QueryRequest) -> IamResult {
     let policy = own_policy(call).await?;
     let gone = call.form.list("TagKeys", None);
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to_policy(&policy);
     let set = catalog.set_policy_tags(&policy.account, &policy.name, &[], &gone);
     set.await?;
     Ok(Reply::default())

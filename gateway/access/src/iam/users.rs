@@ -63,7 +63,7 @@ pub(super) async fn update(call: &QueryRequest) -> IamResult {
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
     let user = subject(call, KIND).await?;
-    let catalog = call.service.catalog();
+    let catalog = call.service.catalog().pinned_to(&user, KIND);
     let deleted = catalog.delete_identity(&user.account, KIND, &user.name);
     deleted.await?;
     Ok(Reply::default())

@@ -16,6 +16,7 @@ mod homonyms;
 mod imported;
 mod level;
 mod managed;
+mod pin;
 mod policies;
 mod principal;
 mod record;
@@ -43,4 +44,5 @@ pub use rules::{
     KEYS_MAX, LINKS_MAX, POLICIES_MAX, QUOTAS, count_max, is_name_char, name_bytes_max,
 };
 
+pub(super) use pin::PinnedName;
 pub(super) use store::Entity;

@@ -1,6 +1,7 @@
 //! Stores users, groups and policies in registers: read, list, create, change by compare-and-set, and remove.
 
 use super::error::IdentityError;
+use super::pin::Identified;
 use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
 use crate::access_keys::{NAMES_A_PAGE, READS_AT_ONCE};
@@ -89,7 +90,8 @@ impl Catalog {
     ) -> Result<Identity, IdentityError> {
         let register = register(account, kind.name(), name);
         let found: RegisterValue<Identity> = self.registers.read(&register).await?;
-        found.record.ok_or_else(|| missing(kind.name(), name))
+        self.unless_replaced(&register, found.record)
+            .ok_or_else(|| missing(kind.name(), name))
     }
 
     /// The user or group that a link points to, even if it has been renamed; `None`: it is gone.
@@ -144,7 +146,8 @@ impl Catalog {
     ) -> Result<ManagedPolicy, IdentityError> {
         let register = register(account, POLICY, name);
         let found: RegisterValue<ManagedPolicy> = self.registers.read(&register).await?;
-        found.record.ok_or_else(|| missing(POLICY, name))
+        self.unless_replaced(&register, found.record)
+            .ok_or_else(|| missing(POLICY, name))
     }
 
     /// All managed policies of an account, by name.
@@ -300,14 +303,14 @@ impl Catalog {
         self.update(&register, missing, change).await
     }
 
-    async fn update<T: Record>(
+    async fn update<T: Identified>(
         &self,
         register: &str,
         missing: impl Fn() -> IdentityError + Send + Sync,
         change: impl Fn(&mut T) -> Result<UpdateAction, IdentityError> + Send + Sync,
     ) -> Result<T, IdentityError> {
         let decide = |found: Option<T>| -> Result<Update<T, T>, IdentityError> {
-            let before = found.ok_or_else(&missing)?;
+            let before = self.unless_replaced(register, found).ok_or_else(&missing)?;
             let mut record = before.clone();
             Ok(match change(&mut record)? {
                 UpdateAction::Stays if record == before => Update::Keep(record),

@@ -1,0 +1,68 @@
+//! Ties a name to the id that a request was authorized for.
+//!
+//! Changes find their record by name. Between the authorization and the write, that name can pass to another user, group, role or
+//! policy, whose path and tags the requester has no right to.
+
+use super::record::{Identity, IdentityKind, ManagedPolicy};
+use super::store::{POLICY, register};
+use crate::Catalog;
+use crate::record::Record;
+use std::sync::Arc;
+
+/// The id that a register must hold.
+pub(crate) struct PinnedName {
+    register: String,
+    id: String,
+}
+
+/// A record whose id, unlike its name, is never reused.
+pub(super) trait Identified: Record {
+    fn id(&self) -> &str;
+}
+
+impl Identified for Identity {
+    fn id(&self) -> &str {
+        &self.id
+    }
+}
+
+impl Identified for ManagedPolicy {
+    fn id(&self) -> &str {
+        &self.id
+    }
+}
+
+impl Catalog {
+    /// A catalog in which this identity's name means no other. Reading or changing a successor fails with `NoSuchEntity`.
+    #[must_use]
+    pub fn pinned_to(&self, identity: &Identity, kind: IdentityKind) -> Self {
+        self.pinned(
+            register(&identity.account, kind.name(), &identity.name),
+            &identity.id,
+        )
+    }
+
+    /// The same for a managed policy.
+    #[must_use]
+    pub fn pinned_to_policy(&self, policy: &ManagedPolicy) -> Self {
+        self.pinned(register(&policy.account, POLICY, &policy.name), &policy.id)
+    }
+
+    /// What a register holds, unless that has replaced the pinned record.
+    pub(super) fn unless_replaced<T: Identified>(
+        &self,
+        register: &str,
+        found: Option<T>,
+    ) -> Option<T> {
+        let pin = self.pin.as_deref().filter(|pin| pin.register == register);
+        found.filter(|record| pin.is_none_or(|pin| pin.id == record.id()))
+    }
+
+    fn pinned(&self, register: String, id: &str) -> Self {
+        let id = id.to_owned();
+        Self {
+            pin: Some(Arc::new(PinnedName { register, id })),
+            ..self.clone()
+        }
+    }
+}
