@@ -135,6 +135,9 @@ pub struct KmsRotation {
     pub key: KmsKeyVersion,
     /// The access keys whose secrets are sealed under a lost generation.
     pub lost_access_keys: Vec<String>,
+    /// The targets, remotes and tiers that are sealed under one, such as `tier/GLACIER`.
+    #[serde(default)]
+    pub lost_destinations: Vec<String>,
 }
 
 /// Secret keys. It has no `Debug`, so that it cannot reach a log.

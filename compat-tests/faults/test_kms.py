@@ -7,6 +7,7 @@ import pytest
 from botocore.exceptions import ClientError
 from harness.clients import s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, Keys, http_status
+from harness.events import Webhook
 from harness.process import wait_until
 from harness.store import Store
 
@@ -104,14 +105,19 @@ def test_a_wrong_key_file_loses_nothing_and_given_secrets_stay_off_the_disk(make
         assert not any(it in content for it in (secret.encode(), token.encode(), bytes.fromhex(master)))
 
 
-def test_a_forced_rotation_reopens_a_store_whose_master_key_is_lost(make_store):
-    store = make_store("store")
+def test_a_forced_rotation_reopens_a_store_whose_master_key_is_lost(make_store, tmp_path, request):
+    store, webhook = make_store("store"), Webhook(tmp_path)
+    webhook.start()
+    request.addfinalizer(webhook.process.kill)
+    store.ringfort("target", "add", "hook", webhook.url)
     store.ringfort("kms", "create", "app")
     fill(store.s3())
     store.s3().list_objects_v2(Bucket="sealed", MaxKeys=1)
     remove_keyrings(store)
     start_without_master_key(store, "ringfort kms import")
-    assert store.ringfort("kms", "rotate", "master", "--force")["lost_access_keys"] == [store.keys().access_key]
+    rotation = store.ringfort("kms", "rotate", "master", "--force")
+    assert (rotation["lost_access_keys"], rotation["lost_destinations"]) == ([store.keys().access_key], ["target/hook"])
+    assert store.ringfort("target", "add", "hook", webhook.url, "--replace")["signing_secret"]
     key = store.ringfort("key", "create", "--role", "admin")
     store.wait_ready()
     s3 = s3_client(f"http://{store.endpoint}", Keys(key["access_key"], key["secret_key"]))

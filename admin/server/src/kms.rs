@@ -13,6 +13,7 @@ use ringfort_admin::kms::{
     KMS_ROTATE_PATH, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus, KmsKeyVersion,
     KmsRotation, KmsSource, RotateKmsKey,
 };
+use ringfort_catalog::DESTINATIONS_PREFIX;
 use ringfort_kms::{Fingerprint, KeyFile, KeyName, KeyVersion, Kms, KmsError, KmsStatus, Source};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -67,10 +68,14 @@ pub(crate) async fn rotate(
     if wanted.force {
         catalog.discard_token_keys(&unreadable).await?;
     }
-    let lost = unreadable.iter().filter_map(|it| it.strip_prefix("key/"));
+    let lost = |prefix: &str| -> Vec<String> {
+        let names = unreadable.iter().filter_map(|it| it.strip_prefix(prefix));
+        names.map(str::to_owned).collect()
+    };
     Ok(Json(KmsRotation {
         key,
-        lost_access_keys: lost.map(str::to_owned).collect(),
+        lost_access_keys: lost("key/"),
+        lost_destinations: lost(DESTINATIONS_PREFIX),
     }))
 }
 

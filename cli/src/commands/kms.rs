@@ -212,6 +212,11 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
             "the secret of the access key {id} is lost: delete the key, then restore it from a backup or create another"
         );
     }
+    for label in &rotation.lost_destinations {
+        anstream::println!(
+            "the definition of {label} is lost: restore it from a backup, or add it again with --replace"
+        );
+    }
     if wanted.force && wanted.name == MASTER_KEY {
         anstream::println!(
             "restart all gateways: the keys of sessions and listings may have been replaced"

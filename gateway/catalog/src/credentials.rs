@@ -8,6 +8,7 @@ use super::access_keys::{self, READS_AT_ONCE};
 use super::error::CatalogError;
 use super::record::{self, KeyRecord, Record, SecretRecord, read_extension};
 use super::registers::{ATTEMPTS_MAX, CasOutcome};
+use super::token_key::is_token_key;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_jobs::report;
@@ -114,10 +115,9 @@ impl Catalog {
         let mut unreadable = Vec::new();
         while let Some((register, outcome)) = outcomes.next().await {
             match outcome {
-                Err(
-                    error @ (CatalogError::Kms(KmsError::KeyMissing(_) | KmsError::Corrupt(_))
-                    | CatalogError::Record { .. }),
-                ) => {
+                Err(error)
+                    if error.is_secret_lost() || matches!(error, CatalogError::Record { .. }) =>
+                {
                     tracing::error!(%error, register, "cannot open a credential");
                     unreadable.push(register);
                 }
@@ -128,12 +128,13 @@ impl Catalog {
     }
 
     /// Deletes those of the registers that hold token keys, so that new ones are created. This ends sessions and listings.
+    /// Other secrets cannot be drawn again, so they stay in case their key is found.
     ///
     /// # Errors
     /// If a register could not be changed.
     #[boxed]
     pub async fn discard_token_keys(&self, registers: &[String]) -> Result<(), CatalogError> {
-        for register in registers.iter().filter(|it| it.starts_with(SECRETS)) {
+        for register in registers.iter().filter(|it| is_token_key(it)) {
             let found = self.registers.read::<SecretRecord>(register).await?;
             // If it has changed, another process could open it.
             self.registers.swap(register, &found, None).await?;
@@ -226,7 +227,7 @@ impl Catalog {
             return Ok(stored.to_vec());
         };
         match self.unseal(register, record).await {
-            Err(CatalogError::Kms(KmsError::KeyMissing(_) | KmsError::Corrupt(_))) => {
+            Err(error) if error.is_secret_lost() => {
                 // One lost secret must not stop backups, but a process without the current master key must not make them.
                 self.kms.seal_secret(register, &[]).await?;
                 Ok(stored.to_vec())
@@ -284,7 +285,6 @@ mod tests {
     use crate::testing::{OneNode, layout};
     use crate::{BackupEntry, NewKey, Role};
     use ringfort_coordinator::{Coordinator, CoordinatorOptions};
-    use ringfort_kms::{KmsConfig, SecretText};
     use ringfort_ring::level::Level;
     use ringfort_wire::environment::Environment;
     use std::sync::Arc;
@@ -345,11 +345,7 @@ mod tests {
     #[tokio::test]
     async fn a_node_without_the_external_master_key_creates_only_the_first_access_key() {
         let node = OneNode::default();
-        let config = KmsConfig {
-            key_file: Some(SecretText::new(|| Ok("01".repeat(32)))),
-            ..KmsConfig::default()
-        };
-        let gateway = Catalog::with_kms(node.coordinator(), "us-east-1", config);
+        let gateway = node.catalog_with_keys(&[1]);
         gateway.kms.prepare().await.unwrap();
         let first = NewKey {
             id: Some("first".to_owned()),

@@ -5,11 +5,11 @@
 
 use crate::access_keys::READS_AT_ONCE;
 use crate::record::{self, SecretRecord, read_extension};
-use crate::registers::CasOutcome;
-use crate::registers::Update;
+use crate::registers::{ATTEMPTS_MAX, CasOutcome, Update};
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_kms::KmsError;
 use ringfort_types::extensions::{Extension, Extensions};
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
@@ -85,7 +85,7 @@ impl Catalog {
         }
     }
 
-    /// Recreates a destination. Returns `false`, and changes nothing, if one of this name exists.
+    /// Recreates a destination. Returns `false`, and changes nothing, if one of this name exists and its secret is not lost.
     ///
     /// # Errors
     /// As [`Destinations::create`].
@@ -93,24 +93,23 @@ impl Catalog {
         &self,
         saved: &DestinationBackup,
     ) -> Result<bool, CatalogError> {
-        self.store_destination(&saved.register, saved.record.clone(), false)
-            .await
-    }
-
-    /// Returns whether the destination is new.
-    async fn store_destination(
-        &self,
-        register: &str,
-        plain: SecretRecord,
-        may_replace: bool,
-    ) -> Result<bool, CatalogError> {
         self.require_destinations()?;
-        let record = self.seal(register, plain).await?;
-        let store = |found: Option<SecretRecord>| match found {
-            Some(_) if !may_replace => Ok(Update::Keep(false)),
-            found => Ok(Update::Set(record.clone(), found.is_none())),
-        };
-        self.registers.update(register, store).await
+        let register = &saved.register;
+        // This fails in a process that merely lacks the master key.
+        let record = self.seal(register, saved.record.clone()).await?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found = self.registers.read::<SecretRecord>(register).await?;
+            if let Some(existing) = found.record.clone() {
+                match self.unseal(register, existing).await {
+                    Err(error) if error.is_secret_lost() => {}
+                    opened => return opened.map(|_| false),
+                }
+            }
+            if self.registers.swap(register, &found, Some(&record)).await? == CasOutcome::Done {
+                return Ok(true);
+            }
+        }
+        Err(CatalogError::Busy)
     }
 
     fn require_destinations(&self) -> Result<(), CatalogError> {
@@ -163,7 +162,13 @@ impl<T: Definition> Destinations<'_, T> {
             return Ok(None);
         };
         let register = Self::register(name);
-        let json = self.catalog.unseal(&register, record).await?.secret;
+        let json = match self.catalog.unseal(&register, record).await {
+            Err(CatalogError::Kms(KmsError::KeyMissing(why))) => {
+                let why = format!("the {} {name} is sealed, and {why}", T::KIND);
+                return Err(KmsError::KeyMissing(why).into());
+            }
+            opened => opened?.secret,
+        };
         // The parser's message may quote a secret.
         let definition = serde_json::from_slice(&json).map_err(|_| CatalogError::Record {
             register,
@@ -229,10 +234,14 @@ impl<T: Definition> Destinations<'_, T> {
         definition: &T,
         may_replace: bool,
     ) -> Result<bool, CatalogError> {
-        let record = self.to_record(name, offer, definition).await?;
-        self.catalog
-            .store_destination(&Self::register(name), record, may_replace)
-            .await
+        let (catalog, register) = (self.catalog, Self::register(name));
+        let plain = self.to_record(name, offer, definition).await?;
+        let record = catalog.seal(&register, plain).await?;
+        let store = |found: Option<SecretRecord>| match found {
+            Some(_) if !may_replace => Ok(Update::Keep(false)),
+            found => Ok(Update::Set(record.clone(), found.is_none())),
+        };
+        catalog.registers.update(&register, store).await
     }
 
     /// Replaces or removes a destination, unless it has changed since it was read as `before`. Returns whether it was still so.
@@ -372,6 +381,15 @@ mod tests {
         const KIND: &'static str = "hook";
     }
 
+    async fn backup_of_a(catalog: &Catalog) -> DestinationBackup {
+        let (saved, _) = catalog.save_registers(None, 100).await.unwrap();
+        let (name, _, value) = saved.iter().find(|it| it.0.ends_with("hook/a")).unwrap();
+        let Ok(BackupEntry::Destination(saved)) = BackupEntry::read(name, value) else {
+            panic!("the record is a destination");
+        };
+        *saved
+    }
+
     fn hook(password: &str) -> Hook {
         Hook(password.to_owned())
     }
@@ -419,12 +437,31 @@ mod tests {
         let offer = Offer::Accounts(vec!["root".to_owned()]);
         let hooks = old.destinations();
         hooks.create("a", &offer, &hook("swordfish")).await.unwrap();
-        let (saved, _) = old.save_registers(None, 100).await.unwrap();
-        let (name, _, value) = saved.iter().find(|it| it.0.ends_with("hook/a")).unwrap();
-        let Ok(BackupEntry::Destination(saved)) = BackupEntry::read(name, value) else {
-            panic!("the record is a destination");
-        };
+        let saved = backup_of_a(&old).await;
         assert_eq!(new.restore_destination(&saved).await, Ok(true));
         assert_eq!(new.destinations().open("a").await, hooks.open("a").await);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn after_a_forced_rotation_the_old_key_or_a_backup_brings_a_definition_back() {
+        let node = OneNode::default();
+        let (old, new) = (node.catalog_with_keys(&[1]), node.catalog_with_keys(&[2]));
+        let (hooks, all) = (old.destinations(), Offer::AllAccounts);
+        hooks.create("a", &all, &hook("swordfish")).await.unwrap();
+        let (before, saved) = (hooks.open("a").await, backup_of_a(&old).await);
+        let session_key = old.session_key().await.unwrap();
+        new.restore_destination(&saved).await.unwrap_err();
+
+        let master = ringfort_kms::KeyName::master();
+        new.kms().rotate(&master, None, true).await.unwrap();
+        let unreadable = new.reseal_credentials().await.unwrap();
+        new.discard_token_keys(&unreadable).await.unwrap();
+        assert_ne!(new.session_key().await.unwrap(), session_key);
+        let with_both = node.catalog_with_keys(&[1, 2]);
+        assert_eq!(with_both.destinations().open("a").await, before);
+
+        assert_eq!(with_both.restore_destination(&saved).await, Ok(false));
+        assert_eq!(new.restore_destination(&saved).await, Ok(true));
+        assert_eq!(new.destinations().open("a").await, before);
     }
 }

@@ -53,6 +53,17 @@ pub enum CatalogError {
     Invalid(String),
 }
 
+impl CatalogError {
+    /// Whether a sealed secret is damaged, or its key is missing. Unlike with an outage, waiting does not help.
+    #[must_use]
+    pub const fn is_secret_lost(&self) -> bool {
+        matches!(
+            self,
+            Self::Kms(KmsError::KeyMissing(_) | KmsError::Corrupt(_))
+        )
+    }
+}
+
 impl From<KmsError> for CatalogError {
     fn from(error: KmsError) -> Self {
         match error {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ringfort_coordinator::{Coordinator, CoordinatorOptions};
+use ringfort_kms::{KmsConfig, SecretText};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch, Generation, NodeId, PartitionId};
@@ -96,6 +97,17 @@ impl OneNode {
     /// A new gateway's catalog.
     pub fn catalog(&self) -> Catalog {
         Catalog::new(self.coordinator(), "us-east-1")
+    }
+
+    /// The catalog of a new gateway with a key file. That has a master key for each of these bytes, oldest first.
+    pub fn catalog_with_keys(&self, bytes: &[u8]) -> Catalog {
+        let line = |byte: &u8| format!("master:{}\n", format!("{byte:02x}").repeat(32));
+        let text: String = bytes.iter().map(line).collect();
+        let config = KmsConfig {
+            key_file: Some(SecretText::new(move || Ok(text.clone()))),
+            ..KmsConfig::default()
+        };
+        Catalog::with_kms(self.coordinator(), "us-east-1", config)
     }
 
     /// Does this once, just before the register gets its next value.

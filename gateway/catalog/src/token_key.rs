@@ -11,6 +11,10 @@ const LISTINGS: &str = "secret/list-tokens";
 const SESSIONS: &str = "secret/session-tokens";
 const KEY_BYTES: usize = 32;
 
+pub(super) fn is_token_key(register: &str) -> bool {
+    [LISTINGS, SESSIONS].contains(&register)
+}
+
 impl Catalog {
     /// The key that seals the continuation tokens of listings. Once created, it never changes.
     ///

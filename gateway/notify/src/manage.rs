@@ -117,7 +117,10 @@ impl Notifier {
         if describe(definition)?.0 != TargetKind::Webhook || definition.signing_secret.is_some() {
             return Ok(None);
         }
-        let old = self.targets().open(name).await?;
+        let old = match self.targets().open(name).await {
+            Err(error) if error.is_secret_lost() => None,
+            opened => opened?,
+        };
         definition.signing_secret = old.and_then(|(_, stored)| stored.0.signing_secret);
         if definition.signing_secret.is_some() {
             return Ok(None);
