@@ -122,6 +122,7 @@ def test_a_forced_rotation_reopens_a_store_whose_master_key_is_lost(make_store, 
     store.wait_ready()
     s3 = s3_client(f"http://{store.endpoint}", Keys(key["access_key"], key["secret_key"]))
     read(s3, ("plain",))
+    assert [it["key"] for it in store.ringfort("verify", "--objects", "--quick", codes=(1,))["unreadable"]] == ["kms", "s3"]
     assert s3.list_objects_v2(Bucket="sealed", MaxKeys=1)["NextContinuationToken"]
     store.ringfort("backup", "metadata", "--output", store.folder / "backup")
 

@@ -130,6 +130,19 @@ impl Kms {
         }
     }
 
+    /// Checks that a stored envelope opens. It passes if only a customer, or a process with other settings, could tell.
+    ///
+    /// # Errors
+    /// As [`Kms::open`].
+    pub async fn verify(&self, encoded: &[u8]) -> Result<(), KmsError> {
+        let envelope = Envelope::decode(encoded)?;
+        let source = envelope.key().map(KeyVersion::source);
+        if source.is_some_and(|it| self.sources.is_configured(it)) {
+            self.open(&envelope, None).await?;
+        }
+        Ok(())
+    }
+
     /// The same data key under the current generation; `None` if it already is, or if a customer has the key.
     ///
     /// # Errors

@@ -39,6 +39,15 @@ impl Sources {
         }
     }
 
+    /// Whether this process has the settings for a source.
+    pub(crate) fn is_configured(&self, source: Source) -> bool {
+        match source {
+            Source::BuiltIn => true,
+            Source::File => self.key_file.is_some(),
+            Source::Vault => self.vault.is_some(),
+        }
+    }
+
     pub(crate) fn missing(&self, key: &KeyVersion) -> KmsError {
         KmsError::KeyMissing(match key.source() {
             Source::BuiltIn => format!("no node has {key}: restore it with `ringfort kms import`"),

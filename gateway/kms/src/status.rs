@@ -119,11 +119,7 @@ impl Kms {
         GenerationStatus {
             generation: generation.clone(),
             is_current,
-            is_configured: match key.source() {
-                Source::BuiltIn => true,
-                Source::File => self.sources.key_file.is_some(),
-                Source::Vault => self.sources.vault.is_some(),
-            },
+            is_configured: self.sources.is_configured(key.source()),
             error: match in_file {
                 _ if is_built_in => None,
                 Ok(held) if held.contains(&key.fingerprint) => None,

@@ -148,6 +148,7 @@ impl Scan {
         let bucket = catalog.bucket_fresh(&name).await?;
         let checker = VersionChecker {
             coordinator: catalog.coordinator(),
+            kms: catalog.kms(),
             tiers: objects.tiers(),
             bucket: bucket.ok_or(CatalogError::NoSuchBucket)?.reference,
             is_quick,
@@ -208,18 +209,11 @@ impl Scan {
                         ..target.clone()
                     });
                 }
-                Err(ReadError::BucketChanged) => return Err(ReadError::BucketChanged),
-                Err(error) => {
-                    self.report.versions += 1;
-                    self.report.unreadable.push(UnreadableVersion {
-                        bucket: self.cursor.bucket.clone(),
-                        key: target.key.as_str().to_owned(),
-                        version_id: VersionId::of(target.version, target.original_id.as_deref())
-                            .as_str()
-                            .to_owned(),
-                        reason: error.to_string(),
-                    });
+                Ok(CheckOutcome::Undecryptable(error)) => {
+                    self.add_unreadable(target, error.to_string())
                 }
+                Err(ReadError::BucketChanged) => return Err(ReadError::BucketChanged),
+                Err(error) => self.add_unreadable(target, error.to_string()),
             }
             self.cursor.after = Some((target.key.clone(), target.version.id));
             self.cursor.unfinished = unfinished;
@@ -228,6 +222,17 @@ impl Scan {
             }
         }
         Ok(())
+    }
+
+    fn add_unreadable(&mut self, target: &VersionToCheck, reason: String) {
+        let id = VersionId::of(target.version, target.original_id.as_deref());
+        self.report.versions += 1;
+        self.report.unreadable.push(UnreadableVersion {
+            bucket: self.cursor.bucket.clone(),
+            key: target.key.as_str().to_owned(),
+            version_id: id.as_str().to_owned(),
+            reason,
+        });
     }
 }
 

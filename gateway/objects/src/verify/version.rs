@@ -5,6 +5,7 @@ use crate::tier::Tiers;
 use futures_util::TryStreamExt as _;
 use futures_util::future::try_join_all;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
+use ringfort_kms::{Kms, KmsError};
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyPlace, ChunkRef, KeyState};
@@ -28,6 +29,8 @@ pub(super) struct VersionToCheck {
 pub(super) enum CheckOutcome {
     /// It was deleted or overwritten after it was listed.
     Gone,
+    /// Its stored bytes are there, but its data key does not open.
+    Undecryptable(KmsError),
     /// So many bytes were read. `next_chunk` is set if more is left.
     Read {
         bytes: u64,
@@ -47,6 +50,7 @@ struct VersionLocation {
 
 pub(super) struct VersionChecker<'a> {
     pub(super) coordinator: &'a Coordinator,
+    pub(super) kms: &'a Kms,
     pub(super) tiers: &'a Tiers,
     pub(super) bucket: BucketRef,
     /// Whether to read only one byte of each chunk, or of k of its fragments.
@@ -80,6 +84,17 @@ impl VersionChecker<'_> {
         } else {
             self.read_chunks(target, &stored).await
         };
+        if matches!(
+            read,
+            Ok(CheckOutcome::Read {
+                next_chunk: None,
+                ..
+            })
+        ) && let Some(envelope) = stored.body.envelope()
+            && let Err(error) = Box::pin(self.kms.verify(envelope)).await
+        {
+            return Ok(CheckOutcome::Undecryptable(error));
+        }
         let Err(error) = read else {
             return read;
         };
@@ -204,4 +219,50 @@ impl VersionChecker<'_> {
 fn holds(state: &KeyState, target: &VersionToCheck) -> bool {
     let newest = state.versions().newest;
     newest.is_some_and(|newest| newest.id == target.version.id)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::tests::{new_bucket, put_text};
+    use crate::{Objects, PutOptions, System};
+    use ringfort_catalog::testing::OneNode;
+    use ringfort_s3::versioning::Versioning;
+
+    #[tokio::test(start_paused = true)]
+    async fn a_version_is_unreadable_if_its_key_is_missing_from_its_source() {
+        let node = OneNode::default();
+        let catalog = node.catalog_with_keys(&[1]);
+        let bucket = new_bucket(&catalog, Versioning::Unversioned).await;
+        let objects = Objects::new(catalog).with_default_encryption(Some(Default::default()));
+        let key = ObjectKey::parse("key").unwrap();
+        let object = objects.object(&System, &bucket, &key);
+        put_text(object, "one", PutOptions::default())
+            .await
+            .unwrap();
+        let target = VersionToCheck {
+            key: key.clone(),
+            version: object.state().await.unwrap().versions().newest.unwrap(),
+            original_id: None,
+            first_chunk: 0,
+        };
+        for (catalog, is_named) in [
+            (node.catalog_with_keys(&[1, 2]), false),
+            (node.catalog_with_keys(&[2]), true),
+            // A storage node need not have the key file.
+            (node.catalog(), false),
+        ] {
+            let checker = VersionChecker {
+                coordinator: catalog.coordinator(),
+                kms: catalog.kms(),
+                tiers: objects.tiers(),
+                bucket: bucket.reference,
+                is_quick: true,
+                budget: Duration::MAX,
+            };
+            let outcome = Box::pin(checker.check(&target)).await.unwrap();
+            assert_eq!(matches!(outcome, CheckOutcome::Undecryptable(_)), is_named);
+        }
+    }
 }
