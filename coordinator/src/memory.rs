@@ -6,6 +6,7 @@
 //! The line always moves, whatever clients do. Whoever waits in it holds no chunk. An upload gives up the chunk that its client is
 //! slow to fill. Memory that cannot be taken back is *pinned*, and only part of the pool can be.
 
+use crate::Coordinator;
 use bytes::Bytes;
 use ringfort_ring::code::Code;
 use ringfort_types::sealed::FRAME_BYTES;
@@ -163,6 +164,15 @@ impl MemoryBudget {
     pub(super) async fn until_contended(&self) {
         // The sender is part of `self`, so this cannot fail.
         let _ = self.waiting.subscribe().wait_for(|count| *count > 0).await;
+    }
+}
+
+impl Coordinator {
+    /// Pinned memory for a buffer that a slow peer fills, if there is some now. One frame is always granted.
+    #[must_use]
+    pub fn try_reserve_buffer(&self, bytes: usize) -> Option<Reservation> {
+        let memory = self.inner.memory.reserve_piece(bytes);
+        (memory.bytes == bytes).then_some(memory)
     }
 }
 

@@ -23,9 +23,9 @@ use ringfort_types::locks::lock;
 use ringfort_types::manifest::{BodyOwner, Extensions, ObjectHead};
 use ringfort_wire::task::boxed;
 
-/// A body up to this size is read before any of it is stored, so a slow source cannot make its chunks orphans. A larger one
-/// belongs to a hidden upload, which costs a second proposal.
-const BUFFERED_BYTES_MAX: u64 = 1 << 20;
+/// A body up to this size is read before any of it is stored, so a slow source cannot make its chunks orphans. A larger one,
+/// or one that finds no memory, belongs to a hidden upload, which costs a second proposal.
+const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 /// The end of the year 9999. HTTP has no later dates.
 const MODIFIED_MS_MAX: u64 = 253_402_300_799_999;
@@ -86,7 +86,11 @@ impl HistoryHandle<'_> {
             ..EncryptionRequest::default()
         };
         let cipher = handle.new_cipher(&encryption, None).await?;
-        let is_buffered = object.part_count == 0 && object.size <= BUFFERED_BYTES_MAX;
+        let memory = usize::try_from(object.size)
+            .ok()
+            .filter(|size| object.part_count == 0 && *size <= BUFFERED_BYTES_MAX)
+            .and_then(|size| handle.coordinator().try_reserve_buffer(size));
+        let is_buffered = memory.is_some();
         let owner = if is_buffered {
             parts = buffer(parts, object.size).await?;
             BodyOwner::Operation(handle.coordinator().operation(None).id)
@@ -106,6 +110,7 @@ impl HistoryHandle<'_> {
         } else {
             handle.while_open(owner, transfer).await?
         };
+        drop(memory);
         self.commit(
             Append {
                 version,

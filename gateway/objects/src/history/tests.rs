@@ -4,7 +4,7 @@ use super::*;
 use crate::tests::{get_text, new_bucket, put_text};
 use crate::{Objects, PutOptions, System};
 use bytes::Bytes;
-use futures_util::{StreamExt as _, stream};
+use futures_util::{StreamExt as _, future, stream};
 use ringfort_catalog::testing::OneNode;
 use ringfort_catalog::{Bucket, BucketImport};
 use ringfort_ring::ballot::Ballot;
@@ -13,6 +13,7 @@ use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::{Versioning, id_text};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::{ChecksumKind, StoredChecksum};
+use std::time::Duration;
 
 type Appended = Result<Ballot, AppendError<&'static str>>;
 
@@ -233,4 +234,24 @@ async fn a_first_version_costs_one_proposal_and_other_buckets_look_for_no_alias(
     (store.bucket.import, store.key) = (None, ObjectKey::parse("absent").unwrap());
     store.get(&id_text(Ballot::ZERO)).await.unwrap_err();
     assert_eq!(store.node.count("Read"), reads + 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn stalled_sources_cannot_each_keep_a_whole_body_in_memory() {
+    let store = Store::new(Versioning::Enabled).await;
+    let (objects, bucket, size) = (&store.objects, &store.bucket, 1 << 20);
+    let is_buffered = |number: u8| async move {
+        let key = ObjectKey::parse(number.to_string()).unwrap();
+        let (history, version) = (objects.history(bucket, &key), version("a", None));
+        let bytes = stream::pending().boxed();
+        let parts = stream::iter([Ok(ForeignPart::<()> { size, bytes })]).boxed();
+        let append = history.append_object(&version, ForeignObject { size, ..one() }, parts);
+        let stalled = tokio::time::timeout(Duration::from_secs(1), Box::pin(append));
+        assert!(stalled.await.is_err());
+        let state = objects.object(&System, bucket, &key).state().await;
+        state.unwrap().rewrites().is_empty()
+    };
+    let mut buffered = future::join_all((0..150).map(is_buffered)).await;
+    buffered.retain(|it| *it);
+    assert!((1..=128).contains(&buffered.len()), "{}", buffered.len());
 }
