@@ -67,6 +67,9 @@ pub(crate) async fn run(args: KeyUsageArgs) -> Result<ExitCode, Failure> {
     anstream::println!(
         "before you destroy a generation, let running uploads finish, run `ringfort repair` with all nodes up, and count again"
     );
+    anstream::println!(
+        "not counted: credentials, which `ringfort kms list` shows, and tiered objects in earlier metadata backups"
+    );
     Ok(ExitCode::SUCCESS)
 }
 
