@@ -62,6 +62,8 @@ need_brokers() {
 }
 
 need_rust() {
+  # Huge pages for the compiler's allocator, which save page faults.
+  export MALLOC_CONF=${MALLOC_CONF-thp:always,metadata_thp:always}
   export PATH="$PATH:${CARGO_HOME:-$HOME/.cargo}/bin"
   command -v cc >/dev/null || need_packages gcc libc6-dev || return 1
   command -v cargo >/dev/null && return 0

@@ -20,3 +20,7 @@ mod stale_buckets;
 mod tiers;
 mod verify;
 mod versions;
+
+/// The server's allocator, which is faster than the system's.
+#[global_allocator]
+static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
