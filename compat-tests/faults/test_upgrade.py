@@ -14,7 +14,7 @@ from harness.haproxy import HaProxy, haproxy_binary
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
-from harness.release import binary_of
+from harness.release import binary_of, long_unless_built
 from harness.sync_client import SyncClient
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
@@ -110,6 +110,7 @@ def old(release):
 
 
 @pytest.mark.parametrize("release", RELEASES)
+@long_unless_built("e07a261")
 def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, old, tmp_path):
     called, refusal = RELEASES[release]
     new = os.environ["RINGFORT_BIN"]

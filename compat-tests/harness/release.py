@@ -18,10 +18,19 @@ TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
 FEATURES = 'ringfort-test-features = { path = "tests/features" }'
 
 
+def path_of(commit):
+    return TARGET / "releases" / commit / "checked" / "ringfort"
+
+
+def long_unless_built(commit):
+    """A decorator that leaves a test to `./run-tests full` if it would first have to compile that release."""
+    return (lambda test: test) if path_of(commit).is_file() else pytest.mark.long
+
+
 def binary_of(commit):
     """A path to it; skips the test where there is neither a binary nor the history to build it from."""
     place = TARGET / "releases" / commit
-    binary, source = place / "checked" / "ringfort", place / "source"
+    binary, source = path_of(commit), place / "source"
     # A commit never changes.
     if binary.is_file():
         return str(binary)
