@@ -48,7 +48,7 @@ impl Kms {
         let source = match (source, self.sources.preferred(name).await?) {
             (Some(source), _) => source,
             // Whoever keeps the master key off the disks does not expect other keys there.
-            (None, Source::BuiltIn) => master.source(),
+            (None, Source::BuiltIn) => self.sources.keeper(&master).await?,
             (None, preferred) => preferred,
         };
         let record = NamedKey::with(None, self.sources.create(name, 1, source).boxed().await?)?;
@@ -77,7 +77,10 @@ impl Kms {
         is_forced: bool,
     ) -> Result<KeyVersion, KmsError> {
         let old = self.resolve(name, Purpose::Other).boxed().await?;
-        let source = source.unwrap_or(old.source());
+        let source = match source {
+            Some(source) => source,
+            None => self.sources.keeper(&old).await?,
+        };
         match self.sources.load(&old).boxed().await {
             Err(KmsError::KeyMissing(_)) if is_forced => {}
             Err(error) => return Err(error),

@@ -86,6 +86,13 @@ impl Sources {
         })
     }
 
+    /// Who keeps a generation now. An operator may have moved a built-in one into the key file.
+    pub(crate) async fn keeper(&self, key: &KeyVersion) -> Result<Source, KmsError> {
+        let is_moved =
+            key.source() == Source::BuiltIn && self.file().await?.find(key.fingerprint).is_some();
+        Ok(if is_moved { Source::File } else { key.source() })
+    }
+
     /// The record for a key that has none, if a source already has the key: an operator has put it there, or a recovery has lost
     /// its record.
     pub(crate) async fn discover(&self, name: &KeyName) -> Result<Option<NamedKey>, KmsError> {

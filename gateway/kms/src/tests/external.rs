@@ -118,3 +118,16 @@ async fn the_token_lives_as_long_as_it_is_renewed() {
     let error = open(&kms, &envelope).await.unwrap_err();
     assert!(error.to_string().contains("refuses the token"), "{error}");
 }
+
+#[tokio::test(start_paused = true)]
+async fn keys_that_were_moved_into_a_file_get_no_successors_on_the_nodes() {
+    let (cluster, master) = (Cluster::new(), name("master"));
+    cluster.gateway().prepare().await.unwrap();
+    let exported = cluster.gateway().export().await.unwrap().to_text();
+    cluster.state.lock().file = exported + &master_line(2);
+    let kms = cluster.gateway_with_file();
+    let without_a_line = kms.create(&name("app"), None).await;
+    assert!(matches!(without_a_line, Err(KmsError::Invalid(_))));
+    let rotated = kms.rotate(&master, None, false).await.unwrap();
+    assert_eq!(rotated.source(), Source::File);
+}
