@@ -3,6 +3,10 @@
 //! Decrypting or reading into a buffer needs initialised memory, and a new buffer costs a pass of zeros and often a page fault
 //! for each page. So the process keeps a few used ones, as its allocator keeps free pages.
 
+mod aligned;
+
+pub use aligned::{ALIGNED_BYTES, with_aligned};
+
 use bytes::Bytes;
 use parking_lot::Mutex;
 use std::collections::VecDeque;
@@ -19,7 +23,7 @@ const SLACK_BYTES: usize = 8 << 10;
 const SHARED_PAGES_BYTES_MAX: usize = 512 << 10;
 const TRIM_EVERY: Duration = Duration::from_secs(2);
 
-static SPARES: Mutex<Spares> = Mutex::new(Spares::new());
+static SPARES: Mutex<Spares<Vec<u8>>> = Mutex::new(Spares::new(SPARE_BYTES_MAX));
 
 /// Memory that may hold the bytes of an earlier use. Overwrite every byte that you pass on.
 #[derive(Default)]
@@ -110,7 +114,7 @@ impl AsRef<[u8]> for Buffer {
 pub async fn free_unused() {
     loop {
         tokio::time::sleep(TRIM_EVERY).await;
-        let unused = SPARES.lock().trim();
+        let unused = (SPARES.lock().trim(), aligned::SPARES.lock().trim());
         drop(unused);
     }
 }
@@ -139,43 +143,45 @@ fn size_for(len: usize) -> usize {
 }
 
 /// Unused buffers, oldest first.
-struct Spares {
-    buffers: VecDeque<Vec<u8>>,
+struct Spares<T> {
+    buffers: VecDeque<T>,
     bytes: usize,
+    bytes_max: usize,
     /// How many of them have not been used since the last trim.
     idle: usize,
 }
 
-impl Spares {
-    const fn new() -> Self {
+impl<T: Deref<Target = [u8]>> Spares<T> {
+    const fn new(bytes_max: usize) -> Self {
         Self {
             buffers: VecDeque::new(),
             bytes: 0,
+            bytes_max,
             idle: 0,
         }
     }
 
     /// The newest buffer of a size: it is the most likely to be in the processor's cache.
-    fn take(&mut self, size: usize) -> Option<Vec<u8>> {
+    fn take(&mut self, size: usize) -> Option<T> {
         let at = self.buffers.iter().rposition(|it| it.len() == size)?;
         self.remove(at)
     }
 
     /// Keeps a buffer, and returns those that have to make room.
-    fn put(&mut self, buffer: Vec<u8>) -> Vec<Vec<u8>> {
+    fn put(&mut self, buffer: T) -> Vec<T> {
         self.bytes += buffer.len();
         self.buffers.push_back(buffer);
-        std::iter::from_fn(|| (self.bytes > SPARE_BYTES_MAX).then(|| self.remove(0))?).collect()
+        std::iter::from_fn(|| (self.bytes > self.bytes_max).then(|| self.remove(0))?).collect()
     }
 
     /// Returns the buffers that have not been used since the last trim.
-    fn trim(&mut self) -> Vec<Vec<u8>> {
+    fn trim(&mut self) -> Vec<T> {
         let unused = (0..self.idle).filter_map(|_| self.remove(0)).collect();
         self.idle = self.buffers.len();
         unused
     }
 
-    fn remove(&mut self, at: usize) -> Option<Vec<u8>> {
+    fn remove(&mut self, at: usize) -> Option<T> {
         let buffer = self.buffers.remove(at)?;
         self.bytes -= buffer.len();
         self.idle -= usize::from(at < self.idle);
@@ -224,7 +230,7 @@ mod tests {
 
     #[test]
     fn the_newest_spare_is_reused_and_the_oldest_makes_room() {
-        let (mut spares, half) = (Spares::new(), SPARE_BYTES_MAX / 2);
+        let (mut spares, half) = (Spares::new(SPARE_BYTES_MAX), SPARE_BYTES_MAX / 2);
         assert!(spares.put(vec![1; half]).is_empty());
         assert!(spares.put(vec![2; half]).is_empty());
         assert!(spares.put(vec![3; half]) == [vec![1; half]]);
@@ -234,7 +240,7 @@ mod tests {
 
     #[test]
     fn a_trim_frees_only_what_was_unused_since_the_last() {
-        let mut spares = Spares::new();
+        let mut spares = Spares::new(SPARE_BYTES_MAX);
         spares.put(vec![1]);
         spares.put(vec![2, 2]);
         assert!(spares.trim().is_empty());

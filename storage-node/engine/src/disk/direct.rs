@@ -3,7 +3,7 @@
 //! The kernel spends more time on allocating, filling and writing back pages than on anything else in a large write. Only whole
 //! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
 
-use ringfort_wire::buffers::Buffer;
+use ringfort_wire::buffers::{ALIGNED_BYTES, with_aligned};
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io::{self, IoSlice};
@@ -15,8 +15,6 @@ use std::path::Path;
 const PAGE_BYTES: usize = 4096;
 /// A direct write waits for the device, which is not worthwhile below this size.
 const WRITE_MIN_BYTES: usize = 512 << 10;
-/// The size of the buffer, and so the most that one system call writes.
-const PIECE_BYTES: usize = 4 << 20;
 
 /// A second handle on a file. Its writes become durable with an fsync of the first.
 #[derive(Debug)]
@@ -48,22 +46,22 @@ impl DirectFile {
             return cached(offset, parts);
         }
         cached(offset, &cut(parts, 0..pages.start))?;
-        let mut buffer = Buffer::to_overwrite(pages.len().min(PIECE_BYTES) + PAGE_BYTES);
-        let padding = buffer.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
-        for start in pages.clone().step_by(PIECE_BYTES) {
-            let mut end = padding;
-            for part in cut(parts, start..pages.end.min(start + PIECE_BYTES)) {
-                buffer[end..][..part.len()].copy_from_slice(&part);
-                end += part.len();
-            }
-            let (piece, at) = (&buffer[padding..end], offset + start as u64);
-            match self.0.write_all_at(piece, at) {
-                // Some file systems accept the flag, but need a larger alignment.
-                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                    cached(at, &[IoSlice::new(piece)])?;
+        for start in pages.clone().step_by(ALIGNED_BYTES) {
+            with_aligned(|buffer| {
+                let mut end = 0;
+                for part in cut(parts, start..pages.end.min(start + ALIGNED_BYTES)) {
+                    buffer[end..][..part.len()].copy_from_slice(&part);
+                    end += part.len();
                 }
-                written => written?,
-            }
+                let (piece, at) = (&buffer[..end], offset + start as u64);
+                match self.0.write_all_at(piece, at) {
+                    // Some file systems accept the flag, but need a larger alignment.
+                    Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                        cached(at, &[IoSlice::new(piece)])
+                    }
+                    written => written,
+                }
+            })?;
         }
         cached(offset + pages.end as u64, &cut(parts, pages.end..len))
     }
@@ -113,7 +111,7 @@ mod tests {
     fn readers_see_uncached_writes_and_their_neighbours() {
         let folder = tempfile::tempdir().unwrap();
         let disk = OsDisk::open(folder.path()).unwrap();
-        let lengths = [100, WRITE_MIN_BYTES + 9000, 1, PIECE_BYTES + 12_345, 4096];
+        let lengths = [100, WRITE_MIN_BYTES + 9000, 1, ALIGNED_BYTES + 12_345, 4096];
         let bytes = numbered(lengths.iter().sum());
         let file = disk.create("segment", 2 * bytes.len() as u64).unwrap();
         let mut read = vec![1; bytes.len()];
