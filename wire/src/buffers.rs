@@ -114,7 +114,10 @@ impl AsRef<[u8]> for Buffer {
 pub async fn free_unused() {
     loop {
         tokio::time::sleep(TRIM_EVERY).await;
-        let unused = (SPARES.lock().trim(), aligned::SPARES.lock().trim());
+        // Each is freed without its lock.
+        let unused = SPARES.lock().trim();
+        drop(unused);
+        let unused = aligned::SPARES.lock().trim();
         drop(unused);
     }
 }
