@@ -5,7 +5,7 @@
 
 use crate::access_keys::READS_AT_ONCE;
 use crate::record::{self, SecretRecord, read_extension};
-use crate::registers::{ATTEMPTS_MAX, CasOutcome, Update};
+use crate::registers::{CasOutcome, Update};
 use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -96,20 +96,17 @@ impl Catalog {
         self.require_destinations()?;
         let register = &saved.register;
         // This fails in a process that merely lacks the master key.
-        let record = self.seal(register, saved.record.clone()).await?;
-        for _ in 0..ATTEMPTS_MAX {
-            let found = self.registers.read::<SecretRecord>(register).await?;
-            if let Some(existing) = found.record.clone() {
+        let record = &self.seal(register, saved.record.clone()).await?;
+        let restore = |found: Option<SecretRecord>| async move {
+            if let Some(existing) = found {
                 match self.unseal(register, existing).await {
                     Err(error) if error.is_secret_lost() => {}
-                    opened => return opened.map(|_| false),
+                    opened => return opened.map(|_| Update::Keep(false)),
                 }
             }
-            if self.registers.swap(register, &found, Some(&record)).await? == CasOutcome::Done {
-                return Ok(true);
-            }
-        }
-        Err(CatalogError::Busy)
+            Ok(Update::Set(record.clone(), true))
+        };
+        self.registers.update_async(register, restore).await
     }
 
     fn require_destinations(&self) -> Result<(), CatalogError> {

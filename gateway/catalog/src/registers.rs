@@ -14,6 +14,7 @@ use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead};
 use ringfort_wire::message::{After, ListWhat};
 use ringfort_wire::task::boxed;
+use std::future::ready;
 use std::sync::Arc;
 
 const NAMES_A_PAGE: usize = 1000;
@@ -171,9 +172,24 @@ impl Registers {
         name: &str,
         decide: impl Fn(Option<T>) -> Result<Update<T, R>, E>,
     ) -> Result<R, E> {
+        self.update_async(name, move |found| ready(decide(found)))
+            .await
+    }
+
+    /// The same, if the decision has to wait for something.
+    pub(super) async fn update_async<T, R, E, F>(
+        &self,
+        name: &str,
+        decide: impl Fn(Option<T>) -> F,
+    ) -> Result<R, E>
+    where
+        T: Record,
+        E: From<CatalogError>,
+        F: Future<Output = Result<Update<T, R>, E>>,
+    {
         for _ in 0..ATTEMPTS_MAX {
             let mut found = self.read::<T>(name).await?;
-            let (next, result) = match decide(found.record.take())? {
+            let (next, result) = match decide(found.record.take()).await? {
                 Update::Keep(result) => return Ok(result),
                 Update::Set(record, result) => (Some(record), result),
                 Update::Remove(result) => (None, result),
