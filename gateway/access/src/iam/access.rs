@@ -3,7 +3,7 @@
 use super::tags;
 use crate::authorization::identity::{IdentityDecision, ask};
 use crate::query_api::{QueryError, QueryParameters, QueryRequest};
-use ringfort_catalog::{AccessKey, Identity, IdentityKind, NewIdentity, Role, iam_arn};
+use ringfort_catalog::{AccessKey, Catalog, Identity, IdentityKind, NewIdentity, Role, iam_arn};
 use ringfort_policy::{Context, Request};
 
 /// The access key that signed the request.
@@ -161,15 +161,15 @@ pub(super) fn new_principal(
     Ok((key, new))
 }
 
-/// The user or group that the form names, if the requester may perform the action on it. Change it only through a catalog that is
-/// pinned to it.
+/// The user, group or role that the form names, if the requester may perform the action on it. Change it only through the catalog
+/// that comes with it, which is [pinned](Catalog::pinned_to) to it.
 ///
 /// # Errors
 /// `AccessDenied`, whether it exists or not; `NoSuchEntity`; or if its register could not be read.
 pub(super) async fn subject(
     call: &QueryRequest,
     kind: IdentityKind,
-) -> Result<Identity, QueryError> {
+) -> Result<(Identity, Catalog), QueryError> {
     named(call, kind, call.form.require(name_of(kind))?).await
 }
 
@@ -181,7 +181,7 @@ pub(super) async fn named(
     call: &QueryRequest,
     kind: IdentityKind,
     name: &str,
-) -> Result<Identity, QueryError> {
+) -> Result<(Identity, Catalog), QueryError> {
     let key = signer(call)?;
     let catalog = call.service.catalog();
     let found = catalog.identity(&key.owner, kind, name).await;
@@ -189,14 +189,16 @@ pub(super) async fn named(
         Ok(identity) => require(call, &identity.arn(kind), &identity.tags)?,
         Err(_) => require(call, &arn(key, &format!("{}/{name}", kind.name())), &[])?,
     }
-    Ok(found?)
+    let identity = found?;
+    let pinned = catalog.pinned_to(&identity, kind);
+    Ok((identity, pinned))
 }
 
 /// The user that the form names, or else the requester.
 ///
 /// # Errors
 /// As [`subject`]; `ValidationError` if the form names no user and the requester is not one.
-pub(super) async fn user_or_self(call: &QueryRequest) -> Result<Identity, QueryError> {
+pub(super) async fn user_or_self(call: &QueryRequest) -> Result<(Identity, Catalog), QueryError> {
     if call.form.get("UserName").is_some() {
         return subject(call, IdentityKind::User).await;
     }

@@ -29,8 +29,8 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
 
 /// The group and its users.
 pub(super) async fn get(call: &QueryRequest) -> IamResult {
-    let group = subject(call, KIND).await?;
-    let users = call.service.catalog().members(&group).await?;
+    let (group, catalog) = subject(call, KIND).await?;
+    let users = catalog.members(&group).await?;
     let mut reply = Reply::default();
     reply.within("Group", |reply| write::identity(reply, KIND, &group));
     page(&call.form, users, |user| &user.name)?.write(&mut reply, "Users", |reply, user| {
@@ -53,8 +53,7 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
-    let user = subject(call, IdentityKind::User).await?;
-    let catalog = call.service.catalog();
+    let (user, catalog) = subject(call, IdentityKind::User).await?;
     let mut groups = Vec::new();
     for link in &user.groups {
         groups.extend(catalog.identity_by(&user.account, KIND, link).await?);
@@ -71,8 +70,7 @@ pub(super) async fn update(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
-    let group = subject(call, KIND).await?;
-    let catalog = call.service.catalog().pinned_to(&group, KIND);
+    let (group, catalog) = subject(call, KIND).await?;
     let deleted = catalog.delete_identity(&group.account, KIND, &group.name);
     deleted.await?;
     Ok(Reply::default())
@@ -88,9 +86,8 @@ pub(super) async fn remove_user(call: &QueryRequest) -> IamResult {
 
 /// As on AWS, the permission for the group is what counts.
 async fn set_membership(call: &QueryRequest, is_member: bool) -> IamResult {
-    let group = subject(call, KIND).await?;
+    let (group, catalog) = subject(call, KIND).await?;
     let user = call.form.require("UserName")?;
-    let catalog = call.service.catalog().pinned_to(&group, KIND);
     let changed = catalog.set_membership(&group.account, user, &group.name, is_member);
     changed.await?;
     Ok(Reply::default())

@@ -4,7 +4,7 @@ use super::access::user_or_self;
 use super::paging::page;
 use super::{IamResult, note, own_keys};
 use crate::query_api::{QueryError, QueryRequest, Reply};
-use ringfort_catalog::{AccessKey, Identity, IdentityKind, KeyTerms, NewKey, Role};
+use ringfort_catalog::{AccessKey, Identity, KeyTerms, NewKey, Role};
 
 const fn status(key: &AccessKey) -> &'static str {
     match key.terms.is_inactive {
@@ -17,8 +17,8 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let key = if own_keys::are_meant(call) {
         own_keys::create(call).await?
     } else {
-        let (user, new) = (user_or_self(call).await?, NewKey::drawn(Role::ByPolicy));
-        let catalog = call.service.catalog().pinned_to(&user, IdentityKind::User);
+        let (user, catalog) = user_or_self(call).await?;
+        let new = NewKey::drawn(Role::ByPolicy);
         catalog
             .create_user_key(&user.account, &user.name, new, KeyTerms::default())
             .await?
@@ -41,9 +41,9 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
     if own_keys::are_meant(call) {
         keys = own_keys::list(call).await?;
     } else {
-        let user = user_or_self(call).await?;
+        let (user, catalog) = user_or_self(call).await?;
         for id in &user.keys {
-            let key = call.service.catalog().key_of(&user, id).await?;
+            let key = catalog.key_of(&user, id).await?;
             // After an interrupted rename, a key still has its user's old name.
             keys.extend(key.map(|key| AccessKey {
                 name: user.name.clone(),
@@ -80,7 +80,7 @@ pub(super) async fn update(call: &QueryRequest) -> IamResult {
     let id = if own_keys::are_meant(call) {
         own_keys::named(call, call.form.get("Status") == Some("Inactive")).await?
     } else {
-        let user = user_or_self(call).await?;
+        let (user, _) = user_or_self(call).await?;
         let id = id_of(call, &user)?;
         catalog
             .key_of(&user, id)
@@ -103,8 +103,8 @@ pub(super) async fn delete(call: &QueryRequest) -> IamResult {
         call.service.catalog().delete_key(id).await?;
         return Ok(Reply::default());
     }
-    let user = user_or_self(call).await?;
+    let (user, catalog) = user_or_self(call).await?;
     let id = id_of(call, &user)?;
-    call.service.catalog().delete_user_key(&user, id).await?;
+    catalog.delete_user_key(&user, id).await?;
     Ok(Reply::default())
 }

@@ -6,7 +6,7 @@ use super::paging::page;
 use super::{tags, write};
 use crate::query_api::{QueryError, QueryRequest, Reply};
 use ringfort_catalog::{
-    Identity, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity, aws_policies,
+    Catalog, Identity, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity, aws_policies,
 };
 
 /// The managed policy that the form names by its ARN, without checking the requester's permissions.
@@ -33,13 +33,16 @@ pub(super) async fn policy(call: &QueryRequest) -> Result<ManagedPolicy, QueryEr
     found
 }
 
-/// The same, for a change: AWS's policies cannot be changed.
-pub(super) async fn own_policy(call: &QueryRequest) -> Result<ManagedPolicy, QueryError> {
+/// The same, for a change, with a catalog that is [pinned](Catalog::pinned_to_policy) to it. AWS's policies cannot be changed.
+pub(super) async fn own_policy(
+    call: &QueryRequest,
+) -> Result<(ManagedPolicy, Catalog), QueryError> {
     let policy = policy(call).await?;
-    match policy.account.is_empty() {
-        true => Err(QueryError::denied("AWS managed policies cannot be changed")),
-        false => Ok(policy),
+    if policy.account.is_empty() {
+        return Err(QueryError::denied("AWS managed policies cannot be changed"));
     }
+    let pinned = call.service.catalog().pinned_to_policy(&policy);
+    Ok((policy, pinned))
 }
 
 fn link_to(policy: &ManagedPolicy) -> IdentityRef {
@@ -122,12 +125,11 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
-    let policy = own_policy(call).await?;
+    let (policy, catalog) = own_policy(call).await?;
     if policy.versions.len() > 1 {
         let why = "This policy has more than one version. Before you delete a policy, you must delete the policy's versions.";
         return Err(QueryError::new(409, "DeleteConflict", why));
     }
-    let catalog = call.service.catalog().pinned_to_policy(&policy);
     catalog.delete_policy(&policy.account, &policy.name).await?;
     Ok(Reply::default())
 }
@@ -182,9 +184,8 @@ pub(super) async fn attach_to_group(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn attach(call: &QueryRequest, kind: IdentityKind) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, catalog) = subject(call, kind).await?;
     let link = link_to(&named(call).await?);
-    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.attach(whose(&holder, kind), &link).await?;
     Ok(Reply::default())
 }
@@ -198,9 +199,8 @@ pub(super) async fn detach_from_group(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn detach(call: &QueryRequest, kind: IdentityKind) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, catalog) = subject(call, kind).await?;
     let link = link_to(&named(call).await?);
-    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.detach(whose(&holder, kind), &link).await?;
     Ok(Reply::default())
 }
@@ -214,14 +214,14 @@ pub(super) async fn list_attached_to_group(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn list_attached(call: &QueryRequest, kind: IdentityKind) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, catalog) = subject(call, kind).await?;
     let of_aws = aws_policies();
     let mut attached = Vec::new();
     for link in &holder.attached {
         match of_aws.iter().find(|policy| link_to(policy) == *link) {
             Some(policy) => attached.push((policy.arn(), link.name.clone())),
             None => {
-                let policy = call.service.catalog().policy_by(&holder.account, link);
+                let policy = catalog.policy_by(&holder.account, link);
                 let policy = policy.await?;
                 attached.extend(policy.map(|policy| (policy.arn(), policy.name)));
             }
@@ -247,10 +247,9 @@ pub(super) async fn put_of_group(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn put_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, catalog) = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
     let document = call.form.require("PolicyDocument")?;
-    let catalog = call.service.catalog().pinned_to(&holder, kind);
     let put = catalog.put_inline(whose(&holder, kind), name, document);
     put.await?;
     Ok(Reply::default())
@@ -269,7 +268,7 @@ pub(super) async fn get_inline(
     kind: IdentityKind,
     element: &str,
 ) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, _) = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
     let mut inline = holder.inline.iter();
     let (_, document) = inline.find(|(known, _)| known == name).ok_or_else(|| {
@@ -294,7 +293,7 @@ pub(super) async fn list_of_group(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn list_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, _) = subject(call, kind).await?;
     let names = holder.inline.into_iter().map(|(name, _)| name);
     let mut reply = Reply::default();
     page(&call.form, names.collect(), String::as_str)?.write(
@@ -314,9 +313,8 @@ pub(super) async fn delete_of_group(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn delete_inline(call: &QueryRequest, kind: IdentityKind) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, catalog) = subject(call, kind).await?;
     let name = call.form.require("PolicyName")?;
-    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.delete_inline(whose(&holder, kind), name).await?;
     Ok(Reply::default())
 }

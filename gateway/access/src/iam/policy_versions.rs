@@ -14,10 +14,9 @@ fn number(call: &QueryRequest) -> Result<u32, QueryError> {
 }
 
 pub(super) async fn create(call: &QueryRequest) -> IamResult {
-    let policy = own_policy(call).await?;
+    let (policy, catalog) = own_policy(call).await?;
     let document = call.form.require("PolicyDocument")?;
     let is_default = call.form.get("SetAsDefault") == Some("true");
-    let catalog = call.service.catalog().pinned_to_policy(&policy);
     let (account, name) = (&policy.account, &policy.name);
     let changed = catalog.add_policy_version(account, name, document, is_default, false);
     let changed = changed.await?;
@@ -59,16 +58,16 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn set_default(call: &QueryRequest) -> IamResult {
-    let (policy, number) = (own_policy(call).await?, number(call)?);
-    let catalog = call.service.catalog().pinned_to_policy(&policy);
+    let (policy, catalog) = own_policy(call).await?;
+    let number = number(call)?;
     let set = catalog.set_default_version(&policy.account, &policy.name, number);
     set.await?;
     Ok(Reply::default())
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
-    let (policy, number) = (own_policy(call).await?, number(call)?);
-    let catalog = call.service.catalog().pinned_to_policy(&policy);
+    let (policy, catalog) = own_policy(call).await?;
+    let number = number(call)?;
     let deleted = catalog.delete_policy_version(&policy.account, &policy.name, number);
     deleted.await?;
     Ok(Reply::default())

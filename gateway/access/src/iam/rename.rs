@@ -8,11 +8,10 @@ use ringfort_catalog::IdentityKind;
 /// Policies match on names and paths, so the requester needs the permission for both the old ARN and the new one. `new_name`: the
 /// parameter that holds the new name.
 pub(super) async fn update(call: &QueryRequest, kind: IdentityKind, new_name: &str) -> IamResult {
-    let catalog = call.service.catalog();
-    let before = match subject(call, kind).await {
+    let (before, catalog) = match subject(call, kind).await {
         // An earlier attempt may have renamed it and stopped before every gateway knew.
         Err(error) if error.code == "NoSuchEntity" => {
-            catalog.settle_keys().await?;
+            call.service.catalog().settle_keys().await?;
             return Err(error);
         }
         found => found?,
@@ -21,7 +20,6 @@ pub(super) async fn update(call: &QueryRequest, kind: IdentityKind, new_name: &s
     let path = call.form.get("NewPath");
     let after = format!("{}{}{name}", kind.name(), path.unwrap_or(&before.path));
     require(call, &arn(signer(call)?, &after), &before.tags)?;
-    let catalog = catalog.pinned_to(&before, kind);
     let renamed = catalog.rename_identity(whose(&before, kind), name, path);
     renamed.await?;
     Ok(Reply::default())

@@ -23,7 +23,8 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn get(call: &QueryRequest) -> IamResult {
-    shown(&subject(call, KIND).await?)
+    let (role, _) = subject(call, KIND).await?;
+    shown(&role)
 }
 
 fn shown(role: &Identity) -> IamResult {
@@ -66,40 +67,32 @@ pub(super) async fn list(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn update(call: &QueryRequest) -> IamResult {
-    let role = subject(call, KIND).await?;
+    let (role, catalog) = subject(call, KIND).await?;
     let (session_max_s, description) = (session_max(&call.form)?, call.form.get("Description"));
-    call.service
-        .catalog()
-        .pinned_to(&role, KIND)
+    catalog
         .change_role(&role, session_max_s, description)
         .await?;
     Ok(Reply::default())
 }
 
 pub(super) async fn update_description(call: &QueryRequest) -> IamResult {
-    let role = subject(call, KIND).await?;
+    let (role, catalog) = subject(call, KIND).await?;
     // An empty description removes the old one.
     let Some(description) = call.form.get("Description") else {
         return Err(QueryError::invalid("The parameter Description is missing"));
     };
-    let catalog = call.service.catalog().pinned_to(&role, KIND);
     shown(&catalog.change_role(&role, None, Some(description)).await?)
 }
 
 pub(super) async fn update_trust(call: &QueryRequest) -> IamResult {
-    let role = subject(call, KIND).await?;
+    let (role, catalog) = subject(call, KIND).await?;
     let trust = call.form.require("PolicyDocument")?;
-    call.service
-        .catalog()
-        .pinned_to(&role, KIND)
-        .set_trust(&role, trust)
-        .await?;
+    catalog.set_trust(&role, trust).await?;
     Ok(Reply::default())
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
-    let role = subject(call, KIND).await?;
-    let catalog = call.service.catalog().pinned_to(&role, KIND);
+    let (role, catalog) = subject(call, KIND).await?;
     let deleted = catalog.delete_identity(&role.account, KIND, &role.name);
     deleted.await?;
     Ok(Reply::default())

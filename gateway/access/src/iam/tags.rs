@@ -33,47 +33,46 @@ fn write_page(call: &QueryRequest, tags: Vec<(String, String)>) -> IamResult {
 }
 
 pub(super) async fn list_of_user(call: &QueryRequest) -> IamResult {
-    write_page(call, subject(call, IdentityKind::User).await?.tags)
+    let (user, _) = subject(call, IdentityKind::User).await?;
+    write_page(call, user.tags)
 }
 
 pub(super) async fn list_of_role(call: &QueryRequest) -> IamResult {
-    write_page(call, subject(call, IdentityKind::Role).await?.tags)
+    let (role, _) = subject(call, IdentityKind::Role).await?;
+    write_page(call, role.tags)
 }
 
 pub(super) async fn list_of_policy(call: &QueryRequest) -> IamResult {
-    write_page(call, own_policy(call).await?.tags)
+    let (policy, _) = own_policy(call).await?;
+    write_page(call, policy.tags)
 }
 
 /// Tags a user or a role.
 pub(super) async fn tag(call: &QueryRequest, kind: IdentityKind) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, catalog) = subject(call, kind).await?;
     let new = of_form(&call.form)?;
-    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.set_tags(whose(&holder, kind), &new, &[]).await?;
     Ok(Reply::default())
 }
 
 pub(super) async fn untag(call: &QueryRequest, kind: IdentityKind) -> IamResult {
-    let holder = subject(call, kind).await?;
+    let (holder, catalog) = subject(call, kind).await?;
     let gone = call.form.list("TagKeys", None);
-    let catalog = call.service.catalog().pinned_to(&holder, kind);
     catalog.set_tags(whose(&holder, kind), &[], &gone).await?;
     Ok(Reply::default())
 }
 
 pub(super) async fn tag_policy(call: &QueryRequest) -> IamResult {
-    let policy = own_policy(call).await?;
+    let (policy, catalog) = own_policy(call).await?;
     let new = of_form(&call.form)?;
-    let catalog = call.service.catalog().pinned_to_policy(&policy);
     let set = catalog.set_policy_tags(&policy.account, &policy.name, &new, &[]);
     set.await?;
     Ok(Reply::default())
 }
 
 pub(super) async fn untag_policy(call: &QueryRequest) -> IamResult {
-    let policy = own_policy(call).await?;
+    let (policy, catalog) = own_policy(call).await?;
     let gone = call.form.list("TagKeys", None);
-    let catalog = call.service.catalog().pinned_to_policy(&policy);
     let set = catalog.set_policy_tags(&policy.account, &policy.name, &[], &gone);
     set.await?;
     Ok(Reply::default())

@@ -36,7 +36,7 @@ pub(super) async fn get(call: &QueryRequest) -> IamResult {
         });
         return Ok(reply);
     }
-    let user = user_or_self(call).await?;
+    let (user, _) = user_or_self(call).await?;
     reply.within("User", |reply| {
         write::identity(reply, KIND, &user);
         write::tags(reply, &user.tags);
@@ -62,8 +62,7 @@ pub(super) async fn update(call: &QueryRequest) -> IamResult {
 }
 
 pub(super) async fn delete(call: &QueryRequest) -> IamResult {
-    let user = subject(call, KIND).await?;
-    let catalog = call.service.catalog().pinned_to(&user, KIND);
+    let (user, catalog) = subject(call, KIND).await?;
     let deleted = catalog.delete_identity(&user.account, KIND, &user.name);
     deleted.await?;
     Ok(Reply::default())
@@ -89,7 +88,7 @@ pub(super) async fn no_virtual_mfa_devices(call: &QueryRequest) -> IamResult {
 
 /// Nobody signs in with a password.
 pub(super) async fn no_login_profile(call: &QueryRequest) -> IamResult {
-    let user = subject(call, KIND).await?;
+    let (user, _) = subject(call, KIND).await?;
     let message = format!("Login Profile for User {} cannot be found.", user.name);
     Err(QueryError::new(404, "NoSuchEntity", message))
 }
