@@ -69,6 +69,8 @@ pub struct RemoteInfo {
     pub allows_version_deletes: bool,
     /// The accounts that may use it; `None`: all.
     pub accounts: Option<Vec<String>>,
+    /// Why its definition cannot be read, and what to do. Then only its name and accounts are known.
+    pub definition_error: Option<String>,
 }
 
 /// All remotes.

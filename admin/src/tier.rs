@@ -106,6 +106,8 @@ pub struct TierInfo {
     pub failed: u64,
     /// Why the last sweep, or the last call to the store, has failed.
     pub last_error: Option<String>,
+    /// Why its definition cannot be read, and what to do. Then its settings are empty, and `is_coming_home` is unknown.
+    pub definition_error: Option<String>,
 }
 
 impl TierInfo {
@@ -126,7 +128,9 @@ impl TierInfo {
     /// Its state in a word or two.
     #[must_use]
     pub const fn state(&self) -> &'static str {
-        if self.last_error.is_some() {
+        if self.definition_error.is_some() {
+            "UNREADABLE"
+        } else if self.last_error.is_some() {
             "FAILING"
         } else if self.is_home() {
             "home"

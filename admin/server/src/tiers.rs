@@ -13,7 +13,7 @@ use ringfort_admin::message::Deleted;
 use ringfort_admin::tier::{
     AddTier, ChangeTier, TIERS_PATH, TierAction, TierInfo, TierList, TierSettings,
 };
-use ringfort_catalog::Offer;
+use ringfort_catalog::{Destination, Offer};
 use ringfort_objects::tier::{TierDefinition, TierError};
 use ringfort_ring::class::ClassName;
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
@@ -231,13 +231,37 @@ async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, TierError> {
     let known = state.tiers.list().boxed().await?;
     let described: Vec<_> = known
         .into_iter()
-        .map(|it| describe(state, it.name).boxed())
+        .map(|it| describe_listed(state, it.name).boxed())
         .collect();
-    try_join_all(described).await
+    let described = try_join_all(described).await?;
+    Ok(described.into_iter().flatten().collect())
+}
+
+/// A lost definition must not hide the other tiers. `None` if the tier was removed meanwhile.
+async fn describe_listed(state: &AdminState, name: String) -> Result<Option<TierInfo>, TierError> {
+    let definitions = state.catalog.destinations::<TierDefinition>();
+    let Some((destination, tier)) = definitions.inspect(&name).boxed().await? else {
+        return Ok(None);
+    };
+    let definition_error = tier.as_ref().err().cloned();
+    let info = info_of(state, destination, tier.unwrap_or_default()).await?;
+    Ok(Some(TierInfo {
+        definition_error,
+        ..info
+    }))
 }
 
 async fn describe(state: &AdminState, name: String) -> Result<TierInfo, TierError> {
     let (destination, tier) = state.tiers.open(&name).boxed().await?;
+    info_of(state, destination, tier).await
+}
+
+async fn info_of(
+    state: &AdminState,
+    destination: Destination,
+    tier: TierDefinition,
+) -> Result<TierInfo, TierError> {
+    let name = destination.name;
     let status = state.tiers.status(&name).boxed().await?;
     let since_ms = status.swept_ms.unwrap_or(destination.defined_ms);
     let unswept = Duration::from_millis(state.now_ms().saturating_sub(since_ms));
@@ -269,6 +293,7 @@ async fn describe(state: &AdminState, name: String) -> Result<TierInfo, TierErro
         stranded: status.stranded,
         failed: status.failed,
         last_error: status.last_error,
+        definition_error: None,
     })
 }
 

@@ -708,6 +708,10 @@ fn a_tier_that_fails_or_is_never_swept_is_a_problem() {
         [("tier-stranded".to_owned(), false)]
     );
     assert_eq!(
+        findings(|it| it.definition_error = Some("sealed".to_owned())),
+        [("tiers-unchecked".to_owned(), false)]
+    );
+    assert_eq!(
         findings(|it| it.is_sweep_overdue = true),
         [("tier-behind".to_owned(), true)]
     );

@@ -13,6 +13,12 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for tier in &status.tiers {
         findings.extend(trouble(tier));
         let name = &tier.name;
+        // Only a note: a node need not have the key file or Vault.
+        if let Some(why) = &tier.definition_error {
+            let what = format!("The definition of the tier {name} was not checked: {why}.");
+            let remedy = "Run `ringfort tier list` against a process that has the master key.";
+            findings.push(note("tiers-unchecked", name, what, remedy).passing());
+        }
         if tier.stranded > 0 {
             findings.push(note(
                 "tier-stranded",

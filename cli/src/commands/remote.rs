@@ -1,7 +1,7 @@
 //! `ringfort remote`: the other S3 stores to which buckets can be replicated.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, print_json, print_table, printable};
+use crate::commands::output::{bytes, print_json, print_table, print_unreadable, printable};
 use crate::commands::quota::{self, Limit};
 use crate::commands::replication::failure;
 use crate::failure::Failure;
@@ -100,7 +100,10 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
                     "BANDWIDTH",
                     "VERSION DELETES",
                 ];
-                print_table(&header, list.remotes.into_iter().map(row).collect());
+                print_table(&header, list.remotes.iter().cloned().map(row).collect());
+                for remote in &list.remotes {
+                    print_unreadable(&remote.name, remote.definition_error.as_deref());
+                }
             }
         }
         RemoteCommand::Remove(NameArgs { name, admin }) => {
@@ -170,6 +173,11 @@ fn show(admin: &AdminArgs, remote: &RemoteInfo, outcome: &str) -> Result<(), Fai
 }
 
 fn row(remote: RemoteInfo) -> Vec<String> {
+    let accounts = remote.accounts.map_or("all".to_owned(), |it| it.join(", "));
+    if remote.definition_error.is_some() {
+        let cells = [remote.name.as_str(), "UNREADABLE", "?", &accounts, "?", "?"];
+        return cells.map(str::to_owned).into();
+    }
     let deletes = if remote.allows_version_deletes {
         "allowed"
     } else {
@@ -179,7 +187,7 @@ fn row(remote: RemoteInfo) -> Vec<String> {
         remote.name,
         remote.endpoint,
         remote.access_key,
-        remote.accounts.map_or("all".to_owned(), |it| it.join(", ")),
+        accounts,
         remote
             .bandwidth
             .map_or("-".to_owned(), |it| format!("{}/s", bytes(it))),

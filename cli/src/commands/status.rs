@@ -100,6 +100,9 @@ fn print_status(status: &ClusterStatus) {
     }
     for tier in &status.tiers {
         anstream::println!("tier        {}", tier.sentence());
+        if let Some(why) = &tier.definition_error {
+            anstream::println!("            {why}");
+        }
     }
     if let Some(why) = &status.tiers_error {
         anstream::println!("tier        unknown: {why}");

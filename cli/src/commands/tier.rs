@@ -1,7 +1,9 @@
 //! `ringfort tier`: storage classes that live in another S3 store. With `--wait`, exit code 1 if anything is left undone.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, moment, print_json, print_table, printable};
+use crate::commands::output::{
+    bytes, moment, print_json, print_table, print_unreadable, printable,
+};
 use crate::commands::remote::StoreArgs;
 use crate::commands::replication::failure;
 use crate::commands::rewrite::retry_outages;
@@ -102,6 +104,9 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
                     "TO RESTORE",
                 ];
                 print_table(&header, list.tiers.iter().map(row).collect());
+                for tier in &list.tiers {
+                    print_unreadable(&tier.name, tier.definition_error.as_deref());
+                }
             }
         }
         TierCommand::Show(ClassArgs { class, admin }) => {
@@ -265,9 +270,13 @@ fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure
 }
 
 fn row(tier: &TierInfo) -> Vec<String> {
+    let place = match tier.definition_error {
+        Some(_) => "?".to_owned(),
+        None => tier.place(),
+    };
     vec![
         tier.name.clone(),
-        tier.place(),
+        place,
         tier.state().to_owned(),
         tier.bodies.to_string(),
         bytes(tier.bytes),

@@ -26,7 +26,7 @@ const RECORD_BYTES_MAX: usize = 15 << 10;
 
 /// How to reach one kind of destination, secrets included. It is stored as JSON, so new fields need defaults.
 pub trait Definition: Serialize + DeserializeOwned + Send + Sync {
-    /// One lower-case word that names the kind in registers and messages. Each kind has its own names.
+    /// One lower-case word that names the kind in registers, messages and commands. Each kind has its own names.
     const KIND: &'static str;
 }
 
@@ -172,6 +172,27 @@ impl<T: Definition> Destinations<'_, T> {
             source: record::RecordError::Malformed("its definition".to_owned()),
         })?;
         Ok(Some((destination, definition)))
+    }
+
+    /// The same, for listings: a definition whose secret is lost is replaced by a sentence that says what to do.
+    ///
+    /// # Errors
+    /// If the register or the master key could not be reached.
+    #[boxed]
+    pub async fn inspect(
+        &self,
+        name: &str,
+    ) -> Result<Option<(Destination, Result<T, String>)>, CatalogError> {
+        match self.open(name).await {
+            Err(error) if error.is_secret_lost() => {
+                let why = format!(
+                    "{error}. If that does not help, restore a metadata backup, or repeat `ringfort {} add {name}` with --replace",
+                    T::KIND
+                );
+                Ok(self.get(name).await?.map(|it| (it, Err(why))))
+            }
+            opened => Ok(opened?.map(|(it, definition)| (it, Ok(definition)))),
+        }
     }
 
     /// Checks everything that [`Destinations::create`] would, without storing anything.

@@ -157,12 +157,14 @@ impl Notifier {
 
     /// A definition that cannot be opened is shown as the target's error, so that the others are still listed.
     async fn info(&self, target: Destination, buckets: Vec<TargetUse>) -> TargetInfo {
-        let described = match self.targets().open(&target.name).await {
-            Ok(Some((_, stored))) => describe(&stored.0),
-            Ok(None) => Err(TargetError::NotFound(target.name.clone())),
-            Err(error) => Err(error.into()),
+        let described = match self.targets().inspect(&target.name).await {
+            Ok(Some((_, stored))) => {
+                stored.and_then(|it| describe(&it.0).map_err(|error| error.to_string()))
+            }
+            Ok(None) => Err(TargetError::NotFound(target.name.clone()).to_string()),
+            Err(error) => Err(TargetError::from(error).to_string()),
         };
-        let unreadable = described.as_ref().err().map(ToString::to_string);
+        let unreadable = described.as_ref().err().cloned();
         let (kind, address) = described.ok().unzip();
         TargetInfo {
             arn: target_arn(&target.name),

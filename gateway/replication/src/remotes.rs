@@ -65,12 +65,18 @@ impl Replicator {
         self.remote_info(name).await
     }
 
-    /// All remotes, without their secrets.
+    /// All remotes, without their secrets. One whose definition is lost says so.
     pub async fn list_remotes(&self) -> Result<Vec<RemoteInfo>, ReplicationError> {
         let mut remotes = Vec::new();
         for listed in self.definitions().list().boxed().await? {
-            let opened = self.definitions().open(&listed.name).boxed().await?;
-            remotes.extend(opened.map(describe));
+            let found = self.definitions().inspect(&listed.name).boxed().await?;
+            remotes.extend(found.map(|(destination, stored)| match stored {
+                Ok(stored) => describe((destination, stored)),
+                Err(why) => RemoteInfo {
+                    definition_error: Some(why),
+                    ..describe((destination, Stored(RemoteDefinition::default())))
+                },
+            }));
         }
         Ok(remotes)
     }
@@ -193,6 +199,7 @@ fn describe((destination, Stored(definition)): (Destination, Stored)) -> RemoteI
             Offer::AllAccounts => None,
             Offer::Accounts(accounts) => Some(accounts),
         },
+        definition_error: None,
     }
 }
 

@@ -39,16 +39,19 @@ export function Tiers() {
 
 const waiting = (count: number) => `${number(count)}${count < WAITING_MAX ? "" : "+"}`;
 
-function summary({ name, settings, last_error }: Tier) {
+function summary({ name, settings, last_error, definition_error }: Tier) {
+  const error = definition_error ?? last_error;
   return (
     <>
       <strong>{name}</strong>{" "}
-      <span className="muted">
-        {settings.bucket} at {settings.endpoint}
-      </span>
-      {last_error && (
+      {!definition_error && (
+        <span className="muted">
+          {settings.bucket} at {settings.endpoint}
+        </span>
+      )}
+      {error && (
         <p className="field-error">
-          <Prose text={last_error} />
+          <Prose text={error} />
         </p>
       )}
     </>
@@ -61,6 +64,7 @@ function state(tier: Tier) {
 }
 
 function status(tier: Tier): [Tone, string] {
+  if (tier.definition_error) return ["bad", "Unreadable"];
   if (tier.last_error) return ["bad", "Failing"];
   if (tier.is_sweep_overdue) return ["warn", "Behind"];
   if (!tier.is_coming_home) return ["good", "In use"];

@@ -1,0 +1,93 @@
+//! What operators see after a forced rotation of a master key that is lost.
+
+use super::*;
+use ringfort_admin::replication::RemoteDefinition;
+use ringfort_admin::target::TargetDefinition;
+use ringfort_catalog::{Definition, Offer};
+use ringfort_kms::KeyName;
+use ringfort_objects::tier::TierDefinition;
+use serde::{Deserialize, Serialize};
+
+const URL: &str = "https://store.example";
+const LOST: &str = "GLACIER";
+const INTACT: &str = "STANDARD_IA";
+
+#[derive(Serialize, Deserialize)]
+struct Remote(RemoteDefinition);
+
+impl Definition for Remote {
+    const KIND: &'static str = "remote";
+}
+
+#[derive(Serialize, Deserialize)]
+struct Target(TargetDefinition);
+
+impl Definition for Target {
+    const KIND: &'static str = "target";
+}
+
+/// Lists two destinations, of which the first is sealed under the lost key. Checks the field that says so, and returns the other.
+async fn list_beside_a_lost_one<T: Definition>(definition: T, error_field: &str) -> Value {
+    let (node, all) = (OneNode::default(), Offer::AllAccounts);
+    let (old, new) = (node.catalog_with_keys(&[1]), node.catalog_with_keys(&[2]));
+    old.destinations()
+        .put(LOST, &all, &definition)
+        .await
+        .unwrap();
+    new.kms()
+        .rotate(&KeyName::master(), None, true)
+        .await
+        .unwrap();
+    new.destinations()
+        .put(INTACT, &all, &definition)
+        .await
+        .unwrap();
+
+    let (process, plural) = (Process::with(new, TOKEN), format!("{}s", T::KIND));
+    let (route, bearer) = (format!("GET {plural}"), format!("Bearer {TOKEN}"));
+    let reply = process
+        .send(&route, &[("authorization", &bearer)], &Value::Null)
+        .await;
+    assert_eq!(reply.status, 200, "{}", reply.body);
+    let (lost, intact) = (&reply.body[&plural][0], &reply.body[&plural][1]);
+    assert_eq!(lost["name"], LOST);
+    let why = lost[error_field].as_str().unwrap();
+    let remedy = format!("`ringfort {} add {LOST}` with --replace", T::KIND);
+    assert!(
+        why.contains("put its line back") && why.contains(&remedy),
+        "{why}"
+    );
+    assert_eq!(intact["name"], INTACT);
+    assert_eq!(intact[error_field], Value::Null);
+    intact.clone()
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_tier_is_listed_with_the_others() {
+    let tier = TierDefinition {
+        endpoint: URL.to_owned(),
+        ..TierDefinition::default()
+    };
+    let intact = list_beside_a_lost_one(tier, "definition_error").await;
+    assert_eq!(intact["settings"]["endpoint"], URL);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_remote_is_listed_with_the_others() {
+    let remote = Remote(RemoteDefinition {
+        endpoint: URL.to_owned(),
+        ..RemoteDefinition::default()
+    });
+    let intact = list_beside_a_lost_one(remote, "definition_error").await;
+    assert_eq!(intact["endpoint"], URL);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lost_target_is_listed_with_the_others() {
+    let target = Target(TargetDefinition {
+        url: URL.to_owned(),
+        ..TargetDefinition::default()
+    });
+    let intact = list_beside_a_lost_one(target, "last_error").await;
+    assert_eq!(intact["kind"], "webhook");
+}
