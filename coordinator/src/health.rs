@@ -406,7 +406,8 @@ impl Coordinator {
 }
 
 /// Whether a partition holds rows, or takes new `STANDARD` chunks.
-fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
+#[must_use]
+pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
     let pool = layout
         .pool_of(partition)
         .map(|pool| ChunkHome::Pool(pool.id));

@@ -51,6 +51,7 @@ pub use body_reader::BodyStream;
 pub use body_writer::BodyWriter;
 pub use clocks::ClockBounds;
 pub use destination::CODED_MIN_BYTES;
+pub use health::is_standard;
 pub use jobs::JOB_REPORT_EVERY;
 pub use memory::Reservation;
 pub use outboxes::FeedSurvey;

@@ -7,7 +7,7 @@ use ringfort_admin::capacity::CapacityState;
 use ringfort_admin::message::{
     ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
-use ringfort_coordinator::Coordinator;
+use ringfort_coordinator::{Coordinator, is_standard};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members};
 use ringfort_ring::quorum::Replica;
@@ -72,8 +72,11 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
         }
         None => empty(),
     };
-    status.is_ready = readiness.is_ready;
-    status.reason = readiness.reason;
+    // Pings are older than the counts, and do not tell which replicas a disk has given up. So they can only speak against readiness.
+    if !readiness.is_ready {
+        status.is_ready = false;
+        status.reason = readiness.reason;
+    }
     status.at_ms = coordinator.environment().now_ms();
     status
 }
@@ -155,15 +158,31 @@ fn of_layout(layout: &Layout, replies: Replies) -> ClusterStatus {
         }
         nodes.push(state);
     }
+    let (partitions, is_ready) = judge_partitions(layout, &serving);
     ClusterStatus {
+        is_ready,
+        reason: reason(&partitions, is_ready),
         cluster_id: Some(layout.cluster.to_string()),
         era: layout.era.0,
         layout_version: layout.version,
         replicas: layout.replicas,
-        partitions: judge_partitions(layout, &serving),
+        partitions,
         capacity: CapacityState::new(layout, |disk| serving.contains(&disk.id)),
         nodes,
         ..empty()
+    }
+}
+
+fn reason(partitions: &PartitionsStatus, is_ready: bool) -> String {
+    match partitions.without_quorum {
+        0 => "every partition has a quorum".to_owned(),
+        lacking if is_ready => {
+            format!("only {lacking} partitions of storage classes lack a quorum")
+        }
+        lacking => format!(
+            "{lacking} of {} partitions lack a quorum; `ringfort doctor` says what to do",
+            partitions.total
+        ),
     }
 }
 
@@ -250,9 +269,10 @@ fn partitions_by_disk(layout: &Layout) -> BTreeMap<DiskId, u64> {
     held
 }
 
-/// A disk that is not in the layout, or takes no writes, does not count: its partitions are one replica short.
-fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> PartitionsStatus {
-    let mut status = PartitionsStatus::default();
+/// The counts, and whether every standard partition has a quorum. A disk that is not in the layout, or takes no writes, does not
+/// count: its partitions are one replica short.
+fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> (PartitionsStatus, bool) {
+    let (mut status, mut is_ready) = (PartitionsStatus::default(), true);
     let disks = layout
         .disks
         .iter()
@@ -275,9 +295,10 @@ fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> PartitionsSt
             status.degraded += 1;
         } else {
             status.without_quorum += 1;
+            is_ready &= !is_standard(layout, partition);
         }
     }
-    status
+    (status, is_ready)
 }
 
 #[cfg(test)]

@@ -3,6 +3,7 @@
 mod lost_key;
 mod rights;
 mod sessions;
+mod status;
 mod tiers;
 
 use crate::{AdminAccess, AdminState, S3Backend, TrafficReporter, hash_token, router};
