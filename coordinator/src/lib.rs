@@ -59,7 +59,7 @@ pub use owners::Owned;
 pub use readiness::Readiness;
 pub use rewrite::{BodySwap, ClassChange, Relocation, SwapOutcome, inline_as_chunk};
 pub use sealed_transfer::IncomingChunk;
-pub use sealed_transfer::export_chunks;
+pub use sealed_transfer::{chunk_prefix, export_chunks};
 pub use spread::DiskShares;
 pub use tiered::SuspectBody;
 pub use types::*;

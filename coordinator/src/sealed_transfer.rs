@@ -66,6 +66,12 @@ pub fn export_chunks(chunks: Vec<ChunkRef>, stored: BodyStream) -> (u64, BodyStr
     (length, Box::pin(framed.try_flatten()))
 }
 
+/// What precedes the stored bytes of a chunk in the form above.
+#[must_use]
+pub fn chunk_prefix(chunk: &ChunkRef) -> Bytes {
+    prefix(chunk.len, &chunk.digest)
+}
+
 fn prefix(len: u32, digest: &[u8; DIGEST_BYTES]) -> Bytes {
     [&len.to_le_bytes()[..], digest].concat().into()
 }

@@ -27,6 +27,7 @@ mod receipt;
 mod relabel;
 mod restore;
 pub mod rewrite;
+mod stored_chunks;
 #[cfg(test)]
 mod tests;
 pub mod tier;

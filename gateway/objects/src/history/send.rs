@@ -1,7 +1,7 @@
 //! Reads a version for replication, and records what became of it.
 
 use super::{ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState};
-use crate::{KeyUse, ObjectHandle, ObjectVersion, object_encryption};
+use crate::{KeyUse, ObjectHandle, ObjectVersion, object_encryption, stored_chunks};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyStream, export_chunks};
 use ringfort_kms::{Envelope, Scheme};
@@ -60,6 +60,10 @@ impl ObjectHandle<'_> {
             let chunks = remote.list.chunks.clone();
             let stored = remote.chunks(coordinator, 0..chunks.len());
             return Ok(export_chunks(chunks, stored));
+        }
+        if !version.head.body.is_inline() {
+            let list = coordinator.body_list(&version.head.body).await?;
+            return Ok(stored_chunks::export(coordinator, list.chunks));
         }
         Ok(coordinator
             .export_sealed(&version.head, &version.inline)

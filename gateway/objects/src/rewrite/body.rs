@@ -4,7 +4,7 @@
 
 use super::version::{RewriteOutcome, backlogged, require_swapped};
 use crate::encryption::{BodyCipher, KeyUse};
-use crate::{NewObject, ObjectHandle, ObjectVersion, PendingChunks};
+use crate::{NewObject, ObjectHandle, ObjectVersion, PendingChunks, stored_chunks};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{FutureExt as _, TryStreamExt as _};
@@ -242,7 +242,11 @@ impl ObjectHandle<'_> {
     /// Reads the new body as a client would, from its manifest alone.
     async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
         let Some(digest) = staged.digest else {
-            return Ok(self.coordinator().read_back_chunks(&staged.new).await?);
+            let (coordinator, new) = (self.coordinator(), &staged.new);
+            let chunks = coordinator.data_chunks(&new.body, new.size).boxed().await?;
+            let mut stored = stored_chunks::whole(coordinator, chunks);
+            while stored.try_next().await?.is_some() {}
+            return Ok(());
         };
         let key = self.data_key_of(&staged.new).await?;
         let mut plaintext =

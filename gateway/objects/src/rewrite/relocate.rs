@@ -5,17 +5,15 @@
 use super::StagedBody;
 use super::version::{RewriteOutcome, backlogged, require_swapped};
 use crate::encryption::{BodyCipher, KeyUse};
-use crate::tier::RemoteBody;
-use crate::{ObjectHandle, ObjectVersion};
+use crate::{ObjectHandle, ObjectVersion, stored_chunks};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Body, BodySwap, ClassChange, PlacedBody, ReadError};
+use ringfort_coordinator::{Body, BodyStream, BodySwap, ClassChange, PlacedBody, ReadError};
 use ringfort_types::data_key::StoredKey;
 use ringfort_types::labels;
-use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ObjectHead};
+use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, ObjectHead};
 use ringfort_wire::task::boxed;
-use std::sync::Arc;
 
 impl ObjectHandle<'_> {
     /// Moves the body if it has to. A transition also changes the version's class. The version must have been found with its body.
@@ -141,10 +139,17 @@ impl ObjectHandle<'_> {
         owner: BodyOwner,
     ) -> Result<(Body, PlacedBody), OperationError> {
         let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
-        let parts = self.body_list(head).await?.parts;
+        let BodyList { chunks, parts } = self.body_list(head).await?;
         let body = match self.remote_body(head).await? {
             Some(remote) => {
-                self.copy_remote(head, remote, owner.clone())
+                let stored = remote.chunks(coordinator, 0..chunks.len());
+                self.copy_chunks(head, &chunks, stored, owner.clone())
+                    .boxed()
+                    .await?
+            }
+            None if !head.body.is_inline() => {
+                let stored = stored_chunks::whole(coordinator, chunks.clone());
+                self.copy_chunks(head, &chunks, stored, owner.clone())
                     .boxed()
                     .await?
             }
@@ -164,18 +169,21 @@ impl ObjectHandle<'_> {
         Ok((body, placed))
     }
 
-    async fn copy_remote(
+    /// `stored` yields the bytes of each chunk in one piece.
+    async fn copy_chunks(
         &self,
         head: &ObjectHead,
-        remote: RemoteBody,
+        chunks: &[ChunkRef],
+        mut stored: BodyStream,
         owner: ChunkOwner,
     ) -> Result<Body, OperationError> {
-        let (coordinator, list) = (self.coordinator(), Arc::clone(&remote.list));
         let class = labels::storage_class(&head.extensions);
-        let mut writer = coordinator.body_writer(owner, 0, None).in_class(class);
-        let mut stored = remote.chunks(coordinator, 0..list.chunks.len());
-        for chunk in &list.chunks {
-            let short = || ReadError::Corrupt("a tiered body ends early".to_owned());
+        let mut writer = self
+            .coordinator()
+            .body_writer(owner, 0, None)
+            .in_class(class);
+        for chunk in chunks {
+            let short = || ReadError::Corrupt("a body ends early".to_owned());
             let data = stored.try_next().await?.ok_or_else(short)?;
             writer.push_sealed(chunk.digest, data).await?;
         }

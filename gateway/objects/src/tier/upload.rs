@@ -5,7 +5,7 @@ use super::ledger::{LedgerEntry, NamedVersion};
 use super::remote_body::{SEGMENT_CHUNKS, stored_len};
 use super::{RemoteBody, TierClient};
 use crate::rewrite::{RewriteOutcome, backlogged};
-use crate::{ObjectHandle, ObjectVersion, metrics};
+use crate::{ObjectHandle, ObjectVersion, metrics, stored_chunks};
 use bytes::Bytes;
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
@@ -259,15 +259,7 @@ impl Ciphertext {
             Source::Inline(frames) => once(frames.clone()),
             Source::Tier(body) => body.clone().chunks(&self.coordinator, indexes),
             Source::Nodes => {
-                let (coordinator, chunks) = (self.coordinator.clone(), &self.list.chunks[indexes]);
-                Box::pin(stream::iter(chunks.to_vec()).then(move |chunk| {
-                    let coordinator = coordinator.clone();
-                    async move {
-                        let memory = coordinator.reserve_whole(&chunk).await;
-                        let data = coordinator.read_chunk(chunk, 0..chunk.len).await?;
-                        Ok::<_, ReadError>(memory.attach(data))
-                    }
-                }))
+                stored_chunks::whole(&self.coordinator, self.list.chunks[indexes].to_vec())
             }
         }
     }

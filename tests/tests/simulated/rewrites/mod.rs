@@ -4,6 +4,7 @@
 
 mod disasters;
 mod job;
+mod memory;
 mod relocation;
 mod rules;
 

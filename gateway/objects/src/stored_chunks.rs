@@ -1,0 +1,157 @@
+//! Reads chunks as they are stored, within the gateway's memory for bodies.
+
+use bytes::Bytes;
+use futures_util::stream::{self, StreamExt as _};
+use ringfort_coordinator::{BodyStream, Coordinator, ReadError, Reservation, chunk_prefix};
+use ringfort_types::manifest::ChunkRef;
+use ringfort_types::sealed::FRAME_BYTES;
+
+/// The most that an export reads at once while memory is short.
+const SHORT_PIECE_BYTES: u32 = 1 << 20;
+
+/// Yields each chunk in one piece, checked against its digest. It waits for memory, so drop each before asking for the next.
+pub(crate) fn whole(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> BodyStream {
+    let coordinator = coordinator.clone();
+    Box::pin(stream::iter(chunks).then(move |chunk| {
+        let coordinator = coordinator.clone();
+        async move {
+            let memory = coordinator.reserve_whole(&chunk).await;
+            let data = coordinator.read_chunk(chunk, 0..chunk.len).await?;
+            Ok::<_, ReadError>(memory.attach(data))
+        }
+    }))
+}
+
+/// Sealed chunks in the form that another cluster imports, and its length.
+///
+/// The importer waits for memory. Two clusters that replicate to each other would wait for ever if their exports could take all of
+/// it. So an export gets what a download would, and goes on frame by frame when that is used up.
+pub(crate) fn export(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> (u64, BodyStream) {
+    let lengths = chunks
+        .iter()
+        .map(|it| chunk_prefix(it).len() as u64 + u64::from(it.len));
+    let (length, coordinator) = (lengths.sum(), coordinator.clone());
+    let framed = stream::iter(chunks).flat_map(move |chunk| {
+        stream::iter([Ok(chunk_prefix(&chunk))]).chain(pieces(coordinator.clone(), chunk))
+    });
+    (length, Box::pin(framed))
+}
+
+fn pieces(coordinator: Coordinator, chunk: ChunkRef) -> BodyStream {
+    Box::pin(stream::try_unfold(0, move |start| {
+        next_piece(coordinator.clone(), chunk, start)
+    }))
+}
+
+/// The piece at `start`, and where it ends.
+async fn next_piece(
+    coordinator: Coordinator,
+    chunk: ChunkRef,
+    start: u32,
+) -> Result<Option<(Bytes, u32)>, ReadError> {
+    if start == chunk.len {
+        return Ok(None);
+    }
+    let (len, memory) = reserve_piece(&coordinator, chunk.len - start);
+    let data = coordinator.read_chunk(chunk, start..start + len).await?;
+    Ok(Some((memory.attach(data), start + len)))
+}
+
+/// Memory for as many of `left` bytes as there is now.
+fn reserve_piece(coordinator: &Coordinator, left: u32) -> (u32, Reservation) {
+    // Under the lowest limits, one whole chunk could take what importers need.
+    let mut len = match coordinator.try_reserve_buffer(2 * left as usize) {
+        Some(_) => left,
+        None => left.min(SHORT_PIECE_BYTES),
+    };
+    loop {
+        if let Some(memory) = coordinator.try_reserve_buffer(len as usize) {
+            return (len, memory);
+        }
+        // One frame is always granted.
+        len = (len / 2).max(FRAME_BYTES);
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use futures_util::{FutureExt as _, TryStreamExt as _};
+    use ringfort_catalog::testing::layout;
+    use ringfort_coordinator::{CoordinatorOptions, export_chunks};
+    use ringfort_ring::id::NodeId;
+    use ringfort_ring::level::Level;
+    use ringfort_types::id::ChunkId;
+    use ringfort_wire::environment::Environment;
+    use ringfort_wire::error::CallError;
+    use ringfort_wire::message::{FetchChunkReply, Request, Response};
+    use ringfort_wire::transport::{BoxFuture, Lane, Transport};
+    use std::sync::Arc;
+    use std::time::Duration;
+
+    const MIB: usize = 1 << 20;
+
+    /// A node that holds one chunk.
+    struct OneChunk(Bytes);
+
+    impl Transport for OneChunk {
+        fn send(
+            &self,
+            _: NodeId,
+            _: Lane,
+            request: Request,
+            _: Bytes,
+            _: Duration,
+        ) -> BoxFuture<Result<(Response, Bytes), CallError>> {
+            let answer = match request {
+                Request::FetchChunk(it) => {
+                    let data = self.0.slice(it.from as usize..(it.from + it.len) as usize);
+                    Ok((Response::FetchChunk(FetchChunkReply::Found), data))
+                }
+                _ => Err(CallError::TimedOut),
+            };
+            Box::pin(async move { answer })
+        }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn stalled_exports_stay_within_the_limit_and_leave_room_for_an_import() {
+        let mut data = vec![0; 4 * MIB];
+        blake3::Hasher::new().finalize_xof().fill(&mut data);
+        let data = Bytes::from(data);
+        let chunk = ChunkRef {
+            id: ChunkId::default(),
+            len: data.len().try_into().unwrap(),
+            digest: *blake3::hash(&data).as_bytes(),
+        };
+        let options = CoordinatorOptions {
+            body_memory_bytes: 32 * MIB,
+            ..CoordinatorOptions::default()
+        };
+        let (_, known) = tokio::sync::watch::channel(Some(Arc::new(layout(Level::NEWEST))));
+        let node = Arc::new(OneChunk(data.clone()));
+        let coordinator = Coordinator::new(node, known, Environment::os(), options);
+        let (length, expected) = export_chunks(vec![chunk], Box::pin(stream::iter([Ok(data)])));
+        let expected = expected.try_collect::<Vec<_>>().await.unwrap().concat();
+
+        let mut stalled = Vec::new();
+        for _ in 0..32 {
+            let (announced, mut rest) = export(&coordinator, vec![chunk]);
+            assert_eq!(announced, length);
+            let prefix = rest.try_next().await.unwrap().unwrap();
+            stalled.push((prefix, rest.try_next().await.unwrap().unwrap(), rest));
+        }
+        let held: Vec<usize> = stalled.iter().map(|(_, piece, _)| piece.len()).collect();
+        assert_eq!((held[0], held[31]), (4 * MIB, FRAME_BYTES as usize));
+        assert!(held.iter().sum::<usize>() <= 14 * MIB, "{held:?}");
+        let room = tokio::task::unconstrained(coordinator.reserve_whole(&chunk));
+        assert!(room.now_or_never().is_some());
+
+        while let Some((prefix, piece, rest)) = stalled.pop() {
+            let mut pieces = vec![prefix, piece];
+            pieces.extend(rest.try_collect::<Vec<_>>().await.unwrap());
+            assert!(pieces.concat() == expected);
+        }
+    }
+}
