@@ -14,12 +14,26 @@ const HOLD: Lock = Lock {
     retention: None,
     legal_hold: Some(true),
 };
+const LIFTED: Lock = Lock {
+    retention: None,
+    legal_hold: Some(false),
+};
 
 fn retained(mode: Mode, until_ms: u64) -> Lock {
     Lock {
         retention: Some(Retention { mode, until_ms }),
         legal_hold: None,
     }
+}
+
+fn amend_lock(
+    edit: &mut VersionEdit<'_>,
+    id: Ballot,
+    lock: Lock,
+) -> Result<Result<(), Held>, Missing> {
+    let mut head = edit.version(id)?.unwrap().head.unwrap();
+    set_lock(&mut head.extensions, &lock);
+    edit.amend(id, *head)
 }
 
 impl Rig {
@@ -57,12 +71,7 @@ impl Rig {
     }
 
     async fn lock_version(&self, id: Ballot, lock: Lock) -> Result<Result<(), Held>, WriteError> {
-        self.edit(false, |edit| {
-            let mut head = edit.version(id)?.unwrap().head.unwrap();
-            set_lock(&mut head.extensions, &lock);
-            edit.amend(id, *head)
-        })
-        .await
+        self.edit(false, |edit| amend_lock(edit, id, lock)).await
     }
 
     async fn remove_version(&self, id: Ballot) -> Result<(), Held> {
@@ -241,5 +250,30 @@ async fn an_accept_that_all_refused_leaves_no_doubt_on_a_busy_key() {
         } else {
             assert_eq!(held, Ok(Ok(())));
         }
+    }
+}
+
+/// The SDK has missed the first answer, and repeats its request after another client's change.
+#[tokio::test(start_paused = true)]
+async fn a_retried_change_of_an_older_version_does_not_undo_a_later_one() {
+    for level in LEVELS {
+        let (rig, [id, ..]) = Rig::with_versions(level).await;
+        let lift = async || {
+            let (key, operation) = (row("k"), rig.coordinator.operation(Some([1; 16])));
+            let edited = rig
+                .coordinator
+                .edit_versions(BUCKET, &key, operation, |edit| {
+                    edit.set_answer(b"answer".to_vec());
+                    amend_lock(edit, id, LIFTED)
+                });
+            edited.await.unwrap()
+        };
+        assert_eq!(lift().await, Edited::Done(Ok(())));
+        assert_eq!(rig.lock_version(id, HOLD).await, Ok(Ok(())));
+        let retried = lift().await;
+        assert_eq!(rig.lock_of(id).await, Some(HOLD), "level {level}");
+        assert_eq!(retried, Edited::Repeated(b"answer".to_vec()));
+        let key = rig.read_at(&row("k")).await.0.unwrap();
+        assert!(level_of(&key.encode()) <= Some(level));
     }
 }

@@ -3,7 +3,8 @@
 use super::edit::{EditContext, IdsBelow, Missing, VersionEdit};
 use super::{is_untidy, row_key};
 use crate::{
-    BucketRef, Change, Coordinator, OperationContext, Proposed, ReadError, Seen, WriteError,
+    BucketRef, Change, Coordinator, InlineBody, OperationContext, Proposed, ReadError, Seen,
+    WriteError,
 };
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -41,6 +42,8 @@ enum Unwritten<R> {
 struct Attempt<R> {
     result: R,
     removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
+    /// The answer for a retry, if the value has no record of the edit.
+    unrecorded_answer: Option<Vec<u8>>,
 }
 
 impl Coordinator {
@@ -136,10 +139,18 @@ impl Coordinator {
             };
             was_in_place |= edit.is_in_place;
             let removed = std::mem::take(&mut edit.removed);
+            let unrecorded_answer = edit.is_in_place.then(|| edit.answer.clone());
             let Some(write) = edit.finish() else {
                 return Change::Refuse(Unwritten::Unchanged(result));
             };
-            attempts.insert(ballot, Attempt { result, removed });
+            attempts.insert(
+                ballot,
+                Attempt {
+                    result,
+                    removed,
+                    unrecorded_answer,
+                },
+            );
             write
         };
         let proposed = self.propose(bucket, key, operation, change).await;
@@ -164,7 +175,30 @@ impl Coordinator {
             return Ok(Ok(Edited::Repeated(answer)));
         };
         self.free_removed(bucket, key, (ballot, &state), attempt.removed);
+        if let Some(answer) = attempt.unrecorded_answer
+            && operation.invocation.is_some()
+        {
+            Box::pin(self.record_invocation(bucket, key, operation, answer)).await;
+        }
         Ok(Ok(Edited::Done(attempt.result)))
+    }
+
+    /// Lets retries recognise a change that was written in place. It must be chosen: until then, a rival can overwrite its row.
+    async fn record_invocation(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        operation: &OperationContext,
+        answer: Vec<u8>,
+    ) {
+        let record = |seen: Seen<'_, KeyState>| Change::<KeyState, ()>::Write {
+            state: seen.state.cloned().unwrap_or_default(),
+            body: InlineBody::Keep,
+            answer: answer.clone(),
+        };
+        if let Err(error) = self.propose(bucket, key, operation, record).await {
+            tracing::debug!(%error, "cannot record a change to an older version; a retry would apply it again");
+        }
     }
 
     /// A value with overrides proves that the level was raised, even if this process has not seen that layout yet.

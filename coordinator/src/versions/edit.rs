@@ -59,7 +59,7 @@ pub struct VersionEdit<'a> {
     state: KeyState,
     body: InlineBody,
     rows: Vec<RowWrite>,
-    answer: Vec<u8>,
+    pub(super) answer: Vec<u8>,
     is_changed: bool,
     pub(super) is_in_place: bool,
     /// The versions that this edit removes, and their objects.
