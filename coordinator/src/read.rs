@@ -3,7 +3,7 @@
 use super::read_repair::RepairRound;
 use super::retry_budget::RetryBudget;
 use super::view::Place;
-use super::{BucketRef, Coordinator, ReadError, ReadRow, RegisterState};
+use super::{BodyNeed, BucketRef, Coordinator, ReadError, ReadRow, RegisterState};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -60,6 +60,21 @@ impl Coordinator {
         row: &RowKey,
         wants_body: bool,
     ) -> Result<ReadRow<S>, ReadError> {
+        let need = match wants_body {
+            true => BodyNeed::Required,
+            false => BodyNeed::None,
+        };
+        self.read_for(bucket, row, need).await
+    }
+
+    /// As [`Coordinator::read`]. A body that is not required is empty if no replica can supply it.
+    pub(crate) async fn read_for<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        need: BodyNeed,
+    ) -> Result<ReadRow<S>, ReadError> {
+        let mut wants_body = need != BodyNeed::None;
         let _busy = self.inner.load.enter();
         let deadline = Instant::now() + self.inner.options.operation_timeout;
         let mut budget = RetryBudget::until(deadline);
@@ -87,6 +102,10 @@ impl Coordinator {
                     let whole = self.with_body::<S>(bucket, row, &place, agreed, wants_body);
                     if let Some(row) = whole.await? {
                         return Ok(row);
+                    }
+                    if need == BodyNeed::IfIntact {
+                        (wants_body, body_from) = (false, BodyFrom::Nobody);
+                        continue;
                     }
                     // The row changed while we fetched the body, or the reachable replicas cannot read it. Read again.
                     last = "no reachable replica has the body".into();

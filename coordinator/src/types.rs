@@ -279,7 +279,18 @@ pub struct RowRead {
     /// The version.
     pub id: Ballot,
     /// Whether it needs the inline body too.
-    pub wants_body: bool,
+    pub body: BodyNeed,
+}
+
+/// How much a reader needs a row's inline body, in ascending order.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum BodyNeed {
+    /// Not at all.
+    None,
+    /// It does without if no replica can supply the body now.
+    IfIntact,
+    /// The read fails without it.
+    Required,
 }
 
 /// A version's row as a proposal has read it.
@@ -291,6 +302,8 @@ pub struct FoundRow {
     pub state: Option<KeyState>,
     /// Its inline body; `None` if it has one that was not read.
     pub body: Option<Bytes>,
+    /// What the read asked for.
+    pub asked: BodyNeed,
 }
 
 /// The new contents of a version's row, regardless of what it held before.

@@ -56,18 +56,19 @@ fn read_row<'a>(
     coordinator: &'a Coordinator,
     bucket: BucketRef,
     key: &RowKey,
-    RowRead { id, wants_body }: RowRead,
+    RowRead { id, body: asked }: RowRead,
 ) -> BoxFuture<'a, Result<FoundRow, ReadError>> {
     let row = RowKey::object(key.bucket, key.key.row_of(id));
     Box::pin(async move {
         let read = coordinator
-            .read::<KeyState>(bucket, &row, wants_body)
+            .read_for::<KeyState>(bucket, &row, asked)
             .await?;
         let inline_len = read.state.as_ref().map_or(0, RegisterState::inline_len);
         Ok(FoundRow {
             id,
             state: read.state,
-            body: (wants_body || inline_len == 0).then_some(read.body),
+            body: (read.body.len() as u64 == inline_len).then_some(read.body),
+            asked,
         })
     })
 }

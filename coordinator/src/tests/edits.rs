@@ -74,6 +74,18 @@ impl Rig {
         self.edit(false, |edit| amend_lock(edit, id, lock)).await
     }
 
+    /// Replaces the inline body in a version's row on all replicas.
+    fn set_row_body(&self, id: Ballot, body: &'static str) {
+        for node in self.cluster.nodes.lock().iter_mut() {
+            node.rows.entry(row_of(id)).or_default().body = body.into();
+        }
+    }
+
+    async fn amended(&self) -> Vec<Ballot> {
+        let overrides = self.read_at(&row("k")).await.0.unwrap().overrides();
+        overrides.amended().map(|(id, _)| id).collect()
+    }
+
     async fn remove_version(&self, id: Ballot) -> Result<(), Held> {
         self.edit(false, |edit| edit.remove(id)).await.unwrap()
     }
@@ -251,6 +263,40 @@ async fn an_accept_that_all_refused_leaves_no_doubt_on_a_busy_key() {
             assert_eq!(held, Ok(Ok(())));
         }
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_amendment_whose_body_is_lost_stays_and_blocks_no_other() {
+    let (rig, [first, second, _]) = Rig::with_versions(Level(3)).await;
+    assert_eq!(rig.lock_version(first, HOLD).await, Ok(Ok(())));
+    rig.set_row_body(first, "");
+    assert_eq!(rig.lock_version(second, HOLD).await, Ok(Ok(())));
+    let tidy = async || rig.coordinator.tidy_key(BUCKET, &row("k")).await;
+    assert_eq!(tidy().await, Ok(true));
+    assert_eq!(rig.amended().await, [first]);
+    let waiting = rig.read_at(&row("k")).await;
+    assert_eq!(tidy().await, Ok(false));
+    assert_eq!(rig.read_at(&row("k")).await, waiting);
+    // A replica that has the body returns.
+    rig.set_row_body(first, "one");
+    assert_eq!(tidy().await, Ok(true));
+    assert!(rig.amended().await.is_empty());
+    for (id, body) in [(first, "one"), (second, "two")] {
+        assert_eq!(rig.lock_of(id).await, Some(HOLD));
+        assert_eq!(rig.read_at(&row_of(id)).await.1, body);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_keeps_at_most_eight_amendments() {
+    let (rig, [.., mut id]) = Rig::with_versions(Level(3)).await;
+    for count in 1..=9 {
+        let newest = rig.put_version("new").await.unwrap();
+        assert_eq!(rig.lock_version(id, HOLD).await.is_ok(), count <= 8);
+        rig.set_row_body(id, "");
+        id = newest;
+    }
+    assert_eq!(rig.amended().await.len(), 8);
 }
 
 /// The SDK has missed the first answer, and repeats its request after another client's change.

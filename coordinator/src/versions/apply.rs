@@ -83,7 +83,7 @@ impl Coordinator {
             if !is_untidy(edit.state()) {
                 return Ok(false);
             }
-            edit.tidy().map(|()| true)
+            edit.tidy()
         });
         Ok(edited.await? != Edited::Done(false))
     }

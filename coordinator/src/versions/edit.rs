@@ -4,7 +4,7 @@
 //! with a fresh edit once the row is there.
 
 use super::{alias_tombstones, row_key, row_of_newest, tombstone};
-use crate::{Change, FoundRow, InlineBody, RowRead, RowWrite, Seen};
+use crate::{BodyNeed, Change, FoundRow, InlineBody, RowRead, RowWrite, Seen};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Held;
@@ -16,6 +16,9 @@ use ringfort_types::locks::lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::rewrites::Rewrites;
 use ringfort_types::versions::Predecessor;
+
+/// The most amendments in a key's value. It has more than one only while the inline bodies of their versions cannot be read.
+const AMENDMENTS_MAX: usize = 8;
 
 /// What has to be read before an edit can go on.
 #[derive(Debug)]
@@ -135,8 +138,8 @@ impl<'a> VersionEdit<'a> {
     /// # Errors
     /// Those that have not been read.
     pub fn prefetch(&self, ids: impl IntoIterator<Item = Ballot>) -> Result<(), Missing> {
-        let wants_body = false;
-        self.require(ids.into_iter().map(|id| RowRead { id, wants_body }))
+        let body = BodyNeed::None;
+        self.require(ids.into_iter().map(|id| RowRead { id, body }))
     }
 
     /// Reads everything that [`Self::amend`] needs in one round trip.
@@ -147,9 +150,12 @@ impl<'a> VersionEdit<'a> {
         if !self.state.counts_row(id) {
             return Ok(());
         }
-        let wants_body = !self.context.may_override;
-        let others = self.amended_except(Some(id)).into_iter().map(with_body);
-        self.require(others.chain([RowRead { id, wants_body }]))
+        let body = match self.context.may_override {
+            true => BodyNeed::None,
+            false => BodyNeed::Required,
+        };
+        let others = self.amended_except(Some(id)).into_iter();
+        self.require(others.chain([RowRead { id, body }]))
     }
 
     /// A state whose newest version is `id`, or `None` if that version does not exist.
@@ -286,10 +292,11 @@ impl<'a> VersionEdit<'a> {
         }
     }
 
-    /// Brings all rows up to date, so that the key's value can forget them.
-    pub(super) fn tidy(&mut self) -> Result<(), Missing> {
-        self.is_changed = true;
-        self.copy_amendments(None)
+    /// Brings rows up to date, so that the key's value can forget them. Returns whether it can forget any.
+    pub(super) fn tidy(&mut self) -> Result<bool, Missing> {
+        self.is_changed = !self.state.removed_versions().is_empty();
+        self.copy_amendments(None)?;
+        Ok(self.is_changed)
     }
 
     /// As [`Self::tidy`], and if `id` is the newest version, overwrites the row that it has left. A tombstone would hide the version
@@ -299,7 +306,8 @@ impl<'a> VersionEdit<'a> {
             self.rows
                 .push(row_of_newest(self.context.key, &self.state, newest));
         }
-        self.tidy()
+        self.is_changed = true;
+        self.copy_amendments(None)
     }
 
     /// Replaces the inline body of the newest version, to match its amended head.
@@ -352,23 +360,33 @@ impl<'a> VersionEdit<'a> {
         Some(own)
     }
 
-    /// The versions that earlier proposals have amended.
-    fn amended_except(&self, except: Option<Ballot>) -> Vec<Ballot> {
+    /// The rows of the versions that earlier proposals have amended.
+    fn amended_except(&self, except: Option<Ballot>) -> Vec<RowRead> {
         let overrides = self.seen.state.map(KeyState::overrides).unwrap_or_default();
         let ids = overrides.amended().map(|(id, _)| id);
-        ids.filter(|id| Some(*id) != except).collect()
+        let ids: Vec<_> = ids.filter(|id| Some(*id) != except).collect();
+        let body = match except.is_some() && ids.len() >= AMENDMENTS_MAX {
+            true => BodyNeed::Required,
+            false => BodyNeed::IfIntact,
+        };
+        ids.into_iter().map(|id| RowRead { id, body }).collect()
     }
 
-    /// Moves the amendments of earlier proposals from the key's value to their rows.
+    /// Moves the amendments of earlier proposals from the key's value to their rows. One whose inline body cannot be read stays:
+    /// its row is written only with the body, which a replica that is away may still have.
     fn copy_amendments(&mut self, except: Option<Ballot>) -> Result<(), Missing> {
-        for id in self.amended_except(except) {
-            self.require([with_body(id)])?;
+        for read @ RowRead { id, .. } in self.amended_except(except) {
+            self.require([read])?;
             if let Some(version) = self.version(id)? {
+                if self.body_of(id, &version).is_err() {
+                    continue;
+                }
                 self.write_row(id, &version)?;
             }
             let mut overrides = self.state.overrides();
             overrides.forget(id);
             self.state.set_overrides(overrides);
+            self.is_changed = true;
         }
         Ok(())
     }
@@ -394,7 +412,7 @@ impl<'a> VersionEdit<'a> {
 
     fn require(&self, reads: impl IntoIterator<Item = RowRead>) -> Result<(), Missing> {
         let is_missing = |read: &RowRead| {
-            let lacks_body = |row: &FoundRow| read.wants_body && row.body.is_none();
+            let lacks_body = |row: &FoundRow| row.body.is_none() && row.asked < read.body;
             self.found(read.id).is_none_or(lacks_body) && self.state.counts_row(read.id)
         };
         let missing: Vec<_> = reads.into_iter().filter(is_missing).collect();
@@ -414,6 +432,6 @@ impl<'a> VersionEdit<'a> {
 fn with_body(id: Ballot) -> RowRead {
     RowRead {
         id,
-        wants_body: true,
+        body: BodyNeed::Required,
     }
 }

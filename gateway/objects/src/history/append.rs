@@ -4,7 +4,7 @@ use super::ForeignVersion;
 use crate::hidden_upload::end_hidden_upload;
 use crate::quota::{UsageDelta, freed_usage};
 use crate::{CommitOutcome, Mutation, NewObject, ObjectHandle, Round};
-use ringfort_coordinator::{Change, InlineBody, Proposed, RowRead};
+use ringfort_coordinator::{BodyNeed, Change, InlineBody, Proposed, RowRead};
 use ringfort_ring::register::versions::Version;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
@@ -95,7 +95,7 @@ impl Append<'_> {
         let alias = round.seen.rows.iter().find(|row| row.id == id);
         let alias = alias.ok_or(RowRead {
             id,
-            wants_body: false,
+            body: BodyNeed::None,
         })?;
         let target = alias.state.as_ref().and_then(KeyState::alias_target);
         Ok(target.is_some_and(|version| state.counts_row(version)))
