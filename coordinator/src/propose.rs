@@ -148,10 +148,12 @@ fn move_refusal<S, R>(change: Change<S, R>, refusal: &mut Option<R>) -> Change<S
         Change::WriteBehind {
             rows,
             is_in_place,
+            needs_room,
             then,
         } => Change::WriteBehind {
             rows,
             is_in_place,
+            needs_room,
             then: Box::new(move_refusal(*then, refusal)),
         },
         Change::ReadRows(rows) => Change::ReadRows(rows),
@@ -183,6 +185,8 @@ struct Round<'a, S> {
     past: Ballot,
     /// Replicas whose promise reported a full disk.
     full: Vec<Replica>,
+    /// Whether the new value must stay out of the reserve of full disks.
+    needs_room: bool,
     /// Promises that arrive after the majority's.
     late: Option<Answers<PrepareReply>>,
     /// Rows that must be written before the new value.
@@ -238,6 +242,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
             clocks: ClockBounds::UNKNOWN,
             past: Ballot::ZERO,
             full: Vec::new(),
+            needs_room: false,
             late: None,
             rows: Vec::new(),
             wanted: Vec::new(),

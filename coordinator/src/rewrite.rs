@@ -24,7 +24,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 impl Coordinator {
     /// Opens a hidden upload for a version, and returns the owner of its chunks. `None`: too many old bodies of this key still wait
-    /// for a replica.
+    /// for a replica. With `needs_room`, it does not begin on full disks, which would refuse its swap.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -34,6 +34,7 @@ impl Coordinator {
         bucket: BucketRef,
         key: &RowKey,
         version: Ballot,
+        needs_room: bool,
     ) -> Result<Option<BodyOwner>, WriteError> {
         let id = UploadId(self.environment().random_id());
         let begin = |rewrites: &mut Rewrites, renewed_ms| {
@@ -44,7 +45,9 @@ impl Coordinator {
             });
             rewrites.retired.len() < Rewrites::MAX
         };
-        let is_open = self.update_rewrites(bucket, key, &begin).await?;
+        let is_open = self
+            .propose_rewrites(bucket, key, needs_room, &begin)
+            .await?;
         Ok(is_open.then_some(BodyOwner::Upload(id)))
     }
 
@@ -178,6 +181,16 @@ impl Coordinator {
         key: &RowKey,
         update: &(dyn Fn(&mut Rewrites, u64) -> bool + Sync),
     ) -> Result<bool, WriteError> {
+        self.propose_rewrites(bucket, key, false, update).await
+    }
+
+    async fn propose_rewrites(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+        needs_room: bool,
+        update: &(dyn Fn(&mut Rewrites, u64) -> bool + Sync),
+    ) -> Result<bool, WriteError> {
         let decide = |seen: Seen<'_, KeyState>| {
             let mut state = seen.state.cloned().unwrap_or_default();
             let mut rewrites = state.rewrites();
@@ -188,10 +201,15 @@ impl Coordinator {
                 return Change::Refuse(());
             }
             state.set_rewrites(&rewrites);
-            Change::Write {
-                state,
-                body: InlineBody::Keep,
-                answer: Vec::new(),
+            Change::WriteBehind {
+                rows: Vec::new(),
+                is_in_place: false,
+                needs_room,
+                then: Box::new(Change::Write {
+                    state,
+                    body: InlineBody::Keep,
+                    answer: Vec::new(),
+                }),
             }
         };
         let operation = self.operation(None);

@@ -8,8 +8,9 @@ use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{BucketId, InvocationDigest, OperationId, RowKey, UploadId};
+use ringfort_types::labels::storage_class;
 use ringfort_types::locks::{lock, set_lock};
-use ringfort_types::manifest::{BodyOwner, ChunkRef, DecodeError, KeyState, PartState};
+use ringfort_types::manifest::{BodyOwner, ChunkRef, DecodeError, KeyState, ObjectHead, PartState};
 use ringfort_wire::message::{ObjectSummary, UploadSummary};
 use std::borrow::Cow;
 use tokio::time::Instant;
@@ -132,20 +133,13 @@ impl RegisterState for KeyState {
         }
         let is_new_head = self.head.is_some() && version(self) != before.and_then(version);
         let uploads_before = before.map_or(0, |before| before.uploads.len());
-        let labels = |state: &KeyState| {
-            let extensions = state.head.iter().flat_map(|head| head.extensions.iter());
-            extensions.map(|(_, bytes)| bytes.len()).sum::<usize>()
-        };
         let heads = self
             .head
             .as_ref()
             .zip(before.and_then(|it| it.head.as_ref()));
-        // Rewrites must not use up the reserve that deletions need.
-        let is_rewritten = || heads.is_some_and(|(new, old)| new.body != old.body);
         is_new_head
-            || is_rewritten()
             || self.uploads.len() > uploads_before
-            || labels(self) > before.map_or(0, labels)
+            || heads.is_some_and(|(new, old)| change_needs_room(old, new))
     }
 
     fn end_wait(&mut self) {
@@ -167,6 +161,17 @@ impl RegisterState for KeyState {
         }
         Self::keep_lock(self, &before, now_ms)
     }
+}
+
+/// Whether full disks refuse this change to a version, because it must not use up the reserve that deletions need.
+pub(crate) fn change_needs_room(old: &ObjectHead, new: &ObjectHead) -> bool {
+    let labels =
+        |head: &ObjectHead| -> usize { head.extensions.iter().map(|(_, bytes)| bytes.len()).sum() };
+    // Such a body has found its room elsewhere, and frees the old one.
+    let has_moved = new.owner != old.owner
+        && (storage_class(&new.extensions) != storage_class(&old.extensions)
+            || new.only_tiered().is_some());
+    !has_moved && (new.body != old.body || labels(new) > labels(old))
 }
 
 impl RegisterState for PartState {
@@ -264,6 +269,8 @@ pub enum Change<S, R> {
         /// Whether a row carries the change itself, because the feature level allows no overrides. A rival may overwrite that row
         /// unless this very attempt is chosen. So no retry recognises the write; it is applied again.
         is_in_place: bool,
+        /// Whether full disks refuse the write, even if [`RegisterState::adds_to`] finds nothing new in the value.
+        needs_room: bool,
         /// The new value.
         then: Box<Change<S, R>>,
     },

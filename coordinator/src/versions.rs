@@ -53,6 +53,7 @@ pub fn behind_rows<R>(
         false => Change::WriteBehind {
             rows,
             is_in_place: false,
+            needs_room: false,
             then: Box::new(write),
         },
     }

@@ -1,7 +1,7 @@
 //! The Accept phase: sends a value to all replicas, counts their votes, and leaves hints for those that miss it.
 
 use super::outcome::{Reached, is_full};
-use super::{EncodedValue, PendingOutcome, Round, STRAGGLER};
+use super::{EncodedValue, Round, STRAGGLER};
 use crate::RegisterState;
 use crate::fanout::Answers;
 use ringfort_ring::register::acceptor::{Claim, Reason};
@@ -18,7 +18,7 @@ impl<S: RegisterState> Round<'_, S> {
     /// a repair, without a birth time. It names no new chunks, so birth bounds do not concern it.
     fn needs_reserve(&self, encoded: &EncodedValue) -> bool {
         AcceptRequest::takes_room(self.row, encoded.state.len(), encoded.body.len())
-            && matches!(&self.pending, PendingOutcome::Write { state, replaced } if !state.adds_to(replaced.as_ref()))
+            && !self.needs_room
     }
 
     /// Sends an Accept to all replicas, and remembers those that miss it.

@@ -65,19 +65,20 @@ impl<S: RegisterState> Round<'_, S> {
             clocks: self.clocks,
         });
         let mut recorded = (self.operation.id.id, self.operation.invocation);
-        let (rows, change) = match change {
+        let (rows, needs_room, change) = match change {
             Change::WriteBehind {
                 rows,
                 is_in_place,
+                needs_room,
                 then,
             } => {
                 if is_in_place {
                     // The value must change all the same: older releases compare it to notice that a row has changed.
                     recorded = (self.coordinator.environment().random_id(), None);
                 }
-                (rows, *then)
+                (rows, needs_room, *then)
             }
-            change => (Vec::new(), change),
+            change => (Vec::new(), false, change),
         };
         match change {
             // Rows are only ever written together with a value.
@@ -108,6 +109,7 @@ impl<S: RegisterState> Round<'_, S> {
                 if let Some(before) = state.as_ref().filter(|_| !view.is_settled) {
                     next.keep_undecided(before);
                 }
+                self.needs_room = needs_room || next.adds_to(state.as_ref());
                 self.check_write(&mut next, &body, state.as_ref())?;
                 self.pending = PendingOutcome::Write {
                     state: next.clone(),
@@ -150,19 +152,19 @@ impl<S: RegisterState> Round<'_, S> {
             ));
         }
         // Checked before the Accept is sent, so that a refusal means that nothing was written.
-        if self.lacks_room(next, seen) {
+        if self.lacks_room() {
             return Err(WriteError::Full);
         }
         Ok(())
     }
 
     /// Whether the value needs space and too many disks are full for a majority to store it.
-    fn lacks_room(&self, next: &S, seen: Option<&S>) -> bool {
+    fn lacks_room(&self) -> bool {
         !self
             .place
             .rule
             .holds(|replica| !self.full.contains(&replica))
             && !self.row.bucket.may_use_reserve()
-            && next.adds_to(seen)
+            && self.needs_room
     }
 }

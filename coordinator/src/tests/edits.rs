@@ -7,6 +7,7 @@ use ringfort_ring::level::Level;
 use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
 use ringfort_ring::register::operations::RecentOperations;
 use ringfort_types::form::level_of;
+use ringfort_types::labels::set_storage_class;
 use ringfort_types::locks::{lock, set_lock};
 
 const LEVELS: [Level; 2] = [Level(2), Level(3)];
@@ -297,6 +298,72 @@ async fn a_key_keeps_at_most_eight_amendments() {
         id = newest;
     }
     assert_eq!(rig.amended().await.len(), 8);
+}
+
+#[tokio::test(start_paused = true)]
+async fn tidying_on_full_disks_only_frees_rows() {
+    let (rig, [id, ..]) = Rig::with_versions(Level(3)).await;
+    rig.cluster.script(|_, request| {
+        matches!(request, Request::Accept(accept) if accept.key != row("k")).then(gone)
+    });
+    assert_eq!(rig.remove_version(id).await, Ok(()));
+    assert_eq!(rig.read_at(&row_of(id)).await.1, "one");
+    let untidy = rig.read_at(&row("k")).await;
+    rig.cluster.script(|_, _| None);
+    rig.set_full([true, true, false]);
+    assert_eq!(rig.coordinator.tidy_key(BUCKET, &row("k")).await, Ok(true));
+    assert_eq!(rig.read_at(&row("k")).await, untidy);
+    assert_eq!(rig.read_at(&row_of(id)).await.1, "");
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_disks_refuse_new_labels_on_older_versions_but_lift_holds() {
+    for level in LEVELS {
+        let (rig, [first, second, _]) = Rig::with_versions(level).await;
+        rig.set_full([true, false, false]);
+        rig.cluster.script(|_, request| {
+            if let Request::Accept(accept) = request {
+                let is_like_repair = accept.key == row("k") && accept.claim.born.is_none();
+                return is_like_repair.then(gone);
+            }
+            None
+        });
+        assert_eq!(rig.lock_version(first, HOLD).await, Ok(Ok(())));
+        rig.cluster.script(|_, _| None);
+        rig.set_full([true, true, false]);
+        let refused = rig.lock_version(second, HOLD).await.unwrap_err();
+        assert!(refused.to_string().ends_with("the disks are full"));
+        assert_eq!(rig.lock_of(second).await, Some(Lock::default()));
+        assert_eq!(rig.lock_version(first, LIFTED).await, Ok(Ok(())));
+        assert_eq!(rig.remove_version(first).await, Ok(()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_disks_take_a_new_body_only_in_another_class() {
+    let (rig, [first, _, third]) = Rig::with_versions(Level(3)).await;
+    rig.set_full([true; 3]);
+    for id in [first, third] {
+        for (class, expected) in [(None, Err(WriteError::Full)), (Some("GLACIER"), Ok(Ok(())))] {
+            let moved = rig.edit(false, |edit| {
+                let mut head = edit.version(id)?.unwrap().head.unwrap();
+                let list = BodyList {
+                    chunks: vec![chunk(9, b"body")],
+                    parts: Vec::new(),
+                };
+                (head.owner, head.body) = (owner().owner, BodyPlace::chunks(list, None));
+                head.size = 4;
+                if let Some(class) = class {
+                    set_storage_class(&mut head.extensions, class);
+                }
+                if edit.is_newest(id) {
+                    edit.set_inline_body(Bytes::new());
+                }
+                edit.amend(id, *head)
+            });
+            assert_eq!(moved.await, expected);
+        }
+    }
 }
 
 /// The SDK has missed the first answer, and repeats its request after another client's change.

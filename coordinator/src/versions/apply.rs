@@ -73,7 +73,7 @@ impl Coordinator {
     }
 
     /// Brings the rows of a key up to date with its value, which then forgets them. A key without versions becomes a tombstone.
-    /// Returns whether there was anything to do.
+    /// On full disks it only frees the rows of removed versions. Returns whether there was anything to do.
     ///
     /// # Errors
     /// As [`Coordinator::propose`].
@@ -85,10 +85,34 @@ impl Coordinator {
             }
             edit.tidy()
         });
-        Ok(edited.await? != Edited::Done(false))
+        match edited.await {
+            Err(WriteError::Full) => Ok(Box::pin(self.discard_removed_rows(bucket, key)).await?),
+            edited => Ok(edited? != Edited::Done(false)),
+        }
     }
 
-    /// Turns the row of a version into a tombstone, without waiting. Its removal, proposed at `ballot`, must be chosen. The key
+    /// Discards the rows that a key's removed versions still have. Returns whether there were any.
+    async fn discard_removed_rows(
+        &self,
+        bucket: BucketRef,
+        key: &RowKey,
+    ) -> Result<bool, ReadError> {
+        let chosen = self.read::<KeyState>(bucket, key, false).await?;
+        let mut has_discarded = false;
+        for id in chosen.state.unwrap_or_default().removed_versions() {
+            let row = row_key(key, id);
+            let read = self.read::<KeyState>(bucket, &row, false).await?;
+            if read.state.is_some_and(|it| !it.versions().is_empty()) {
+                // A repair may have taken the row past the key.
+                let past = chosen.ballot.max(read.ballot);
+                self.discard_row(bucket, &row, self.environment().ballot_past(past));
+                has_discarded = true;
+            }
+        }
+        Ok(has_discarded)
+    }
+
+    /// Turns the row of a version into a tombstone, without waiting. Its removal must be chosen, at or below `ballot`. The key
     /// goes on naming the version, so its next change or garbage collection repeats this write if it is lost.
     pub fn discard_row(&self, bucket: BucketRef, row: &RowKey, ballot: Ballot) {
         let Some(place) = self.view().and_then(|view| view.place_row(bucket, row)) else {

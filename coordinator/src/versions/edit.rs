@@ -4,6 +4,7 @@
 //! with a fresh edit once the row is there.
 
 use super::{alias_tombstones, row_key, row_of_newest, tombstone};
+use crate::types::change_needs_room;
 use crate::{BodyNeed, Change, FoundRow, InlineBody, RowRead, RowWrite, Seen};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -65,6 +66,7 @@ pub struct VersionEdit<'a> {
     pub(super) answer: Vec<u8>,
     is_changed: bool,
     pub(super) is_in_place: bool,
+    needs_room: bool,
     /// The versions that this edit removes, and their objects.
     pub(super) removed: Vec<(Ballot, Option<Box<ObjectHead>>)>,
     removed_aliases: Vec<Alias>,
@@ -82,6 +84,7 @@ impl<'a> VersionEdit<'a> {
             answer: Vec::new(),
             is_changed: false,
             is_in_place: false,
+            needs_room: false,
             removed: Vec::new(),
             removed_aliases: Vec::new(),
             changes: Vec::new(),
@@ -188,6 +191,8 @@ impl<'a> VersionEdit<'a> {
         if let Err(held) = after.keep_lock(&before, self.context.now_ms) {
             return Ok(Err(held));
         }
+        let old = before.head.as_deref();
+        self.needs_room |= old.is_some_and(|old| change_needs_room(old, &head));
         let differs = after.head != before.head;
         if differs {
             let after = after.head.as_deref().cloned();
@@ -294,12 +299,14 @@ impl<'a> VersionEdit<'a> {
 
     /// Brings rows up to date, so that the key's value can forget them. Returns whether it can forget any.
     pub(super) fn tidy(&mut self) -> Result<bool, Missing> {
+        // A very full disk takes the current body only with a removal, so the tidied value could end up on a minority.
+        self.needs_room = self.state.versions().newest.is_some();
         self.is_changed = !self.state.removed_versions().is_empty();
         self.copy_amendments(None)?;
         Ok(self.is_changed)
     }
 
-    /// As [`Self::tidy`], and if `id` is the newest version, overwrites the row that it has left. A tombstone would hide the version
+    /// Tidies the key even on full disks, and if `id` is the newest version, overwrites the row that it has left. A tombstone would hide the version
     /// from readers that still take it for an older one. The edit must change nothing else.
     pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
         if let Some(newest) = self.state.versions().newest.filter(|it| it.id == id) {
@@ -343,6 +350,7 @@ impl<'a> VersionEdit<'a> {
         Some(Change::WriteBehind {
             rows: self.rows,
             is_in_place: self.is_in_place,
+            needs_room: self.needs_room,
             then: Box::new(Change::Write {
                 state: self.state,
                 body: self.body,

@@ -19,7 +19,7 @@ impl ObjectHandle<'_> {
         let (row, name) = (self.row(), Alias::row_for(source.as_str()));
         let opened = self
             .coordinator()
-            .open_rewrite(self.bucket.reference, &row, name);
+            .open_rewrite(self.bucket.reference, &row, name, true);
         Ok(opened.await?.ok_or(ErrorCode::SlowDown)?)
     }
 

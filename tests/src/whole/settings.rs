@@ -110,6 +110,8 @@ pub struct Settings {
     pub has_tiny_segments: bool,
     /// Whether a large object fills hundreds of tiny segments on each disk.
     pub has_ballast: bool,
+    /// The free space below which a disk is full.
+    pub reserve_bytes: u64,
     /// How long clients work.
     pub lasts: Duration,
     /// What goes wrong meanwhile, each as often as it is named.
@@ -141,6 +143,7 @@ impl Settings {
             accept_jitter_ms: 0,
             has_tiny_segments: false,
             has_ballast: false,
+            reserve_bytes: 256 << 10,
             lasts: Duration::ZERO,
             faults: Vec::new(),
             calm_ms: 0,
@@ -255,7 +258,7 @@ impl Settings {
             commit_bytes: 64 << 10,
             checkpoint_bytes: 256 << 10,
             checkpoint_rows: 150,
-            reserve_bytes: 256 << 10,
+            reserve_bytes: self.reserve_bytes,
             index_cache_bytes: 256 << 10,
             is_driven_by_caller: true,
             ..EngineOptions::default()

@@ -4,11 +4,14 @@
 
 use bytes::Bytes;
 use http::{Method, StatusCode};
+use ringfort_s3::names::BucketName;
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::model::digest::md5_base64;
-use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::calm::{on_cluster, on_cluster_with};
 use ringfort_tests::whole::cluster::Cluster;
+use ringfort_tests::whole::settings::Settings;
+use ringfort_types::id::{ObjectKey, RowKey};
 use std::time::Duration;
 
 const TIMEOUT: Duration = Duration::from_secs(60);
@@ -181,5 +184,45 @@ fn ten_clients_delete_the_versions_of_one_key_newest_first() {
             send(&mut client, Method::GET, KEY, &[], "").await.body,
             "100"
         );
+    });
+}
+
+/// Below half of its reserve, a disk takes a small body only together with a removal. The tidied value has none.
+#[test]
+fn a_key_on_two_very_full_disks_stays_readable_when_one_of_them_fails() {
+    let settings = Settings {
+        reserve_bytes: 64 << 20,
+        ..Settings::calm()
+    };
+    on_cluster_with(4, settings, async |cluster| {
+        let (mut client, ids) = with_versions(&cluster, 2).await;
+        send(&mut client, Method::PUT, KEY, &[], "small").await;
+        for machine in &cluster.machines[..2] {
+            let platter = machine.lock().disk.platter.clone();
+            platter.set_capacity(Some(platter.used_bytes() + (30 << 20)));
+            let engines = machine.lock().running.as_ref().unwrap().node.engines();
+            while engines[0].has_room_for_copies() {
+                tokio::time::sleep(Duration::from_secs(1)).await;
+            }
+        }
+        let query = [("versionId", ids[1].as_str())];
+        send(&mut client, Method::DELETE, KEY, &query, "").await;
+        let catalog = {
+            let gateway = cluster.gateways.0[0].lock();
+            gateway.running.as_ref().unwrap().1.catalog().clone()
+        };
+        let name = BucketName::parse("bucket").unwrap();
+        let bucket = catalog
+            .bucket_fresh(&name)
+            .await
+            .unwrap()
+            .unwrap()
+            .reference;
+        let key = RowKey::object(bucket.id, ObjectKey::parse("k").unwrap());
+        let tidied = catalog.coordinator().tidy_key(bucket, &key).await;
+        cluster.machines[0].lock().crash(false);
+        let current = send(&mut client, Method::GET, KEY, &[], "").await;
+        assert_eq!(current.body, "small");
+        tidied.unwrap();
     });
 }

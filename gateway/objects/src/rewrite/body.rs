@@ -82,7 +82,7 @@ impl ObjectHandle<'_> {
             BodyOwner::Upload(UploadId(coordinator.environment().random_id()))
         } else {
             let opened = coordinator
-                .open_rewrite(self.bucket.reference, &row, version.head.version)
+                .open_rewrite(self.bucket.reference, &row, version.head.version, true)
                 .await?;
             opened.ok_or_else(backlogged)?
         };
@@ -141,6 +141,9 @@ impl ObjectHandle<'_> {
         }
         if swapped != Ok(SwapOutcome::Swapped) {
             self.abort(upload).await;
+        }
+        if swapped == Err(WriteError::Full) {
+            return Ok(Err(WriteError::Full));
         }
         if let Err(refusal) = require_swapped(swapped?) {
             return Ok(Err(refusal));

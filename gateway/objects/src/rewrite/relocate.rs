@@ -48,7 +48,9 @@ impl ObjectHandle<'_> {
             .await?
             .is_some()
         {
-            let staged = self.stage_relocation(version).boxed().await?;
+            // A move to another class may be what frees a full disk.
+            let needs_room = class.is_none();
+            let staged = self.open_and_copy(version, needs_room).boxed().await?;
             return self
                 .swap_in(StagedBody {
                     old,
@@ -77,9 +79,22 @@ impl ObjectHandle<'_> {
         &self,
         version: ObjectVersion,
     ) -> Result<StagedBody, OperationError> {
+        self.open_and_copy(version, true).await
+    }
+
+    async fn open_and_copy(
+        &self,
+        version: ObjectVersion,
+        needs_room: bool,
+    ) -> Result<StagedBody, OperationError> {
         let opened = self
             .coordinator()
-            .open_rewrite(self.bucket.reference, &self.row(), version.head.version)
+            .open_rewrite(
+                self.bucket.reference,
+                &self.row(),
+                version.head.version,
+                needs_room,
+            )
             .await?;
         let owner = opened.ok_or_else(backlogged)?;
         self.while_open(owner, self.stage_copy(version, owner).boxed())

@@ -60,7 +60,8 @@ impl ObjectHandle<'_> {
             version = self.seal_in_place(version).boxed().await?;
         }
         let (coordinator, row) = (self.coordinator(), self.row());
-        let opened = coordinator.open_rewrite(self.bucket.reference, &row, version.head.version);
+        let opened =
+            coordinator.open_rewrite(self.bucket.reference, &row, version.head.version, false);
         let Some(upload @ BodyOwner::Upload(id)) = opened.await? else {
             return Err(backlogged().into());
         };

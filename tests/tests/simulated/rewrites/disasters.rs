@@ -1,9 +1,11 @@
 //! Rewrites when disks are full, and when a majority is lost for good.
 
 use super::*;
-use ringfort_catalog::RewriteAction::Encrypt;
+use ringfort_catalog::RewriteAction::{Encrypt, Rewrap};
 use ringfort_control::recover::Wanted;
+use ringfort_kms::KeyName;
 use ringfort_objects::rewrite::RewriteOutcome::{OldBodyRetained, Rewritten};
+use ringfort_types::manifest::KeyState;
 
 impl Store {
     /// Crashes all nodes but the third, and runs `unsafe-recover` there.
@@ -22,6 +24,25 @@ impl Store {
         };
         pass_seconds(5).await;
         recoverer.carry_out(&wanted).await.unwrap();
+    }
+
+    /// Sets the free space of all disks, and waits until their nodes know whether they are full.
+    async fn leave_free(&self, bytes: u64) {
+        for machine in &self.cluster.machines {
+            let platter = machine.lock().disk.platter.clone();
+            platter.set_capacity(Some(platter.used_bytes() + bytes));
+        }
+        let is_unaware =
+            |it: &ringfort_engine::Engine| it.is_full() != (bytes < it.reserve_bytes());
+        while self.engines().iter().any(is_unaware) {
+            pass_seconds(1).await;
+        }
+    }
+
+    async fn key_state(&self) -> Option<KeyState> {
+        let (coordinator, row) = (self.objects.coordinator(), self.row());
+        let read = coordinator.read(self.bucket.reference, &row, false).await;
+        read.unwrap().state
     }
 
     async fn check(&self, id: &VersionId, len: usize, is_encrypted: bool) {
@@ -110,5 +131,56 @@ fn a_job_ends_after_a_recovery_that_interrupts_it() {
             store.check(id, *len, true).await;
         }
         assert_eq!(store.unencrypted_rows(), 0);
+    });
+}
+
+#[test]
+fn a_rewrite_of_older_versions_leaves_the_reserve_to_deletes() {
+    let settings = Settings {
+        reserve_bytes: 64 << 20,
+        ..Settings::calm()
+    };
+    on_store_with(settings, async |store| {
+        let mut versions = Vec::new();
+        for len in [INLINE, CHUNKED, CHUNKED, CHUNKED] {
+            versions.push((store.put(len).await, len));
+        }
+        store.send(Method::DELETE, KEY, &[], "").await;
+        for action in [Encrypt, Rewrap] {
+            let staged = store.stage(&versions[1].0).await;
+            let unused = staged.head().clone();
+            store.leave_free(48 << 20).await;
+            let refused = store.object().swap_in(staged).await.unwrap_err();
+            assert_eq!(refused.describe(), "the disks are full");
+            // Just past the grace period: garbage collection would take longer.
+            pass_seconds(6).await;
+            assert_eq!(store.copies(&unused), 0);
+
+            let before = store.key_state().await;
+            store.start(action).await;
+            pass_seconds(20).await;
+            let job = store.catalog.rewrites().await.unwrap().remove(0);
+            let paused = (job.progress.rewritten, job.progress.last_error.as_deref());
+            assert_eq!(paused, (0, Some("the disks are full")), "{action:?}");
+            assert!(store.key_state().await == before, "{action:?} has written");
+
+            let (doomed, _) = versions.remove(1);
+            let head = store.head(&doomed).await;
+            store.delete(&doomed).await;
+            pass_seconds(15).await;
+            assert_eq!(store.copies(&head), 0);
+
+            store.leave_free(1 << 30).await;
+            let progress = store.await_end().await;
+            assert_eq!(
+                (progress.rewritten, progress.last_error),
+                (versions.len() as u64, None)
+            );
+            for (id, len) in &versions {
+                store.check(id, *len, true).await;
+            }
+            let (kms, master) = (store.catalog.kms(), KeyName::master());
+            kms.rotate(&master, None, false).await.unwrap();
+        }
     });
 }

@@ -16,8 +16,9 @@ use ringfort_objects::{ObjectHandle, Objects, System};
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_tests::clients::client::{Answer, Client, Request};
 use ringfort_tests::model::digest::md5_base64;
-use ringfort_tests::whole::calm::on_cluster;
+use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
+use ringfort_tests::whole::settings::Settings;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::ObjectHead;
 use std::ops::Bound;
@@ -40,7 +41,11 @@ struct Store {
 }
 
 fn on_store(test: impl AsyncFnOnce(Store) + Send + 'static) {
-    on_cluster(1, move |cluster| async move {
+    on_store_with(Settings::calm(), test);
+}
+
+fn on_store_with(settings: Settings, test: impl AsyncFnOnce(Store) + Send + 'static) {
+    on_cluster_with(1, settings, move |cluster| async move {
         let mut request = Request::new(Method::PUT, "/bucket");
         request.headers = &[("x-amz-bucket-object-lock-enabled", "true")];
         client(&cluster).insist(request).await.unwrap();
