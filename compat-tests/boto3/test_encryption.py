@@ -48,3 +48,14 @@ def test_a_form_and_a_presigned_url_carry_a_customers_key(s3, lenient, bucket):
     assert fetch("GET", url, headers=CUSTOMER_HEADERS)[:2] == (200, b"secret")
     assert error_of(lenient.get_object, **named) == (400, "InvalidRequest")
     assert error_of(s3.get_object, **named, **CUSTOMER) == (400, "InvalidArgument")
+
+
+def test_the_holder_of_a_url_brings_the_key_if_the_url_signs_the_algorithm(lenient, bucket):
+    named = {"Bucket": bucket, "Key": "k"}
+    put, get = (lenient.generate_presigned_url(it, {**named, "SSECustomerAlgorithm": "AES256"}) for it in ("put_object", "get_object"))
+    assert fetch("PUT", put, body=b"secret", headers=CUSTOMER_HEADERS)[0] == 200
+    plain = lenient.generate_presigned_url("put_object", named)
+    assert fetch("PUT", plain, body=b"other", headers=CUSTOMER_HEADERS)[0] == 403
+    key_alone = {name: value for name, value in CUSTOMER_HEADERS.items() if not name.endswith("algorithm")}
+    assert fetch("PUT", plain, body=b"other", headers=key_alone)[0] == 400
+    assert fetch("GET", get, headers=CUSTOMER_HEADERS)[:2] == (200, b"secret")

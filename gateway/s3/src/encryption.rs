@@ -24,10 +24,12 @@ pub const KMS_KEY_ID: &str = "x-amz-server-side-encryption-aws-kms-key-id";
 const CONTEXT: &str = "x-amz-server-side-encryption-context";
 const BUCKET_KEY: &str = "x-amz-server-side-encryption-bucket-key-enabled";
 const MANAGED: [&str; 4] = [SSE_HEADER, KMS_KEY_ID, CONTEXT, BUCKET_KEY];
+pub(crate) const CUSTOMER_KEY: &str = "x-amz-server-side-encryption-customer-key";
+pub(crate) const CUSTOMER_KEY_MD5: &str = "x-amz-server-side-encryption-customer-key-md5";
 const CUSTOMER: [&str; 3] = [
     "x-amz-server-side-encryption-customer-algorithm",
-    "x-amz-server-side-encryption-customer-key",
-    "x-amz-server-side-encryption-customer-key-md5",
+    CUSTOMER_KEY,
+    CUSTOMER_KEY_MD5,
 ];
 const SOURCE_CUSTOMER: [&str; 3] = [
     "x-amz-copy-source-server-side-encryption-customer-algorithm",

@@ -14,6 +14,7 @@ use super::request_time::{RequestTime, extended};
 use super::scope::Service;
 use super::signing_keys::SigningKeys;
 use super::version_2::Version2Auth;
+use crate::encryption::{CUSTOMER_KEY, CUSTOMER_KEY_MD5};
 use crate::error::{ErrorCode, S3Error};
 use crate::sha256::Sha256;
 use http::header::{HOST, HeaderName, HeaderValue};
@@ -24,7 +25,7 @@ use std::time::SystemTime;
 use time::OffsetDateTime;
 
 /// An authenticated or anonymous request. Invariants: only this file creates one; if it has an access key id, the signature was
-/// correct, covers `host` and every `x-amz-*` header, and is current.
+/// correct, covers `host` and every `x-amz-*` header but the SSE-C key that comes with a presigned URL, and is current.
 pub struct VerifiedRequest {
     access_key_id: Option<String>,
     payload: PayloadMode,
@@ -248,7 +249,7 @@ impl Verifier {
             }
         };
         let (signing_key, signature) = self.check_signature(claim, parts, is_presigned, secret)?;
-        check_all_signed(&parts.headers, &claim.signed_headers)?;
+        check_all_signed(&parts.headers, &claim.signed_headers, is_presigned)?;
         check_streaming(claim.payload.kind, &parts.method, is_presigned)?;
         let signer = || {
             let time = claim.time.basic().to_owned();
@@ -455,10 +456,18 @@ fn check_lifetime(claim: &SignatureClaim, expires_s: u32, now_s: i64) -> Result<
 
 /// An intermediary could change a signed request's meaning by adding a header that the signature does not cover.
 /// `x-amz-content-sha256` is exempt, as in S3, because its value is always part of the canonical request.
-fn check_all_signed(headers: &HeaderMap, signed: &[HeaderName]) -> Result<(), S3Error> {
-    let must_be_signed = |name: &HeaderName| {
-        let name = name.as_str();
-        name == HOST.as_str() || (name.starts_with("x-amz-") && name != "x-amz-content-sha256")
+///
+/// The holder of a URL may also bring an SSE-C key that its signer never sees. Such a key is refused without the algorithm's
+/// header, which must be signed.
+fn check_all_signed(
+    headers: &HeaderMap,
+    signed: &[HeaderName],
+    is_presigned: bool,
+) -> Result<(), S3Error> {
+    let must_be_signed = |name: &HeaderName| match name.as_str() {
+        "x-amz-content-sha256" => false,
+        CUSTOMER_KEY | CUSTOMER_KEY_MD5 => !is_presigned,
+        name => name == HOST.as_str() || name.starts_with("x-amz-"),
     };
     let mut unsigned: Vec<&str> = headers
         .keys()

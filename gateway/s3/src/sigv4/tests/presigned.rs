@@ -113,6 +113,21 @@ fn row_65_a_url_gains_no_meaning_by_unsigned_headers() {
 }
 
 #[test]
+fn a_url_must_sign_the_algorithm_of_sse_c_but_not_the_key() {
+    const ALGORITHM: &str = "x-amz-server-side-encryption-customer-algorithm";
+    let with_key = |parts| {
+        let parts = with_header(parts, crate::encryption::CUSTOMER_KEY, "key");
+        with_header(parts, crate::encryption::CUSTOMER_KEY_MD5, "md5")
+    };
+    let client = get().header(ALGORITHM, "AES256");
+    assert!(verify(&with_key(client.clone().presign())).is_ok());
+    check_refused(&with_key(client.sign()), ErrorCode::AccessDenied, 403);
+    let parts = with_key(with_header(get().presign(), ALGORITHM, "AES256"));
+    let error = check_refused(&parts, ErrorCode::AccessDenied, 403);
+    check_extra(&error, "HeadersNotSigned", ALGORITHM);
+}
+
+#[test]
 fn a_signed_header_may_stand_in_the_query_of_a_url_alone() {
     let client = Client::new("PUT", "/bucket/key?X-Amz-Acl=private&x-amz-meta-a=b%20%20c")
         .header("x-amz-acl", "private")
