@@ -7,19 +7,52 @@ use std::convert::Infallible;
 use std::hash::Hash;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Mutex;
-use tokio::time::Instant;
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::{Instant, timeout};
 
 const CAPACITY: usize = 4_096;
+/// How long a source counts as down after a load has found it unavailable.
+const DOWN_FOR: Duration = Duration::from_secs(5);
+/// How long a caller waits for another's load while the source counts as down.
+const PATIENCE: Duration = Duration::from_millis(50);
 
-type Slot<V> = Arc<Mutex<Option<Loaded<V>>>>;
+pub(crate) struct LoadingCache<K, V>(Cache<K, Arc<Slot<V>>>);
 
-pub(crate) struct LoadingCache<K, V>(Cache<K, Slot<V>>);
+struct Slot<V> {
+    /// Locked during a load.
+    loaded: Mutex<Option<Loaded<V>>>,
+    /// When and why the last load found its source unavailable, if it did.
+    outage: parking_lot::Mutex<Option<(Instant, KmsError)>>,
+}
 
 struct Loaded<V> {
     began: Instant,
     ended: Instant,
     result: Result<V, KmsError>,
+}
+
+impl<V> Slot<V> {
+    fn new() -> Self {
+        Self {
+            loaded: Mutex::new(None),
+            outage: parking_lot::Mutex::new(None),
+        }
+    }
+
+    /// If all callers waited for a source that hangs, they would use up the gateway's limit on concurrent requests, and shut out
+    /// those that need no key. So only one waits for long.
+    async fn lock(&self) -> Result<MutexGuard<'_, Option<Loaded<V>>>, KmsError> {
+        if let Ok(loaded) = self.loaded.try_lock() {
+            return Ok(loaded);
+        }
+        let outage = self.outage.lock().clone();
+        match outage.filter(|(at, _)| at.elapsed() < DOWN_FOR) {
+            Some((_, error)) => Box::pin(timeout(PATIENCE, self.loaded.lock()))
+                .await
+                .map_err(|_| error),
+            None => Ok(self.loaded.lock().await),
+        }
+    }
 }
 
 impl<K: Clone + Eq + Hash, V: Clone> LoadingCache<K, V> {
@@ -38,9 +71,9 @@ impl<K: Clone + Eq + Hash, V: Clone> LoadingCache<K, V> {
         let asked = Instant::now();
         let Ok(slot) = self
             .0
-            .get_or_insert_with(key, || Ok::<_, Infallible>(Slot::default()));
-        let mut slot = slot.lock().await;
-        if let Some(loaded) = &*slot {
+            .get_or_insert_with(key, || Ok::<_, Infallible>(Arc::new(Slot::new())));
+        let mut last = slot.lock().await?;
+        if let Some(loaded) = &*last {
             let is_fresh = loaded.result.is_ok() && loaded.began.elapsed() < max_age;
             if is_fresh || loaded.ended > asked {
                 return loaded.result.clone();
@@ -49,9 +82,14 @@ impl<K: Clone + Eq + Hash, V: Clone> LoadingCache<K, V> {
         let began = Instant::now();
         // If this caller leaves, the next one loads.
         let result = load().await;
-        *slot = Some(Loaded {
+        let ended = Instant::now();
+        *slot.outage.lock() = match &result {
+            Err(error @ KmsError::Unavailable(_)) => Some((ended, error.clone())),
+            _ => None,
+        };
+        *last = Some(Loaded {
             began,
-            ended: Instant::now(),
+            ended,
             result: result.clone(),
         });
         result

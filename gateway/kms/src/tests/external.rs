@@ -3,6 +3,7 @@
 use super::fakes::LEASE;
 use super::*;
 use futures_util::future::join_all;
+use std::time::Duration;
 use tokio::time::{sleep, timeout};
 
 fn master_line(byte: u8) -> String {
@@ -81,6 +82,26 @@ async fn an_outage_stops_objects_after_the_cache_time_but_never_credentials() {
     late.prepare().await.unwrap();
     assert_eq!(late.why_unready(), None);
     open(&kms, &envelope).await.unwrap();
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_one_request_waits_for_a_vault_that_is_known_to_hang() {
+    let cluster = Cluster::new();
+    let kms = cluster.gateway_with_vault();
+    let envelope = wrap(&kms, "master").await.unwrap();
+    sleep(kms.cache_time).await;
+    cluster.state.lock().vault_hangs = true;
+    open(&kms, &envelope).await.unwrap_err();
+    let briefly = |_| timeout(Duration::from_millis(100), open(&kms, &envelope));
+    let results = join_all((0..50).map(briefly)).await;
+    let refused = results
+        .iter()
+        .filter(|it| matches!(it, Ok(Err(KmsError::Unavailable(_)))));
+    assert_eq!(refused.count(), 49);
+    cluster.state.lock().vault_hangs = false;
+    for opened in join_all((0..50).map(briefly)).await {
+        assert_eq!(opened, Ok(Ok(())));
+    }
 }
 
 #[tokio::test(start_paused = true)]
