@@ -14,7 +14,7 @@ mod replication;
 mod tiers;
 
 pub use foreign::foreign_caller;
-pub use kms::{diagnose_keys, keys_unchecked, secret_on_disk};
+pub use kms::{diagnose_keys, keys_unchecked, no_master_key, secret_on_disk};
 
 use crate::health::Finding;
 use crate::message::ClusterStatus;

@@ -8,6 +8,7 @@ from botocore.exceptions import ClientError
 from harness.clients import s3_client
 from harness.cluster import FEW_PARTITIONS, Cluster, Keys, http_status
 from harness.events import Webhook
+from harness.ports import free_ports
 from harness.process import wait_until
 from harness.store import Store
 
@@ -93,6 +94,7 @@ def test_a_wrong_key_file_loses_nothing_and_given_secrets_stay_off_the_disk(make
     store.process.kill()
     file.write_text(f"{wrong}\napp:{wrong}")
     start_without_master_key(store, "does not contain the KMS key master")
+    wait_until(lambda: "is running, but waiting for the master key" in store.process.log_tail(), "a welcome that says so", 60)
     file.write_text(f"{master}\napp:{wrong}")
     store.wait_ready()
     read(s3, ("s3", "plain"))
@@ -103,6 +105,18 @@ def test_a_wrong_key_file_loses_nothing_and_given_secrets_stay_off_the_disk(make
     store.process.kill()
     for content in (path.read_bytes() for path in store.folder.rglob("*") if path.is_file()):
         assert not any(it in content for it in (secret.encode(), token.encode(), bytes.fromhex(master)))
+
+
+def test_doctor_says_why_a_new_store_gets_no_master_key(tmp_path):
+    store = Store(tmp_path, ("data",))
+    vault = {"RINGFORT_VAULT_ADDRESS": f"http://127.0.0.1:{free_ports(1)[0]}", "VAULT_TOKEN": "token"}
+    store.process.env = {**os.environ, **FEW_PARTITIONS, **vault}
+    store.process.start()
+    try:
+        wait_until(lambda: "waiting for the master key to seal the first access key" in store.process.log_tail(), "the reason", 60)
+        wait_until(lambda: "kms-key-unavailable" in findings(store), "a finding", 60)
+    finally:
+        store.process.kill()
 
 
 def test_a_forced_rotation_reopens_a_store_whose_master_key_is_lost(make_store, tmp_path, request):

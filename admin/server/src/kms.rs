@@ -6,12 +6,12 @@ use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin::doctor::{diagnose_keys, keys_unchecked, secret_on_disk};
+use ringfort_admin::doctor::{diagnose_keys, keys_unchecked, no_master_key, secret_on_disk};
 use ringfort_admin::health::Finding;
 use ringfort_admin::kms::{
     CreateKmsKey, KMS_EXPORT_PATH, KMS_EXPORTED_PATH, KMS_IMPORT_PATH, KMS_KEYS_PATH,
     KMS_ROTATE_PATH, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus, KmsKeyVersion,
-    KmsRotation, KmsSource, RotateKmsKey,
+    KmsRotation, KmsSource, MASTER_KEY, RotateKmsKey,
 };
 use ringfort_catalog::DESTINATIONS_PREFIX;
 use ringfort_kms::{Fingerprint, KeyFile, KeyName, KeyVersion, Kms, KmsError, KmsStatus, Source};
@@ -135,7 +135,16 @@ pub(crate) async fn findings(kms: &Kms) -> Vec<Finding> {
             for key in &mut list.keys {
                 key.is_configured |= kms.why_unready().is_some();
             }
-            diagnose_keys(&list)
+            let mut findings = diagnose_keys(&list);
+            // A key that could never be created has no record.
+            let is_explained = list
+                .keys
+                .iter()
+                .any(|it| it.key.name == MASTER_KEY && it.is_current && it.error.is_some());
+            if !is_explained && let Some(why) = kms.master_key_error() {
+                findings.push(no_master_key(&why));
+            }
+            findings
         }
         Ok(Err(KmsError::LevelTooLow)) if !kms.is_external() => Vec::new(),
         Ok(Err(error)) => vec![keys_unchecked(&error.to_string())],

@@ -71,6 +71,18 @@ pub fn secret_on_disk(path: &str) -> Finding {
     )
 }
 
+/// The finding for a gateway that cannot get or create the master key, although no recorded generation explains it.
+#[must_use]
+pub fn no_master_key(why: &str) -> Finding {
+    problem(
+        "kms-key-unavailable",
+        MASTER_KEY,
+        format!("This process has no master key: {why}."),
+        "Remove the cause; no restart is needed. Until then, the process is not ready.",
+    )
+    .passing()
+}
+
 /// The finding when the keys could not be checked.
 #[must_use]
 pub fn keys_unchecked(why: &str) -> Finding {

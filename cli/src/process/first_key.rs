@@ -7,6 +7,7 @@ use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{Catalog, CatalogError, NewKey, Role};
 use ringfort_control::file::{self, Secrecy};
 use ringfort_coordinator::WriteError;
+use ringfort_kms::KmsError;
 use std::path::Path;
 use std::time::Duration;
 
@@ -60,6 +61,9 @@ pub(crate) async fn propose(
                         CatalogError::Write(WriteError::Full) => tracing::warn!(
                             "the disks are too full to create the first access key: free some space, or lower --disk-reserve-mib"
                         ),
+                        CatalogError::Kms(KmsError::KeyMissing(_) | KmsError::Unavailable(_)) => {
+                            tracing::info!(%why, "waiting for the master key to seal the first access key")
+                        }
                         _ => {
                             tracing::info!(%why, "waiting for a quorum to create the first access key")
                         }

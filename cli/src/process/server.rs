@@ -68,6 +68,8 @@ pub(crate) const DEFAULT_DATA: &str = "ringfort-data";
 const DEFAULT_BUCKETS: &str = "MINIO_DEFAULT_BUCKETS";
 /// How long a start waits until the layout has the node's address.
 const ANNOUNCED_WITHIN: Duration = Duration::from_secs(1);
+/// How long the welcome is held back until the master key is loaded.
+const MASTER_KEY_WITHIN: Duration = Duration::from_secs(1);
 
 /// Runs until a signal.
 pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
@@ -351,6 +353,7 @@ pub(crate) async fn run(flags: ServerArgs) -> Result<ExitCode, Failure> {
         key: if_still_there(&gateway, key.as_ref()).await,
         has_key_file: folder::root_key_path(&data).exists(),
         full_below: full_below(&nodes),
+        why_unready: master_key_wait(&gateway).await,
         replicas: layouts
             .current()
             .map(|layout| welcome::replicas(&layout, store.as_ref())),
@@ -390,6 +393,16 @@ fn server_ready(gateway: &Arc<Gateway>, is_serving: &Arc<AtomicBool>) -> Readine
             Box::pin(std::future::ready((false, reason)))
         }
     })
+}
+
+/// Why the gateway still waits for the master key, after a moment to load it.
+async fn master_key_wait(gateway: &Gateway) -> Option<String> {
+    let kms = gateway.catalog().kms().clone();
+    let loading = spawn_boxed(async move { kms.prepare().await });
+    match timeout(MASTER_KEY_WITHIN, loading).await {
+        Ok(Ok(Ok(_))) => None,
+        _ => gateway.catalog().kms().why_unready(),
+    }
 }
 
 /// The free bytes that a disk needs for uploads, if so many disks are full that uploads fail.

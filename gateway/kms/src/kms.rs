@@ -33,7 +33,15 @@ pub struct Kms {
     /// Held while the master key is created, so that a process does not race itself and leave an unused key behind.
     pub(crate) creating: Arc<tokio::sync::Mutex<()>>,
     caches: Arc<Caches>,
-    unready: Arc<Mutex<Option<String>>>,
+    master_key: Arc<Mutex<MasterKeyState>>,
+}
+
+/// What [`Kms::prepare`] has found.
+#[derive(Clone, PartialEq, Eq)]
+enum MasterKeyState {
+    Unchecked,
+    Usable,
+    Unusable(String),
 }
 
 struct Caches {
@@ -53,14 +61,6 @@ impl Kms {
         registry: Arc<dyn Registry>,
         config: KmsConfig,
     ) -> Self {
-        let origin = if config.vault.is_some() {
-            "Vault"
-        } else {
-            "the key file"
-        };
-        let unready = config
-            .is_external()
-            .then(|| format!("waiting for the master key from {origin}"));
         Self {
             sources: Arc::new(Sources {
                 environment: coordinator.environment().clone(),
@@ -77,7 +77,7 @@ impl Kms {
                 materials: LoadingCache::new(),
                 credential_keys: LoadingCache::new(),
             }),
-            unready: Arc::new(Mutex::new(unready)),
+            master_key: Arc::new(Mutex::new(MasterKeyState::Unchecked)),
         }
     }
 
@@ -212,16 +212,18 @@ impl Kms {
             Ok(key)
         };
         let loaded = loading.await;
-        let unready = match &loaded {
-            Ok(_) | Err(KmsError::LevelTooLow) => None,
+        let state = match &loaded {
+            Ok(_) | Err(KmsError::LevelTooLow) => MasterKeyState::Usable,
             Err(KmsError::KeyMissing(why) | KmsError::Unavailable(why)) => {
-                Some(format!("waiting for the master key: {why}"))
+                MasterKeyState::Unusable(why.clone())
             }
             // The coordinator's readiness covers missing nodes.
             Err(_) => return loaded,
         };
-        let before = std::mem::replace(&mut *self.unready.lock(), unready.clone());
-        if let Some(why) = unready.filter(|why| before.as_ref() != Some(why)) {
+        let before = std::mem::replace(&mut *self.master_key.lock(), state.clone());
+        if before != state
+            && let Some(why) = self.why_unready()
+        {
             tracing::warn!(why, "not ready");
         }
         loaded
@@ -230,7 +232,24 @@ impl Kms {
     /// Why this gateway cannot check signatures, if it cannot.
     #[must_use]
     pub fn why_unready(&self) -> Option<String> {
-        self.unready.lock().clone()
+        let origin = match &*self.master_key.lock() {
+            MasterKeyState::Unusable(why) => {
+                return Some(format!("waiting for the master key: {why}"));
+            }
+            MasterKeyState::Unchecked if self.sources.vault.is_some() => "Vault",
+            MasterKeyState::Unchecked if self.sources.key_file.is_some() => "the key file",
+            MasterKeyState::Unchecked | MasterKeyState::Usable => return None,
+        };
+        Some(format!("waiting for the master key from {origin}"))
+    }
+
+    /// Why [`Kms::prepare`] could not load or create the master key. A node that serves no S3 never tries.
+    #[must_use]
+    pub fn master_key_error(&self) -> Option<String> {
+        match &*self.master_key.lock() {
+            MasterKeyState::Unusable(why) => Some(why.clone()),
+            MasterKeyState::Unchecked | MasterKeyState::Usable => None,
+        }
     }
 
     /// Renews the Vault token for as long as it is polled. Returns at once without Vault.

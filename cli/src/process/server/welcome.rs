@@ -48,6 +48,8 @@ pub(super) struct StartupSummary<'a> {
     pub(super) has_key_file: bool,
     /// If the disks are too full for uploads: how much must be free on each.
     pub(super) full_below: Option<u64>,
+    /// Why signatures cannot be checked yet.
+    pub(super) why_unready: Option<String>,
     /// How many replicas each object has, and where.
     pub(super) replicas: Option<String>,
 }
@@ -129,15 +131,14 @@ fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
             key.access_key, key.secret_key
         ),
     };
-    let state = up.full_below.map_or_else(
-        || "is ready".to_owned(),
-        |least| {
-            format!(
-                "is running, but the disks are full: uploads get 503 until {} are free (--disk-reserve-mib)",
-                bytes(least)
-            )
-        },
-    );
+    let state = match (&up.why_unready, up.full_below) {
+        (Some(why), _) => format!("is running, but {why}"),
+        (None, Some(least)) => format!(
+            "is running, but the disks are full: uploads get 503 until {} are free (--disk-reserve-mib)",
+            bytes(least)
+        ),
+        (None, None) => "is ready".to_owned(),
+    };
     let replicas = up.replicas.as_ref();
     let replicas = replicas.map_or_else(String::new, |said| format!("\n  replicas      {said}"));
     let lines = shown.map_or_else(String::new, |key| lines_to_copy(key, up.endpoint, region));
@@ -217,6 +218,7 @@ mod tests {
             key,
             has_key_file: true,
             full_below: None,
+            why_unready: None,
             replicas: None,
         };
         welcome(&up, is_terminal)
@@ -232,6 +234,7 @@ mod tests {
             key: None,
             has_key_file: true,
             full_below: Some(1 << 30),
+            why_unready: None,
             replicas: Some("1 of each object, on one disk".to_owned()),
         };
         let text = welcome(&up, false);
