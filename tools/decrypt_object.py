@@ -22,7 +22,7 @@ from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 ROW, CHUNK = 1, 3
 SEALED_INLINE, SEALED_CHUNKS, SEALED_LISTED = 3, 4, 5
 FRAME_BYTES, TAG_BYTES = 65536, 16
-SSE_C, ENVELOPE_SEALED_BYTES = 0, 64
+SSE_C, IN_VAULT, ENVELOPE_SEALED_BYTES = 0, 2, 64
 
 
 def records(disks: list[Path]) -> Iterator[tuple[int, bytes, bytes]]:
@@ -68,8 +68,10 @@ def unwrap(envelope: bytes, keys: list[bytes]) -> bytes:
     fields, needed = Postcard(header), "the customer's key"
     if fields.number() != SSE_C:
         name, generation, fingerprint = fields.string().decode(), fields.number(), fields.read(16)
-        _in_vault = (fields.string(), fields.string()) if fields.number() == 2 else None
+        in_vault = (fields.string().decode(), fields.string().decode()) if fields.number() == IN_VAULT else None
         bucket, needed = fields.read(16), f"generation {generation} of the key {name}, with the fingerprint {fingerprint.hex()}"
+        if in_vault:
+            needed += ":\nvault write -field=plaintext transit/decrypt/{} ciphertext={}".format(*in_vault)
         keys = [derive(key, b"ringfort bucket", bucket) for key in keys if derive(key, b"ringfort fingerprint", b"")[:16] == fingerprint]
     for key in keys:
         with contextlib.suppress(InvalidTag):
@@ -78,7 +80,10 @@ def unwrap(envelope: bytes, keys: list[bytes]) -> bytes:
 
 
 def read_keys(path: str) -> list[bytes]:
-    texts = (line.partition("#")[0].rpartition(":")[2].strip() for line in Path(path).read_text().splitlines())
+    content = Path(path).read_bytes()
+    if len(content) == 32:
+        return [content]
+    texts = (line.partition("#")[0].rpartition(":")[2].strip() for line in content.decode().splitlines())
     return [bytes.fromhex(text) if len(text) == 64 else base64.b64decode(text) for text in texts if text]
 
 
@@ -127,7 +132,7 @@ if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("key", help="the object's key, without its bucket")
     parser.add_argument("disks", nargs="+", type=Path, help="folders with segment files")
-    parser.add_argument("--key-file", type=read_keys, default=[], help="a key file or export, or a line with the customer's key")
+    parser.add_argument("--key-file", type=read_keys, default=[], help="a key file or export, or the customer's key")
     parser.add_argument("--data-key", type=bytes.fromhex, help="the unwrapped key in hexadecimal, instead of --key-file")
     args = parser.parse_args()
     sys.stdout.buffer.writelines(decrypt(args.disks, args.key.encode(), args.key_file, args.data_key))

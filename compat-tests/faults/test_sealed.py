@@ -125,7 +125,7 @@ def test_another_library_decrypts_an_encrypted_object_only_with_its_key(three, t
     for key, body in bodies.items():
         s3.put_object(Bucket=BUCKET, Key=key, Body=body, **encryption)
     if kind == "SSE-C":
-        keys.write_text(customer.hex())
+        keys.write_bytes(customer)
     else:
         cluster.admin("kms", "export", "--output", keys)
     for key, body in bodies.items():

@@ -2,8 +2,12 @@
 
 import http.client
 import itertools
+import re
 import signal
+import subprocess
+import sys
 import threading
+from pathlib import Path
 
 import pytest
 from botocore.exceptions import ClientError
@@ -188,3 +192,15 @@ def test_a_key_is_neither_created_by_a_client_nor_mistaken_for_its_namesake(clus
     vault.call("transit/restore/other", backup=original, force=True)
     assert uncached.get_object(**place)["Body"].read() == b"kept"
     assert not any(writer.refusals for writer in writers)
+
+
+def test_another_library_decrypts_an_object_with_what_vault_returns(cluster, vault, tmp_path):
+    s3, bucket, keys = s3_client(cluster.endpoints[0], cluster.keys), fresh_name(), tmp_path / "keys"
+    s3.create_bucket(Bucket=bucket)
+    s3.put_object(Bucket=bucket, Key="by hand", Body=body(0), **SSE_KMS)
+    script = Path(__file__).parents[2] / "tools" / "decrypt_object.py"
+    command = [sys.executable, script, "by hand", *(cluster.folder / node.name / "disk1" for node in cluster.nodes)]
+    advice = subprocess.run(command, capture_output=True, text=True, check=False).stderr
+    path, ciphertext = re.findall(r"vault write -field=plaintext (\S+) ciphertext=(\S+)", advice)[0]
+    keys.write_text(vault.call(path, ciphertext=ciphertext)["data"]["plaintext"])
+    assert subprocess.check_output([*command, "--key-file", keys]) == body(0)
