@@ -179,6 +179,28 @@ impl Engine {
 
     /// Like [`Self::submit`], but the caller chooses the caching. `submit` caches everything but chunks.
     pub fn submit_with(&self, mutation: Mutation, caching: CachePolicy) -> Commit {
+        self.enqueue(mutation, caching, |record| self.inner.queue.push(record))
+    }
+
+    /// Like [`Self::submit`], for a row. The writer wakes only when the calling task yields, so rows that arrive together share
+    /// a commit. Must be called within a runtime.
+    pub fn submit_in_group(&self, mutation: Mutation) -> Commit {
+        if self.inner.store.options.is_driven_by_caller {
+            return self.submit(mutation);
+        }
+        self.enqueue(mutation, CachePolicy::Keep, |record| {
+            if let Some(wakeup) = self.inner.queue.push_deferred(record) {
+                tokio::spawn(async move { drop(wakeup) });
+            }
+        })
+    }
+
+    fn enqueue(
+        &self,
+        mutation: Mutation,
+        caching: CachePolicy,
+        push: impl FnOnce(QueuedRecord),
+    ) -> Commit {
         let (sender, done) = oneshot::channel();
         match (self.inner.store.gate.check(), split(mutation)) {
             (Err(error), _) => drop(sender.send(Err(error))),
@@ -186,7 +208,7 @@ impl Engine {
                 what: "submit a mutation".to_owned(),
                 message: "it is longer than 4 GiB".to_owned(),
             }))),
-            (Ok(()), Some((entry, first, second))) => self.inner.queue.push(QueuedRecord {
+            (Ok(()), Some((entry, first, second))) => push(QueuedRecord {
                 entry,
                 first,
                 second,

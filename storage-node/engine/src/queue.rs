@@ -6,6 +6,7 @@ use super::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use std::collections::VecDeque;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, oneshot};
 
@@ -70,9 +71,27 @@ pub struct WriteQueue {
     driver: Notify,
 }
 
+/// Wakes the writer thread when it is dropped.
+#[must_use = "dropping it wakes the writer"]
+pub(crate) struct DeferredWakeup(Arc<WriteQueue>);
+
+impl Drop for DeferredWakeup {
+    fn drop(&mut self) {
+        self.0.wake.notify_one();
+    }
+}
+
 impl WriteQueue {
     pub fn push(&self, item: QueuedRecord) {
         self.push_all([item]);
+    }
+
+    /// Queues a submitted item without waking the writer thread. `None` if an earlier item is waiting: its wake-up covers both.
+    pub(crate) fn push_deferred(self: &Arc<Self>, item: QueuedRecord) -> Option<DeferredWakeup> {
+        let mut waiting = self.waiting.lock();
+        waiting.bytes += item.payload_len();
+        waiting.submitted.push_back(item);
+        (waiting.submitted.len() == 1).then(|| DeferredWakeup(Arc::clone(self)))
     }
 
     /// Queues all items at once, so that they take as few commits as possible.
@@ -163,5 +182,32 @@ impl WriteQueue {
             (waiting.submitted.len() + waiting.copies.len()) as u64,
             waiting.bytes,
         )
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn record() -> QueuedRecord {
+        QueuedRecord {
+            entry: Entry::Seal,
+            first: Bytes::from_static(b"state"),
+            second: Bytes::new(),
+            origin: RecordSource::Submitted,
+            caching: CachePolicy::Keep,
+            done: None,
+        }
+    }
+
+    #[test]
+    fn the_first_waiting_item_wakes_the_writer_for_all() {
+        let queue = Arc::new(WriteQueue::default());
+        for _ in 0..2 {
+            let wakes = [(); 3].map(|()| queue.push_deferred(record()).is_some());
+            assert_eq!(wakes, [true, false, false]);
+            assert_eq!(queue.size(), (3, 15));
+            while queue.pop_if(|_| true).is_some() {}
+        }
     }
 }

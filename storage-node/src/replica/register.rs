@@ -195,7 +195,7 @@ impl DiskReplica {
         if let Err(refusal) = acceptor::await_time(&slot, &guard, not_before_ms) {
             return Ok(Admitted::Answered(AcceptReply::Refused(refusal)));
         }
-        let commit = self.inner.engine.submit(Mutation::Row {
+        let commit = self.inner.engine.submit_in_group(Mutation::Row {
             partition: request.partition,
             epoch: claim.epoch,
             key: key.clone(),

@@ -51,6 +51,28 @@ async fn a_body_from_the_page_cache_is_verified() {
     assert!(matches!(body, Err(EngineError::Corrupt { .. })), "{body:?}");
 }
 
+#[tokio::test]
+async fn rows_that_are_submitted_in_groups_need_no_later_write() {
+    let folder = tempfile::tempdir().unwrap();
+    let (id, cluster) = (DiskId([1; 16]), ClusterId([2; 16]));
+    let engine = Engine::create(disk(folder.path()), id, cluster, options()).unwrap();
+    for time in 10..30 {
+        let keys = ["a", "b", "c"].map(object);
+        for commit in keys
+            .each_ref()
+            .map(|key| engine.submit_in_group(row(key, time, 10)))
+        {
+            commit.await.unwrap();
+        }
+        for key in keys {
+            assert_eq!(
+                engine.row(&key).unwrap().unwrap().ballot.time,
+                Timestamp(time)
+            );
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_keeps_everything() {
     let parent = tempfile::tempdir().unwrap();
