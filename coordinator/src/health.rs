@@ -300,9 +300,9 @@ impl Coordinator {
         serving: &HashSet<DiskId>,
         silent: &[NodeId],
     ) -> Outage {
-        let serves = |replica: Replica| serving.contains(&replica.disk);
+        let serves = replicas_on(&view.layout, |disk| serving.contains(disk));
         let catalog = view.place_shard(BucketRef::SYSTEM, Shard(0));
-        if !catalog.is_some_and(|place| place.rule.holds(serves)) {
+        if !catalog.is_some_and(|place| place.rule.holds(&serves)) {
             return Outage::Catalog;
         }
         let mut cut_off = self.ask_control_set().await.unwrap_or_default().nodes;
@@ -316,7 +316,7 @@ impl Coordinator {
             .filter(|it| is_standard(layout, *it));
         if !cut_off.is_empty()
             && standard.any(|it| {
-                !layout.is_available(it, serves) && layout.is_available(it, serves_others)
+                !layout.is_available(it, &serves) && layout.is_available(it, serves_others)
             })
         {
             Outage::Local
@@ -414,18 +414,32 @@ pub fn is_standard(layout: &Layout, partition: PartitionId) -> bool {
     partition.0 < layout.standard_partitions() || pool == Some(layout.home_for(None))
 }
 
-/// Counts partitions by how many of their members are on serving disks.
+/// Tells whether a replica is on one of the chosen disks, and that disk has not given it up.
+pub fn replicas_on(
+    layout: &Layout,
+    is_chosen: impl Fn(&DiskId) -> bool,
+) -> impl Fn(Replica) -> bool {
+    let disks = layout.disks.iter().filter(|disk| is_chosen(&disk.id));
+    let given_up: HashMap<_, _> = disks.map(|disk| (disk.id, disk.given_up)).collect();
+    move |replica| {
+        given_up
+            .get(&replica.disk)
+            .is_some_and(|epoch| replica.joined > *epoch)
+    }
+}
+
+/// Counts partitions by how many of their members serve.
 fn count_partitions(layout: &Layout, serving: &HashSet<DiskId>) -> PartitionCounts {
     let mut counts = PartitionCounts::default();
+    let serves = replicas_on(layout, |disk| serving.contains(disk));
     for number in 0..layout.partition_count() {
         let Some(rule) = layout.rule(PartitionId(number)) else {
             continue;
         };
-        let serves = |replica: Replica| serving.contains(&replica.disk);
         counts.moving += u32::from(rule.is_joint());
-        if rule.members().into_iter().all(serves) {
+        if rule.members().into_iter().all(&serves) {
             counts.whole += 1;
-        } else if layout.is_available(PartitionId(number), serves) {
+        } else if layout.is_available(PartitionId(number), &serves) {
             counts.degraded += 1;
         } else {
             counts.without_quorum += 1;
@@ -483,7 +497,7 @@ mod tests {
             members,
         };
         let disk = |number: u8| DiskId([number; 16]);
-        let layout = Layout {
+        let mut layout = Layout {
             nodes: vec![NodeEntry::new(
                 NodeId::from_u128(1),
                 String::new(),
@@ -511,6 +525,13 @@ mod tests {
             without_quorum: 2,
             of_classes_without_quorum: 0,
             moving: 1,
+        };
+        assert_eq!(count_partitions(&layout, &serving), counted);
+        layout.disks[1].given_up = Epoch(1);
+        let counted = PartitionCounts {
+            whole: 0,
+            without_quorum: 3,
+            ..counted
         };
         assert_eq!(count_partitions(&layout, &serving), counted);
     }

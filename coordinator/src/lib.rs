@@ -51,7 +51,7 @@ pub use body_reader::BodyStream;
 pub use body_writer::BodyWriter;
 pub use clocks::ClockBounds;
 pub use destination::CODED_MIN_BYTES;
-pub use health::is_standard;
+pub use health::{is_standard, replicas_on};
 pub use jobs::JOB_REPORT_EVERY;
 pub use memory::Reservation;
 pub use outboxes::FeedSurvey;

@@ -7,10 +7,9 @@ use ringfort_admin::capacity::CapacityState;
 use ringfort_admin::message::{
     ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
-use ringfort_coordinator::{Coordinator, is_standard};
+use ringfort_coordinator::{Coordinator, is_standard, replicas_on};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Member, Members};
-use ringfort_ring::quorum::Replica;
 use ringfort_wire::error::CallError;
 use ringfort_wire::message::{
     DiskStatus, GarbageStatusReply, NodeStatusReply, ReleasesRequest, Role,
@@ -72,7 +71,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
         }
         None => empty(),
     };
-    // Pings are older than the counts, and do not tell which replicas a disk has given up. So they can only speak against readiness.
+    // Pings are older than the counts, so they can only speak against readiness.
     if !readiness.is_ready {
         status.is_ready = false;
         status.reason = readiness.reason;
@@ -273,25 +272,16 @@ fn partitions_by_disk(layout: &Layout) -> BTreeMap<DiskId, u64> {
 /// count: its partitions are one replica short.
 fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> (PartitionsStatus, bool) {
     let (mut status, mut is_ready) = (PartitionsStatus::default(), true);
-    let disks = layout
-        .disks
-        .iter()
-        .filter(|disk| serving.contains(&disk.id));
-    let given_up: BTreeMap<_, _> = disks.map(|disk| (disk.id, disk.given_up)).collect();
-    let serves = |replica: Replica| {
-        given_up
-            .get(&replica.disk)
-            .is_some_and(|epoch| replica.joined > *epoch)
-    };
+    let serves = replicas_on(layout, |disk| serving.contains(disk));
     for partition in (0..layout.partition_count()).map(PartitionId) {
         let Some(rule) = layout.rule(partition) else {
             continue;
         };
         status.total += 1;
         status.moving += u64::from(rule.is_joint());
-        if rule.members().into_iter().all(serves) {
+        if rule.members().into_iter().all(&serves) {
             status.whole += 1;
-        } else if layout.is_available(partition, serves) {
+        } else if layout.is_available(partition, &serves) {
             status.degraded += 1;
         } else {
             status.without_quorum += 1;
