@@ -14,7 +14,7 @@ const CAPACITY: usize = 4_096;
 /// How long a source counts as down after a load has found it unavailable.
 const DOWN_FOR: Duration = Duration::from_secs(5);
 /// How long a caller waits for another's load while the source counts as down.
-const PATIENCE: Duration = Duration::from_millis(50);
+const WAIT_WHILE_DOWN: Duration = Duration::from_millis(50);
 
 pub(crate) struct LoadingCache<K, V>(Cache<K, Arc<Slot<V>>>);
 
@@ -47,7 +47,7 @@ impl<V> Slot<V> {
         }
         let outage = self.outage.lock().clone();
         match outage.filter(|(at, _)| at.elapsed() < DOWN_FOR) {
-            Some((_, error)) => Box::pin(timeout(PATIENCE, self.loaded.lock()))
+            Some((_, error)) => Box::pin(timeout(WAIT_WHILE_DOWN, self.loaded.lock()))
                 .await
                 .map_err(|_| error),
             None => Ok(self.loaded.lock().await),
