@@ -170,8 +170,6 @@ struct Inner {
     rechecks: RecheckQueue,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
-    /// Limits the chunks that rewrites hold in memory.
-    copying: Semaphore,
     suspects: tiered::Suspects,
     flows: chunks::Flows,
     memory: memory::MemoryBudget,
@@ -215,7 +213,6 @@ impl Coordinator {
                 version_cache: owners::VersionCache::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 rechecks: RecheckQueue::default(),
-                copying: Semaphore::new(rewrite::COPYING_BYTES_MAX),
                 suspects: tiered::Suspects::default(),
                 straggling: Arc::new(Semaphore::new(
                     straggling_bytes.min(memory.straggling_bytes_max()),

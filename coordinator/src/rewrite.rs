@@ -8,7 +8,6 @@ mod release;
 mod relocate;
 mod swap;
 
-pub(super) use relocate::COPYING_BYTES_MAX;
 pub use relocate::{Relocation, inline_as_chunk};
 pub use swap::{BodySwap, ClassChange, SwapOutcome};
 

@@ -5,52 +5,16 @@
 //! chunk  | stored length 4, little-endian | digest 32 | stored bytes |
 //! ```
 
-use crate::rewrite::inline_as_chunk;
-use crate::{BodyStream, BodyWriter, Coordinator, ReadError, Reservation, WriteError};
+use crate::{BodyStream, BodyWriter, ReadError, Reservation, WriteError};
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_types::id::ChunkId;
-use ringfort_types::manifest::{ChunkRef, ObjectHead};
+use ringfort_types::manifest::ChunkRef;
 use ringfort_types::sealed::ChunkSeal;
 use ringfort_wire::seal::matches_digest;
 use ringfort_wire::task::boxed;
 
 const DIGEST_BYTES: usize = 32;
 const PREFIX_BYTES: usize = size_of::<u32>() + DIGEST_BYTES;
-
-impl Coordinator {
-    /// A sealed body in the form above, and its length. `inline` came with its state.
-    ///
-    /// # Errors
-    /// If its chunk list cannot be read.
-    #[boxed]
-    pub async fn export_sealed(
-        &self,
-        head: &ObjectHead,
-        inline: &Bytes,
-    ) -> Result<(u64, BodyStream), ReadError> {
-        if head.body.is_inline() && head.size > 0 {
-            let damaged = || ReadError::Corrupt("a sealed inline body is damaged".to_owned());
-            let (digest, frames) = inline_as_chunk(head, inline).ok_or_else(damaged)?;
-            let chunk = ChunkRef {
-                id: ChunkId::default(),
-                len: frames.len().try_into().map_err(|_| damaged())?,
-                digest,
-            };
-            return Ok(export_chunks(
-                vec![chunk],
-                Box::pin(stream::iter([Ok(frames)])),
-            ));
-        }
-        let chunks = self.body_list(&head.body).await?.chunks;
-        let coordinator = self.clone();
-        let read = stream::iter(chunks.clone()).then(move |chunk| {
-            let coordinator = coordinator.clone();
-            async move { coordinator.read_chunk(chunk, 0..chunk.len).await }
-        });
-        Ok(export_chunks(chunks, Box::pin(read)))
-    }
-}
 
 /// Sealed chunks in the form above, and its length. `stored` yields the bytes of each chunk in one piece.
 #[must_use]
@@ -60,7 +24,7 @@ pub fn export_chunks(chunks: Vec<ChunkRef>, stored: BodyStream) -> (u64, BodyStr
         .map(|it| PREFIX_BYTES as u64 + u64::from(it.len));
     let length = lengths.sum();
     let framed = stream::iter(chunks).zip(stored).map(|(chunk, data)| {
-        let pieces = [prefix(chunk.len, &chunk.digest), data?];
+        let pieces = [chunk_prefix(&chunk), data?];
         Ok::<_, ReadError>(stream::iter(pieces.map(Ok::<_, ReadError>)))
     });
     (length, Box::pin(framed.try_flatten()))
@@ -69,11 +33,9 @@ pub fn export_chunks(chunks: Vec<ChunkRef>, stored: BodyStream) -> (u64, BodyStr
 /// What precedes the stored bytes of a chunk in the form above.
 #[must_use]
 pub fn chunk_prefix(chunk: &ChunkRef) -> Bytes {
-    prefix(chunk.len, &chunk.digest)
-}
-
-fn prefix(len: u32, digest: &[u8; DIGEST_BYTES]) -> Bytes {
-    [&len.to_le_bytes()[..], digest].concat().into()
+    [&chunk.len.to_le_bytes()[..], &chunk.digest]
+        .concat()
+        .into()
 }
 
 /// The chunk that is arriving.

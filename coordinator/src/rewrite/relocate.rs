@@ -1,20 +1,17 @@
-//! Finds bodies that are not where a new write would put them, and copies their ciphertext there. It needs no key.
+//! Finds bodies that are not where a new write would put them.
 
 use crate::destination::{ChunkSpec, code_of};
-use crate::{Body, BucketRef, Coordinator, ReadError, WriteError};
+use crate::{BucketRef, Coordinator, ReadError};
 use bytes::Bytes;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::pool::ChunkHome;
 use ringfort_types::id::ChunkId;
 use ringfort_types::labels;
-use ringfort_types::manifest::{ChunkOwner, ChunkRef, ObjectHead};
+use ringfort_types::manifest::{ChunkRef, ObjectHead};
 use ringfort_types::sealed::{ChunkSeal, Salt};
 use ringfort_wire::seal::mac;
 use ringfort_wire::task::boxed;
-use tokio::sync::SemaphorePermit;
-
-pub(crate) const COPYING_BYTES_MAX: usize = 3 * ChunkRef::MAX_BYTES as usize;
 
 /// What moving a body would change.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -91,68 +88,30 @@ impl Coordinator {
                 .sum(),
         }))
     }
-
-    /// Copies a sealed body into new chunks of `owner`, in the storage class of `head`. `inline` came with its state.
-    ///
-    /// # Errors
-    /// If a chunk could not be read or stored.
-    pub async fn copy_sealed<E: From<ReadError> + From<WriteError>>(
-        &self,
-        head: &ObjectHead,
-        inline: Bytes,
-        owner: ChunkOwner,
-    ) -> Result<Body, E> {
-        let mut writer = self
-            .body_writer(owner, 0, None)
-            .in_class(labels::storage_class(&head.extensions));
-        if head.body.is_inline() {
-            let (digest, frames) = inline_as_chunk(head, &inline).ok_or_else(|| {
-                ReadError::Corrupt("the inline body is shorter than its head says".to_owned())
-            })?;
-            writer.push_sealed(digest, frames).await?;
-        }
-        let list = self.body_list(&head.body).await?;
-        for chunk in list.chunks {
-            let _room = self.room_to_copy(chunk).await;
-            let data = self.read_chunk(chunk, 0..chunk.len).await?;
-            writer.push_sealed(chunk.digest, data).await?;
-        }
-        Ok(writer.finish().await?)
-    }
-
-    /// Reads every chunk of a body, and checks it against its digest.
-    ///
-    /// # Errors
-    /// As [`Self::read_chunk`] and [`Self::data_chunks`].
-    #[boxed]
-    pub async fn read_back_chunks(&self, head: &ObjectHead) -> Result<(), ReadError> {
-        for chunk in self.data_chunks(&head.body, head.size).await? {
-            let _room = self.room_to_copy(chunk).await;
-            self.read_chunk(chunk, 0..chunk.len).await?;
-        }
-        Ok(())
-    }
-
-    async fn room_to_copy(&self, chunk: ChunkRef) -> SemaphorePermit<'_> {
-        let room = self
-            .inner
-            .copying
-            .acquire_many(chunk.len.min(ChunkRef::MAX_BYTES));
-        room.await.expect("the semaphore is never closed")
-    }
 }
 
-/// A sealed inline body has the same frames as a chunk. Only its salt moves into a digest.
-#[must_use]
-pub fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Option<([u8; 32], Bytes)> {
-    let (salt, frames): (&Salt, _) = inline.split_first_chunk()?;
+/// A sealed inline body has the same frames as a chunk. Only its salt moves into a digest. The chunk has no id yet.
+///
+/// # Errors
+/// If the body is empty, or not as long as its head says.
+pub fn inline_as_chunk(head: &ObjectHead, inline: &Bytes) -> Result<(ChunkRef, Bytes), ReadError> {
+    let damaged = || ReadError::Corrupt("a sealed inline body has the wrong length".to_owned());
+    let whole = inline
+        .split_first_chunk()
+        .filter(|_| inline.len() as u64 == head.inline_len());
+    let (salt, frames): (&Salt, _) = whole.ok_or_else(damaged)?;
     let seal = ChunkSeal {
         salt: *salt,
         mac: mac(salt, frames),
-        plain_len: head.size.try_into().ok()?,
+        plain_len: head.size.try_into().map_err(|_| damaged())?,
         mac_fragments: 0,
     };
-    (inline.len() as u64 == head.inline_len()).then(|| (seal.to_digest(), inline.slice_ref(frames)))
+    let chunk = ChunkRef {
+        id: ChunkId::default(),
+        len: frames.len().try_into().map_err(|_| damaged())?,
+        digest: seal.to_digest(),
+    };
+    Ok((chunk, inline.slice_ref(frames)))
 }
 
 fn describe(layout: &Layout, id: ChunkId) -> String {

@@ -155,9 +155,9 @@ async fn sealed_chunks_of_another_cluster_wait_for_memory() {
     let (rig, plain) = (rig(None), plaintext(MIB));
     let head = upload_quickly(&rig, &plain).await;
     sleep(Duration::from_secs(1)).await;
-    let exported = rig.coordinator.export_sealed(&head, &Bytes::new()).await;
-    let pieces: Vec<Bytes> = exported.unwrap().1.try_collect().await.unwrap();
-    let sent = pieces.concat();
+    let chunk = rig.coordinator.body_list(&head.body).await.unwrap().chunks[0];
+    let stored = rig.coordinator.read_chunk(chunk, 0..chunk.len).await;
+    let sent = [crate::chunk_prefix(&chunk), stored.unwrap()].concat();
     let (start, rest) = sent.split_at(1000);
     let importer = || {
         let writer = rig.coordinator.body_writer(owner(), 0, None);

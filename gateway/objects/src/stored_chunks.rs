@@ -2,8 +2,10 @@
 
 use bytes::Bytes;
 use futures_util::stream::{self, StreamExt as _};
-use ringfort_coordinator::{BodyStream, Coordinator, ReadError, Reservation, chunk_prefix};
-use ringfort_types::manifest::ChunkRef;
+use ringfort_coordinator::{
+    BodyStream, Coordinator, ReadError, Reservation, chunk_prefix, inline_as_chunk,
+};
+use ringfort_types::manifest::{ChunkRef, ObjectHead};
 use ringfort_types::sealed::FRAME_BYTES;
 
 /// The most that an export reads at once while memory is short.
@@ -20,6 +22,15 @@ pub(crate) fn whole(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> BodyStr
             Ok::<_, ReadError>(memory.attach(data))
         }
     }))
+}
+
+/// A sealed inline body as one chunk.
+pub(crate) fn inline(
+    head: &ObjectHead,
+    body: &Bytes,
+) -> Result<(Vec<ChunkRef>, BodyStream), ReadError> {
+    let (chunk, frames) = inline_as_chunk(head, body)?;
+    Ok((vec![chunk], Box::pin(stream::iter([Ok(frames)]))))
 }
 
 /// Sealed chunks in the form that another cluster imports, and its length.

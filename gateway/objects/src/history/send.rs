@@ -61,13 +61,12 @@ impl ObjectHandle<'_> {
             let stored = remote.chunks(coordinator, 0..chunks.len());
             return Ok(export_chunks(chunks, stored));
         }
-        if !version.head.body.is_inline() {
-            let list = coordinator.body_list(&version.head.body).await?;
-            return Ok(stored_chunks::export(coordinator, list.chunks));
+        if version.head.body.is_inline() && version.head.size > 0 {
+            let (chunks, stored) = stored_chunks::inline(&version.head, &version.inline)?;
+            return Ok(export_chunks(chunks, stored));
         }
-        Ok(coordinator
-            .export_sealed(&version.head, &version.inline)
-            .await?)
+        let list = coordinator.body_list(&version.head.body).await?;
+        Ok(stored_chunks::export(coordinator, list.chunks))
     }
 
     /// Changes what the object at a position records about its replication, unless it is gone.

@@ -155,25 +155,18 @@ impl ObjectHandle<'_> {
     ) -> Result<(Body, PlacedBody), OperationError> {
         let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
         let BodyList { chunks, parts } = self.body_list(head).await?;
-        let body = match self.remote_body(head).await? {
+        let (chunks, stored) = match self.remote_body(head).await? {
             Some(remote) => {
                 let stored = remote.chunks(coordinator, 0..chunks.len());
-                self.copy_chunks(head, &chunks, stored, owner.clone())
-                    .boxed()
-                    .await?
+                (chunks, stored)
             }
-            None if !head.body.is_inline() => {
-                let stored = stored_chunks::whole(coordinator, chunks.clone());
-                self.copy_chunks(head, &chunks, stored, owner.clone())
-                    .boxed()
-                    .await?
-            }
-            None => {
-                let inline = inline.clone();
-                let copied = coordinator.copy_sealed::<OperationError>(head, inline, owner.clone());
-                copied.await?
-            }
+            None if head.body.is_inline() => stored_chunks::inline(head, inline)?,
+            None => (chunks.clone(), stored_chunks::whole(coordinator, chunks)),
         };
+        let body = self
+            .copy_chunks(head, &chunks, stored, owner.clone())
+            .boxed()
+            .await?;
         let list = BodyList {
             chunks: body.chunks().to_vec(),
             parts,

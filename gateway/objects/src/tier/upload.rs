@@ -19,7 +19,7 @@ use ringfort_remote::{Payload, RemoteError};
 use ringfort_types::data_key::StoredKey;
 use ringfort_types::id::{ChunkId, UploadId};
 use ringfort_types::labels;
-use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, ChunkRef, ObjectHead};
+use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, ObjectHead};
 use ringfort_types::tier::{RemoteName, TieredBody, TieredList};
 use ringfort_wire::seal::seal_inline;
 use std::ops::Range;
@@ -223,13 +223,9 @@ impl Ciphertext {
         };
         let (mut list, mut frames) = (BodyList::default(), Bytes::new());
         if head.size > 0 {
-            let digest;
-            (digest, frames) = inline_as_chunk(&head, &sealed).ok_or_else(not_sealed)?;
-            list.chunks.push(ChunkRef {
-                id: ChunkId::default(),
-                len: frames.len().try_into().map_err(|_| not_sealed())?,
-                digest,
-            });
+            let chunk;
+            (chunk, frames) = inline_as_chunk(&head, &sealed)?;
+            list.chunks.push(chunk);
         }
         Ok(Self {
             coordinator: coordinator.clone(),
