@@ -7,6 +7,7 @@ use ringfort_ring::id::{Generation, PartitionId};
 use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
 use ringfort_ring::register::versions::Version;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::{BucketId, InvocationDigest, OperationId, RowKey, UploadId};
 use ringfort_types::labels::storage_class;
 use ringfort_types::locks::{lock, set_lock};
@@ -139,7 +140,7 @@ impl RegisterState for KeyState {
             .zip(before.and_then(|it| it.head.as_ref()));
         is_new_head
             || self.uploads.len() > uploads_before
-            || heads.is_some_and(|(new, old)| change_needs_room(old, new))
+            || heads.is_some_and(|(new, old)| change_needs_room(old, new, None))
     }
 
     fn end_wait(&mut self) {
@@ -164,9 +165,19 @@ impl RegisterState for KeyState {
 }
 
 /// Whether full disks refuse this change to a version, because it must not use up the reserve that deletions need.
-pub(crate) fn change_needs_room(old: &ObjectHead, new: &ObjectHead) -> bool {
-    let labels =
-        |head: &ObjectHead| -> usize { head.extensions.iter().map(|(_, bytes)| bytes.len()).sum() };
+/// The extension `exempt` may grow.
+pub(crate) fn change_needs_room(
+    old: &ObjectHead,
+    new: &ObjectHead,
+    exempt: Option<ExtensionTag>,
+) -> bool {
+    let labels = |head: &ObjectHead| -> usize {
+        let counted = head
+            .extensions
+            .iter()
+            .filter(|(tag, _)| exempt.is_none_or(|it| it.tag() != *tag));
+        counted.map(|(_, bytes)| bytes.len()).sum()
+    };
     // Such a body has found its room elsewhere, and frees the old one.
     let has_moved = new.owner != old.owner
         && (storage_class(&new.extensions) != storage_class(&old.extensions)

@@ -6,7 +6,7 @@ use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::level::Level;
 use ringfort_ring::register::lock::{Held, Lock, Mode, Retention};
 use ringfort_ring::register::operations::RecentOperations;
-use ringfort_types::form::level_of;
+use ringfort_types::form::{ExtensionTag, level_of};
 use ringfort_types::labels::set_storage_class;
 use ringfort_types::locks::{lock, set_lock};
 
@@ -336,6 +336,21 @@ async fn full_disks_refuse_new_labels_on_older_versions_but_lift_holds() {
         assert_eq!(rig.lock_of(second).await, Some(Lock::default()));
         assert_eq!(rig.lock_version(first, LIFTED).await, Ok(Ok(())));
         assert_eq!(rig.remove_version(first).await, Ok(()));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn full_disks_record_the_replication_of_an_older_version() {
+    let (rig, [older, _, newest]) = Rig::with_versions(Level(3)).await;
+    rig.set_full([true; 3]);
+    for (id, expected) in [(older, Ok(Ok(()))), (newest, Err(WriteError::Full))] {
+        let recorded = rig.edit(false, |edit| {
+            let mut head = edit.version(id)?.unwrap().head.unwrap();
+            head.extensions
+                .set_bytes(ExtensionTag::REPLICATION_STATE, Some(vec![0; 8]));
+            edit.amend(id, *head)
+        });
+        assert_eq!(recorded.await, expected);
     }
 }
 

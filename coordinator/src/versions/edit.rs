@@ -12,6 +12,7 @@ use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::alias::Alias;
 use ringfort_types::event::Event;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::RowKey;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{KeyState, ObjectHead};
@@ -191,8 +192,12 @@ impl<'a> VersionEdit<'a> {
         if let Err(held) = after.keep_lock(&before, self.context.now_ms) {
             return Ok(Err(held));
         }
-        let old = before.head.as_deref();
-        self.needs_room |= old.is_some_and(|old| change_needs_room(old, &head));
+        // Lifecycle rules, which free full disks, expire an older version only once its replication is recorded.
+        let (old, exempt) = (
+            before.head.as_deref(),
+            Some(ExtensionTag::REPLICATION_STATE),
+        );
+        self.needs_room |= old.is_some_and(|old| change_needs_room(old, &head, exempt));
         let differs = after.head != before.head;
         if differs {
             let after = after.head.as_deref().cloned();
@@ -306,8 +311,8 @@ impl<'a> VersionEdit<'a> {
         Ok(self.is_changed)
     }
 
-    /// Tidies the key even on full disks, and if `id` is the newest version, overwrites the row that it has left. A tombstone would hide the version
-    /// from readers that still take it for an older one. The edit must change nothing else.
+    /// Tidies the key even on full disks, and if `id` is the newest version, overwrites the row that it has left. A tombstone would
+    /// hide the version from readers that still take it for an older one. The edit must change nothing else.
     pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
         if let Some(newest) = self.state.versions().newest.filter(|it| it.id == id) {
             self.rows
