@@ -42,6 +42,12 @@ pub fn overrides_rows(state: &[u8]) -> bool {
         && find_overrides(state).unwrap_or(false)
 }
 
+/// Whether an encoded key's state names an open rewrite or a retired body. `false` if it is malformed.
+#[must_use]
+pub fn mentions_rewrites(state: &[u8]) -> bool {
+    find_extension(state, ExtensionTag::REWRITES).is_some()
+}
+
 /// Whether an encoded key's state holds events that may not be published. `false` if it is malformed.
 #[must_use]
 pub fn has_outbox(state: &[u8]) -> bool {
@@ -64,10 +70,12 @@ fn find_outbox(state: &[u8]) -> Option<&[u8]> {
     {
         return None;
     }
+    find_extension(state, ExtensionTag::OUTBOX)
+}
+
+fn find_extension(state: &[u8], wanted: ExtensionTag) -> Option<&[u8]> {
     let extensions: Vec<(u16, &[u8])> = skip_to_extensions(state).ok()?.read().ok()?;
-    let found = extensions
-        .into_iter()
-        .find(|(tag, _)| *tag == ExtensionTag::OUTBOX.tag());
+    let found = extensions.into_iter().find(|(tag, _)| *tag == wanted.tag());
     found.map(|(_, bytes)| bytes)
 }
 

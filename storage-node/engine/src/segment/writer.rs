@@ -23,7 +23,7 @@ use crate::queue::{QueuedRecord, RecordSource, Wakeup, WriteQueue};
 use crate::store::{DurableRecord, Store};
 use crate::types::EngineError;
 use bytes::Bytes;
-use ringfort_wire::glance::{mentions_uploads, overrides_rows};
+use ringfort_wire::glance::{mentions_rewrites, mentions_uploads, overrides_rows};
 use ringfort_wire::message::AcceptRequest;
 use std::collections::HashSet;
 use std::io;
@@ -237,17 +237,20 @@ impl Writer {
         }
     }
 
-    /// Whether a row may record the removal of a version or the end of an upload, and `free` suffices for a delete. Such a row
-    /// carries the key's current body along. If that body grows, it must leave room for compaction.
+    /// Whether a row may record the removal of a version or the end of an upload or a rewrite, and `free` suffices for a delete.
+    /// Such a row carries the key's current body along. If that body grows, it must leave room for compaction.
     fn is_deletion_with_room(&self, item: &QueuedRecord, free: u64) -> Result<bool, EngineError> {
         let Entry::Row { key, .. } = &item.entry else {
             return Ok(false);
         };
-        if key.part.is_some() || !(overrides_rows(&item.first) || mentions_uploads(&item.first)) {
+        if key.part.is_some() {
             return Ok(false);
         }
+        let may_delete = overrides_rows(&item.first) || mentions_uploads(&item.first);
+        let old = self.store.row_of(key)?;
+        let old = old.filter(|old| may_delete || mentions_rewrites(&old.state));
         let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
-        Ok(self.store.row_of(key)?.is_some_and(|old| {
+        Ok(old.is_some_and(|old| {
             let grows = item.second.len() > old.location.payload_len as usize;
             free >= self
                 .store

@@ -7,6 +7,7 @@ use ringfort_ring::id::PartitionId;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
+use ringfort_types::rewrites::{OpenRewrite, Rewrites};
 use std::io::ErrorKind;
 
 #[test]
@@ -310,6 +311,37 @@ fn below_the_reserve_bodies_are_refused_and_deletes_go_through() {
     disk.set_capacity(None);
     assert!(engine.free_bytes_now() > engine.reserve_bytes());
     assert!(!engine.is_full());
+}
+
+/// Otherwise only the replicas with room would hold the key's newest value.
+#[test]
+fn a_very_full_disk_takes_the_end_of_a_rewrite() {
+    let disk = SimulatedDisk::new(1);
+    let options = EngineOptions {
+        reserve_bytes: 2 << 20,
+        ..options()
+    };
+    let engine = create(&disk, options);
+    let value = |time, rewrites: &Rewrites| {
+        let (mut value, mut key) = (row(&object("k"), time, 100), KeyState::default());
+        key.set_rewrites(rewrites);
+        if let Mutation::Row { state, .. } = &mut value {
+            *state = key.encode();
+        }
+        value
+    };
+    let (none, mut open) = (Rewrites::default(), Rewrites::default());
+    open.begin(OpenRewrite {
+        id: UPLOAD,
+        version: ballot(1),
+        renewed_ms: 0,
+    });
+    write(&engine, value(10, &none)).unwrap();
+    disk.set_capacity(Some(disk.used_bytes() + (15 << 16)));
+    assert!(engine.free_bytes_now() < engine.reserve_bytes() / 2);
+    assert_eq!(write(&engine, value(11, &open)), Ok(()));
+    assert_eq!(write(&engine, value(12, &none)), Ok(()));
+    assert_eq!(write(&engine, value(13, &none)), Err(EngineError::Full));
 }
 
 #[test]
