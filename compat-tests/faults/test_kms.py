@@ -160,7 +160,7 @@ def test_keys_survive_the_first_disk_and_a_sealed_backup_restores_elsewhere(make
 
 
 def test_keys_survive_the_loss_of_the_whole_control_set():
-    cluster = Cluster(gateways=1, settings=FEW_PARTITIONS).start()
+    cluster = Cluster(gateways=1, settings={**FEW_PARTITIONS, "RINGFORT_SWEEP_INTERVAL": "2s"}).start()
     try:
         cluster.admin("layout", "apply", "--control", "n1", "--yes", "--wait")
         cluster.nodes[2].terminate()
@@ -169,7 +169,6 @@ def test_keys_survive_the_loss_of_the_whole_control_set():
         s3 = s3_client(cluster.endpoints[0], cluster.keys, retries={"max_attempts": 5, "mode": "standard"})
         fill(s3)
         cluster.restart(cluster.nodes[2])
-        cluster.admin("repair")
         cluster.wait_converged()
         for process in (*cluster.nodes[:2], *cluster.gateways):
             process.kill()
