@@ -35,6 +35,11 @@ class Server:
     def memory_mib(self):
         return sum(process.memory()["VmRSS"] for process in self.running) / (1 << 20)
 
+    def distinct_memory_mib(self) -> float:
+        """Like `memory_mib`, but the pages of the program, which the processes share, count once."""
+        mapped = [process.memory()["RssFile"] for process in self.running]
+        return float(self.memory_mib() - (sum(mapped) - max(mapped)) / (1 << 20))
+
     def lose_node(self):
         self.nodes[-1].kill()
 

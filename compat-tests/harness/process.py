@@ -74,12 +74,12 @@ class ManagedProcess:
         return self.popen.returncode
 
     def memory(self):
-        """Peak and present resident bytes of the running process: {'VmHWM': n, 'VmRSS': n}."""
+        """Resident bytes of the running process: its peak ('VmHWM'), now ('VmRSS'), and those of mapped files ('RssFile')."""
         found = {}
         with open(f"/proc/{self.pid}/status") as status:
             for line in status:
                 key, _, rest = line.partition(":")
-                if key in ("VmHWM", "VmRSS"):
+                if key in ("VmHWM", "VmRSS", "RssFile"):
                     found[key] = int(rest.split()[0]) * 1024
         return found
 
