@@ -18,7 +18,7 @@ reference:
 run: console
     cargo run --release -p ringfort-cli -- server --data target/try-data
 
-# All Rust tests, or those of one crate: `just test gateway website`.
+# All Rust tests, or those of one crate: `just test gateway/http website`.
 test *what='rust':
     ./run-tests {{what}}
 
@@ -38,7 +38,7 @@ mutate:
     target/checked/simulate --whole --mutations --seeds 50
     target/checked/simulate_control 20000
 
-# Inject faults into real processes. Needs root; see tests/src/bin/ringfort-chaos.rs.
+# Inject faults into real processes. Needs root; see tests/system/src/bin/ringfort-chaos.rs.
 chaos *options='--ci':
     cargo test --workspace --profile checked --no-run
     target/checked/ringfort-chaos {{options}}

@@ -144,7 +144,7 @@ def exit_code(programs, program, test, mutation):
 def broken_seed(programs, simulation, first, count, mutation):
     """The first of some seeds that breaks a promise, and which; `None`: none does."""
     options = [*SIMULATIONS[simulation][0], "--first", str(first), "--seeds", str(count)]
-    code, said = run(mutation, [programs["tests/simulate"], *options])
+    code, said = run(mutation, [programs["tests/system/simulate"], *options])
     if code == PANICKED:
         return first, "no panic"
     broken = re.findall(r"^seed (\d+): ([^:\n]+)", said, re.MULTILINE)

@@ -1,4 +1,4 @@
-"""Lifecycle rules as clients set, read and meet them. What they delete is tested on simulated clusters (tests/tests/simulated/lifecycle.rs)."""
+"""Lifecycle rules as clients set, read and meet them. What they delete is tested on simulated clusters (tests/system/tests/simulated/lifecycle.rs)."""
 
 import re
 from datetime import datetime, timedelta, timezone

@@ -11,7 +11,7 @@ use std::path::{Path, PathBuf};
 /// Each entry is the start of a path, or a path and a type. Neither a disk nor another release gets these types as postcard.
 const UNPINNED: &[&str] = &[
     // The admin API and the output of commands, which the files `*.surface` and `openapi.json` cover.
-    "admin/src/",
+    "cluster/admin-api/src/",
     "admin/server/src/auth/oidc.rs StartOidc",
     "admin/server/src/auth/sign_in.rs",
     "admin/server/src/feed.rs",

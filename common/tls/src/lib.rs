@@ -1,7 +1,7 @@
 //! TLS for those outside the cluster: S3 clients and operators.
 //!
 //! Pure except for the handshake: the caller reads the files and passes in the time. Left out: TLS between the
-//! processes of a cluster, which have certificates of their own (`wire/src/tls.rs`).
+//! processes of a cluster, which have certificates of their own (`cluster/wire/src/tls.rs`).
 
 mod accept;
 mod pair;
