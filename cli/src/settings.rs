@@ -344,7 +344,7 @@ impl<'de> Deserialize<'de> for DurationArg {
         if is_bare_and_long(&text, span) {
             tracing::warn!(
                 "`{text}` has no unit and counts as seconds ({}): write {text}s, or {text}ms if you mean milliseconds",
-                ringfort_admin::figures::span(span.0.as_secs())
+                ringfort_admin_api::figures::span(span.0.as_secs())
             );
         }
         Ok(span)

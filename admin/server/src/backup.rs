@@ -8,7 +8,7 @@ use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_admin::backup::{
+use ringfort_admin_api::backup::{
     ObjectPage, PageRequest, RegisterPage, RestoreRequest, Restored, SavedLayout, SavedObject,
     SavedRegister, first_batch_len,
 };

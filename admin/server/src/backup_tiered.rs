@@ -7,7 +7,9 @@ use axum::Json;
 use axum::extract::State;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_admin::backup::{RESTORE_TIERED_PATH, RestoreTiered, RestoredTiered, SavedHistory};
+use ringfort_admin_api::backup::{
+    RESTORE_TIERED_PATH, RestoreTiered, RestoredTiered, SavedHistory,
+};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_objects::tier::Adoption;

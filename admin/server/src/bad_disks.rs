@@ -1,8 +1,8 @@
 //! Finds the disks that need an operator's attention.
 
-use ringfort_admin::figures::moment;
-use ringfort_admin::health::BadDisk;
-use ringfort_admin::message::NodeState;
+use ringfort_admin_api::figures::moment;
+use ringfort_admin_api::health::BadDisk;
+use ringfort_admin_api::message::NodeState;
 
 /// The disks that need an operator's attention, and why.
 pub(crate) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
@@ -56,8 +56,8 @@ pub(crate) fn bad_disks(nodes: &[NodeState]) -> Vec<BadDisk> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_admin::health::DiskHealthState;
-    use ringfort_admin::message::DiskState;
+    use ringfort_admin_api::health::DiskHealthState;
+    use ringfort_admin_api::message::DiskState;
 
     #[test]
     fn a_disk_is_bad_for_every_reason_that_it_has() {

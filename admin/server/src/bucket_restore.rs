@@ -5,7 +5,7 @@ use crate::caller::Caller;
 use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
-use ringfort_admin::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
+use ringfort_admin_api::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::ATTEMPTS_MAX;

@@ -8,7 +8,7 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, Method};
 use ringfort_access::authorization::RequestFacts;
 use ringfort_access::authorization::identity::{self, IdentityDecision};
-use ringfort_admin::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{AccessKey, Role, SharedLimit};
 use ringfort_policy::{Request, account_id};

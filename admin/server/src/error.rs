@@ -4,7 +4,7 @@ use axum::Json;
 use axum::extract::{FromRequest, Request};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
-use ringfort_admin::message::Problem;
+use ringfort_admin_api::message::Problem;
 use ringfort_catalog::CatalogError;
 use ringfort_coordinator::WriteError;
 use serde::de::DeserializeOwned;

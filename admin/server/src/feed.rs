@@ -8,10 +8,10 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use futures_util::FutureExt as _;
-use ringfort_admin::feed::{
+use ringfort_admin_api::feed::{
     ChangeFeed, EventInfo, EventPage, FeedInfo, LAG_SHOWN_MS, SubscriptionInfo,
 };
-use ringfort_admin::rights::Right;
+use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{CatalogError, FeedState};
 use ringfort_feed::{Cursor, Start, SubscriptionStatus, WatchError};
 use ringfort_s3::event::event_name;

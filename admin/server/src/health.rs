@@ -5,13 +5,13 @@ use crate::bad_disks::bad_disks;
 use crate::status;
 use axum::Json;
 use axum::extract::{Extension, State};
-use ringfort_admin::doctor::{diagnose, foreign_caller};
-use ringfort_admin::figures::moment;
-use ringfort_admin::health::{
+use ringfort_admin_api::doctor::{diagnose, foreign_caller};
+use ringfort_admin_api::figures::moment;
+use ringfort_admin_api::health::{
     ControlState, Diagnosis, DiskHealthState, FeatureState, ReplicationState,
 };
-use ringfort_admin::layout::standing_name;
-use ringfort_admin::message::{ClusterStatus, NodeState};
+use ringfort_admin_api::layout::standing_name;
+use ringfort_admin_api::message::{ClusterStatus, NodeState};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::{LayoutChange, apply};
 use ringfort_ring::id::NodeId;

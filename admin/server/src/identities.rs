@@ -6,10 +6,10 @@ use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use ringfort_admin::identity::{
+use ringfort_admin_api::identity::{
     Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList, InlinePolicy, PolicyInfo,
 };
-use ringfort_admin::rights::OPERATORS_ACCOUNT;
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::{
     Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity,
 };

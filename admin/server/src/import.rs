@@ -8,11 +8,11 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use futures_util::FutureExt as _;
-use ringfort_admin::import::{
+use ringfort_admin_api::import::{
     ImportAction, ImportConsent, ImportInfo, ImportList, ImportReport, StartImport,
 };
-use ringfort_admin::message::DiskState;
-use ringfort_admin::rights::Right;
+use ringfort_admin_api::message::DiskState;
+use ringfort_admin_api::rights::Right;
 use ringfort_import::{ImportError, Imports, SourceClient};
 use ringfort_ring::pool::ChunkHome;
 use serde::Deserialize;

@@ -7,9 +7,9 @@ use crate::rate_limits;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use ringfort_admin::identity::KeyStatus;
-use ringfort_admin::message::{CreateKey, CreatedKey, Deleted, KeyInfo, KeyList, KeyRole};
-use ringfort_admin::rights::Right;
+use ringfort_admin_api::identity::KeyStatus;
+use ringfort_admin_api::message::{CreateKey, CreatedKey, Deleted, KeyInfo, KeyList, KeyRole};
+use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role, SharedLimit};
 use ringfort_policy::Policy;
 

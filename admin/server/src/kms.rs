@@ -6,9 +6,9 @@ use crate::{AdminState, kms_gateways};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin::doctor::{diagnose_keys, keys_unchecked, no_master_key, secret_on_disk};
-use ringfort_admin::health::Finding;
-use ringfort_admin::kms::{
+use ringfort_admin_api::doctor::{diagnose_keys, keys_unchecked, no_master_key, secret_on_disk};
+use ringfort_admin_api::health::Finding;
+use ringfort_admin_api::kms::{
     CreateKmsKey, KMS_EXPORT_PATH, KMS_EXPORTED_PATH, KMS_IMPORT_PATH, KMS_KEYS_PATH,
     KMS_ROTATE_PATH, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus, KmsKeyVersion,
     KmsRotation, KmsSource, MASTER_KEY, RotateKmsKey,

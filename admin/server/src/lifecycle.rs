@@ -7,10 +7,10 @@ use crate::error::{ApiError, JsonBody};
 use crate::policy::allows;
 use axum::Json;
 use axum::extract::{Path, State};
-use ringfort_admin::lifecycle::{
+use ringfort_admin_api::lifecycle::{
     LifecycleRule, LifecycleRules, LifecycleTransition, PreviewGroup, PreviewPage, PreviewRequest,
 };
-use ringfort_admin::rights::Right;
+use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
 use ringfort_s3::lifecycle::{

@@ -6,7 +6,7 @@ use crate::routes;
 use axum::Json;
 use ringfort_access::query_api::Action;
 use ringfort_access::{iam, sts};
-use ringfort_admin::message::Problem;
+use ringfort_admin_api::message::Problem;
 use ringfort_s3::configuration::Configuration;
 use ringfort_s3::operation::Operation;
 use serde::Serialize;

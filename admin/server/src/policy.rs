@@ -12,8 +12,8 @@ use ringfort_access::authorization::identity::{self, IdentityDecision, Statement
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, decide, granted, request_to,
 };
-use ringfort_admin::policy::{ExplainRequest, ExplainedStatement, Explanation};
-use ringfort_admin::rights::Right;
+use ringfort_admin_api::policy::{ExplainRequest, ExplainedStatement, Explanation};
+use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{AccessKey, Bucket, CatalogError, IdentityKind, IdentityRef, NamedPolicy};
 use ringfort_policy::{Effect, Policy, Request, Statement, Verdict};
 use ringfort_s3::access_list::allows::is_by_object;

@@ -6,7 +6,7 @@ use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use ringfort_admin::quota::{AccountInfo, AccountList, QuotaInfo, UsageInfo};
+use ringfort_admin_api::quota::{AccountInfo, AccountList, QuotaInfo, UsageInfo};
 use ringfort_catalog::{Catalog, Quota};
 use ringfort_coordinator::{BucketRef, Coordinator};
 use ringfort_types::form::ExtensionTag;

@@ -7,7 +7,7 @@ use crate::quotas::in_words;
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use ringfort_admin::rate_limit::RateLimitInfo;
+use ringfort_admin_api::rate_limit::RateLimitInfo;
 use ringfort_catalog::{Catalog, RateLimit};
 use ringfort_types::form::ExtensionTag;
 

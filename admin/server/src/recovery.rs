@@ -6,7 +6,7 @@ use axum::Json;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use ringfort_admin::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
+use ringfort_admin_api::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
 use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;

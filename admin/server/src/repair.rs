@@ -6,7 +6,7 @@ use crate::health::name_of;
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin::health::{NodeRepairState, RepairStarted, RepairState};
+use ringfort_admin_api::health::{NodeRepairState, RepairStarted, RepairState};
 use ringfort_wire::message::{RepairStatusRequest, StartRepairRequest};
 
 /// Starts comparing all replicas.

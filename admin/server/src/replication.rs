@@ -8,8 +8,8 @@ use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use futures_util::FutureExt as _;
-use ringfort_admin::message::Deleted;
-use ringfort_admin::replication::{
+use ringfort_admin_api::message::Deleted;
+use ringfort_admin_api::replication::{
     AddRemote, AddReplication, ChangeLinks, ComparePage, CompareRequest, LinkInfo, LinkList,
     ParkedPage, REMOTES_PATH, REPLICATION_PATH, RemoteInfo, RemoteList,
 };

@@ -7,9 +7,11 @@ use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use futures_util::TryStreamExt as _;
-use ringfort_admin::key_usage::{KeyUsagePage, KeyUsageRequest};
-use ringfort_admin::relocation::{RelocationPage, RelocationRequest};
-use ringfort_admin::rewrite::{RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite};
+use ringfort_admin_api::key_usage::{KeyUsagePage, KeyUsageRequest};
+use ringfort_admin_api::relocation::{RelocationPage, RelocationRequest};
+use ringfort_admin_api::rewrite::{
+    RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite,
+};
 use ringfort_catalog::{Bucket, CatalogError, RewriteAction, RewriteJob};
 use ringfort_objects::rewrite::{key_usage_page, relocation_page};
 use ringfort_s3::encryption::SseAlgorithm;

@@ -6,8 +6,8 @@ use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use ringfort_admin::message::Deleted;
-use ringfort_admin::role::{RoleInfo, RoleList, RolePolicy};
+use ringfort_admin_api::message::Deleted;
+use ringfort_admin_api::role::{RoleInfo, RoleList, RolePolicy};
 use ringfort_catalog::{Identity, IdentityKind, IdentityRef, NewIdentity, RoleTerms};
 
 const KIND: IdentityKind = IdentityKind::Role;

@@ -9,7 +9,7 @@ use axum::error_handling::HandleErrorLayer;
 use axum::extract::{DefaultBodyLimit, State};
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::{BoxError, Extension, Router};
-use ringfort_admin::bucket_restore::BUCKET_RESTORE_TIMEOUT;
+use ringfort_admin_api::bucket_restore::BUCKET_RESTORE_TIMEOUT;
 use ringfort_kms::KeyFile;
 use std::time::Duration;
 use tower::ServiceBuilder;

@@ -16,7 +16,7 @@ use crate::{
     quotas, rate_limits, recovery, repair, rewrite, roles, scrub, status, targets, tokens, traffic,
     verify,
 };
-use ringfort_admin::rights::Right;
+use ringfort_admin_api::rights::Right;
 
 #[rustfmt::skip]
 pub(crate) fn table() -> RouteTable {

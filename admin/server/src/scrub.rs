@@ -5,7 +5,7 @@ use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin::message::{
+use ringfort_admin_api::message::{
     DiskScrubState, NodeScrubState, ScrubPassState, ScrubStarted, ScrubState, StartScrub,
     StartedPass,
 };

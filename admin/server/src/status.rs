@@ -3,8 +3,8 @@
 use crate::{AdminState, health, scrub};
 use axum::Json;
 use axum::extract::State;
-use ringfort_admin::capacity::CapacityState;
-use ringfort_admin::message::{
+use ringfort_admin_api::capacity::CapacityState;
+use ringfort_admin_api::message::{
     ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
 use ringfort_coordinator::{Coordinator, is_standard, replicas_on};

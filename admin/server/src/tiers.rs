@@ -8,9 +8,9 @@ use axum::extract::{Path, State};
 use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
-use ringfort_admin::change::{ChangeRequest, WantedChange};
-use ringfort_admin::message::Deleted;
-use ringfort_admin::tier::{
+use ringfort_admin_api::change::{ChangeRequest, WantedChange};
+use ringfort_admin_api::message::Deleted;
+use ringfort_admin_api::tier::{
     AddTier, ChangeTier, TIERS_PATH, TierAction, TierInfo, TierList, TierSettings,
 };
 use ringfort_catalog::{Destination, Offer};

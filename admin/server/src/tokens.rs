@@ -5,7 +5,7 @@ use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin::message::{CreateToken, CreatedToken, Deleted, RevokeToken, TokenRole};
+use ringfort_admin_api::message::{CreateToken, CreatedToken, Deleted, RevokeToken, TokenRole};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;

@@ -5,7 +5,7 @@ use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin::verify::{VerifyPage, VerifyRequest};
+use ringfort_admin_api::verify::{VerifyPage, VerifyRequest};
 use ringfort_objects::verify::{VerifyError, verify_page};
 use std::time::Duration;
 

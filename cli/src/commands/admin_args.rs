@@ -9,7 +9,7 @@ use crate::process::tls;
 use crate::secrets;
 use crate::settings::whole_folders;
 use clap::Args;
-use ringfort_admin::client::AdminClient;
+use ringfort_admin_api::client::AdminClient;
 use ringfort_control::file;
 use ringfort_tls::Trust;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};

@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use crate::process::kms::read_keys;
 use clap::{Args, Subcommand};
 use file::{BackupHeader, BackupWriter, BucketHead, Object, Register, Section};
-use ringfort_admin::client::AdminError;
+use ringfort_admin_api::client::AdminError;
 use ringfort_catalog::{BackupEntry, DESTINATIONS_PREFIX};
 use ringfort_kms::SecretKey;
 use ringfort_ring::layout::Layout;

@@ -9,7 +9,7 @@ use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use ringfort_admin::message::CreateBucket;
+use ringfort_admin_api::message::CreateBucket;
 use std::process::ExitCode;
 
 /// What to do with buckets.

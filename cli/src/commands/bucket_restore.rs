@@ -5,10 +5,10 @@ use crate::commands::output::{bytes, print_json, printable};
 use crate::failure::Failure;
 use clap::Args;
 use indicatif::ProgressBar;
-use ringfort_admin::bucket_restore::{
+use ringfort_admin_api::bucket_restore::{
     BucketRestorePage, BucketRestoreRequest, KeyChange, UnrestoredKey,
 };
-use ringfort_admin::client::{AdminClient, AdminError};
+use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_s3::time::{iso8601, parse_iso8601};
 use serde::Serialize;
 

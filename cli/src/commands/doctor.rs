@@ -4,8 +4,8 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::print_json;
 use crate::failure::{FAILED, Failure};
 use clap::Args;
-use ringfort_admin::doctor::confirmed;
-use ringfort_admin::health::{Diagnosis, Finding};
+use ringfort_admin_api::doctor::confirmed;
+use ringfort_admin_api::health::{Diagnosis, Finding};
 use std::process::ExitCode;
 use std::time::Duration;
 

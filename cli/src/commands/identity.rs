@@ -5,7 +5,7 @@ use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::failure::Failure;
 use crate::input::text;
 use clap::{Args, Subcommand};
-use ringfort_admin::identity::{IdentityChange, IdentityInfo, IdentityList};
+use ringfort_admin_api::identity::{IdentityChange, IdentityInfo, IdentityList};
 use std::path::Path;
 use std::process::ExitCode;
 

@@ -4,8 +4,8 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, print_json, print_table, printable, span};
 use crate::failure::Failure;
 use clap::Args;
-use ringfort_admin::client::AdminError;
-use ringfort_admin::jobs::{JobInfo, JobProgress};
+use ringfort_admin_api::client::AdminError;
+use ringfort_admin_api::jobs::{JobInfo, JobProgress};
 use std::process::ExitCode;
 
 /// Which jobs to show.

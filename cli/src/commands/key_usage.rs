@@ -7,7 +7,7 @@ use crate::commands::rewrite::retry_outages;
 use crate::failure::Failure;
 use clap::Args;
 use indicatif::ProgressBar;
-use ringfort_admin::key_usage::{KeyUsage, KeyUsageRequest};
+use ringfort_admin_api::key_usage::{KeyUsage, KeyUsageRequest};
 use std::process::ExitCode;
 
 /// What to count.

@@ -6,7 +6,7 @@ use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::failure::Failure;
 use crate::process::kms::read_keys;
 use clap::{Args, Subcommand};
-use ringfort_admin::kms::{
+use ringfort_admin_api::kms::{
     CreateKmsKey, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsSource, MASTER_KEY,
     RotateKmsKey,
 };

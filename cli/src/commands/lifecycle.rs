@@ -4,7 +4,9 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, moment, print_json, print_table};
 use crate::failure::Failure;
 use clap::Args;
-use ringfort_admin::lifecycle::{LifecycleRule, LifecycleRules, LifecycleTransition, PreviewGroup};
+use ringfort_admin_api::lifecycle::{
+    LifecycleRule, LifecycleRules, LifecycleTransition, PreviewGroup,
+};
 use serde::Serialize;
 use std::collections::BTreeMap;
 

@@ -5,10 +5,10 @@ use crate::commands::identity::{self, AccountArgs};
 use crate::commands::output::{print_json, print_table};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use ringfort_admin::client::{AdminClient, AdminError};
-use ringfort_admin::identity::{IdentityChange, InlinePolicy};
-use ringfort_admin::message::{CreateKey, CreatedKey, KeyRole};
-use ringfort_admin::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::identity::{IdentityChange, InlinePolicy};
+use ringfort_admin_api::message::{CreateKey, CreatedKey, KeyRole};
+use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use serde_json::json;
 use std::process::ExitCode;
 

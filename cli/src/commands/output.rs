@@ -2,7 +2,7 @@
 
 use crate::failure::Failure;
 use comfy_table::{ContentArrangement, Table, presets};
-pub(crate) use ringfort_admin::figures::{bytes, moment, span};
+pub(crate) use ringfort_admin_api::figures::{bytes, moment, span};
 use serde::Serialize;
 use std::borrow::Cow;
 

@@ -1,8 +1,8 @@
 //! Paces the wait for a repair or a scrub. A node forgets such an order when it restarts, so the wait must notice restarts.
 
 use crate::failure::Failure;
-use ringfort_admin::client::{AdminClient, AdminError};
-use ringfort_admin::message::NodeState;
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::message::NodeState;
 use std::time::Duration;
 use tokio::time::{Instant, sleep, sleep_until};
 

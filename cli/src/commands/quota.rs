@@ -4,7 +4,7 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, print_json, print_table, printable};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use ringfort_admin::quota::{AccountInfo, QuotaInfo, UsageInfo};
+use ringfort_admin_api::quota::{AccountInfo, QuotaInfo, UsageInfo};
 use std::process::ExitCode;
 
 /// What to do with accounts.

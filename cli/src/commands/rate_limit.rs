@@ -5,7 +5,7 @@ use crate::commands::output::{bytes, print_json, printable};
 use crate::commands::quota::{Limit, count, size};
 use crate::failure::Failure;
 use clap::Args;
-use ringfort_admin::rate_limit::RateLimitInfo;
+use ringfort_admin_api::rate_limit::RateLimitInfo;
 
 /// Whose limit, and what it becomes.
 #[derive(Args)]

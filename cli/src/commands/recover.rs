@@ -6,7 +6,7 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{moment, print_json};
 use crate::failure::Failure;
 use clap::Args;
-use ringfort_admin::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
+use ringfort_admin_api::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
 use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
@@ -269,7 +269,7 @@ fn print_history(history: &RecoveryHistory) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_admin::recovery::SurvivorCount;
+    use ringfort_admin_api::recovery::SurvivorCount;
 
     #[test]
     fn what_may_be_lost_is_said_only_where_something_may_be() {

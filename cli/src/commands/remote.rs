@@ -8,7 +8,7 @@ use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
 use clap::{Args, Subcommand};
-use ringfort_admin::replication::{AddRemote, RemoteDefinition, RemoteInfo};
+use ringfort_admin_api::replication::{AddRemote, RemoteDefinition, RemoteInfo};
 use std::path::PathBuf;
 use std::process::ExitCode;
 

@@ -6,8 +6,8 @@ use crate::commands::output::{moment, print_json, printable};
 use crate::commands::rewrite::retry_outages;
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
-use ringfort_admin::client::{AdminClient, AdminError};
-use ringfort_admin::replication::{
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::replication::{
     AddReplication, ChangeLinks, CompareRequest, DifferenceKind, LinkAction, LinkInfo, LinkList,
     LinkState, ParkedKeyInfo,
 };

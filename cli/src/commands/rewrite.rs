@@ -6,9 +6,11 @@ use crate::commands::output::{bytes, moment, print_json, print_table, printable}
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
 use indicatif::ProgressBar;
-use ringfort_admin::client::{AdminClient, AdminError};
-use ringfort_admin::relocation::{RelocationPage, RelocationRequest};
-use ringfort_admin::rewrite::{RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite};
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::relocation::{RelocationPage, RelocationRequest};
+use ringfort_admin_api::rewrite::{
+    RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite,
+};
 use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 use std::time::Duration;

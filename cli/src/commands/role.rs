@@ -7,7 +7,7 @@ use crate::commands::policy::read_identity_policy;
 use crate::failure::Failure;
 use crate::settings::DurationArg;
 use clap::{Args, Subcommand};
-use ringfort_admin::role::{RoleInfo, RolePolicy};
+use ringfort_admin_api::role::{RoleInfo, RolePolicy};
 use std::path::PathBuf;
 use std::process::ExitCode;
 

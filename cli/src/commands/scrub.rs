@@ -7,8 +7,8 @@ use crate::commands::poller::TaskPoller;
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use indicatif::{ProgressBar, ProgressStyle};
-use ringfort_admin::client::{AdminClient, AdminError};
-use ringfort_admin::message::{
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::message::{
     DiskScrubState, ScrubPassState, ScrubState, StartScrub, StartedPass,
 };
 use serde::Serialize;
@@ -240,7 +240,7 @@ fn print_ended(ended: &[FinishedScrub]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_admin::message::NodeScrubState;
+    use ringfort_admin_api::message::NodeScrubState;
 
     fn pass(number: u64) -> ScrubPassState {
         ScrubPassState {

@@ -6,9 +6,9 @@ use crate::commands::layout::wait;
 use crate::commands::output::{bytes, moment, print_json, print_table, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
-use ringfort_admin::health::{ControlState, ReplicationState};
-use ringfort_admin::layout::LayoutPlan;
-use ringfort_admin::message::{ClusterStatus, DiskState, GatewayState, NodeState};
+use ringfort_admin_api::health::{ControlState, ReplicationState};
+use ringfort_admin_api::layout::LayoutPlan;
+use ringfort_admin_api::message::{ClusterStatus, DiskState, GatewayState, NodeState};
 use std::process::ExitCode;
 
 /// Whom to ask.
@@ -41,7 +41,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
 fn still_to_move(left: &LayoutPlan) -> Option<String> {
     match (left.replicas, left.replicas_without_room) {
         (0, 0) => None,
-        (0, waiting) => Some(ringfort_admin::layout::no_room(waiting)),
+        (0, waiting) => Some(ringfort_admin_api::layout::no_room(waiting)),
         _ => Some(wait::in_words(left)),
     }
 }
@@ -346,7 +346,7 @@ fn print_gateways(gateways: &[GatewayState]) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ringfort_admin::layout::Evenness;
+    use ringfort_admin_api::layout::Evenness;
 
     #[test]
     fn what_is_left_to_move_is_told_until_nothing_is() {

@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
-use ringfort_admin::target::{AddTarget, SaslMechanism, TargetDefinition, TargetInfo};
+use ringfort_admin_api::target::{AddTarget, SaslMechanism, TargetDefinition, TargetInfo};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 

@@ -1,6 +1,6 @@
 //! Issues and revokes join tokens, and records their use in the catalog.
 
-use ringfort_admin::message::TokenRole;
+use ringfort_admin_api::message::TokenRole;
 use ringfort_admin_server::JoinTokens;
 use ringfort_catalog::Catalog;
 use ringfort_control::admission::{Admission, ClaimToken, IsClaimed};

@@ -14,7 +14,7 @@ use hyper::body::Incoming;
 use hyper::service::{Service as _, service_fn};
 use hyper_util::rt::{TokioIo, TokioTimer};
 use hyper_util::service::TowerToHyperService;
-use ringfort_admin::message::{Problem, STARTING};
+use ringfort_admin_api::message::{Problem, STARTING};
 use ringfort_s3::origin::Peer;
 use ringfort_tls::slots::{Slot, Slots};
 use ringfort_tls::{Acceptor, Greeted, refuse_http};
@@ -319,8 +319,8 @@ where
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_admin::client::AdminClient;
-    use ringfort_admin::message::{ClusterStatus, STATUS_PATH};
+    use ringfort_admin_api::client::AdminClient;
+    use ringfort_admin_api::message::{ClusterStatus, STATUS_PATH};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     const ANY_PORT: SocketAddr =

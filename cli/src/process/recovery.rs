@@ -1,6 +1,6 @@
 //! The node's side of `ringfort unsafe-recover`.
 
-use ringfort_admin::recovery::{
+use ringfort_admin_api::recovery::{
     RecoveryDone, RecoveryEntry, RecoveryHistory, RecoveryPlan, RecoveryRequest, SurvivorCount,
 };
 use ringfort_admin_server::Recover;

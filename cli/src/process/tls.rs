@@ -8,7 +8,7 @@ use crate::folder;
 use crate::settings;
 use metrics::{Unit, describe_gauge, gauge};
 use parking_lot::Mutex;
-use ringfort_admin::figures::moment;
+use ringfort_admin_api::figures::moment;
 use ringfort_control::file::{self, Secrecy};
 use ringfort_jobs::{JobRunner, report};
 use ringfort_tls::{Acceptor, Lifetime, Pair, Rejected, Served, Unfit, self_signed};

@@ -3,8 +3,8 @@
 use super::*;
 use crate::process::listen::AdminListener;
 use axum::{Json, Router};
-use ringfort_admin::client::AdminClient;
-use ringfort_admin::message::ClusterStatus;
+use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::message::ClusterStatus;
 use ringfort_tls::{SelfSigned, Trust};
 use tempfile::TempDir;
 

@@ -13,7 +13,7 @@ use crate::survey::LossBudget;
 use crate::worker::Worker;
 use futures_util::FutureExt as _;
 use futures_util::future::{join_all, try_join_all};
-use ringfort_admin::import::{ImportItem, ImportSeverity};
+use ringfort_admin_api::import::{ImportItem, ImportSeverity};
 use ringfort_catalog::{Bucket, BucketOrigin, Catalog, CatalogError, Sharing};
 use ringfort_minio::{BucketDocuments, BucketExport, BucketPlan, Dialect, SUBRESOURCES};
 use ringfort_remote::RemoteError;

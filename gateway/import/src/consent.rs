@@ -5,7 +5,7 @@
 
 use crate::ImportError;
 use crate::job::Job;
-use ringfort_admin::import::ImportConsent;
+use ringfort_admin_api::import::ImportConsent;
 use ringfort_types::extensions::{Extension, Extensions, encode};
 use ringfort_types::form::ExtensionTag;
 use serde::{Deserialize, Serialize};

@@ -4,8 +4,10 @@ use crate::consent::Consent;
 use crate::job::{Goal, Job};
 use crate::{ImportError, SourceClient, buckets, exports, progress, source};
 use futures_util::FutureExt as _;
-use ringfort_admin::import::{ImportAction, ImportConsent, ImportInfo, ImportReport, StartImport};
-use ringfort_admin::rights::OPERATORS_ACCOUNT;
+use ringfort_admin_api::import::{
+    ImportAction, ImportConsent, ImportInfo, ImportReport, StartImport,
+};
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::{Catalog, ROOT_ACCOUNT};
 use ringfort_minio::{BucketExport, IamExport};
 use ringfort_remote::{RemoteError, RemoteStore};

@@ -6,7 +6,7 @@ use crate::origin::SourceIdentity;
 use crate::pass::Pass;
 use crate::progress::{item, item_of_omission};
 use futures_util::FutureExt as _;
-use ringfort_admin::import::{EXPORT_BYTES_MAX, ImportItem, ImportSeverity};
+use ringfort_admin_api::import::{EXPORT_BYTES_MAX, ImportItem, ImportSeverity};
 use ringfort_minio::{
     BUCKET_EXPORT_PATH, BucketExport, ExportError, IAM_EXPORT_PATH, IamExport, IamTarget,
     apply_identities, correct_boundaries, plan_identities,

@@ -3,7 +3,7 @@
 use crate::job::Phase;
 use crate::pass::Pass;
 use crate::progress::item;
-use ringfort_admin::import::{ImportItem, ImportSeverity};
+use ringfort_admin_api::import::{ImportItem, ImportSeverity};
 use serde::Deserialize;
 use std::collections::BTreeMap;
 

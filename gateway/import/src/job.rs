@@ -1,7 +1,7 @@
 //! An import's stored state, and how it changes. Pure. The layout of every type here is on disk.
 
 use crate::ImportError;
-use ringfort_admin::import::{ImportAction, ImportAmount, ImportInfo, ImportState};
+use ringfort_admin_api::import::{ImportAction, ImportAmount, ImportInfo, ImportState};
 use ringfort_catalog::StoredImport;
 use serde::{Deserialize, Serialize};
 
@@ -25,7 +25,7 @@ pub(crate) struct Job {
 #[cfg(test)]
 ringfort_pins::pin!(
     "import-job",
-    types: [ringfort_catalog::ImportRecord<Job>, ringfort_admin::import::ImportItem],
+    types: [ringfort_catalog::ImportRecord<Job>, ringfort_admin_api::import::ImportItem],
 );
 
 /// What the operator has asked for last.

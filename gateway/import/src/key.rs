@@ -11,7 +11,7 @@ use crate::progress::{KeyOutcome, item, item_of_error};
 use crate::walk::{BucketWalk, KeyPair};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
-use ringfort_admin::import::{ImportAmount, ImportItem, ImportSeverity};
+use ringfort_admin_api::import::{ImportAmount, ImportItem, ImportSeverity};
 use ringfort_objects::history::{HistoryEntry, HistoryHandle};
 use ringfort_remote::{ListedVersion, RemoteError};
 use ringfort_s3::storage_class;

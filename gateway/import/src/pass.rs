@@ -14,7 +14,7 @@ use crate::worker::Worker;
 use crate::{ImportError, buckets, source};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
-use ringfort_admin::import::{ImportItem, ImportSeverity, StartImport};
+use ringfort_admin_api::import::{ImportItem, ImportSeverity, StartImport};
 use ringfort_catalog::{Bucket, BucketOrigin};
 use ringfort_jobs::RateLimiter;
 use ringfort_minio::BucketExport;

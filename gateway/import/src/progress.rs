@@ -3,7 +3,7 @@
 use crate::error::WorkError;
 use crate::job::Job;
 use metrics::counter;
-use ringfort_admin::import::{ImportAmount, ImportItem, ImportSeverity};
+use ringfort_admin_api::import::{ImportAmount, ImportItem, ImportSeverity};
 use ringfort_catalog::ImportPages;
 use ringfort_minio::Omission;
 

@@ -1,7 +1,7 @@
 //! The operator's request, which is kept sealed, and the client that it describes.
 
 use crate::ImportError;
-use ringfort_admin::import::StartImport;
+use ringfort_admin_api::import::StartImport;
 use ringfort_catalog::{Catalog, ImportPages};
 use ringfort_http_client::HttpClient;
 use ringfort_remote::{RemoteConfig, RemoteStore};

@@ -12,7 +12,7 @@ use crate::pass::Pass;
 use crate::progress::item;
 use crate::walk::{BucketWalk, KeyPairs};
 use futures_util::FutureExt as _;
-use ringfort_admin::import::{ImportItem, ImportSeverity};
+use ringfort_admin_api::import::{ImportItem, ImportSeverity};
 use ringfort_catalog::Bucket;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::ObjectKey;

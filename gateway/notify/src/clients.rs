@@ -3,7 +3,7 @@
 use crate::definition::{StoredTarget, to_config, trust};
 use crate::{Notifier, TargetError};
 use parking_lot::Mutex;
-use ringfort_admin::target::TargetDefinition;
+use ringfort_admin_api::target::TargetDefinition;
 use ringfort_http_client::{HttpClient, PooledClient, Proxies};
 use ringfort_targets::Target;
 use std::collections::BTreeMap;

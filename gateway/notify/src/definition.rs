@@ -7,7 +7,7 @@ use base64::prelude::BASE64_STANDARD;
 use http::HeaderValue;
 use http::uri::Authority;
 use percent_encoding::percent_decode_str;
-use ringfort_admin::target::{SaslMechanism, TargetDefinition, TargetKind};
+use ringfort_admin_api::target::{SaslMechanism, TargetDefinition, TargetKind};
 use ringfort_catalog::Definition;
 use ringfort_targets::{
     self as targets, AmqpConfig, KafkaConfig, Login, NatsConfig, NatsLogin, Server, SigningKey,

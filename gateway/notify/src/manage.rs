@@ -4,7 +4,7 @@ use crate::definition::{Address, StoredTarget};
 use crate::{Notifier, TargetError, TestEvent};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
-use ringfort_admin::target::{
+use ringfort_admin_api::target::{
     AddTarget, AddedTarget, TargetDefinition, TargetInfo, TargetKind, TargetUse,
 };
 use ringfort_catalog::{Bucket, CatalogError, Destination, Destinations, Offer, ROOT_ACCOUNT};

@@ -7,7 +7,7 @@ use crate::plan::{Reason, rename_null};
 use crate::protocol::Entry;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
-use ringfort_admin::replication::{ComparePage, CompareRequest, Difference, DifferenceKind};
+use ringfort_admin_api::replication::{ComparePage, CompareRequest, Difference, DifferenceKind};
 use ringfort_import::diff::{HistoryDiff, VersionSummary};
 use ringfort_objects::history::KeyHistory;
 use ringfort_remote::{ListedVersion, StoredObject};

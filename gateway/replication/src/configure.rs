@@ -5,7 +5,7 @@ use crate::protocol::{Entry, Message};
 use crate::record::{Life, LinkName};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
-use ringfort_admin::replication::{AddReplication, LinkAction};
+use ringfort_admin_api::replication::{AddReplication, LinkAction};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_remote::RemoteError;

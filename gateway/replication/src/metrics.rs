@@ -1,7 +1,7 @@
 //! The metrics of replication.
 
 use metrics::{counter, describe_counter, describe_gauge, gauge};
-use ringfort_admin::replication::{LinkInfo, LinkState};
+use ringfort_admin_api::replication::{LinkInfo, LinkState};
 use std::time::Duration;
 
 pub(crate) const SENT: &str = "ringfort_bucket_replication_sent_total";

@@ -3,7 +3,7 @@
 use crate::record::{LINKS, LinkName};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
-use ringfort_admin::replication::{AddRemote, RemoteDefinition, RemoteInfo};
+use ringfort_admin_api::replication::{AddRemote, RemoteDefinition, RemoteInfo};
 use ringfort_catalog::{Definition, Destination, Destinations, Offer};
 use ringfort_jobs::RateLimiter;
 use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};

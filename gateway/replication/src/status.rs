@@ -5,7 +5,7 @@ use crate::turn::PAUSED;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_admin::replication::{LinkInfo, LinkState, ParkedKeyInfo, ParkedPage};
+use ringfort_admin_api::replication::{LinkInfo, LinkState, ParkedKeyInfo, ParkedPage};
 use ringfort_catalog::Bucket;
 use ringfort_s3::replication::ReplicationTarget;
 use ringfort_wire::task::boxed;

@@ -6,7 +6,7 @@ use crate::{ReplicationError, Replicator, metrics};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, FuturesUnordered};
 use futures_util::{FutureExt as _, StreamExt as _};
-use ringfort_admin::replication::LinkInfo;
+use ringfort_admin_api::replication::LinkInfo;
 use ringfort_catalog::Bucket;
 use ringfort_feed::{Consumer, Delivery, Gap};
 use ringfort_jobs::report;

@@ -3,7 +3,7 @@
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, buckets, policy};
-use ringfort_admin::rights::Right;
+use ringfort_admin_api::rights::Right;
 
 /// An operator with the named right always may. Some rules also admit people to what their own account owns.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -1,8 +1,8 @@
 //! What operators see after a forced rotation of a master key that is lost.
 
 use super::*;
-use ringfort_admin::replication::RemoteDefinition;
-use ringfort_admin::target::TargetDefinition;
+use ringfort_admin_api::replication::RemoteDefinition;
+use ringfort_admin_api::target::TargetDefinition;
 use ringfort_catalog::{Definition, Offer};
 use ringfort_kms::KeyName;
 use ringfort_objects::tier::TierDefinition;

@@ -2,7 +2,7 @@
 
 use super::*;
 use crate::openapi::DOCUMENT;
-use ringfort_admin::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_catalog::{FeedState, Progress, Sharing};
 use ringfort_s3::names::BucketName;
 use std::collections::BTreeSet;

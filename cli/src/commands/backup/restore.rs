@@ -4,7 +4,7 @@ use super::file::{self, Section};
 use super::{RestoreArgs, tiered};
 use crate::commands::output::{print_json, printable};
 use crate::failure::Failure;
-use ringfort_admin::backup::{RestoreRequest, Restored, RestoredTiered, SavedRegister};
+use ringfort_admin_api::backup::{RestoreRequest, Restored, RestoredTiered, SavedRegister};
 use ringfort_catalog::DESTINATIONS_PREFIX;
 use serde::Serialize;
 

@@ -3,8 +3,8 @@
 use super::file::{self, Object, Section};
 use crate::commands::rewrite::retry_outages;
 use crate::failure::Failure;
-use ringfort_admin::backup::{RestoreTiered, RestoredTiered, SavedHistory};
-use ringfort_admin::client::{AdminClient, AdminError};
+use ringfort_admin_api::backup::{RestoreTiered, RestoredTiered, SavedHistory};
+use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_catalog::BackupEntry;
 use ringfort_kms::SecretKey;
 use ringfort_types::id::ObjectKey;

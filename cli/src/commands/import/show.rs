@@ -4,8 +4,8 @@ use crate::commands::output::{bytes, print_json, printable, span};
 use crate::commands::rewrite::retry_outages;
 use crate::failure::Failure;
 use anstream::{eprintln, println};
-use ringfort_admin::client::AdminClient;
-use ringfort_admin::import::{ImportAmount, ImportInfo, ImportItem, ImportState};
+use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::import::{ImportAmount, ImportInfo, ImportItem, ImportState};
 use serde::Serialize;
 
 /// Only `report` and `--json` show more.

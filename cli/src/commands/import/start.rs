@@ -5,7 +5,7 @@ use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
 use clap::Args;
-use ringfort_admin::import::{EXPORT_BYTES_MAX, StartImport};
+use ringfort_admin_api::import::{EXPORT_BYTES_MAX, StartImport};
 use ringfort_control::file;
 use std::path::{Path, PathBuf};
 

@@ -1,6 +1,6 @@
 //! Picks the control set if none is given. It grows with the number of replicas, so that both survive as many lost nodes.
 
-use ringfort_admin::layout::{LayoutNode, LayoutState};
+use ringfort_admin_api::layout::{LayoutNode, LayoutState};
 
 /// What the choice takes into account: nodes and disks, as an operator names them.
 #[derive(Default)]

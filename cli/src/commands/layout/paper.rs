@@ -11,7 +11,7 @@ use crate::commands::layout::values::Size;
 use crate::commands::output::print_json;
 use crate::failure::Failure;
 use outlook::Outlook;
-use ringfort_admin::layout::{LayoutPlan, NODE_BYTES_PER_S};
+use ringfort_admin_api::layout::{LayoutPlan, NODE_BYTES_PER_S};
 use ringfort_ring::assign::first_layout;
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{ClusterId, DiskId, NodeId};

@@ -1,8 +1,8 @@
 //! How the layout and a plan look on a terminal.
 
 use crate::commands::output::{bytes, print_table, span};
-use ringfort_admin::capacity::CapacityState;
-use ringfort_admin::layout::{
+use ringfort_admin_api::capacity::CapacityState;
+use ringfort_admin_api::layout::{
     Evenness, LayoutClass, LayoutDisk, LayoutNode, LayoutPlan, LayoutState,
 };
 

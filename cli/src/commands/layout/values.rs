@@ -1,6 +1,6 @@
 //! Parses the values of the flags of `ringfort layout`: sizes, weights, zones and storage classes.
 
-use ringfort_admin::change::WantedChange;
+use ringfort_admin_api::change::WantedChange;
 use std::str::FromStr;
 
 /// A number of bytes.

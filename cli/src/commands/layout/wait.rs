@@ -3,9 +3,9 @@
 use crate::commands::output::{bytes, span};
 use crate::failure::Failure;
 use indicatif::{ProgressBar, ProgressStyle};
-use ringfort_admin::change::ChangeRequest;
-use ringfort_admin::client::{AdminClient, AdminError};
-use ringfort_admin::layout::{LayoutPlan, no_room};
+use ringfort_admin_api::change::ChangeRequest;
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::layout::{LayoutPlan, no_room};
 use std::time::Duration;
 
 const LOOK_EVERY: Duration = Duration::from_secs(2);

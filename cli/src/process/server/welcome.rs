@@ -7,7 +7,7 @@ use super::store::Store;
 use crate::folder::{self, RootKey};
 use crate::process::listen::local_url;
 use crate::process::tls::Tls;
-use ringfort_admin::figures::bytes;
+use ringfort_admin_api::figures::bytes;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::layout::{DiskEntry, Layout};
 use std::collections::BTreeSet;

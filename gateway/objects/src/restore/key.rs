@@ -6,7 +6,7 @@ use crate::history::{HistoryEntry, ReplicationState};
 use crate::quota::UsageDelta;
 use crate::{Mutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, Round};
 use futures_util::FutureExt as _;
-use ringfort_admin::bucket_restore::{BucketRestoreRequest, KeyChange};
+use ringfort_admin_api::bucket_restore::{BucketRestoreRequest, KeyChange};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, Proposed};
 use ringfort_ring::ballot::Ballot;

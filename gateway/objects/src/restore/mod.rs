@@ -10,7 +10,7 @@ use crate::history::KeyHistory;
 use crate::{ATTEMPTS_MAX, Actor, Objects};
 use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use key::KeyOutcome;
-use ringfort_admin::bucket_restore::{BucketRestorePage, BucketRestoreRequest, UnrestoredKey};
+use ringfort_admin_api::bucket_restore::{BucketRestorePage, BucketRestoreRequest, UnrestoredKey};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_s3::operation::Operation;

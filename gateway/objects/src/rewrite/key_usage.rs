@@ -4,7 +4,7 @@
 
 use super::scan::{Position, decode_cursor, parse_key, read_heads};
 use futures_util::{FutureExt as _, TryStreamExt as _};
-use ringfort_admin::key_usage::{KeyUsage, KeyUsagePage, KeyUsageRequest};
+use ringfort_admin_api::key_usage::{KeyUsage, KeyUsagePage, KeyUsageRequest};
 use ringfort_catalog::{Bucket, Catalog, CatalogError};
 use ringfort_coordinator::{Coordinator, ListQuery, ReadError};
 use ringfort_kms::{Envelope, KeyName};

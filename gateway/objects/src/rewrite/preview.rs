@@ -2,7 +2,7 @@
 
 use super::scan::{Position, decode_cursor, read_heads};
 use futures_util::TryStreamExt as _;
-use ringfort_admin::relocation::{RelocationGroup, RelocationPage, RelocationRequest};
+use ringfort_admin_api::relocation::{RelocationGroup, RelocationPage, RelocationRequest};
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_s3::names::BucketName;
 use ringfort_types::extensions::encode;

@@ -9,7 +9,7 @@ mod version;
 use crate::Objects;
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
-use ringfort_admin::verify::{
+use ringfort_admin_api::verify::{
     UncheckedBucket, UnreadableVersion, VerifyPage, VerifyReport, VerifyRequest,
 };
 use ringfort_catalog::{Catalog, CatalogError};

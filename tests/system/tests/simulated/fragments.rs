@@ -6,7 +6,7 @@ use super::verify::verify;
 use bytes::Bytes;
 use http::Method;
 use parking_lot::Mutex;
-use ringfort_admin::verify::VerifyRequest;
+use ringfort_admin_api::verify::VerifyRequest;
 use ringfort_gateway::Gateway;
 use ringfort_ring::code::Code;
 use ringfort_ring::piece::{Piece, PieceId};

@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use http::Method;
-use ringfort_admin::verify::{VerifyReport, VerifyRequest};
+use ringfort_admin_api::verify::{VerifyReport, VerifyRequest};
 use ringfort_gateway::Gateway;
 use ringfort_objects::verify::{VerifyError, verify_page};
 use ringfort_s3::names::BucketName;

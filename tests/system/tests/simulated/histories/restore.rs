@@ -2,7 +2,7 @@
 
 use super::bodies::PARTS;
 use super::*;
-use ringfort_admin::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
+use ringfort_admin_api::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
 use std::collections::BTreeMap;
 
 impl Store {

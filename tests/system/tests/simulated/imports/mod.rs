@@ -9,7 +9,7 @@ mod source;
 
 use bytes::Bytes;
 use http::Method;
-use ringfort_admin::import::{
+use ringfort_admin_api::import::{
     ImportAction, ImportConsent, ImportInfo, ImportSeverity, ImportState, StartImport,
 };
 use ringfort_catalog::Catalog;

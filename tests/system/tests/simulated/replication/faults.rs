@@ -1,7 +1,7 @@
 //! The status stays true, whatever fails.
 
 use super::*;
-use ringfort_admin::replication::LinkState;
+use ringfort_admin_api::replication::LinkState;
 use ringfort_control::recover::Wanted;
 
 const NONCURRENT: &str =

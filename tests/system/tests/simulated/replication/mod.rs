@@ -9,7 +9,7 @@ mod rules;
 mod wire;
 
 use bytes::Bytes;
-use ringfort_admin::replication::{
+use ringfort_admin_api::replication::{
     AddRemote, AddReplication, CompareRequest, DifferenceKind, LinkAction, LinkInfo,
     RemoteDefinition,
 };

@@ -3,7 +3,7 @@
 use super::client::{Client, Request, as_root, element, elements, request};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfort_admin::target::{AddTarget, TargetDefinition, TargetInfo};
+use ringfort_admin_api::target::{AddTarget, TargetDefinition, TargetInfo};
 use ringfort_catalog::Role;
 use ringfort_http_client::{HttpClient, Limits, ResponseFuture};
 use ringfort_notify::{TargetError, WebhookClient};

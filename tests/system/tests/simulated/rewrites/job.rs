@@ -1,7 +1,7 @@
 //! Whole buckets, rewritten by the gateways' job.
 
 use super::*;
-use ringfort_admin::key_usage::{KeyUsagePage, KeyUsageRequest};
+use ringfort_admin_api::key_usage::{KeyUsagePage, KeyUsageRequest};
 use ringfort_catalog::{RewriteAction, RewriteProgress};
 use ringfort_kms::KeyName;
 use ringfort_objects::rewrite::key_usage_page;

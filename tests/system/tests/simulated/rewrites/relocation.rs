@@ -3,7 +3,7 @@
 use super::*;
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::TryStreamExt as _;
-use ringfort_admin::relocation::RelocationRequest;
+use ringfort_admin_api::relocation::RelocationRequest;
 use ringfort_catalog::RewriteAction::Relocate;
 use ringfort_control::recover::Wanted;
 use ringfort_coordinator::{BodySwap, ClassChange, SwapOutcome};

@@ -5,7 +5,7 @@ use super::*;
 use crate::verify::verify;
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
-use ringfort_admin::verify::VerifyRequest;
+use ringfort_admin_api::verify::VerifyRequest;
 use ringfort_catalog::RewriteAction;
 use ringfort_objects::history::ReplicaBody;
 use ringfort_tests::clients::document::Element;
@@ -295,7 +295,7 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
         let to_ms = store.head(&version).await.modified_ms;
         store.put("k", 100, &[]).await;
         let (gateway, bucket) = (store.gateway(), store.bucket().await);
-        let request = ringfort_admin::bucket_restore::BucketRestoreRequest {
+        let request = ringfort_admin_api::bucket_restore::BucketRestoreRequest {
             to_ms,
             ..Default::default()
         };
