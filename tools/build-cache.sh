@@ -15,7 +15,7 @@ restore_dependencies() {
 # save_dependencies FOLDER: replaces the cache if it was built from other manifests.
 save_dependencies() {
   local key draft=$build_cache/dependencies.$$
-  key=$(cat Cargo.lock Cargo.toml rust-toolchain.toml | sha256sum)
+  key=$(cat Cargo.lock Cargo.toml .cargo/config.toml rust-toolchain.toml | sha256sum)
   [ -n "$build_cache" ] && [ "$key" != "$(cat "$build_cache/key" 2>/dev/null)" ] || return 0
   if mkdir -p "$build_cache" && (cd "$1" && tar -c --format=posix --exclude='*ringfort*' .fingerprint build deps/lib*) >"$draft"; then
     mv "$draft" "$build_cache/dependencies.tar"

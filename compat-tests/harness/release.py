@@ -54,7 +54,7 @@ def share_dependencies(source, commit):
     old, new = (source / "Cargo.toml").read_text(), (ROOT / "Cargo.toml").read_text()
     # What the old code asks of a dependency counts; today's list adds what the shared features need.
     named = tomllib.loads(old)["workspace"]["dependencies"]
-    added = [line for line in dependencies(new) if line.split(" = ")[0] not in named and "path =" not in line]
+    added = [line for line in dependencies(new) if line.split(" = ")[0] not in named]
     old = old.replace("[workspace.dependencies]\n", "\n".join(["[workspace.dependencies]", *added, ""]))
     if FEATURES not in old:
         old = old.replace("[workspace.dependencies]\n", f"[workspace.dependencies]\n{FEATURES}\n")
@@ -62,6 +62,7 @@ def share_dependencies(source, commit):
     profiles = new[new.index("[profile.") :]
     old = re.sub(r'(\[workspace\.package\]\nversion = "[^"]+)', rf"\1+{commit}", old)
     (source / "Cargo.toml").write_text(old[: old.index("[profile.")] + profiles)
+    shutil.copytree(ROOT / ".cargo", source / ".cargo", dirs_exist_ok=True)
     shutil.copytree(ROOT / "tests" / "features", source / "tests" / "features", dirs_exist_ok=True)
     cli = source / "cli" / "Cargo.toml"
     if "ringfort-test-features" not in cli.read_text():
