@@ -42,7 +42,7 @@ pub(crate) async fn restore_tiered(
             .map(|it| restore_key(&objects, &bucket, it).boxed())
             .collect();
         let outcomes = stream::iter(work).buffered(KEYS_AT_ONCE);
-        match outcomes.try_collect::<Vec<_>>().boxed().await {
+        match outcomes.try_collect::<Vec<_>>().await {
             Ok(outcomes) => {
                 let mut total = RestoredTiered::default();
                 outcomes.into_iter().for_each(|it| total.add(it));
@@ -96,10 +96,10 @@ async fn restore_key(
             let id = VersionId::of_state(&state).unwrap_or(VersionId::Null);
             format!("{}/{key}, version {}: {why}", bucket.name, id.as_str())
         };
-        match object.adopt_tiered(&state).boxed().await {
+        match object.adopt_tiered(&state).await {
             Ok(Adoption::Added) if is_tiered => restored.versions_made += 1,
             Ok(Adoption::Skipped) if is_tiered => {
-                if is_present(object, &state).boxed().await? {
+                if is_present(object, &state).await? {
                     restored.versions_skipped += 1;
                 } else {
                     restored.versions_superseded += 1;

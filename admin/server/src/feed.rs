@@ -7,7 +7,6 @@ use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use futures_util::FutureExt as _;
 use ringfort_admin_api::feed::{
     ChangeFeed, EventInfo, EventPage, FeedInfo, LAG_SHOWN_MS, SubscriptionInfo,
 };
@@ -36,7 +35,7 @@ pub(crate) async fn show(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<FeedInfo>, ApiError> {
-    let mut info = info(&state, &name).boxed().await?;
+    let mut info = info(&state, &name).await?;
     if !caller.has(Right::ReadCluster) {
         // Errors name the operator's servers, topics and exchanges.
         for error in info
@@ -74,9 +73,9 @@ pub(crate) async fn change(
             (feed.is_enabled, feed.watched_until_ms) = (is_enabled, None);
         }
     };
-    state.catalog.change_feed(&bucket, apply).boxed().await?;
+    state.catalog.change_feed(&bucket, apply).await?;
     state.feeds.note_settings(&bucket);
-    let info = info(&state, &name).boxed().await?;
+    let info = info(&state, &name).await?;
     let value = format!(
         "{}, {} s",
         if info.is_enabled { "on" } else { "off" },
@@ -116,8 +115,8 @@ pub(crate) async fn events(
     {
         return Err(WatchError::ForeignCursor.into());
     }
-    let mut watch = state.feeds.watch(&name, start).boxed().await?;
-    let events = watch.next(wait).boxed().await?;
+    let mut watch = state.feeds.watch(&name, start).await?;
+    let events = watch.next(wait).await?;
     Ok(Json(EventPage {
         events: events.into_iter().map(event_info).collect(),
         cursor: watch.cursor().to_string(),
@@ -126,7 +125,7 @@ pub(crate) async fn events(
 
 /// The subscriptions that fail or lag, the worst first.
 pub(crate) async fn behind(state: &AdminState) -> Vec<SubscriptionInfo> {
-    let mut behind = state.feeds.find_behind().boxed().await;
+    let mut behind = state.feeds.find_behind().await;
     behind.retain(|it| it.last_error.is_some() || it.lag_ms >= LAG_SHOWN_MS);
     // Replication reports its own.
     behind.retain(|it| it.name.split('/').next() != Some(ReplicationTarget::SUBSCRIPTION_KIND));

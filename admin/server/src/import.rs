@@ -7,7 +7,6 @@ use axum::Json;
 use axum::extract::rejection::QueryRejection;
 use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
-use futures_util::FutureExt as _;
 use ringfort_admin_api::import::{
     ImportAction, ImportConsent, ImportInfo, ImportList, ImportReport, StartImport,
 };
@@ -69,7 +68,7 @@ pub(crate) async fn start(
     if !request.no_identities {
         caller.require(Right::ManageAccounts)?;
     }
-    let free_bytes = free_bytes(&state).boxed().await;
+    let free_bytes = free_bytes(&state).await;
     let info = Imports(&state.catalog)
         .start(
             &name,

@@ -33,7 +33,7 @@ fn replicator(state: &AdminState) -> Replicator {
 pub(crate) async fn list_remotes(
     State(state): State<AdminState>,
 ) -> Result<Json<RemoteList>, ApiError> {
-    let remotes = replicator(&state).list_remotes().boxed().await?;
+    let remotes = replicator(&state).list_remotes().await?;
     Ok(Json(RemoteList { remotes }))
 }
 
@@ -45,10 +45,7 @@ pub(crate) async fn add_remote(
     Path(name): Path<String>,
     JsonBody(request): JsonBody<AddRemote>,
 ) -> Result<Json<RemoteInfo>, ApiError> {
-    let info = replicator(&state)
-        .add_remote(&name, request)
-        .boxed()
-        .await?;
+    let info = replicator(&state).add_remote(&name, request).await?;
     caller.changed("", "AddRemote", &name, &info.endpoint);
     Ok(Json(info))
 }
@@ -59,7 +56,7 @@ pub(crate) async fn test_remote(
     State(state): State<AdminState>,
     Path(name): Path<String>,
 ) -> Result<Json<RemoteInfo>, ApiError> {
-    Ok(Json(replicator(&state).test_remote(&name).boxed().await?))
+    Ok(Json(replicator(&state).test_remote(&name).await?))
 }
 
 /// Removes a remote to which no bucket is replicated.
@@ -69,7 +66,7 @@ pub(crate) async fn remove_remote(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<Deleted>, ApiError> {
-    replicator(&state).remove_remote(&name).boxed().await?;
+    replicator(&state).remove_remote(&name).await?;
     caller.changed("", "RemoveRemote", &name, "");
     Ok(Json(Deleted { deleted: name }))
 }
@@ -77,7 +74,7 @@ pub(crate) async fn remove_remote(
 /// Shows the replication of all buckets.
 #[utoipa::path(get, path = REPLICATION_PATH, responses((status = 200, body = LinkList)))]
 pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<LinkList>, ApiError> {
-    let links = replicator(&state).links().boxed().await?;
+    let links = replicator(&state).links().await?;
     Ok(Json(LinkList { links }))
 }
 
@@ -87,7 +84,7 @@ pub(crate) async fn show(
     State(state): State<AdminState>,
     Path(bucket): Path<String>,
 ) -> Result<Json<LinkList>, ApiError> {
-    let links = replicator(&state).links_of(&bucket).boxed().await?;
+    let links = replicator(&state).links_of(&bucket).await?;
     Ok(Json(LinkList { links }))
 }
 
@@ -100,10 +97,7 @@ pub(crate) async fn add(
     Path(bucket): Path<String>,
     JsonBody(request): JsonBody<AddReplication>,
 ) -> Result<Json<LinkList>, ApiError> {
-    replicator(&state)
-        .add_rule(&bucket, &request)
-        .boxed()
-        .await?;
+    replicator(&state).add_rule(&bucket, &request).await?;
     caller.changed("", "AddReplication", &bucket, &request.target);
     show(State(state), Path(bucket)).await
 }
@@ -118,7 +112,7 @@ pub(crate) async fn change(
 ) -> Result<Json<LinkList>, ApiError> {
     let replicator = replicator(&state);
     let changed = replicator.change_links(&bucket, target.as_deref(), action);
-    changed.boxed().await?;
+    changed.await?;
     caller.changed("", "ChangeReplication", &bucket, &format!("{action:?}"));
     show(State(state), Path(bucket)).await
 }
@@ -142,7 +136,7 @@ pub(crate) async fn parked(
     let query = query.map_err(|why| ApiError::invalid(why.body_text()))?;
     let replicator = replicator(&state);
     let page = replicator.parked_keys(&bucket, &query.target, query.after.as_deref());
-    Ok(Json(page.boxed().await?))
+    Ok(Json(page.await?))
 }
 
 /// Compares a page of a bucket's keys with its copy.
@@ -153,18 +147,13 @@ pub(crate) async fn compare(
     Path(bucket): Path<String>,
     JsonBody(request): JsonBody<CompareRequest>,
 ) -> Result<Json<ComparePage>, ApiError> {
-    Ok(Json(
-        replicator(&state)
-            .compare(&bucket, &request)
-            .boxed()
-            .await?,
-    ))
+    Ok(Json(replicator(&state).compare(&bucket, &request).await?))
 }
 
 /// Starts the replication of a restored bucket. Returns the reason if that fails.
 pub(crate) async fn note_restored(catalog: &Catalog, bucket: &str) -> Option<String> {
     let replicator = Replicator::new(catalog.clone(), SourceClient::default());
-    let noted = replicator.note_restored(bucket).boxed().await;
+    let noted = replicator.note_restored(bucket).await;
     noted.err().map(|error| error.to_string())
 }
 

@@ -29,7 +29,7 @@ const PREFIX_BYTES_MAX: usize = 512;
 /// Lists tiers.
 #[utoipa::path(get, path = TIERS_PATH, responses((status = 200, body = TierList)))]
 pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<TierList>, ApiError> {
-    let tiers = describe_all(&state).boxed().await?;
+    let tiers = describe_all(&state).await?;
     Ok(Json(TierList { tiers }))
 }
 
@@ -39,7 +39,7 @@ pub(crate) async fn show(
     State(state): State<AdminState>,
     Path(name): Path<String>,
 ) -> Result<Json<TierInfo>, ApiError> {
-    Ok(Json(describe(&state, name).boxed().await?))
+    Ok(Json(describe(&state, name).await?))
 }
 
 /// Tests and defines a tier.
@@ -51,18 +51,18 @@ pub(crate) async fn add(
     JsonBody(mut request): JsonBody<AddTier>,
 ) -> Result<Json<TierInfo>, ApiError> {
     let (accounts, may_replace) = (request.accounts.take(), request.replace);
-    if state.tiers.check_name(&name, may_replace).boxed().await? {
+    if state.tiers.check_name(&name, may_replace).await? {
         refuse_local_class(&state, &name)?;
     }
     let offer = accounts.map_or(Offer::AllAccounts, Offer::Accounts);
     let definition = definition_of(request)?;
-    let warning = test(&state, &definition).boxed().await?;
+    let warning = test(&state, &definition).await?;
     let place = format!(
         "{} {}/{}",
         definition.endpoint, definition.bucket, definition.prefix
     );
     let defined = state.tiers.define(&name, &offer, definition, may_replace);
-    defined.boxed().await?;
+    defined.await?;
     caller.changed("", "AddTier", &name, &place);
     show_with(&state, name, warning).await
 }
@@ -78,16 +78,16 @@ pub(crate) async fn change(
     let (tiers, mut warning) = (&state.tiers, None);
     match action {
         TierAction::Test => {
-            let (_, definition) = tiers.open(&name).boxed().await?;
-            warning = test(&state, &definition).boxed().await?;
+            let (_, definition) = tiers.open(&name).await?;
+            warning = test(&state, &definition).await?;
         }
-        TierAction::Sweep => tiers.request_sweep(&name).boxed().await?,
+        TierAction::Sweep => tiers.request_sweep(&name).await?,
         TierAction::BringHome | TierAction::Resume => {
             let is_coming_home = action == TierAction::BringHome;
             if !is_coming_home {
                 refuse_local_class(&state, &name)?;
             }
-            tiers.set_draining(&name, is_coming_home).boxed().await?;
+            tiers.set_draining(&name, is_coming_home).await?;
             caller.changed("", "ChangeTier", &name, &format!("{action:?}"));
         }
     }
@@ -99,7 +99,7 @@ async fn show_with(
     name: String,
     warning: Option<String>,
 ) -> Result<Json<TierInfo>, ApiError> {
-    let mut info = describe(state, name).boxed().await?;
+    let mut info = describe(state, name).await?;
     info.warnings.extend(warning);
     Ok(Json(info))
 }
@@ -111,7 +111,7 @@ pub(crate) async fn remove(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<Deleted>, ApiError> {
-    state.tiers.remove(&name).boxed().await?;
+    state.tiers.remove(&name).await?;
     caller.changed("", "RemoveTier", &name, "");
     Ok(Json(Deleted { deleted: name }))
 }
@@ -143,7 +143,7 @@ pub(crate) async fn check_layout_change(
         if !is_local || !TRANSITION_CLASSES.contains(&name.as_str()) {
             continue;
         }
-        match state.tiers.open(name).boxed().await {
+        match state.tiers.open(name).await {
             Ok((_, tier)) if !tier.is_draining => {
                 return Err(ApiError::invalid(format!(
                     "{name} is a tier in another store: choose another class, or first run `ringfort tier bring-home {name}`"
@@ -162,7 +162,7 @@ pub(crate) async fn why_elsewhere(
     name: &str,
     saved: &TierDefinition,
 ) -> Option<String> {
-    match state.tiers.open(name).boxed().await {
+    match state.tiers.open(name).await {
         Ok((_, tier)) if (&tier.bucket, &tier.prefix) == (&saved.bucket, &saved.prefix) => None,
         Ok(_) => Some(format!(
             "this cluster has a tier {name} with another bucket or prefix: remove it, and repeat this"
@@ -235,11 +235,11 @@ async fn test(state: &AdminState, tier: &TierDefinition) -> Result<Option<String
     );
     let probed = store.probe((&tier.bucket, &tier.prefix), &name, &headers);
     let failed = |why| ApiError::new(StatusCode::FAILED_DEPENDENCY, "RemoteFailed", why);
-    probed.boxed().await.map_err(|why| failed(why.to_string()))
+    probed.await.map_err(|why| failed(why.to_string()))
 }
 
 async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, TierError> {
-    let known = state.tiers.list().boxed().await?;
+    let known = state.tiers.list().await?;
     let described: Vec<_> = known
         .into_iter()
         .map(|it| describe_listed(state, it.name).boxed())
@@ -251,7 +251,7 @@ async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, TierError> {
 /// A lost definition must not hide the other tiers. `None` if the tier was removed meanwhile.
 async fn describe_listed(state: &AdminState, name: String) -> Result<Option<TierInfo>, TierError> {
     let definitions = state.catalog.destinations::<TierDefinition>();
-    let Some((destination, tier)) = definitions.inspect(&name).boxed().await? else {
+    let Some((destination, tier)) = definitions.inspect(&name).await? else {
         return Ok(None);
     };
     let definition_error = tier.as_ref().err().cloned();
@@ -263,7 +263,7 @@ async fn describe_listed(state: &AdminState, name: String) -> Result<Option<Tier
 }
 
 async fn describe(state: &AdminState, name: String) -> Result<TierInfo, TierError> {
-    let (destination, tier) = state.tiers.open(&name).boxed().await?;
+    let (destination, tier) = state.tiers.open(&name).await?;
     info_of(state, destination, tier).await
 }
 
@@ -273,7 +273,7 @@ async fn info_of(
     tier: TierDefinition,
 ) -> Result<TierInfo, TierError> {
     let name = destination.name;
-    let status = state.tiers.status(&name).boxed().await?;
+    let status = state.tiers.status(&name).await?;
     let since_ms = status.swept_ms.unwrap_or(destination.defined_ms);
     let unswept = Duration::from_millis(state.now_ms().saturating_sub(since_ms));
     // The short days of tests would make every slow sweep overdue.

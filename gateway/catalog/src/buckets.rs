@@ -176,7 +176,7 @@ impl Catalog {
             record.id = self
                 .coordinator
                 .best_bucket_id(record.id, record.shard_count);
-            let record = self.follow_settings(name, record, true).boxed().await?;
+            let record = self.follow_settings(name, record, true).await?;
             if self
                 .registers
                 .swap(&register, &found, Some(&record))

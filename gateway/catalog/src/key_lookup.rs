@@ -6,7 +6,6 @@ use super::error::CatalogError;
 use super::key_cache::{ClockReading, HOLDS_FOR};
 use super::record::{EpochRecord, KeyRecord};
 use super::registers::{RegisterValue, Update};
-use futures_util::FutureExt as _;
 use ringfort_jobs::report;
 use ringfort_wire::link::Pulse;
 use std::sync::Arc;
@@ -64,7 +63,7 @@ impl Catalog {
             // Like the key itself, its policies are read after the turn was taken.
             Some(record) => {
                 let key = to_key(self.unseal(&register, record).await?)?;
-                self.with_principal(key).boxed().await?
+                self.with_principal(key).await?
             }
             None => None,
         };

@@ -5,7 +5,6 @@
 
 use crate::publisher::Publisher;
 use crate::{Feeds, SubscriptionKey, metrics};
-use futures_util::FutureExt as _;
 use ringfort_catalog::CatalogError;
 use ringfort_coordinator::FeedSurvey;
 use ringfort_jobs::report;
@@ -243,7 +242,7 @@ impl Job {
             if self.sweeping.len() < SWEEPS_MAX && self.sweeping.insert(bucket) {
                 let feeds = feeds.clone();
                 self.tasks.spawn(async move {
-                    Done::Swept(bucket, feeds.sweep(bucket, &disks, before_ms).boxed().await)
+                    Done::Swept(bucket, feeds.sweep(bucket, &disks, before_ms).await)
                 });
             }
         }
@@ -263,7 +262,7 @@ impl Job {
         for log in self.upkeep.start(UPKEEPS_MAX) {
             let feeds = feeds.clone();
             self.tasks
-                .spawn(async move { Done::KeptUp(log, feeds.keep_up(log).boxed().await) });
+                .spawn(async move { Done::KeptUp(log, feeds.keep_up(log).await) });
         }
         for key in self.subscriptions.start(usize::MAX) {
             let feeds = feeds.clone();

@@ -155,7 +155,6 @@ impl Publisher {
         let snapshot = self.read(&key).await?;
         let published = self
             .append(&mut Unpublished::from([(key, Some(snapshot))]))
-            .boxed()
             .await?;
         self.clear_later(published);
         Ok(())
@@ -175,7 +174,7 @@ impl Publisher {
             }
         }
         while !unpublished.is_empty() {
-            let published = self.append(&mut unpublished).boxed().await?;
+            let published = self.append(&mut unpublished).await?;
             result = result.and(self.clear_all(published).await);
         }
         result
@@ -185,7 +184,7 @@ impl Publisher {
         while let Some(mut unpublished) = self.take(|state| &mut state.unpublished) {
             let next = Instant::now() + APPEND_EVERY;
             while !unpublished.is_empty() {
-                match self.append(&mut unpublished).boxed().await {
+                match self.append(&mut unpublished).await {
                     Ok(published) => self.clear_later(published),
                     Err(error) => {
                         tracing::debug!(%error, "cannot publish events; the feed's job will");
@@ -384,11 +383,10 @@ impl Publisher {
         let row = RowKey::object(self.bucket().id, key.clone());
         let mut read = coordinator
             .read::<KeyState>(self.bucket(), &row, false)
-            .boxed()
             .await;
         if matches!(read, Err(ReadError::BucketChanged)) {
-            self.reload().boxed().await?;
-            read = coordinator.read(self.bucket(), &row, false).boxed().await;
+            self.reload().await?;
+            read = coordinator.read(self.bucket(), &row, false).await;
         }
         let events = read?.state.unwrap_or_default().outbox();
         Ok(Snapshot { window, events })
@@ -408,10 +406,9 @@ impl Publisher {
         if cleared != Err(WriteError::BucketChanged) {
             return Ok(cleared?);
         }
-        self.reload().boxed().await?;
+        self.reload().await?;
         Ok(coordinator
             .clear_outbox(self.bucket(), key, published)
-            .boxed()
             .await?)
     }
 

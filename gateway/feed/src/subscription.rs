@@ -45,7 +45,7 @@ impl Feeds {
             return;
         };
         loop {
-            match self.take_turn(key, &consumer).boxed().await {
+            match self.take_turn(key, &consumer).await {
                 Ok(Next::Rest) => break,
                 Ok(Next::Wait(pause)) => sleep(pause).await,
                 Err(Interrupted::Superseded) => sleep(POLL_EVERY).await,
@@ -129,7 +129,7 @@ impl Turn<'_> {
         let mut worked = Instant::now();
         loop {
             news.mark_unchanged();
-            match self.advance().boxed().await? {
+            match self.advance().await? {
                 Ok(true) => {
                     worked = Instant::now();
                     (self.progress.last_error, self.progress.failures) = (None, 0);
@@ -279,7 +279,7 @@ impl Turn<'_> {
 
     /// Reads the bucket again, and ends the turn if the subscription has ended.
     async fn reload(&mut self) -> Result<(), Interrupted> {
-        let owner = self.feeds.catalog().feed_owner(self.key.0).boxed().await?;
+        let owner = self.feeds.catalog().feed_owner(self.key.0).await?;
         let since = |owner: &FeedOwner| Some(owner.bucket.feed.subscription(&self.key.1)?.since);
         self.owner = owner
             .filter(|it| since(it) == Some(self.progress.since))
@@ -292,7 +292,6 @@ impl Turn<'_> {
         let log = self.feeds.catalog().feed_log(self.key.0);
         let saved = log
             .save_progress(&mut self.stored, self.progress.clone())
-            .boxed()
             .await;
         if !saved? {
             return Err(Interrupted::Superseded);

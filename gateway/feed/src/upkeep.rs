@@ -1,7 +1,6 @@
 //! The slow work on one feed: publishing what was left in outboxes, trimming the log, and ending what is over.
 
 use crate::Feeds;
-use futures_util::FutureExt as _;
 use ringfort_catalog::{CatalogError, FeedOwner, FeedState};
 use ringfort_coordinator::ReadError;
 use ringfort_ring::id::{DiskId, Era};
@@ -52,7 +51,7 @@ impl Feeds {
                     }
                 };
                 if !page.keys.is_empty() {
-                    result = result.and(publisher.flush(page.keys).boxed().await);
+                    result = result.and(publisher.flush(page.keys).await);
                 }
                 after = page.examined_to;
                 if after.is_none() {
@@ -75,7 +74,6 @@ impl Feeds {
             let next_ms = current
                 .in_era(Era(era))
                 .trim(retention_ms, self.claimant())
-                .boxed()
                 .await?;
             let slack_ms = if next_ms > Some(self.now_ms()) {
                 retention_ms / SLACK_SHARE
@@ -101,10 +99,7 @@ impl Feeds {
             let end = |feed: &mut FeedState| {
                 feed.watched_until_ms.take_if(|it| *it <= now_ms);
             };
-            self.catalog()
-                .change_feed(&owner.bucket, end)
-                .boxed()
-                .await?;
+            self.catalog().change_feed(&owner.bucket, end).await?;
         }
         Ok(until_ms.map(|it| it.max(self.now_ms() + 1)))
     }
@@ -125,10 +120,7 @@ impl Feeds {
                 end_ms.max(self.now_ms()) + REMOVED_KEPT_MS / SLACK_SHARE,
             ));
         }
-        self.catalog()
-            .end_feed(bucket.id.feed_log())
-            .boxed()
-            .await?;
+        self.catalog().end_feed(bucket.id.feed_log()).await?;
         Ok(None)
     }
 }

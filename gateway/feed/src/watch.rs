@@ -3,7 +3,6 @@
 use crate::publisher::Publisher;
 use crate::reader::{Found, POLL_EVERY, read_from};
 use crate::{Feeds, Gap};
-use futures_util::FutureExt as _;
 use ringfort_catalog::{Bucket, CatalogError, FeedOwner, LogPosition};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;
@@ -119,9 +118,9 @@ impl Feeds {
     #[boxed]
     pub async fn watch(&self, name: &BucketName, start: Start) -> Result<Watch, WatchError> {
         let (owner, cursor) = match start {
-            Start::At(cursor) => (self.owner_of(name, cursor).boxed().await?, cursor),
+            Start::At(cursor) => (self.owner_of(name, cursor).await?, cursor),
             Start::Now | Start::Oldest => {
-                let bucket = self.watched_bucket(name).boxed().await?;
+                let bucket = self.watched_bucket(name).await?;
                 let log = self.catalog().feed_log(bucket.reference.id);
                 let batch = match start {
                     Start::Oldest => log.first().await?,
@@ -152,7 +151,7 @@ impl Feeds {
             cursor,
             checked: Instant::now(),
         };
-        watch.keep_on().boxed().await?;
+        watch.keep_on().await?;
         Ok(watch)
     }
 
@@ -210,7 +209,7 @@ impl Watch {
         let (deadline, mut news) = (Instant::now() + wait, self.publisher.news.subscribe());
         loop {
             let is_complete = self.is_complete().await;
-            let events = self.read().boxed().await?;
+            let events = self.read().await?;
             if is_complete && events.is_empty() {
                 return Err(WatchError::Removed);
             }

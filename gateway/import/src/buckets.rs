@@ -36,7 +36,7 @@ pub(crate) async fn closed_by(
     catalog: &Catalog,
     import: &str,
 ) -> Result<Vec<Arc<Bucket>>, CatalogError> {
-    let mut buckets = catalog.list_buckets().boxed().await?;
+    let mut buckets = catalog.list_buckets().await?;
     buckets.retain(|it| it.closed_by() == Some(import));
     Ok(buckets)
 }
@@ -65,7 +65,7 @@ impl Pass {
         &self,
         name: &BucketName,
     ) -> Result<Option<Arc<Bucket>>, WorkError> {
-        match self.worker.catalog.bucket_fresh(name).boxed().await? {
+        match self.worker.catalog.bucket_fresh(name).await? {
             Some(bucket) if bucket.closed_by() != Some(self.worker.name.as_str()) => {
                 Err(WorkError::Unsupported(if bucket.import.is_some() {
                     "a bucket of this name exists here, and is left as it is: another import has created it"
@@ -126,7 +126,6 @@ impl Pass {
             dialect,
             &documents,
         )
-        .boxed()
         .await?;
         items.extend(self.limit_public_access(name, &mut plan));
         let features = BucketFeatures {
@@ -176,27 +175,23 @@ impl Pass {
         if let Some(bucket) = &existing {
             let recorded = catalog.bucket_origin(bucket).await?;
             let continuity = Continuity::new(recorded, origin);
-            budget = self
-                .survey(bucket, continuity, plan.has_lock)
-                .boxed()
-                .await?;
+            budget = self.survey(bucket, continuity, plan.has_lock).await?;
             // A key that has lost a right must not erase what is known.
             origin.deployment = origin.deployment.or(recorded.and_then(|it| it.deployment));
             origin.created_ms = origin.created_ms.or(recorded.and_then(|it| it.created_ms));
         }
         self.worker.confirm(&self.job).await?;
         if let Some(bucket) = existing {
-            catalog.fence_import(&bucket).boxed().await?;
+            catalog.fence_import(&bucket).await?;
         } else {
             let sharing = Sharing::new(Default::default(), account);
             catalog
                 .create_closed_bucket(name, account, &self.worker.name, plan.versioning, &sharing)
-                .boxed()
                 .await?;
         }
         let bucket = self.reload(name).await?;
         catalog.set_bucket_origin(&bucket, origin).await?;
-        plan.prepare(catalog, &bucket).boxed().await?;
+        plan.prepare(catalog, &bucket).await?;
         Ok((self.reload(name).await?, budget))
     }
 

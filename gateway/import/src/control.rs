@@ -40,7 +40,7 @@ impl Imports<'_> {
         let known = self.find(name).await?;
         let account = request.account.as_deref().unwrap_or(ROOT_ACCOUNT);
         if account == OPERATORS_ACCOUNT
-            || (account != ROOT_ACCOUNT && !self.0.has_account(account).boxed().await?)
+            || (account != ROOT_ACCOUNT && !self.0.has_account(account).await?)
         {
             return Err(invalid(
                 "--account must name an existing account other than the operators': see `ringfort account list`",
@@ -73,7 +73,7 @@ impl Imports<'_> {
             let started = new.clone().start(known);
             started.inspect(|job| consent.store(job, extensions))
         };
-        let job = self.0.update_import(name, start).boxed().await?;
+        let job = self.0.update_import(name, start).await?;
         Ok(job.info(name, self.now_ms()))
     }
 
@@ -112,7 +112,6 @@ impl Imports<'_> {
         Ok(self
             .0
             .update_import(name, change)
-            .boxed()
             .await?
             .info(name, self.now_ms()))
     }
@@ -125,7 +124,7 @@ impl Imports<'_> {
     /// All imports, by name.
     pub async fn list(self) -> Result<Vec<ImportInfo>, ImportError> {
         let mut imports = Vec::new();
-        for name in self.0.import_names().boxed().await? {
+        for name in self.0.import_names().await? {
             imports.push(self.info(&name).await?);
         }
         Ok(imports)
@@ -136,12 +135,7 @@ impl Imports<'_> {
         let pass = self.get(name).await?.pass;
         let mut items = Vec::new();
         if page < pass.report_pages {
-            let bytes = self
-                .0
-                .import_report(name)
-                .read(pass.report, page)
-                .boxed()
-                .await?;
+            let bytes = self.0.import_report(name).read(pass.report, page).await?;
             items =
                 bytes
                     .as_deref()
@@ -167,7 +161,7 @@ impl Imports<'_> {
                 "an import's name has 1 to {NAME_CHARS_MAX} letters, digits, hyphens and underscores"
             )));
         }
-        Ok(self.0.import(name).boxed().await?.map(|it| it.job))
+        Ok(self.0.import(name).await?.map(|it| it.job))
     }
 
     fn now_ms(self) -> u64 {

@@ -33,7 +33,7 @@ impl KeyTask {
         version: &ForeignVersion,
     ) -> Result<Ballot, WorkError> {
         if listed.is_delete_marker {
-            return Ok(history.append_marker::<WorkError>(version).boxed().await?);
+            return Ok(history.append_marker::<WorkError>(version).await?);
         }
         if let Some(details) = &listed.details {
             attributes::encryption(&attributes::listed_headers(details))?;
@@ -45,11 +45,7 @@ impl KeyTask {
         };
         if attributes::part_count(&listed.etag) > 0 {
             let has_gaps = AtomicBool::new(false);
-            match self
-                .copy_parts(history, listed, version, &has_gaps)
-                .boxed()
-                .await
-            {
+            match self.copy_parts(history, listed, version, &has_gaps).await {
                 // Where part numbers have gaps, MinIO may serve other parts than were asked for.
                 Err(WorkError::Inconsistent(_)) if has_gaps.load(Ordering::Relaxed) => {}
                 Err(WorkError::Source(RemoteError::Refused {
@@ -64,10 +60,7 @@ impl KeyTask {
         let (head, body) = self.get(listed, None).await?;
         let object = self.describe(listed, &head, 0).await?;
         let parts = stream::iter([Ok(self.meter(&head, body))]).boxed();
-        let position = history
-            .append_object(version, object, parts)
-            .boxed()
-            .await?;
+        let position = history.append_object(version, object, parts).await?;
         self.note_lost_parts(listed, 0);
         Ok(position)
     }
@@ -107,12 +100,7 @@ impl KeyTask {
             .chain(rest)
             .take(count.into())
             .boxed();
-        Ok(Some(
-            history
-                .append_object(version, object, parts)
-                .boxed()
-                .await?,
-        ))
+        Ok(Some(history.append_object(version, object, parts).await?))
     }
 
     /// AWS numbers an object's parts without gaps; MinIO keeps the numbers of the upload.
@@ -201,7 +189,7 @@ impl KeyTask {
                     .current(&KeyName::from_key_id(id)?)
                     .await
             };
-            key.boxed().await.map_err(|error| match error {
+            key.await.map_err(|error| match error {
                 KmsError::NoSuchKey(_) | KmsError::Invalid(_) => {
                     WorkError::Rejected(error.to_string())
                 }
@@ -231,7 +219,6 @@ impl KeyTask {
                     .pass
                     .remote
                     .object_tags(self.object(listed.version_id.as_deref()))
-                    .boxed()
                     .await?
             }
         };
@@ -243,13 +230,7 @@ impl KeyTask {
     /// Fails if an object is not private. The source's grantees mean nothing here.
     pub(crate) async fn check_acl(&self, listed: &ListedVersion) -> Result<(), WorkError> {
         let object = self.object(listed.version_id.as_deref());
-        let acl = self
-            .walk
-            .pass
-            .remote
-            .object_setting(object, "acl")
-            .boxed()
-            .await?;
+        let acl = self.walk.pass.remote.object_setting(object, "acl").await?;
         if acl.is_some_and(|it| attributes::is_shared(&String::from_utf8_lossy(&it))) {
             return Err(WorkError::Unsupported(
                 "its ACL is not copied, so it becomes private: share it with a bucket policy",
@@ -272,7 +253,7 @@ impl KeyTask {
             let object = self.object(listed.version_id.as_deref());
             let read = self.walk.pass.remote.object_setting(object, label);
             // The work on the version meets any other trouble, too.
-            if let Err(error @ RemoteError::Refused { status: 403, .. }) = read.boxed().await {
+            if let Err(error @ RemoteError::Refused { status: 403, .. }) = read.await {
                 return Err(WorkError::Rejected(format!(
                     "cannot read `{label}` of its objects: {error}"
                 )));
@@ -288,7 +269,6 @@ impl KeyTask {
             .pass
             .remote
             .get_object(self.object(Some(id)), None)
-            .boxed()
             .await
         {
             Err(error) if has_code(&error, &["NoSuchKey", "NoSuchVersion"]) => Ok(()),
@@ -316,7 +296,6 @@ impl KeyTask {
             .pass
             .remote
             .head_object(self.object(listed.version_id.as_deref()), None)
-            .boxed()
             .await
         {
             // Only a GET says why.
@@ -335,7 +314,6 @@ impl KeyTask {
             .pass
             .remote
             .get_object(self.object(listed.version_id.as_deref()), part)
-            .boxed()
             .await;
         let (head, body) = answer.map_err(attributes::read_error)?;
         Ok((as_listed(head, listed)?, body))

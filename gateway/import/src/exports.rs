@@ -5,7 +5,6 @@ use crate::job::Phase;
 use crate::origin::SourceIdentity;
 use crate::pass::Pass;
 use crate::progress::{item, item_of_omission};
-use futures_util::FutureExt as _;
 use ringfort_admin_api::import::{EXPORT_BYTES_MAX, ImportItem, ImportSeverity};
 use ringfort_minio::{
     BUCKET_EXPORT_PATH, BucketExport, ExportError, IAM_EXPORT_PATH, IamExport, IamTarget,
@@ -65,7 +64,7 @@ impl Pass {
             self.export(given, IAM_EXPORT_PATH, IamExport::read, advice, items)
                 .await
         };
-        let (earlier, namesakes) = self.earlier_names(source).boxed().await?;
+        let (earlier, namesakes) = self.earlier_names(source).await?;
         let source_buckets: Vec<_> = source.buckets.keys().chain(names).cloned().collect();
         let target = IamTarget {
             account: &self.job.account,
@@ -82,14 +81,14 @@ impl Pass {
             self.worker.confirm(&self.job).await?;
         }
         let corrected = correct_boundaries(catalog, export.as_ref(), &target, is_opening);
-        items.extend(corrected.boxed().await?.iter().map(item_of_omission));
+        items.extend(corrected.await?.iter().map(item_of_omission));
         let Some(export) = export else {
             return Ok(());
         };
         let report = if is_opening {
-            apply_identities(catalog, &export, &target).boxed().await?
+            apply_identities(catalog, &export, &target).await?
         } else {
-            plan_identities(catalog, &export, &target).boxed().await?
+            plan_identities(catalog, &export, &target).await?
         };
         for name in namesakes.iter().filter(|_| report.users > 0) {
             let message = format!(
@@ -137,13 +136,13 @@ impl Pass {
         source: &SourceIdentity,
     ) -> Result<(Vec<String>, Vec<String>), WorkError> {
         let (mut earlier, mut namesakes) = (Vec::new(), Vec::new());
-        for bucket in self.worker.catalog.list_buckets().boxed().await? {
+        for bucket in self.worker.catalog.list_buckets().await? {
             let is_own = bucket.closed_by() == Some(self.worker.name.as_str());
             if is_own || bucket.import.is_none() || bucket.owner != self.job.account {
                 continue;
             }
             let name = bucket.name.as_str().to_owned();
-            if self.is_from_source(source, &bucket).boxed().await? {
+            if self.is_from_source(source, &bucket).await? {
                 earlier.push(name);
             } else if source.buckets.contains_key(&name) {
                 namesakes.push(name);
@@ -154,7 +153,7 @@ impl Pass {
 
     /// A document of MinIO's admin API; empty if MinIO does not serve it. Whoever asks must not take that for evidence.
     pub(crate) async fn admin_document<T: DeserializeOwned + Default>(&self, path: &str) -> T {
-        let document = self.remote.get_document(path).boxed().await;
+        let document = self.remote.get_document(path).await;
         document
             .map_err(|why| why.to_string())
             .and_then(|json| serde_json::from_slice(&json).map_err(|why| why.to_string()))
@@ -177,7 +176,7 @@ impl Pass {
             // In another store the path names an object, in a bucket that anybody may own.
             None if !self.is_minio() => return None,
             None => {
-                let zip = self.remote.get_document(path).boxed().await;
+                let zip = self.remote.get_document(path).await;
                 if matches!(zip, Err(RemoteError::Refused { .. })) {
                     severity = ImportSeverity::Skipped;
                 }

@@ -9,7 +9,6 @@ use crate::error::WorkError;
 use crate::job::{Goal, Phase};
 use crate::progress::{KeyOutcome, item, item_of_error};
 use crate::walk::{BucketWalk, KeyPair};
-use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ringfort_admin_api::import::{ImportAmount, ImportItem, ImportSeverity};
 use ringfort_objects::history::{HistoryEntry, HistoryHandle};
@@ -53,7 +52,7 @@ impl KeyTask {
     pub(crate) async fn run(mut self) -> Result<KeyOutcome, WorkError> {
         match ObjectKey::parse(&self.key) {
             _ if self.walk.pass.job.phase == Phase::Counting => {}
-            Some(key) => self.retry(&key).boxed().await?,
+            Some(key) => self.retry(&key).await?,
             None => self.report(
                 None,
                 item(ImportSeverity::Skipped, "it is not a valid key here"),
@@ -90,7 +89,7 @@ impl KeyTask {
                 self.source = listed;
             }
             if let Some(history) = history {
-                self.target = history.versions().boxed().await?;
+                self.target = history.versions().await?;
             }
         }
         self.is_last_attempt = true;
@@ -121,7 +120,7 @@ impl KeyTask {
                 .pass
                 .remote
                 .list_histories(self.walk.name.as_str(), &self.key, None);
-        let page = match listing.next_page().boxed().await {
+        let page = match listing.next_page().await {
             // Not every key is a valid prefix.
             Err(RemoteError::Refused { status: 400, .. }) => return Ok(self.source.clone()),
             page => page?.unwrap_or_default(),
@@ -152,12 +151,12 @@ impl KeyTask {
             let message = "the source has versioning, but does not list versions: only the current one is copied";
             self.report(None, item(ImportSeverity::Skipped, message));
         }
-        self.report_acls().boxed().await?;
+        self.report_acls().await?;
         match (self.walk.pass.job.phase, history) {
-            (Phase::Copying, Some(history)) => self.sync(history).boxed().await,
-            (Phase::Configuring, Some(history)) => self.apply_locks(history).boxed().await,
-            (Phase::Comparing, _) => self.compare().boxed().await,
-            _ => self.copyable().boxed().await.map(drop),
+            (Phase::Copying, Some(history)) => self.sync(history).await,
+            (Phase::Configuring, Some(history)) => self.apply_locks(history).await,
+            (Phase::Comparing, _) => self.compare().await,
+            _ => self.copyable().await.map(drop),
         }
     }
 

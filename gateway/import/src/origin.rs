@@ -6,7 +6,6 @@ use crate::error::WorkError;
 use crate::job::Phase;
 use crate::key::summary;
 use crate::pass::Pass;
-use futures_util::FutureExt as _;
 use ringfort_catalog::{Bucket, BucketOrigin};
 use ringfort_remote::RemoteError;
 use serde::Deserialize;
@@ -121,12 +120,7 @@ impl Pass {
             Err(RemoteError::Refused { .. }) => return Ok(false),
             page => page?.unwrap_or_default(),
         };
-        let here = self
-            .worker
-            .objects
-            .histories(bucket, "", None)
-            .boxed()
-            .await?;
+        let here = self.worker.objects.histories(bucket, "", None).await?;
         let mut listed = HashSet::new();
         for history in &there {
             let versions = history.versions.iter();

@@ -12,7 +12,6 @@ use crate::survey::LossBudget;
 use crate::walk::BucketWalk;
 use crate::worker::Worker;
 use crate::{ImportError, buckets, source};
-use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ringfort_admin_api::import::{ImportItem, ImportSeverity, StartImport};
 use ringfort_catalog::{Bucket, BucketOrigin};
@@ -65,18 +64,18 @@ impl Pass {
 
     pub(crate) async fn run(self: Arc<Self>) -> Result<(), WorkError> {
         let source = SourceIdentity {
-            buckets: self.listed_buckets().boxed().await?,
-            server: self.server_info().boxed().await,
+            buckets: self.listed_buckets().await?,
+            server: self.server_info().await,
         };
-        let names = self.bucket_names(&source).boxed().await?;
+        let names = self.bucket_names(&source).await?;
         self.progress.lock().job.pass.buckets = names.len() as u64;
         let mut last_items = Vec::new();
         let export = if matches!(self.job.phase, Phase::Counting | Phase::Comparing) {
             None
         } else {
-            self.bucket_export(&mut last_items).boxed().await
+            self.bucket_export(&mut last_items).await
         };
-        let usage = self.data_usage().boxed().await;
+        let usage = self.data_usage().await;
         let cursor = &self.job.cursor;
         let resumed = cursor.bucket.as_ref().map(|it| &it.0);
         if resumed.is_none() && cursor.after_bucket.is_none() && !names.is_empty() {
@@ -95,7 +94,6 @@ impl Pass {
             let mut items = Vec::new();
             let outcome = self
                 .visit(name, &source, export.as_ref(), &usage, &mut items)
-                .boxed()
                 .await;
             items.retain(|it| self.is_reported(it));
             if let Err(error) = outcome {
@@ -106,9 +104,7 @@ impl Pass {
             progress.job.cursor.after_bucket = progress.job.cursor.bucket.take().map(|it| it.0);
         }
         if self.is_last_to_read() {
-            self.identities(&source, &names, &mut last_items)
-                .boxed()
-                .await?;
+            self.identities(&source, &names, &mut last_items).await?;
             self.progress.lock().report(last_items);
         }
         Ok(())
@@ -190,44 +186,35 @@ impl Pass {
             BucketWalk::new(self, &name, target, features, LossBudget::default())
         };
         match (self.job.phase, existing) {
-            (Phase::Counting, _) => walk(None, Default::default()).run().boxed().await.map(drop),
+            (Phase::Counting, _) => walk(None, Default::default()).run().await.map(drop),
             (Phase::Inspecting | Phase::Copying, existing) => {
-                let (plan, features) = self.plan_bucket(&name, export, items).boxed().await?;
+                let (plan, features) = self.plan_bucket(&name, export, items).await?;
                 items.extend(plan.omissions.iter().map(item_of_omission));
                 let walk = if self.job.phase == Phase::Copying {
-                    let (bucket, budget) = self
-                        .prepare_bucket(&name, existing, &plan, seen)
-                        .boxed()
-                        .await?;
+                    let (bucket, budget) =
+                        self.prepare_bucket(&name, existing, &plan, seen).await?;
                     BucketWalk::new(self, &name, Some(bucket), features, budget)
                 } else {
                     walk(None, features)
                 };
-                let listed = Arc::clone(&walk).run().boxed().await?;
+                let listed = Arc::clone(&walk).run().await?;
                 items.extend(walk.budget.item(self.job.goal));
                 items.extend(listed.and_then(|keys| usage.check(name.as_str(), keys)));
-                self.report_uploads(&name, items).boxed().await
+                self.report_uploads(&name, items).await
             }
             (_, None) => Err(WorkError::Inconsistent(
                 "the last pass has not copied it".to_owned(),
             )),
-            (Phase::Comparing, target) => walk(target, Default::default())
-                .run()
-                .boxed()
-                .await
-                .map(drop),
+            (Phase::Comparing, target) => walk(target, Default::default()).run().await.map(drop),
             (_, Some(bucket)) => {
                 self.worker.confirm(&self.job).await?;
-                let (plan, features) = self.plan_bucket(&name, export, items).boxed().await?;
-                self.check_is_original(&bucket, seen, plan.has_lock)
-                    .boxed()
-                    .await?;
-                let bucket = self.worker.catalog.fence_import(&bucket).boxed().await?;
-                plan.finish(&self.worker.catalog, &bucket).boxed().await?;
+                let (plan, features) = self.plan_bucket(&name, export, items).await?;
+                self.check_is_original(&bucket, seen, plan.has_lock).await?;
+                let bucket = self.worker.catalog.fence_import(&bucket).await?;
+                plan.finish(&self.worker.catalog, &bucket).await?;
                 if plan.has_lock {
                     walk(Some(self.reload(&name).await?), features)
                         .run()
-                        .boxed()
                         .await?;
                 }
                 Ok(())
@@ -246,7 +233,7 @@ impl Pass {
         if continuity == Continuity::Same {
             return Ok(());
         }
-        match self.survey(bucket, continuity, has_lock).boxed().await {
+        match self.survey(bucket, continuity, has_lock).await {
             Err(WorkError::Rejected(_)) => Err(WorkError::Rejected(
                 "it gets no locks and no settings, because the source's bucket may not be the one that was copied".to_owned(),
             )),

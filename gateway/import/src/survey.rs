@@ -84,7 +84,7 @@ impl Pass {
             self.count_losses(bucket, pairs, (continuity, may_have_locks), tally)
                 .boxed()
         };
-        let tally = walk.with_listings(None, count).boxed().await?;
+        let tally = walk.with_listings(None, count).await?;
         let copies = continuity == Continuity::Same && tally.allows_copying();
         let codes = &self.consent.deletions;
         let has_consent = codes.iter().any(|it| tally.is_covered_by(*it));
@@ -119,7 +119,7 @@ impl Pass {
                     && let Some(key) = ObjectKey::parse(&pair.key)
                 {
                     let history = self.worker.objects.history(bucket, &key);
-                    let head = history.head(version.position).boxed().await?;
+                    let head = history.head(version.position).await?;
                     let until_ms = head.map_or(0, |it| attributes::locked_until_ms(&it.extensions));
                     doubt = (until_ms > self.worker.now_ms()).then_some(Doubt::Locked);
                 }

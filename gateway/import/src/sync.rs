@@ -93,7 +93,7 @@ impl KeyTask {
         for version in &self.source {
             let id = attributes::version_id(version);
             let (here, spare) = (present.get(id).copied(), spares.get(id).copied());
-            let placed = editor.place(version, (here, spare), last).boxed().await;
+            let placed = editor.place(version, (here, spare), last).await;
             if let Some(position) = self.settle(version.version_id.as_deref(), placed)? {
                 last = Some(position);
                 if here
@@ -142,7 +142,6 @@ impl KeyTask {
                             attributes::note_source_lock(it, until_ms);
                         }
                     })
-                    .boxed()
                     .await?;
                 self.walk.pass.progress.lock().job.pass.relabelled +=
                     u64::from(change.tags.is_some());
@@ -160,11 +159,7 @@ impl KeyTask {
         if version.is_delete_marker {
             return Ok(None);
         }
-        let head = history
-            .head(position)
-            .boxed()
-            .await?
-            .ok_or(WorkError::Superseded)?;
+        let head = history.head(position).await?.ok_or(WorkError::Superseded)?;
         self.note_lost_parts(version, head.part_count);
         let tags = self.settle(version.version_id.as_deref(), self.tags(version).await)?;
         // Only MinIO lists locks. Elsewhere, following them would cost a request per version.
@@ -264,11 +259,7 @@ impl HistoryEditor<'_> {
         let position = if let Some(local) = local.filter(|_| !listed.is_delete_marker) {
             self.history.append_copy(local, &version).await?
         } else {
-            let position = self
-                .task
-                .copy(self.history, listed, &version)
-                .boxed()
-                .await?;
+            let position = self.task.copy(self.history, listed, &version).await?;
             self.task.walk.pass.progress.lock().job.pass.copied += amount(listed);
             counter!(crate::metrics::COPIED).increment(1);
             position
@@ -315,7 +306,6 @@ async fn set_lock(
     if lock == Lock::default()
         && history
             .head(position)
-            .boxed()
             .await?
             .is_none_or(|it| locks::lock(&it.extensions) == lock)
     {
@@ -326,6 +316,5 @@ async fn set_lock(
             locks::set_lock(it, &lock);
             attributes::note_source_lock(it, 0);
         })
-        .boxed()
         .await?)
 }

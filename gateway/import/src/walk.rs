@@ -72,7 +72,7 @@ impl BucketWalk {
             .and_then(|it| it.1);
         let is_whole = after.is_none();
         let merging = self.with_listings(after, |pairs| self.merge(pairs).boxed());
-        Ok(is_whole.then_some(merging.boxed().await?))
+        Ok(is_whole.then_some(merging.await?))
     }
 
     /// Lists the keys after `after` in both stores, for as long as `read` takes them.

@@ -54,7 +54,7 @@ async fn watch_imports(catalog: Catalog, objects: Objects, client: SourceClient,
             _ = updates.changed() => {}
             _ = pulse.wait(DISCOVER_EVERY) => {}
         }
-        let names = catalog.unfinished_imports().boxed().await;
+        let names = catalog.unfinished_imports().await;
         Some((names.map_err(report::error).unwrap_or_default(), updates))
     };
     let mut discovered = stream::unfold(catalog.watch_imports(), discover).boxed();
@@ -95,7 +95,7 @@ impl Worker {
         let mut updates = self.catalog.watch_imports();
         let (mut pruned, mut seen) = (None, (Lease::default(), Instant::now()));
         loop {
-            match self.poll(&mut pruned, &mut seen).boxed().await {
+            match self.poll(&mut pruned, &mut seen).await {
                 Ok(true) if !updates.has_changed().unwrap_or(false) => return self.name,
                 Ok(_) | Err(Interrupted::Superseded) => {}
                 Err(Interrupted::Failed(why)) => {
@@ -125,18 +125,17 @@ impl Worker {
         if let Some(mut claim) = self
             .catalog
             .take_import::<Job>(&self.name, self.claimant())
-            .boxed()
             .await?
         {
             report::subject(format!("import {}", self.name));
             while claim.record().job.has_work() {
-                self.run_phase(&mut claim).boxed().await?;
+                self.run_phase(&mut claim).await?;
             }
             let Job { phase, pass, .. } = &claim.record().job;
             tracing::info!(import = %self.name, ?phase, copied = pass.copied.versions, failed = pass.failed, "finished a pass of an import");
             report::pass_finished();
         }
-        let record = self.catalog.import::<Job>(&self.name).boxed().await?;
+        let record = self.catalog.import::<Job>(&self.name).await?;
         let job = record.map_or(
             Job {
                 phase: Phase::Cancelled,
@@ -145,7 +144,7 @@ impl Worker {
             |it| it.job,
         );
         if job.is_over() || (!job.has_work() && *pruned != Some(job.pass.report)) {
-            self.prune(&job).boxed().await?;
+            self.prune(&job).await?;
             *pruned = Some(job.pass.report);
         }
         Ok(job.is_over())
@@ -154,7 +153,7 @@ impl Worker {
     /// `seen` is the lease as this process saw it last, and since when. Going by dates alone, two gateways whose clocks differ would
     /// take the job from each other every second, and no long transfer would end.
     async fn is_held_by_another(&self, seen: &mut (Lease, Instant)) -> Result<bool, CatalogError> {
-        let record = self.catalog.import::<Job>(&self.name).boxed().await?;
+        let record = self.catalog.import::<Job>(&self.name).await?;
         let working = record.filter(|it| it.job.has_work());
         let lease = working.map(|it| it.lease).unwrap_or_default();
         if lease != seen.0 {
@@ -175,14 +174,14 @@ impl Worker {
         }));
         let ended = Notify::new();
         let work = async {
-            let outcome = self.work(job, consent, Arc::clone(&progress)).boxed().await;
+            let outcome = self.work(job, consent, Arc::clone(&progress)).await;
             ended.notify_one();
             Ok(outcome.map_err(Interrupted::from))
         };
         // It ends only between two checkpoints: cancelling one would leave the claim out of date.
         let renew = async {
             while timeout(SAVE_EVERY, ended.notified()).await.is_err() {
-                self.save(claim, &progress).boxed().await?;
+                self.save(claim, &progress).await?;
             }
             Ok::<(), Interrupted>(())
         };
@@ -194,7 +193,7 @@ impl Worker {
             }
             Err(Interrupted::Superseded) => {}
         }
-        self.save(claim, &progress).boxed().await.and(outcome)
+        self.save(claim, &progress).await.and(outcome)
     }
 
     async fn work(
@@ -237,20 +236,16 @@ impl Worker {
             stream::iter(writes)
                 .buffer_unordered(PAGES_AT_ONCE)
                 .try_collect::<()>()
-                .boxed()
                 .await?;
         }
         let info = job.info(&self.name, self.now_ms());
         report::progress(info.checked.versions, Some(info.total.versions), "versions");
-        self.catalog
-            .save_import(claim, job, self.claimant())
-            .boxed()
-            .await
+        self.catalog.save_import(claim, job, self.claimant()).await
     }
 
     /// Checks that this process still has the lease, for the same pass and phase.
     pub(crate) async fn confirm(&self, job: &Job) -> Result<(), WorkError> {
-        let record = self.catalog.import::<Job>(&self.name).boxed().await?;
+        let record = self.catalog.import::<Job>(&self.name).await?;
         let current = record.map(|it| (it.lease.holder, it.job.pass.report, it.job.phase));
         if current != Some((self.holder, job.pass.report, job.phase)) {
             return Err(WorkError::Superseded);
@@ -263,7 +258,6 @@ impl Worker {
         self.catalog
             .import_report(&self.name)
             .prune(|revision| revision < job.pass.report)
-            .boxed()
             .await?;
         let is_obsolete = |revision| {
             if revision == job.secrets.0 {
@@ -276,7 +270,6 @@ impl Worker {
         self.catalog
             .import_secrets(&self.name)
             .prune(is_obsolete)
-            .boxed()
             .await
     }
 

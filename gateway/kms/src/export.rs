@@ -24,9 +24,7 @@ impl Kms {
     /// # Errors
     /// If a recorded generation may be on a node that does not answer.
     pub async fn export(&self) -> Result<KeyFile, KmsError> {
-        self.resolve(&KeyName::master(), Purpose::Other)
-            .boxed()
-            .await?;
+        self.resolve(&KeyName::master(), Purpose::Other).await?;
         let records = self.registry.list().await?;
         let keyrings = self.sources.built_in.keyrings().await;
         let entries: BTreeSet<KeyringEntry> =
@@ -122,7 +120,7 @@ impl Kms {
                 return Ok(());
             }
         }
-        self.resolve(name, Purpose::Other).boxed().await.map(drop)
+        self.resolve(name, Purpose::Other).await.map(drop)
     }
 }
 

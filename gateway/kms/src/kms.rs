@@ -177,10 +177,7 @@ impl Kms {
     /// # Errors
     /// As [`Kms::wrap`].
     pub async fn seal_secret(&self, owner: &str, secret: &[u8]) -> Result<SealedSecret, KmsError> {
-        let key = self
-            .resolve(&KeyName::master(), Purpose::Other)
-            .boxed()
-            .await?;
+        let key = self.resolve(&KeyName::master(), Purpose::Other).await?;
         let sealing = self.credential_key(&key).await?;
         let sealed = sealing.seal(owner.as_bytes(), secret, self.environment());
         Ok(SealedSecret { key, sealed })

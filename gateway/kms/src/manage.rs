@@ -8,7 +8,6 @@ use crate::kms::{CURRENT_FOR, Kms};
 use crate::name::KeyName;
 use crate::registry::{Generation, KeyVersion, Location, NamedKey, Source};
 use crate::sources::needs_line;
-use futures_util::FutureExt as _;
 use std::time::Duration;
 
 pub(crate) const ATTEMPTS_MAX: usize = 16;
@@ -33,10 +32,7 @@ impl Kms {
         name: &KeyName,
         source: Option<Source>,
     ) -> Result<KeyVersion, KmsError> {
-        let master = self
-            .resolve(&KeyName::master(), Purpose::Other)
-            .boxed()
-            .await?;
+        let master = self.resolve(&KeyName::master(), Purpose::Other).await?;
         let exists = || KmsError::KeyExists(name.clone());
         if self.registry.read(name).await?.is_some() {
             return Err(exists());
@@ -47,7 +43,7 @@ impl Kms {
             (None, Source::BuiltIn) => self.sources.keeper(&master).await?,
             (None, preferred) => preferred,
         };
-        let record = NamedKey::with(None, self.new_generation(name, 1, source).boxed().await?)?;
+        let record = NamedKey::with(None, self.new_generation(name, 1, source).await?)?;
         for _ in 0..ATTEMPTS_MAX {
             self.registry.swap(None, &record).await?;
             // A client's request may have discovered the new key first.
@@ -74,20 +70,20 @@ impl Kms {
     ) -> Result<KeyVersion, KmsError> {
         let source = self.next_source(name, source).await?;
         let old = self.record(name).await?.current.key;
-        match self.sources.load(&old).boxed().await {
+        match self.sources.load(&old).await {
             Err(KmsError::KeyMissing(_)) if is_forced => {}
             loaded => drop(loaded?),
         }
         let transit_key = match source {
-            Source::Vault => self.advance_transit_key(&old).boxed().await?,
+            Source::Vault => self.advance_transit_key(&old).await?,
             Source::BuiltIn | Source::File => None,
         };
         for _ in 0..ATTEMPTS_MAX {
             let found = self.record(name).await?;
             let number = found.next_number();
             let new = match &transit_key {
-                Some(transit_key) => self.derive_from(name, number, transit_key).boxed().await?,
-                None => self.new_generation(name, number, source).boxed().await?,
+                Some(transit_key) => self.derive_from(name, number, transit_key).await?,
+                None => self.new_generation(name, number, source).await?,
             };
             if found
                 .generations()
@@ -113,7 +109,7 @@ impl Kms {
         name: &KeyName,
         wanted: Option<Source>,
     ) -> Result<Source, KmsError> {
-        let current = self.resolve(name, Purpose::Other).boxed().await?;
+        let current = self.resolve(name, Purpose::Other).await?;
         match wanted {
             Some(source) => Ok(source),
             None => self.sources.keeper(&current).await,
@@ -131,7 +127,7 @@ impl Kms {
             return Ok(refused);
         };
         for record in self.registry.list().await? {
-            if let Err(error) = self.follow_vault(record.name()).boxed().await {
+            if let Err(error) = self.follow_vault(record.name()).await {
                 let is_of_vault =
                     matches!(error, KmsError::Unavailable(_) | KmsError::KeyMissing(_));
                 if !is_of_vault || !vault.accepts_token().await {
@@ -160,13 +156,13 @@ impl Kms {
             }
             let mut record = match &found {
                 Some(record) => record.clone(),
-                None => self.first_record(name).boxed().await?,
+                None => self.first_record(name).await?,
             };
             if record.is_provisional {
                 let source = self.sources.preferred(name).await?;
                 if source != Source::BuiltIn {
                     let new = self.new_generation(name, record.next_number(), source);
-                    record = NamedKey::with(Some(&record), new.boxed().await?)?;
+                    record = NamedKey::with(Some(&record), new.await?)?;
                 }
             }
             record.is_provisional &= purpose == Purpose::Other;

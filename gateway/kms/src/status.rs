@@ -74,7 +74,6 @@ impl Kms {
         let generations = stream::iter(checks)
             .buffered(VAULT_CALLS_AT_ONCE)
             .collect()
-            .boxed()
             .await;
         // Only an unusable key file fails here, and its keys report that.
         let preferred = self.sources.preferred(&KeyName::master()).await;

@@ -34,17 +34,14 @@ impl Notifier {
         }
         let offer = offer(&request, old)?;
         let mut definition = request.definition;
-        let signing_secret = self
-            .fill_signing_secret(name, &mut definition)
-            .boxed()
-            .await?;
+        let signing_secret = self.fill_signing_secret(name, &mut definition).await?;
         let client = self.clients.create(&definition)?;
         let (targets, stored) = (self.targets(), StoredTarget(definition));
-        targets.check(name, &offer, &stored).boxed().await?;
+        targets.check(name, &offer, &stored).await?;
         self.send_test(&client, TestEvent::default()).await?;
         if request.replace {
-            targets.put(name, &offer, &stored).boxed().await?;
-        } else if !targets.create(name, &offer, &stored).boxed().await? {
+            targets.put(name, &offer, &stored).await?;
+        } else if !targets.create(name, &offer, &stored).await? {
             return Err(taken());
         }
         Ok(AddedTarget {
@@ -59,7 +56,7 @@ impl Notifier {
     /// # Errors
     /// `NotFound`, `Failed`; or if the definition cannot be read.
     pub async fn test(&self, name: &str) -> Result<(), TargetError> {
-        let found = self.targets().open(name).boxed().await?;
+        let found = self.targets().open(name).await?;
         let (_, stored) = found.ok_or_else(|| TargetError::NotFound(name.to_owned()))?;
         let client = self.clients.create(&stored.0)?;
         self.send_test(&client, TestEvent::default()).await
@@ -82,7 +79,7 @@ impl Notifier {
                 )));
             }
         }
-        let existed = self.targets().remove(name).boxed().await?;
+        let existed = self.targets().remove(name).await?;
         existed.then_some(()).ok_or_else(not_found)
     }
 
@@ -95,11 +92,11 @@ impl Notifier {
         if targets.is_empty() {
             return Ok(Vec::new());
         }
-        let mut uses = self.uses(feeds).boxed().await?;
+        let mut uses = self.uses(feeds).await?;
         let mut infos = Vec::new();
         for target in targets {
             let buckets = uses.remove(&target.name).unwrap_or_default();
-            infos.push(self.info(target, buckets).boxed().await);
+            infos.push(self.info(target, buckets).await);
         }
         Ok(infos)
     }

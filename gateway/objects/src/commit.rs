@@ -7,7 +7,6 @@
 use crate::events::{self, EventHolder};
 use crate::quota::{QuotaReservation, UsageDelta};
 use crate::{ATTEMPTS_MAX, KeyMutation, ObjectHandle};
-use futures_util::FutureExt as _;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{
@@ -252,10 +251,7 @@ impl ObjectHandle<'_> {
                 Ok(Proposed::Refused(Unwritten::Failed(error))) => return Err(error.into()),
                 Err(WriteError::BucketChanged) => {
                     let current = self.actor.reauthorize(bucket).await?;
-                    mutation
-                        .rebase(self.in_bucket(Some(&current)))
-                        .boxed()
-                        .await?;
+                    mutation.rebase(self.in_bucket(Some(&current))).await?;
                     reloaded = Some(current);
                     continue;
                 }

@@ -1,7 +1,6 @@
 //! Lets a job take any time over the body of a new version. Its chunks belong to a hidden upload, like those of a rewrite.
 
 use crate::{CommitOutcome, Mutation, ObjectHandle, PendingChunks};
-use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::Proposed;
 use ringfort_s3::condition::WriteCondition;
@@ -35,7 +34,7 @@ impl ObjectHandle<'_> {
             operation.id = id;
         }
         let committed = self.commit(&operation, &WriteCondition::None, mutation, chunks);
-        let outcome = committed.boxed().await.map(|it| it.outcome);
+        let outcome = committed.await.map(|it| it.outcome);
         if let Some(owner @ BodyOwner::Upload(_)) = owner
             && matches!(outcome, Ok(Proposed::Refused(_)) | Err(_))
         {

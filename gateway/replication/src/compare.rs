@@ -6,7 +6,6 @@ use crate::plain::is_copy;
 use crate::plan::{Reason, rename_null};
 use crate::protocol::Entry;
 use crate::{ReplicationError, Replicator};
-use futures_util::FutureExt as _;
 use ringfort_admin_api::replication::{ComparePage, CompareRequest, Difference, DifferenceKind};
 use ringfort_import::diff::{HistoryDiff, VersionSummary};
 use ringfort_objects::history::KeyHistory;
@@ -33,7 +32,7 @@ impl Replicator {
             return Err(ReplicationError::invalid(why));
         };
         let link = self.open_link(&bucket, target).await?;
-        Ok(link.compare(request.after.as_deref()).boxed().await?.0)
+        Ok(link.compare(request.after.as_deref()).await?.0)
     }
 }
 
@@ -41,7 +40,7 @@ impl Link {
     /// The next keys here that a rule covers.
     pub(crate) async fn page(&self, after: Option<&str>) -> Result<Page, ReplicationError> {
         let page = self.objects.histories(&self.bucket, self.prefix(), after);
-        let mut page = page.boxed().await?;
+        let mut page = page.await?;
         let last = page.keys.last().filter(|_| page.is_truncated);
         let next = last.map(|it| it.key.as_str().to_owned());
         page.keys
@@ -62,9 +61,9 @@ impl Link {
         let (here, next_here) = self.page(after).await?;
         let store = self.store();
         let mut listing = store.list_histories(&self.target.bucket, self.prefix(), after);
-        let mut there = listing.next_page().boxed().await?.unwrap_or_default();
+        let mut there = listing.next_page().await?.unwrap_or_default();
         // A short page may be the last, or one that a store has cut short.
-        let more = listing.next_page().boxed().await?;
+        let more = listing.next_page().await?;
         let next_there = more.as_ref().and_then(|it| Some(it.last()?.key.clone()));
         there.extend(more.unwrap_or_default());
         let next = next_here.into_iter().chain(next_there).min();

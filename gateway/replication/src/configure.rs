@@ -4,7 +4,6 @@ use crate::link::Link;
 use crate::protocol::{Entry, Message};
 use crate::record::{Life, LinkName};
 use crate::{ReplicationError, Replicator};
-use futures_util::FutureExt as _;
 use ringfort_admin_api::replication::{AddReplication, LinkAction};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -33,7 +32,7 @@ impl Replicator {
         }
         let before = bucket.settings.replication.clone().unwrap_or_default();
         for target in rules.changed_targets(&before) {
-            self.refuse_foreign_copy(bucket, target).boxed().await?;
+            self.refuse_foreign_copy(bucket, target).await?;
         }
         for target in rules.targets() {
             let deletes = deletes_versions(&rules, target);
@@ -47,10 +46,10 @@ impl Replicator {
                 let why = "Destination bucket must have versioning enabled.";
                 return Err(ReplicationError::invalid(why));
             }
-            link.test(&rules).boxed().await?;
+            link.test(&rules).await?;
         }
         for target in rules.changed_targets(&before) {
-            self.note_writer(bucket, target, true).boxed().await?;
+            self.note_writer(bucket, target, true).await?;
         }
         self.store_rules(bucket, Some(rules)).await
     }
@@ -69,24 +68,24 @@ impl Replicator {
             bucket: bucket.name.as_str().to_owned(),
         });
         let rules = with_rule(&bucket, &target, request)?;
-        let remote = self.remote(&target.remote, &bucket.owner).boxed().await?;
+        let remote = self.remote(&target.remote, &bucket.owner).await?;
         let store = &remote.store;
         if self.open_target(&bucket, &target).await?.is_none() {
             let created = store.create_bucket(&target.bucket, bucket.lock.is_some());
-            created.boxed().await?;
+            created.await?;
         }
         let link = self.open_link(&bucket, &target).await?;
         if !link.versioning.is_enabled {
-            match store.enable_versioning(&target.bucket).boxed().await {
+            match store.enable_versioning(&target.bucket).await {
                 // Such a store keeps only the current versions.
                 Err(error) if error.is_not_implemented() => {}
                 outcome => outcome?,
             }
         }
-        link.test(&rules).boxed().await?;
+        link.test(&rules).await?;
         let enabled = self.catalog.set_versioning(&bucket, Versioning::Enabled);
-        enabled.boxed().await?;
-        self.note_writer(&bucket, &target, true).boxed().await?;
+        enabled.await?;
+        self.note_writer(&bucket, &target, true).await?;
         self.store_rules(&bucket, Some(rules)).await
     }
 
@@ -139,7 +138,7 @@ impl Replicator {
     }
 
     pub(crate) async fn bucket(&self, name: &str) -> Result<Arc<Bucket>, ReplicationError> {
-        Ok(self.catalog.require_bucket(name).boxed().await?)
+        Ok(self.catalog.require_bucket(name).await?)
     }
 
     /// The bucket's targets that are named `REMOTE` or `REMOTE/BUCKET`, or all. There is at least one.
@@ -165,7 +164,7 @@ impl Replicator {
         bucket: &Arc<Bucket>,
         target: &ReplicationTarget,
     ) -> Result<Option<Link>, ReplicationError> {
-        match self.open_link(bucket, target).boxed().await {
+        match self.open_link(bucket, target).await {
             Err(ReplicationError::Remote(error)) if error.is_not_found() => Ok(None),
             link => link.map(Some),
         }
@@ -187,7 +186,7 @@ impl Replicator {
             }
         }
         let stored = self.catalog.set_replication(bucket, rules.as_ref());
-        Ok(stored.boxed().await?)
+        Ok(stored.await?)
     }
 }
 
@@ -205,7 +204,7 @@ impl Link {
             return Err(ReplicationError::invalid(why));
         }
         if self.bucket.lock.is_some() {
-            self.check_lock().boxed().await?;
+            self.check_lock().await?;
         }
         if self.is_exact() {
             // The remote's key may have rights only below a prefix.
@@ -221,7 +220,7 @@ impl Link {
         let lock = self
             .store()
             .bucket_setting(&self.target.bucket, "object-lock");
-        let has_lock = match lock.boxed().await {
+        let has_lock = match lock.await {
             Ok(setting) => Some(setting.is_some()),
             Err(RemoteError::Refused { status: 403, .. }) => {
                 let announced = self.versioning.headers.get(OBJECT_LOCK_HEADER);

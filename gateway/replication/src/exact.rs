@@ -7,7 +7,6 @@ use crate::plan::{self, Reason};
 use crate::protocol::{Entry, Message, Place, VERSIONS_MAX};
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
-use futures_util::FutureExt as _;
 use ringfort_objects::history::{HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
@@ -35,7 +34,7 @@ impl KeyTask<'_> {
             };
             let is_current = index + 1 == source.len();
             let appending = self.append(&versions[index], place, is_current);
-            if let Some(position) = appending.boxed().await? {
+            if let Some(position) = appending.await? {
                 counter!(metrics::SENT).increment(1);
                 sent.insert(index);
                 target.push(Entry {
@@ -57,7 +56,7 @@ impl KeyTask<'_> {
             if self.has_changed(version.position) && !sent.contains(&index) {
                 let is_present = present.contains(&entry.id);
                 let sending = self.send_labels(version, &entry.id, is_present);
-                sending.boxed().await?;
+                sending.await?;
             }
         }
         if link.replicates_deletes(key) {
@@ -101,12 +100,12 @@ impl KeyTask<'_> {
         };
         self.sending = Some(position);
         let object = self.object();
-        let mut replica = Box::new(object.describe_replica(&mut version).boxed().await?);
+        let mut replica = Box::new(object.describe_replica(&mut version).await?);
         replica.storage_class = rule.storage_class.clone().or(replica.storage_class.take());
         let version = Arc::new(version);
         let body = match &mut replica.body {
             ReplicaBody::Sealed { .. } => {
-                let (length, _) = object.read_sealed(&version).boxed().await?;
+                let (length, _) = object.read_sealed(&version).await?;
                 self.payload(&version, None, length)
             }
             ReplicaBody::Plain { encryption, .. } => {

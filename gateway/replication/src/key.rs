@@ -146,7 +146,7 @@ impl<'a> KeyTask<'a> {
         let changed = self.work.changed.as_ref().filter(|_| !is_whole);
         let mut limit = changed.map_or(VERSIONS_MAX, |it| WINDOW_MIN + it.len());
         loop {
-            let versions = history.newest_versions(limit).boxed().await?;
+            let versions = history.newest_versions(limit).await?;
             if versions.is_empty() {
                 return Ok((Vec::from_iter(self.lost_marker()), limit));
             }
@@ -211,7 +211,7 @@ impl<'a> KeyTask<'a> {
             return Ok(None);
         }
         let history = self.link.objects.history(&self.link.bucket, &self.work.key);
-        Ok(history.head(entry.position).boxed().await?)
+        Ok(history.head(entry.position).await?)
     }
 
     /// An object with its body, unless it has been removed since it was listed.
@@ -219,7 +219,7 @@ impl<'a> KeyTask<'a> {
         &self,
         entry: &HistoryEntry,
     ) -> Result<Option<ObjectVersion>, ReplicationError> {
-        match self.object().find(Some(&entry.id), true).boxed().await {
+        match self.object().find(Some(&entry.id), true).await {
             Err(OperationError::Refused(error)) if error.status() == 404 => Ok(None),
             found => Ok(Some(found?)),
         }
@@ -242,7 +242,7 @@ impl<'a> KeyTask<'a> {
             deliveries.retain(|it| it.target != target && known.contains(&it.target));
             deliveries.push(delivery);
         });
-        Ok(recorded.boxed().await?)
+        Ok(recorded.await?)
     }
 
     /// Notes that an object which the target lacks stays behind. Sending it would make it current.

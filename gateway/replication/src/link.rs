@@ -2,7 +2,6 @@
 
 use crate::remotes::Remote;
 use crate::{ReplicationError, Replicator};
-use futures_util::FutureExt as _;
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_objects::Objects;
 use ringfort_objects::history::target_id;
@@ -36,9 +35,9 @@ impl Replicator {
         bucket: &Arc<Bucket>,
         target: &ReplicationTarget,
     ) -> Result<Link, ReplicationError> {
-        let remote = self.remote(&target.remote, &bucket.owner).boxed().await?;
+        let remote = self.remote(&target.remote, &bucket.owner).await?;
         let versioning = remote.store.bucket_versioning(&target.bucket);
-        let versioning = versioning.boxed().await?;
+        let versioning = versioning.await?;
         let link = Link {
             objects: self.objects.clone(),
             bucket: Arc::clone(bucket),

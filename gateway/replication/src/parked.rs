@@ -6,7 +6,6 @@
 use crate::key::KeyWork;
 use crate::record::{Life, LinkName};
 use crate::{ReplicationError, Replicator};
-use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, CatalogError, ReplicationRecord};
 use ringfort_types::extensions::encode;
@@ -58,7 +57,7 @@ pub(crate) fn hash_of(key: &ObjectKey) -> String {
 impl ParkedKeys<'_> {
     pub(crate) async fn load(&self) -> Result<(), CatalogError> {
         let names = self.catalog.replication_records(&self.folder);
-        let names = names.boxed().await?;
+        let names = names.await?;
         let entries = names.iter().filter_map(|name| {
             let (hash, inverted) = name.split_once('-')?;
             Some((hash.to_owned(), u64::MAX - inverted.parse::<u64>().ok()?))
@@ -82,7 +81,7 @@ impl ParkedKeys<'_> {
 
     pub(crate) async fn get(&self, hash: &str) -> Result<Option<ParkedKey>, CatalogError> {
         match self.register(hash) {
-            Some(register) => self.catalog.replication_record(&register).boxed().await,
+            Some(register) => self.catalog.replication_record(&register).await,
             None => Ok(None),
         }
     }
@@ -118,7 +117,7 @@ impl ParkedKeys<'_> {
         if let Some(register) = self.register(hash) {
             let remove = |slot: &mut Option<ParkedKey>| drop(slot.take_if(|it| Some(&*it) == read));
             let removed = self.catalog.update_replication_record(&register, remove);
-            removed.boxed().await?;
+            removed.await?;
             self.index.lock().remove(hash);
         }
         Ok(())
@@ -127,7 +126,7 @@ impl ParkedKeys<'_> {
     async fn write(&self, register: &str, key: Option<&ParkedKey>) -> Result<(), CatalogError> {
         let replace = |slot: &mut Option<ParkedKey>| *slot = key.cloned();
         let written = self.catalog.update_replication_record(register, replace);
-        written.boxed().await
+        written.await
     }
 
     fn register(&self, hash: &str) -> Option<String> {

@@ -6,7 +6,7 @@
 use crate::key::KeyTask;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
-use futures_util::{FutureExt as _, TryStreamExt as _};
+use futures_util::TryStreamExt as _;
 use http::{HeaderMap, HeaderValue};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ringfort_catalog::failure::OperationError;
@@ -50,7 +50,7 @@ impl KeyTask<'_> {
         let (mut pending, last_sent) = self.pending(&versions).await?;
         if !pending.is_empty() || last_sent.is_some() {
             let current = self.head_there(None).await?;
-            if current.is_some() && self.is_renamed_there().boxed().await? {
+            if current.is_some() && self.is_renamed_there().await? {
                 // That is the object of another key.
                 let has_object = pending.iter().any(|it| it.object.is_some());
                 self.sending = pending.last().map(|it| it.position);
@@ -68,14 +68,14 @@ impl KeyTask<'_> {
             }
             let mut skipped = 0;
             if let Some(current) = current.as_ref().filter(|_| !is_known) {
-                skipped = self.adopt(&pending, current).boxed().await?;
+                skipped = self.adopt(&pending, current).await?;
             }
             self.send_all(&pending[skipped..], current.is_some())
                 .await?;
         }
         for entry in &versions {
             if self.has_changed(entry.position) {
-                self.update_labels(entry).boxed().await?;
+                self.update_labels(entry).await?;
             }
         }
         Ok(())
@@ -149,10 +149,10 @@ impl KeyTask<'_> {
     ) -> Result<(), ReplicationError> {
         for entry in pending {
             if entry.object.is_some() {
-                exists |= self.send_object(entry).boxed().await?;
+                exists |= self.send_object(entry).await?;
             } else if std::mem::take(&mut exists) {
                 let there = self.link.at(self.key(), None);
-                self.link.store().delete_object(there).boxed().await?;
+                self.link.store().delete_object(there).await?;
                 counter!(metrics::SENT).increment(1);
             }
         }
@@ -168,28 +168,28 @@ impl KeyTask<'_> {
             return Ok(false);
         };
         self.sending = Some(entry.position);
-        let replica = self.object().describe_replica(&mut version).boxed().await?;
+        let replica = self.object().describe_replica(&mut version).await?;
         let now_ms = self.link.objects.coordinator().environment().now_ms();
         let (headers, version) = (headers_of(&replica, rule, now_ms)?, Arc::new(version));
         let (store, there) = (self.link.store(), self.link.at(self.key(), None));
         let stored = if let Some(parts) = parts_of(&replica) {
-            let upload = store.create_upload(there, &headers).boxed().await?;
-            let sent = self.send_parts(&version, &upload, parts).boxed().await;
+            let upload = store.create_upload(there, &headers).await?;
+            let sent = self.send_parts(&version, &upload, parts).await;
             if sent.is_err()
-                && let Err(error) = store.abort_upload(there, &upload).boxed().await
+                && let Err(error) = store.abort_upload(there, &upload).await
             {
                 tracing::debug!(%error, "cannot abort an upload at a remote");
             }
             sent?
         } else {
             let body = self.verified(&version, 0..replica.size).await?;
-            store.put_object(there, &headers, body).boxed().await?
+            store.put_object(there, &headers, body).await?
         };
-        if self.is_renamed_there().boxed().await? {
+        if self.is_renamed_there().await? {
             return self.take_back(&stored, RENAMED).await;
         }
         if headers.contains_key(SSE_HEADER) {
-            self.confirm_encrypted(&stored).boxed().await?;
+            self.confirm_encrypted(&stored).await?;
         }
         counter!(metrics::SENT).increment(1);
         self.record_copy(entry.position, &stored, &replica.labels)
@@ -216,7 +216,7 @@ impl KeyTask<'_> {
         why: &'static str,
     ) -> Result<T, ReplicationError> {
         let there = self.link.at(self.key(), stored.version_id.as_deref());
-        self.link.store().delete_object(there).boxed().await?;
+        self.link.store().delete_object(there).await?;
         Err(ReplicationError::invalid(why))
     }
 
@@ -232,7 +232,7 @@ impl KeyTask<'_> {
             .link
             .store()
             .list_histories(&self.link.target.bucket, key, None);
-        match listing.next_page().boxed().await {
+        match listing.next_page().await {
             Ok(page) => Ok(!page.unwrap_or_default().iter().any(|it| it.key == key)),
             Err(RemoteError::Refused { status: 400, .. }) => Ok(true),
             Err(error) => Err(error.into()),
@@ -250,9 +250,9 @@ impl KeyTask<'_> {
         for range in parts {
             let body = self.verified(version, range).await?;
             let sent = store.upload_part(there, upload, etags.len() + 1, body);
-            etags.push(sent.boxed().await?);
+            etags.push(sent.await?);
         }
-        Ok(store.complete_upload(there, upload, &etags).boxed().await?)
+        Ok(store.complete_upload(there, upload, &etags).await?)
     }
 
     /// Reads the range once beforehand: every store checks `Content-MD5`, and object lock demands it.
@@ -263,7 +263,7 @@ impl KeyTask<'_> {
     ) -> Result<Payload, OperationError> {
         let (mut md5, length) = (fast_md5::Md5::new(), range.end - range.start);
         if length > 0 {
-            let mut body = self.object().read(version, range.clone()).boxed().await?;
+            let mut body = self.object().read(version, range.clone()).await?;
             while let Some(bytes) = body.try_next().await? {
                 for piece in bytes.chunks(256 << 10) {
                     md5.update(piece);
@@ -315,7 +315,7 @@ impl KeyTask<'_> {
         there: &RemoteHead,
     ) -> Result<(), ReplicationError> {
         let (store, object) = (self.link.store(), self.link.at(self.key(), version_id));
-        let mut tags = store.object_tags(object).boxed().await?;
+        let mut tags = store.object_tags(object).await?;
         tags.sort();
         let held = object_lock::from_headers(&there.headers, 0).unwrap_or_default();
         let now_ms = self.link.objects.coordinator().environment().now_ms();
@@ -335,7 +335,7 @@ impl KeyTask<'_> {
         ] {
             if let Some(document) = document {
                 let put = store.put_object_setting(object, subresource, document);
-                put.boxed().await?;
+                put.await?;
             }
         }
         Ok(())
@@ -364,7 +364,7 @@ impl KeyTask<'_> {
 
     async fn head_there(&self, id: Option<&str>) -> Result<Option<RemoteHead>, ReplicationError> {
         let there = self.link.at(self.key(), id);
-        match self.link.store().head_object(there, None).boxed().await {
+        match self.link.store().head_object(there, None).await {
             Err(error) if error.is_not_found() => Ok(None),
             head => Ok(Some(head?)),
         }

@@ -146,7 +146,7 @@ impl Link {
         let answer = self
             .store()
             .post_object(self.at(key, None), &query, payload);
-        let answer = answer.boxed().await?;
+        let answer = answer.await?;
         match postcard::take_from_bytes(&answer) {
             Ok((answer, [])) => Ok(answer),
             _ => Err(RemoteError::Protocol("it is not a Ringfort's answer".to_owned()).into()),
@@ -168,7 +168,7 @@ pub async fn receive(
         return Err(refuse("Destination bucket must have versioning enabled."));
     }
     if !object.bucket.has_replicas {
-        catalog.admit_replicas(object.bucket).boxed().await?;
+        catalog.admit_replicas(object.bucket).await?;
         return Err(OperationError::BucketChanged);
     }
     let (message, rest) = read_message(query, body).await?;
@@ -179,15 +179,15 @@ pub async fn receive(
         Message::List(limit) => {
             let history = objects.history(object.bucket, object.key);
             let versions = history.newest_versions(limit.min(VERSIONS_MAX));
-            let versions = versions.boxed().await?;
+            let versions = versions.await?;
             encode(&versions.iter().map(Entry::from).collect::<Vec<_>>())
         }
         Message::Object(place, replica) => {
             let (version, mut body) = (place.parse()?, Remainder(Some(rest), body));
             let received = object.receive_object(&version, &replica, &mut body);
-            encode(&received.boxed().await?)
+            encode(&received.await?)
         }
-        Message::Marker(place) => encode(&object.receive_marker(&place.parse()?).boxed().await?),
+        Message::Marker(place) => encode(&object.receive_marker(&place.parse()?).await?),
         Message::Labels {
             id,
             revision,
@@ -196,20 +196,18 @@ pub async fn receive(
         } => {
             let id = VersionId::parse(&id)?;
             let received = object.receive_labels((&id, revision), &labels, may_release);
-            encode(&received.boxed().await?)
+            encode(&received.await?)
         }
         Message::Remove(id, etag) => {
             let id = VersionId::parse(&id)?;
             let condition = etag.map_or(WriteCondition::None, |it| WriteCondition::if_match(&it));
-            match object.delete(Some(&id), &condition, false).boxed().await {
+            match object.delete(Some(&id), &condition, false).await {
                 Err(OperationError::Refused(error)) if matches!(error.status(), 404 | 412) => {}
                 outcome => drop(outcome?),
             }
             encode(&true)
         }
-        Message::Reinstate { hidden, after } => {
-            encode(&object.reinstate(hidden, after).boxed().await?)
-        }
+        Message::Reinstate { hidden, after } => encode(&object.reinstate(hidden, after).await?),
     })
 }
 

@@ -2,7 +2,6 @@
 
 use crate::record::{LINKS, LinkName};
 use crate::{ReplicationError, Replicator};
-use futures_util::FutureExt as _;
 use ringfort_admin_api::replication::{AddRemote, RemoteDefinition, RemoteInfo};
 use ringfort_catalog::{Definition, Destination, Destinations, Offer};
 use ringfort_jobs::RateLimiter;
@@ -45,22 +44,22 @@ impl Replicator {
     ) -> Result<RemoteInfo, ReplicationError> {
         let offer = request.accounts.map_or(Offer::AllAccounts, Offer::Accounts);
         let (stored, definitions) = (Stored(request.definition), self.definitions());
-        definitions.check(name, &offer, &stored).boxed().await?;
+        definitions.check(name, &offer, &stored).await?;
         if stored.0.bandwidth.is_some_and(|it| it < BANDWIDTH_MIN) {
             let why = "the bandwidth must be at least 64 KiB per second";
             return Err(ReplicationError::invalid(why));
         }
-        test(&self.connect(&stored.0)?).boxed().await?;
+        test(&self.connect(&stored.0)?).await?;
         if request.replace {
             // After a change of the master key, the old definition may not open.
-            let before = definitions.open(name).boxed().await.ok().flatten();
+            let before = definitions.open(name).await.ok().flatten();
             let is_same_store =
                 before.is_some_and(|(_, Stored(it))| has_same_buckets(&it, &stored.0));
-            definitions.put(name, &offer, &stored).boxed().await?;
+            definitions.put(name, &offer, &stored).await?;
             if !is_same_store {
                 self.copy_again(name).await?;
             }
-        } else if !definitions.create(name, &offer, &stored).boxed().await? {
+        } else if !definitions.create(name, &offer, &stored).await? {
             let why = format!("the remote {name} exists: add --replace to change it");
             return Err(ReplicationError::Invalid(why));
         }
@@ -70,8 +69,8 @@ impl Replicator {
     /// All remotes, without their secrets. One whose definition is lost says so.
     pub async fn list_remotes(&self) -> Result<Vec<RemoteInfo>, ReplicationError> {
         let mut remotes = Vec::new();
-        for listed in self.definitions().list().boxed().await? {
-            let found = self.definitions().inspect(&listed.name).boxed().await?;
+        for listed in self.definitions().list().await? {
+            let found = self.definitions().inspect(&listed.name).await?;
             remotes.extend(found.map(|(destination, stored)| match stored {
                 Ok(stored) => describe((destination, stored)),
                 Err(why) => RemoteInfo {
@@ -86,7 +85,7 @@ impl Replicator {
     /// Checks that a remote answers, and accepts its key.
     pub async fn test_remote(&self, name: &str) -> Result<RemoteInfo, ReplicationError> {
         let opened = self.open(name).await?;
-        test(&self.connect(&opened.1.0)?).boxed().await?;
+        test(&self.connect(&opened.1.0)?).await?;
         Ok(describe(opened))
     }
 
@@ -99,7 +98,7 @@ impl Replicator {
                 "the bucket {bucket} is replicated to it: first run `ringfort replication remove {bucket} --to {name}`"
             )));
         }
-        let existed = self.definitions().remove(name).boxed().await?;
+        let existed = self.definitions().remove(name).await?;
         existed.then_some(()).ok_or_else(|| no_such_remote(name))
     }
 
@@ -109,9 +108,9 @@ impl Replicator {
         name: &str,
         account: &str,
     ) -> Result<Arc<Remote>, ReplicationError> {
-        let found = self.definitions().get(name).boxed().await?;
+        let found = self.definitions().get(name).await?;
         let Some(found) = found.filter(|it| it.offer.includes(account)) else {
-            let all = self.definitions().list().boxed().await?;
+            let all = self.definitions().list().await?;
             let offered = all.iter().filter(|it| it.offer.includes(account));
             let offered: Vec<_> = offered.map(|it| it.name.as_str()).collect();
             return Err(ReplicationError::Invalid(format!(
@@ -142,12 +141,12 @@ impl Replicator {
         name: &str,
         remote: &Remote,
     ) -> Result<bool, ReplicationError> {
-        let found = self.definitions().open(name).boxed().await?;
+        let found = self.definitions().open(name).await?;
         Ok(found.is_some_and(|(_, Stored(it))| has_same_buckets(&it, &remote.definition)))
     }
 
     async fn copy_again(&self, remote: &str) -> Result<(), ReplicationError> {
-        for link in self.catalog.replication_records(LINKS).boxed().await? {
+        for link in self.catalog.replication_records(LINKS).await? {
             if let Some(link) = LinkName::parse(&link).filter(|it| it.target.remote == remote) {
                 self.update(&link, |it| it.wants_copy = true).await?;
             }
@@ -160,7 +159,7 @@ impl Replicator {
     }
 
     async fn open(&self, name: &str) -> Result<(Destination, Stored), ReplicationError> {
-        let opened = self.definitions().open(name).boxed().await?;
+        let opened = self.definitions().open(name).await?;
         opened.ok_or_else(|| no_such_remote(name))
     }
 

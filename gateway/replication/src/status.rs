@@ -25,7 +25,7 @@ impl Replicator {
     /// All links, by bucket.
     #[boxed]
     pub async fn links(&self) -> Result<Vec<LinkInfo>, ReplicationError> {
-        let names = self.catalog.replication_records(LINKS).boxed().await?;
+        let names = self.catalog.replication_records(LINKS).await?;
         let names = names.iter().filter_map(|it| LinkName::parse(it));
         let surveys = names.map(|name| async move { self.survey(&name).await }.boxed());
         let surveys: Vec<_> = surveys.collect();
@@ -40,7 +40,7 @@ impl Replicator {
         let (bucket, mut links) = (self.bucket(bucket).await?, Vec::new());
         let rules = bucket.settings.replication.clone().unwrap_or_default();
         for target in rules.targets() {
-            let surveyed = self.survey(&LinkName::new(&bucket, target)).boxed().await?;
+            let surveyed = self.survey(&LinkName::new(&bucket, target)).await?;
             links.extend(surveyed.map(|it| it.info));
         }
         Ok(links)
@@ -79,7 +79,7 @@ impl Replicator {
         &self,
         name: &LinkName,
     ) -> Result<Option<Surveyed>, ReplicationError> {
-        let bucket = self.catalog.bucket_fresh(&name.bucket).boxed().await?;
+        let bucket = self.catalog.bucket_fresh(&name.bucket).await?;
         let life = bucket.as_ref().and_then(|it| Life::of(it, &name.target));
         let Some((bucket, life)) = bucket.zip(life) else {
             return Ok(None);
@@ -88,7 +88,7 @@ impl Replicator {
         let (delivered_ms, feed_error) = self.feed_status(&bucket, &name.target).await?;
         let register = name.register();
         let record = self.catalog.replication_record::<LinkRecord>(&register);
-        let mut record = record.boxed().await?.unwrap_or_default();
+        let mut record = record.await?.unwrap_or_default();
         record.enter(life, self.era());
         let progress = &record.progress;
         let is_paused = record.is_paused(self.era());
@@ -126,7 +126,7 @@ impl Replicator {
         bucket: &Bucket,
         target: &ReplicationTarget,
     ) -> Result<(u64, Option<String>), ReplicationError> {
-        let status = self.objects.feeds().status(bucket).boxed().await?;
+        let status = self.objects.feeds().status(bucket).await?;
         let name = target.subscription();
         let found = status.subscriptions.into_iter().find(|it| it.name == name);
         Ok(found.map_or((0, None), |it| (it.delivered_before_ms, it.last_error)))

@@ -70,7 +70,7 @@ impl Replicator {
                 parked.load().await?;
             }
             let outcome = self.work(bucket, (name, life), &parked, events, &mut progress);
-            let outcome = outcome.boxed().await;
+            let outcome = outcome.await;
             (progress.parked_keys, progress.parked_since_ms) = parked.summary();
             outcome
         };
@@ -167,7 +167,7 @@ impl Replicator {
         let register = name.register();
         let change = |slot: &mut Option<LinkRecord>| change(slot.get_or_insert_default());
         let updated = self.catalog.update_replication_record(&register, change);
-        Ok(updated.boxed().await?)
+        Ok(updated.await?)
     }
 
     fn claimant(&self, holder: [u8; 16]) -> Claimant {
@@ -200,7 +200,7 @@ impl Replicator {
             .filter(|_| progress.is_settling_due(now_ms))
         {
             progress.settling = Some((since_ms, now_ms + 5 * MINUTE_MS));
-            if self.has_settled_since(since_ms).boxed().await {
+            if self.has_settled_since(since_ms).await {
                 (progress.settling, progress.check_ms) = (None, now_ms);
             }
         }
@@ -210,13 +210,13 @@ impl Replicator {
             (progress.retry_ms, progress.retry_rounds) = (now_ms + RETRY_FIRST_MS, 0);
             progress.retry_after = None;
         }
-        turn.deliver(events, progress).boxed().await?;
+        turn.deliver(events, progress).await?;
         let is_step_due = events.is_empty() || now_ms.abs_diff(progress.stepped_ms) >= STEP_MS;
         if is_step_due && (progress.pass.is_some() || progress.is_retry_due(now_ms)) {
             if progress.is_retry_due(now_ms) {
-                turn.retry_step(progress).boxed().await?;
+                turn.retry_step(progress).await?;
             }
-            turn.pass_step(progress).boxed().await?;
+            turn.pass_step(progress).await?;
             progress.stepped_ms = self.now_ms();
         }
         if turn.has_doubt.load(Ordering::Relaxed) {
@@ -293,7 +293,7 @@ impl Turn<'_> {
         let tasks = keys.into_values().map(|it| self.settle(it, None).boxed());
         let tasks: Vec<Done<'_>> = tasks.collect();
         let done = stream::iter(tasks).buffer_unordered(KEYS_AT_ONCE);
-        done.try_collect::<()>().boxed().await
+        done.try_collect::<()>().await
     }
 
     async fn retry_step(&self, progress: &mut Progress) -> Result<(), ReplicationError> {
@@ -307,7 +307,7 @@ impl Turn<'_> {
                         if pass.will_copy(key.work.key.as_str()) {
                             key.work.reason = Reason::Copy;
                         }
-                        self.settle(key.work, Some(since_ms)).boxed().await
+                        self.settle(key.work, Some(since_ms)).await
                     }
                     stale => Ok(self.parked.remove(&hash, stale.as_ref()).await?),
                 }
@@ -330,9 +330,9 @@ impl Turn<'_> {
         };
         let after = pass.after.as_deref();
         let (reason, (keys, next)) = if pass.is_copy {
-            (Reason::Copy, link.page(after).boxed().await?)
+            (Reason::Copy, link.page(after).await?)
         } else {
-            (Reason::Check, link.behind(after).boxed().await?)
+            (Reason::Check, link.behind(after).await?)
         };
         let tasks = keys.into_iter().map(|history| {
             let dates = history.versions.iter().map(|it| it.modified_ms);
@@ -364,7 +364,7 @@ impl Turn<'_> {
         {
             work.add_parked(earlier.work.clone());
         }
-        let Some(error) = self.attempt(&work).boxed().await? else {
+        let Some(error) = self.attempt(&work).await? else {
             return Ok(self.parked.remove(&hash, earlier.as_ref()).await?);
         };
         counter!(metrics::FAILED).increment(1);
@@ -392,9 +392,9 @@ impl Turn<'_> {
         let (mut task, mut attempts) = (KeyTask::new(link, work), 0);
         let error = loop {
             let outcome = if link.is_exact() {
-                task.sync_exact(attempts > 0).boxed().await
+                task.sync_exact(attempts > 0).await
             } else {
-                task.sync_plain().boxed().await
+                task.sync_plain().await
             };
             let Err(error) = outcome else {
                 return Ok(None);
@@ -406,7 +406,7 @@ impl Turn<'_> {
                 ReplicationError::Remote(remote) => {
                     // Only if the bucket still answers is the key to blame.
                     let probe = link.store().bucket_versioning(&link.target.bucket);
-                    probe.boxed().await?;
+                    probe.await?;
                     if matches!(remote, RemoteError::Refused { .. }) {
                         break error;
                     }

@@ -100,7 +100,7 @@ impl Replicator {
         let pulse = &Pulse::new(self.now_ms());
         let round = move |mut survey: Survey| async move {
             pulse.wait(SURVEY_EVERY).await;
-            let due = self.survey_round(&mut survey).boxed().await;
+            let due = self.survey_round(&mut survey).await;
             let due = due.map_err(report::error).unwrap_or_default();
             report::pass_finished();
             Some((due, survey))
@@ -127,7 +127,7 @@ impl Replicator {
 
     /// Surveys all new links and some known ones, and returns those that have work.
     async fn survey_round(&self, survey: &mut Survey) -> Result<Vec<LinkName>, ReplicationError> {
-        let names = self.catalog.replication_records(LINKS).boxed().await?;
+        let names = self.catalog.replication_records(LINKS).await?;
         survey.links.retain(|it, _| names.binary_search(it).is_ok());
         survey.offset = (survey.offset + SURVEYS_MAX) % names.len().max(1);
         let mut due = Vec::new();
@@ -138,7 +138,7 @@ impl Replicator {
                 continue;
             };
             let is_new = !matches!(survey.links.get(text), Some(Some(_)));
-            match self.look_at(&name, is_new).boxed().await {
+            match self.look_at(&name, is_new).await {
                 Ok((info, has_work)) => {
                     survey.links.insert(text.clone(), info);
                     due.extend(has_work.then_some(name));
@@ -162,7 +162,7 @@ impl Replicator {
         if is_new {
             // It may come from an earlier release, or from a backup.
             let noted = self.note_writer(&found.bucket, &name.target, false);
-            noted.boxed().await?;
+            noted.await?;
         }
         let rules = rules_digest(&found.bucket, &name.target);
         let has_work =
@@ -174,7 +174,7 @@ impl Replicator {
     async fn forget(&self, name: &LinkName) -> Result<(), ReplicationError> {
         let (register, now_ms) = (name.register(), self.now_ms());
         let is_old = |it: &LinkRecord| it.configured_ms.abs_diff(now_ms) > ABANDONED_MS;
-        let record = self.catalog.replication_record(&register).boxed().await?;
+        let record = self.catalog.replication_record(&register).await?;
         if record.as_ref().is_some_and(is_old) {
             let parked = self.parked(name);
             parked.load().await?;
@@ -184,7 +184,7 @@ impl Replicator {
             }
             let remove = |slot: &mut Option<LinkRecord>| drop(slot.take_if(|it| is_old(it)));
             let removed = self.catalog.update_replication_record(&register, remove);
-            removed.boxed().await?;
+            removed.await?;
         }
         Ok(())
     }
@@ -211,9 +211,9 @@ impl Replicator {
         origin: Option<&Arc<Bucket>>,
         events: &[KeyEvent],
     ) -> Result<TurnEnd, ReplicationError> {
-        let bucket = self.catalog.bucket_fresh(&name.bucket).boxed().await?;
+        let bucket = self.catalog.bucket_fresh(&name.bucket).await?;
         match bucket.filter(|it| origin.is_none_or(|old| old.reference.id == it.reference.id)) {
-            Some(bucket) => self.take_turn(&bucket, name, events).boxed().await,
+            Some(bucket) => self.take_turn(&bucket, name, events).await,
             None => Ok(TurnEnd::Idle),
         }
     }

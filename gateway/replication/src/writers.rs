@@ -4,7 +4,6 @@
 
 use crate::record::{LINKS, Life, LinkName};
 use crate::{ReplicationError, Replicator};
-use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, ReplicationRecord};
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -51,7 +50,7 @@ impl Replicator {
             slot.get_or_insert_default().is_admitted |= is_admitted;
         };
         let noted = self.catalog.update_replication_record(&register, note);
-        Ok(noted.boxed().await?)
+        Ok(noted.await?)
     }
 
     /// Refuses a target that another account has replicated to. Only an operator may let two accounts write into one copy.
@@ -61,20 +60,20 @@ impl Replicator {
         target: &ReplicationTarget,
     ) -> Result<(), ReplicationError> {
         // First, so that an account learns nothing about a remote that is not offered to it.
-        let remote = self.remote(&target.remote, &bucket.owner).boxed().await?;
+        let remote = self.remote(&target.remote, &bucket.owner).await?;
         // The remotes of other accounts' links. Those of earlier releases may have no record yet, but get one before they end.
         let mut foreign = Vec::new();
-        for name in self.catalog.replication_records(LINKS).boxed().await? {
+        for name in self.catalog.replication_records(LINKS).await? {
             let link = LinkName::parse(&name).filter(|it| it.target.bucket == target.bucket);
             let Some(link) = link else { continue };
-            let source = self.catalog.bucket_fresh(&link.bucket).boxed().await?;
+            let source = self.catalog.bucket_fresh(&link.bucket).await?;
             let source = source.filter(|it| it.owner != bucket.owner);
             if source.is_some_and(|it| Life::of(&it, &link.target).is_some()) {
                 foreign.push(link.target.remote);
             }
         }
         let folder = folder(target);
-        for name in self.catalog.replication_records(&folder).boxed().await? {
+        for name in self.catalog.replication_records(&folder).await? {
             let Some((through, account)) = name.split_once('/') else {
                 continue;
             };
@@ -84,13 +83,13 @@ impl Replicator {
             }
             let register = format!("{folder}{name}");
             let own = self.catalog.replication_record::<Writer>(&register);
-            let is_admitted = own.boxed().await?.is_some_and(|it| it.is_admitted);
-            if is_admitted && self.is_alias(through, &remote).boxed().await? {
+            let is_admitted = own.await?.is_some_and(|it| it.is_admitted);
+            if is_admitted && self.is_alias(through, &remote).await? {
                 return Ok(());
             }
         }
         for through in foreign {
-            if self.is_alias(&through, &remote).boxed().await? {
+            if self.is_alias(&through, &remote).await? {
                 let why = "Another account has replicated to the destination bucket. Choose another one, or ask an operator to run `ringfort replication add`.";
                 let refused = S3Error::with_message(ErrorCode::AccessDenied, why);
                 return Err(OperationError::from(refused).into());

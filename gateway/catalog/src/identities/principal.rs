@@ -72,7 +72,7 @@ impl Catalog {
                     kind: "User",
                     arn: user.arn(IdentityKind::User),
                     id: user.id.clone(),
-                    policies: self.policies_of_user(&user).boxed().await?,
+                    policies: self.policies_of_user(&user).await?,
                     tags: user.tags,
                     limits,
                 }

@@ -5,7 +5,6 @@
 
 use super::{ATTEMPTS_MAX, RequestContext, reads_bucket_itself};
 use crate::rate_limits::Throttle;
-use futures_util::FutureExt as _;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::ErrorCode;
@@ -27,7 +26,7 @@ pub(super) async fn authorized_bucket(
     for _ in 0..ATTEMPTS_MAX {
         match request.admit(&bucket, pace).await {
             Ok(()) => return Ok(bucket),
-            Err(failure) => bucket = request.retry_with(&bucket, failure).boxed().await?,
+            Err(failure) => bucket = request.retry_with(&bucket, failure).await?,
         }
     }
     Err(ErrorCode::SlowDown.into())
@@ -60,7 +59,7 @@ impl RequestContext {
         self.check_bypass(bucket)?;
         self.check_checksums()?;
         self.check_acl(bucket).await?;
-        if bucket.rate_limit.is_none() || self.is_allowed_now(bucket).boxed().await? {
+        if bucket.rate_limit.is_none() || self.is_allowed_now(bucket).await? {
             self.charge(bucket, pace).await?;
         }
         Ok(())

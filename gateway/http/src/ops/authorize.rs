@@ -3,7 +3,6 @@
 //! Rare branches are boxed, to keep their state out of the future of every request.
 
 use super::RequestContext;
-use futures_util::FutureExt as _;
 use ringfort_access::authorization::identity::IdentityDecision;
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, add_condition, add_parameters,
@@ -166,7 +165,7 @@ impl RequestContext {
         if !self.may_list(bucket, key).await {
             return refused;
         }
-        match self.find(bucket, false).boxed().await {
+        match self.find(bucket, false).await {
             Err(missing) if is_missing(&missing) => missing,
             _ => refused,
         }
@@ -219,7 +218,7 @@ impl RequestContext {
         }
         let context = self.context(bucket, target, None).await?;
         if target.operation.continues_upload() {
-            return self.authorize_upload(bucket, target, context).boxed().await;
+            return self.authorize_upload(bucket, target, context).await;
         }
         match self.acl_of_target(bucket, target).await? {
             Some(list) => Ok(self.permit(bucket, target, &list, &context)?),
@@ -373,7 +372,7 @@ impl RequestContext {
             add_existing_tags(&mut context, head);
         } else if let Some(key) = target.key {
             let object = self.gateway.objects().object(self, bucket, key);
-            match object.find(target.version, false).boxed().await {
+            match object.find(target.version, false).await {
                 Ok(found) => add_existing_tags(&mut context, &found.head),
                 // There is no object, so there are no tags to check.
                 Err(OperationError::Refused(_)) => {}

@@ -59,7 +59,7 @@ async fn check_targets(
     let notifier = request.gateway.notifier();
     let mut clients = Vec::new();
     for (name, arn) in &arns {
-        let client = notifier.client_for(&bucket.owner, name).boxed().await;
+        let client = notifier.client_for(&bucket.owner, name).await;
         clients.push(client.map_err(|error| refusal(arn, error))?);
     }
     if skips_validation(request)? {

@@ -86,7 +86,7 @@ impl Listener {
             if self.request.gateway.is_draining() {
                 return None;
             }
-            match self.watch.next(WAIT).boxed().await {
+            match self.watch.next(WAIT).await {
                 Ok(events) => {
                     let selected = events.iter().filter(|(it, _)| self.wanted.selects(it));
                     lines.extend(selected.map(|(it, _)| line(self.watch.bucket(), it)));
@@ -101,7 +101,7 @@ impl Listener {
                 lines.push_str(PING);
             }
         }
-        self.authorize_again().boxed().await.ok()?;
+        self.authorize_again().await.ok()?;
         Some(lines.into())
     }
 

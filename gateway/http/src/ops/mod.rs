@@ -60,7 +60,6 @@ use crate::rate_limits::Throttle;
 use crate::state::Gateway;
 use admission::authorized_bucket;
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use http::header::{CONTENT_LENGTH, HOST, HeaderValue, IntoHeaderName};
 use http::request::Parts;
 use http::{HeaderMap, Method};
@@ -260,16 +259,11 @@ pub(crate) async fn run(
         request.verified.refuse_streaming()?;
     }
     let response = if Parameters::are_in_document(request.routed.operation) {
-        let done = run_with_document(&mut request, incoming, &mut pace)
-            .boxed()
-            .await;
+        let done = run_with_document(&mut request, incoming, &mut pace).await;
         done.map_err(|failure| client_error(&request, &failure))?
     } else if request.routed.operation == Operation::ListenBucketNotification {
         let listening = listen_bucket_notification::listen(request, &mut pace);
-        listening
-            .boxed()
-            .await
-            .map_err(|failure| refusal(&failure))?
+        listening.await.map_err(|failure| refusal(&failure))?
     } else {
         let request = Arc::new(request);
         let done = run_inner(&request, incoming, &mut pace).await;
@@ -313,7 +307,7 @@ async fn run_with_document(
         request.invalid.get_or_insert(error);
     }
     if operation == Operation::CreateBucket {
-        return create_bucket::create_bucket(request).boxed().await;
+        return create_bucket::create_bucket(request).await;
     }
     let bucket = authorized_bucket(request, pace).await?;
     run_in_bucket(request, bucket, &document).await
@@ -327,7 +321,7 @@ async fn run_inner(
     let operation = request.routed.operation;
     if operation == Operation::ListBuckets {
         refuse_content(request, &incoming)?;
-        return list_buckets::list_buckets(request).boxed().await;
+        return list_buckets::list_buckets(request).await;
     }
     let bucket = authorized_bucket(request, pace).await?;
     incoming.set_throttle(pace);
@@ -349,21 +343,15 @@ async fn upload(
 ) -> Result<Response, OperationError> {
     for _ in 0..ATTEMPTS_MAX {
         let done = if request.routed.operation == Operation::PutObject {
-            put_object::put_object(request, &bucket, &mut incoming)
-                .boxed()
-                .await
+            put_object::put_object(request, &bucket, &mut incoming).await
         } else if let Operation::Replica(operation) = request.routed.operation {
-            replication::receive_replica(request, &bucket, operation, &mut incoming)
-                .boxed()
-                .await
+            replication::receive_replica(request, &bucket, operation, &mut incoming).await
         } else {
-            upload_part::upload_part(request, &bucket, &mut incoming)
-                .boxed()
-                .await
+            upload_part::upload_part(request, &bucket, &mut incoming).await
         };
         match done {
             Err(failure) if !incoming.is_consumed => {
-                bucket = request.retry_with(&bucket, failure).boxed().await?
+                bucket = request.retry_with(&bucket, failure).await?
             }
             done => return done,
         }
@@ -388,7 +376,7 @@ async fn run_in_bucket(
         {
             failure = Box::pin(request.hide_if_missing(&bucket, key, failure)).await;
         }
-        bucket = request.retry_with(&bucket, failure).boxed().await?;
+        bucket = request.retry_with(&bucket, failure).await?;
     }
     Err(ErrorCode::SlowDown.into())
 }

@@ -3,7 +3,6 @@
 
 use super::RequestContext;
 use crate::exchange::{RequestBody, Response, ResponseBody, empty};
-use futures_util::FutureExt as _;
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -50,7 +49,7 @@ pub(super) async fn receive_replica(
     let stores = (request.gateway.catalog(), request.gateway.objects());
     let asked = (operation, &request.routed.query);
     let answer = receive(stores, request.object(bucket)?, asked, body);
-    let answer = answer.boxed().await.inspect_err(|error| {
+    let answer = answer.await.inspect_err(|error| {
         // Once the body is read, the sender has to try again, and must not meet the same stale bucket.
         if matches!(error, OperationError::BucketChanged) {
             request.gateway.catalog().forget_bucket(&bucket.name);

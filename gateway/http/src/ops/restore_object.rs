@@ -35,12 +35,10 @@ pub(super) async fn restore_object(
     request.require_form(ExtensionTag::TIER_RESTORE, "restore")?;
     let days = read_restore_request(document)?;
     let (object, found) = (request.object(bucket)?, request.find(bucket, false).await?);
-    let mut response = empty(
-        match object.restore_from_tier(&found, days).boxed().await? {
-            RestoreOutcome::Started => StatusCode::ACCEPTED,
-            RestoreOutcome::Extended => StatusCode::OK,
-        },
-    );
+    let mut response = empty(match object.restore_from_tier(&found, days).await? {
+        RestoreOutcome::Started => StatusCode::ACCEPTED,
+        RestoreOutcome::Extended => StatusCode::OK,
+    });
     request.put_found_version(bucket, &found, response.headers_mut());
     Ok(response)
 }

@@ -5,7 +5,6 @@ use super::{ForeignVersion, ReplicationState};
 use crate::tier::ledger::{LedgerEntry, NamedVersion, Verdict};
 use crate::{Actor, NewObject, ObjectHandle, PendingChunks};
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Proposed, ReadError};
@@ -72,7 +71,7 @@ impl ObjectHandle<'_> {
             if !self.admit_id(&id).await? {
                 return Ok(Adoption::Skipped);
             }
-            match self.claim_body(&id, head, &body).boxed().await? {
+            match self.claim_body(&id, head, &body).await? {
                 Ok(object) => {
                     let appended = self.append_saved(&state, id, version.made_ms, Some(object));
                     return appended.await;
@@ -112,7 +111,7 @@ impl ObjectHandle<'_> {
             return Ok(false);
         }
         let admitted = self.objects.catalog.admit_replicas(self.bucket);
-        admitted.boxed().await?;
+        admitted.await?;
         Err(OperationError::BucketChanged)
     }
 
@@ -135,7 +134,7 @@ impl ObjectHandle<'_> {
         };
         let silent = self.objects.object(&FromBackup, self.bucket, self.key);
         let outcome = silent.commit_owned(owner, &mut append, PendingChunks::default());
-        Ok(match outcome.boxed().await? {
+        Ok(match outcome.await? {
             Proposed::Refused(_) => Adoption::Skipped,
             Proposed::Written { .. } | Proposed::AlreadyDone { .. } => Adoption::Added,
         })

@@ -130,8 +130,8 @@ impl HistoryHandle<'_> {
         version: &ForeignVersion,
     ) -> Result<Ballot, AppendError<OperationError>> {
         self.check::<OperationError>(version, None)?;
-        let original = self.0.find(Some(of), true).boxed().await?;
-        let (object, chunks) = self.0.copy_version(original).boxed().await?;
+        let original = self.0.find(Some(of), true).await?;
+        let (object, chunks) = self.0.copy_version(original).await?;
         let append = Append {
             version,
             object: Some(object),
@@ -159,7 +159,6 @@ impl HistoryHandle<'_> {
                     None,
                     KeyMutation::DeleteIf(&|head, _| head.version == position),
                 )
-                .boxed()
                 .await
                 .map(drop);
         }

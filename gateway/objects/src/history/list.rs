@@ -3,7 +3,6 @@
 use super::HistoryHandle;
 use crate::Objects;
 use crate::verify::parse_key;
-use futures_util::FutureExt as _;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
@@ -112,7 +111,6 @@ impl Objects {
         let page = self
             .coordinator()
             .list_versions(bucket.reference, &query)
-            .boxed()
             .await?;
         for entry in page.entries {
             let ListedVersion::Version {

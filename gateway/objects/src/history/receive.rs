@@ -71,7 +71,7 @@ impl ObjectHandle<'_> {
         let (encryption, is_etag_opaque) = match &replica.body {
             ReplicaBody::Sealed { envelope } => {
                 let receiving = self.receive_sealed(version, (replica, object), envelope, source);
-                return receiving.boxed().await;
+                return receiving.await;
             }
             ReplicaBody::Plain {
                 encryption,
@@ -147,7 +147,7 @@ impl ObjectHandle<'_> {
             Some(_) => {
                 let source = self.find(Some(&id), true).await?;
                 let locked = self.with_default_retention(lock(&source.head.extensions), 0);
-                let (mut copy, chunks) = self.copy_version(source).boxed().await?;
+                let (mut copy, chunks) = self.copy_version(source).await?;
                 set_lock(&mut copy.head.extensions, &locked);
                 Some((copy, chunks))
             }

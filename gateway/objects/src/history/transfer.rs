@@ -130,7 +130,7 @@ impl Transfer<'_> {
         let key = self.cipher.key.as_ref().map(|key| key.stored().clone());
         let owner = self.handle.chunk_owner(self.owner)?;
         Ok((
-            coordinator.body_place(&owner, list, key).boxed().await?,
+            coordinator.body_place(&owner, list, key).await?,
             Bytes::new(),
         ))
     }

@@ -6,7 +6,6 @@
 use super::Expiry;
 use crate::metrics;
 use crate::tier::Work;
-use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::ClassChange;
 use ringfort_s3::lifecycle::{NoncurrentPosition, RuleTarget, VersionAge};
@@ -46,11 +45,7 @@ impl Expiry<'_> {
         may_queue: bool,
     ) -> Result<(), OperationError> {
         let (object, now_ms) = (self.object(key), self.now_ms());
-        let Some(version) = object
-            .find_if_present(&planned.version, true)
-            .boxed()
-            .await?
-        else {
+        let Some(version) = object.find_if_present(&planned.version, true).await? else {
             return Ok(());
         };
         let (head, is_current) = (&version.head, version.row == object.row());
@@ -80,21 +75,18 @@ impl Expiry<'_> {
         }
         if may_queue {
             let tiers = self.objects.tiers();
-            let target = tiers.accepting(class, &self.bucket.owner).boxed().await?;
+            let target = tiers.accepting(class, &self.bucket.owner).await?;
             let target = target.map(|tier| tier.name().to_owned());
             if let Some(tier) = target.or_else(|| Some(head.tiered()?.tier)) {
                 let work = Work::Transition(planned.clone());
-                return object.queue(&tier, head, None, work).boxed().await;
+                return object.queue(&tier, head, None, work).await;
             }
         }
         let change = ClassChange {
             due_ms: due.at_ms,
             is_current,
         };
-        object
-            .relocate(version, Some((class, change)))
-            .boxed()
-            .await?;
+        object.relocate(version, Some((class, change))).await?;
         metrics::lifecycle_transitioned(size);
         let selected = format!("?versionId={}", planned.version.as_str());
         self.audit("TransitionObject", Some(&due.rule.id), key, &selected);

@@ -45,7 +45,7 @@ impl ObjectHandle<'_> {
         let Some(newest) = versions.last() else {
             return Ok(KeyOutcome::Unchanged);
         };
-        let then = match self.past(versions, request.to_ms).boxed().await? {
+        let then = match self.past(versions, request.to_ms).await? {
             Past::Known(then) => then,
             Past::Gone(reason) => return Ok(KeyOutcome::Gone(reason)),
         };
@@ -87,7 +87,7 @@ impl ObjectHandle<'_> {
         after: Ballot,
     ) -> Result<Option<u64>, OperationError> {
         let (object, chunks) = match source {
-            Some(source) => Some(self.copy_version(source).boxed().await?),
+            Some(source) => Some(self.copy_version(source).await?),
             None => None,
         }
         .unzip();

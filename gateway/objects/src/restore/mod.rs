@@ -100,7 +100,7 @@ impl Objects {
                 reloaded.as_deref().unwrap_or(bucket),
                 &history.key,
             );
-            match object.restore(&history.versions, request).boxed().await {
+            match object.restore(&history.versions, request).await {
                 Err(OperationError::BucketChanged) => {}
                 result => return result,
             }

@@ -111,10 +111,7 @@ impl ObjectHandle<'_> {
             inline: staged.inline.clone(),
             class_change: staged.class_change,
         };
-        let swapped = self
-            .swap_and_release(&swap, staged.new.owner)
-            .boxed()
-            .await?;
+        let swapped = self.swap_and_release(&swap, staged.new.owner).await?;
         if swapped.is_err() {
             staged.body.give_up();
             staged.placed.give_up();
@@ -152,12 +149,11 @@ impl ObjectHandle<'_> {
             .objects
             .tiers()
             .note_swap(self.bucket, swap.old, swap.new);
-        if let Err(error) = noted.boxed().await {
+        if let Err(error) = noted.await {
             tracing::warn!(%error, "a tiered body has a new name: take a new metadata backup");
         }
         let released = coordinator
             .release_retired(bucket, &row)
-            .boxed()
             .await
             .unwrap_or_else(|error| {
                 tracing::debug!(%error, "cannot release a rewritten body; garbage collection will");
@@ -253,7 +249,7 @@ impl ObjectHandle<'_> {
     async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
         let Some(digest) = staged.digest else {
             let (coordinator, new) = (self.coordinator(), &staged.new);
-            let chunks = coordinator.data_chunks(&new.body, new.size).boxed().await?;
+            let chunks = coordinator.data_chunks(&new.body, new.size).await?;
             let mut stored = stored_chunks::whole(coordinator, chunks);
             while stored.try_next().await?.is_some() {}
             return Ok(());
@@ -332,12 +328,7 @@ impl ObjectHandle<'_> {
 
     /// The bucket in its newest generation. A change of its settings must not cost hours of copying.
     pub(crate) async fn current_bucket(&self) -> Result<Arc<Bucket>, OperationError> {
-        let found = self
-            .objects
-            .catalog
-            .bucket_fresh(&self.bucket.name)
-            .boxed()
-            .await?;
+        let found = self.objects.catalog.bucket_fresh(&self.bucket.name).await?;
         let same = found.filter(|it| it.reference.id == self.bucket.reference.id);
         same.ok_or(OperationError::BucketChanged)
     }

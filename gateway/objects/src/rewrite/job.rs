@@ -47,10 +47,10 @@ struct Worker {
 impl Worker {
     /// Gives each rewrite a turn. Returns whether any can go on at once.
     async fn poll(&self) -> bool {
-        let buckets = self.objects.catalog.buckets_to_rewrite().boxed().await;
+        let buckets = self.objects.catalog.buckets_to_rewrite().await;
         let mut has_more = false;
         for bucket in buckets.map_err(report::error).unwrap_or_default() {
-            match self.take_turn(&bucket).boxed().await {
+            match self.take_turn(&bucket).await {
                 Ok(step) => has_more |= step == Step::More,
                 Err(Interrupted::Superseded) => {}
                 Err(Interrupted::Failed(why)) => {
@@ -114,7 +114,7 @@ impl LeasedJob for BucketRewrite<'_> {
 
     async fn step(&self, progress: &mut RewriteProgress) -> Result<Step, Interrupted> {
         show(progress);
-        let stepped = self.rewrite_page(progress).boxed().await;
+        let stepped = self.rewrite_page(progress).await;
         show(progress);
         match stepped {
             Ok(step) => {
@@ -138,7 +138,6 @@ impl LeasedJob for BucketRewrite<'_> {
         let catalog = &self.worker.objects.catalog;
         catalog
             .save_rewrite(claim, progress.clone(), checkpoint, self.worker.claimant())
-            .boxed()
             .await
     }
 }
@@ -163,7 +162,7 @@ impl BucketRewrite<'_> {
         let is_first_step = progress.after == self.job.progress.after;
         if is_first_step && self.job.action == RewriteAction::Relocate {
             // By an older layout, versions would seem to be in place already.
-            coordinator.refresh_layout().boxed().await?;
+            coordinator.refresh_layout().await?;
         }
         // The last turn may have stopped at this version. Try it alone, or each retry would encrypt those after it again.
         let limit = if is_first_step { 1 } else { VERSIONS_PER_STEP };
@@ -183,11 +182,7 @@ impl BucketRewrite<'_> {
             .chunk_by(|one, other| one.key == other.key)
             .map(|versions| self.rewrite_key(&bucket, versions).boxed())
             .collect();
-        let results = stream::iter(keys)
-            .buffered(KEYS_AT_ONCE)
-            .concat()
-            .boxed()
-            .await;
+        let results = stream::iter(keys).buffered(KEYS_AT_ONCE).concat().await;
         self.record(progress, results)?;
         if batch.len() == listed.len() {
             let Some(next) = next else {

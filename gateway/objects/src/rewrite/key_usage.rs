@@ -3,7 +3,7 @@
 //! The caller holds the position. Whatever cannot be read is an error, because an operator may destroy a key that seems unused.
 
 use super::scan::{Position, decode_cursor, parse_key, read_heads};
-use futures_util::{FutureExt as _, TryStreamExt as _};
+use futures_util::TryStreamExt as _;
 use ringfort_admin_api::key_usage::{KeyUsage, KeyUsagePage, KeyUsageRequest};
 use ringfort_catalog::{Bucket, Catalog, CatalogError};
 use ringfort_coordinator::{Coordinator, ListQuery, ReadError};
@@ -55,21 +55,17 @@ pub async fn key_usage_page(
     let stage = match (catalog.bucket_fresh(&parsed).await?, stage) {
         (None, _) if request.bucket.is_some() => return Err(CatalogError::NoSuchBucket),
         (None, _) => None,
-        (Some(bucket), Stage::Uploads(after)) => Some(
-            count_uploads(coordinator, &bucket, after, &mut page)
-                .boxed()
-                .await?,
-        ),
+        (Some(bucket), Stage::Uploads(after)) => {
+            Some(count_uploads(coordinator, &bucket, after, &mut page).await?)
+        }
         (Some(bucket), Stage::Versions(after)) => {
-            count_versions(coordinator, &bucket, after, &mut page)
-                .boxed()
-                .await?
+            count_versions(coordinator, &bucket, after, &mut page).await?
         }
     };
     for usage in &mut page.usage {
         if let Some(Ok(key)) = usage.key.as_deref().map(KeyName::parse) {
             // The counts matter most when a key is lost, so that is no error.
-            let current = catalog.kms().current(&key).boxed().await.ok();
+            let current = catalog.kms().current(&key).await.ok();
             usage.is_current =
                 current.map(|it| Some(it.fingerprint.to_string()) == usage.fingerprint);
         }

@@ -30,14 +30,11 @@ impl ObjectHandle<'_> {
         let (class, class_change) = transition.unzip();
         if let Some(class) = class {
             let tiers = self.objects.tiers();
-            if let Some(tier) = tiers.accepting(class, &self.bucket.owner).boxed().await? {
-                return self
-                    .move_to_tier(version, &tier, class_change)
-                    .boxed()
-                    .await;
+            if let Some(tier) = tiers.accepting(class, &self.bucket.owner).await? {
+                return self.move_to_tier(version, &tier, class_change).await;
             }
             if old.tiered().is_some() {
-                return self.bring_home(version, transition).boxed().await;
+                return self.bring_home(version, transition).await;
             }
         }
         if let Some(class) = class {
@@ -50,14 +47,13 @@ impl ObjectHandle<'_> {
         {
             // A move to another class may be what frees a full disk.
             let needs_room = class.is_none();
-            let staged = self.open_and_copy(version, needs_room).boxed().await?;
+            let staged = self.open_and_copy(version, needs_room).await?;
             return self
                 .swap_in(StagedBody {
                     old,
                     class_change,
                     ..staged
                 })
-                .boxed()
                 .await;
         }
         if class.is_none() {
@@ -115,15 +111,11 @@ impl ObjectHandle<'_> {
         }
         let mut copied = self
             .copy_ciphertext(&version.head, &version.inline, owner)
-            .boxed()
             .await;
         if matches!(copied, Err(OperationError::Read(_))) && version.head.has_restored_copy() {
             let mut in_tier = version.head.clone();
             in_tier.set_tier_restore(None);
-            copied = self
-                .copy_ciphertext(&in_tier, &version.inline, owner)
-                .boxed()
-                .await;
+            copied = self.copy_ciphertext(&in_tier, &version.inline, owner).await;
         }
         let (body, placed) = copied?;
         let mut new = ObjectHead {
@@ -165,7 +157,6 @@ impl ObjectHandle<'_> {
         };
         let body = self
             .copy_chunks(head, &chunks, stored, owner.clone())
-            .boxed()
             .await?;
         let list = BodyList {
             chunks: body.chunks().to_vec(),

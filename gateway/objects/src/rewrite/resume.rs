@@ -2,7 +2,7 @@
 
 use crate::{ObjectHandle, Objects, System};
 use bytes::Bytes;
-use futures_util::{FutureExt as _, TryStreamExt as _, stream};
+use futures_util::{TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyStream, ReadError};
 use ringfort_ring::ballot::Ballot;
@@ -66,7 +66,7 @@ impl ResumableRead {
                 Err(error) => error,
             };
             // If the manifest cannot be read either, the first error says more.
-            if !self.reopen().boxed().await.unwrap_or(false) {
+            if !self.reopen().await.unwrap_or(false) {
                 return Err(error);
             }
         }

@@ -3,7 +3,6 @@
 use crate::encryption::{kms_failure, object_encryption};
 use crate::{ATTEMPTS_MAX, ObjectHandle, ObjectVersion};
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use ringfort_catalog::RewriteAction;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodySwap, SwapOutcome, WriteError};
@@ -39,19 +38,17 @@ impl ObjectHandle<'_> {
         for _ in 0..ATTEMPTS_MAX {
             let Some(version) = self
                 .find_if_present(id, action != RewriteAction::Rewrap)
-                .boxed()
                 .await?
             else {
                 return Ok(RewriteOutcome::Unchanged);
             };
             let owner = version.head.owner;
-            match self.try_rewrite(version, action).boxed().await {
+            match self.try_rewrite(version, action).await {
                 Err(OperationError::Write(WriteError::Conflict)) => {}
                 // A deletion or another rewrite takes the chunks with it.
                 Err(error @ OperationError::Read(_)) => {
                     if self
                         .find_if_present(id, false)
-                        .boxed()
                         .await?
                         .is_some_and(|it| it.head.owner == owner)
                     {
@@ -82,7 +79,7 @@ impl ObjectHandle<'_> {
     ) -> Result<RewriteOutcome, OperationError> {
         let own = match (action, version.head.body.envelope().is_some()) {
             (RewriteAction::Rewrap, _) => return self.rewrap(&version.head).await,
-            (RewriteAction::Relocate, _) => return self.relocate(version, None).boxed().await,
+            (RewriteAction::Relocate, _) => return self.relocate(version, None).await,
             (RewriteAction::Encrypt | RewriteAction::Reencrypt, false) => {
                 Some(ManagedEncryption::default())
             }
@@ -103,9 +100,9 @@ impl ObjectHandle<'_> {
             },
             None => own,
         };
-        let staged = self.stage_body(version, target).boxed().await?;
+        let staged = self.stage_body(version, target).await?;
         let new = staged.head().clone();
-        let outcome = self.swap_in(staged).boxed().await?;
+        let outcome = self.swap_in(staged).await?;
         // A tiered body has come home for this.
         self.queue_move(&new);
         Ok(outcome)
@@ -119,7 +116,6 @@ impl ObjectHandle<'_> {
         let envelope = Envelope::decode(encoded).map_err(kms_failure)?;
         let rewrapped = kms
             .rewrap(&envelope, bucket.id)
-            .boxed()
             .await
             .map_err(kms_failure)?;
         let Some(body) = rewrapped.and_then(|it| old.body.rewrapped(it.encode())) else {

@@ -86,7 +86,7 @@ impl Tiers {
         if !TRANSITION_CLASSES.contains(&name) {
             return Ok(None);
         }
-        let Some(found) = self.definitions().get(name).boxed().await? else {
+        let Some(found) = self.definitions().get(name).await? else {
             self.shared.clients.lock().remove(name);
             return Ok(None);
         };
@@ -94,7 +94,7 @@ impl Tiers {
         if let Some(cached) = cached.filter(|it| it.destination.revision == found.revision) {
             return Ok(Some(cached));
         }
-        let Some((found, definition)) = self.definitions().open(name).boxed().await? else {
+        let Some((found, definition)) = self.definitions().open(name).await? else {
             return Ok(None);
         };
         let client = self.new_client(found, definition);
@@ -236,13 +236,13 @@ impl TierClient {
         let stored = self
             .store
             .put_object_and_expiry(self.object(key), &headers, payload);
-        let (_, expiry) = stored.boxed().await?;
+        let (_, expiry) = stored.await?;
         metrics::tier_transferred(self.name(), "sent", length);
         Ok(expiry)
     }
 
     pub(super) async fn delete(&self, key: &str) -> Result<(), ReadError> {
-        match self.store.delete_object(self.object(key)).boxed().await {
+        match self.store.delete_object(self.object(key)).await {
             Err(error) if is_missing(&error) => Ok(()),
             outcome => self.note(key, outcome),
         }
@@ -258,14 +258,14 @@ impl TierClient {
     /// Looks for a lifecycle rule that reaches a folder. If the store hides its rules, two of the objects are asked instead.
     pub(super) async fn check_rules(self: &Arc<Self>, folder: &str) -> Result<(), ReadError> {
         let retention = self.store.retention(&self.definition.bucket, folder);
-        match self.note(folder, retention.boxed().await)? {
+        match self.note(folder, retention.await)? {
             Retention::Kept => return Ok(()),
             Retention::TakenAway => return Err(self.takes_away("expires or archives the bodies")),
             Retention::Unknown(_) => {}
         }
         let (keys, _) = self.list(folder, "").await?;
         for key in [keys.first(), keys.last()].into_iter().flatten() {
-            match self.get(key.clone(), 0..1).boxed().await {
+            match self.get(key.clone(), 0..1).await {
                 // It was deleted after it was listed.
                 Err(ReadError::Corrupt(_)) => {}
                 download => download?.check_kept()?,
@@ -307,7 +307,7 @@ impl TierClient {
         after: &str,
     ) -> Result<(Vec<String>, bool), ReadError> {
         let listed = self.store.list_keys(&self.definition.bucket, folder, after);
-        self.note(folder, listed.boxed().await)
+        self.note(folder, listed.await)
     }
 
     /// Records how a call about `key` has ended.

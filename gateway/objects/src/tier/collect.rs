@@ -35,11 +35,11 @@ impl Tiers {
             next.map(|suspect| (suspect, coordinator))
         });
         let judged = suspects.for_each_concurrent(AT_ONCE, |suspect| async move {
-            if let Err(error) = self.judge_suspect(&suspect).boxed().await {
+            if let Err(error) = self.judge_suspect(&suspect).await {
                 tracing::debug!(?error, "cannot check a tiered body; the sweep will");
             }
         });
-        judged.boxed().await;
+        judged.await;
     }
 
     async fn judge_suspect(&self, suspect: &SuspectBody) -> Result<(), OperationError> {

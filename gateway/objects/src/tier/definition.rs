@@ -5,7 +5,6 @@
 
 use super::Tiers;
 use super::ledger::bodies_prefix;
-use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{CatalogError, Definition, Destination, Destinations, Offer};
 use ringfort_remote::{RemoteConfig, RemoteStore};
@@ -107,7 +106,7 @@ impl Tiers {
             let why = format!("a tier is named after a storage class: choose one of {names}");
             return Err(TierError::Invalid(why));
         }
-        let is_new = self.definitions().get(name).boxed().await?.is_none();
+        let is_new = self.definitions().get(name).await?.is_none();
         if !is_new && !may_replace {
             let why = format!("the tier {name} exists: add --replace to change it");
             return Err(TierError::Invalid(why));
@@ -125,9 +124,9 @@ impl Tiers {
     ) -> Result<bool, TierError> {
         if self.check_name(name, may_replace).await? {
             // A recovery may have lost only the definition.
-            self.check_place(name, None, &definition).boxed().await?;
+            self.check_place(name, None, &definition).await?;
             let definitions = self.definitions();
-            let is_created = definitions.create(name, offer, &definition).boxed().await?;
+            let is_created = definitions.create(name, offer, &definition).await?;
             return is_created.then_some(true).ok_or(CatalogError::Busy.into());
         }
         let (before, old) = match self.open(name).await {
@@ -141,28 +140,23 @@ impl Tiers {
         let is_same = old
             .as_ref()
             .is_some_and(|it| it.place() == definition.place());
-        if is_same
-            || self
-                .check_place(name, old.as_ref(), &definition)
-                .boxed()
-                .await?
-        {
+        if is_same || self.check_place(name, old.as_ref(), &definition).await? {
             self.swap(&before, new).await?;
         } else {
             let old = old.unwrap_or_else(|| definition.clone());
-            self.swap_if_unused(before, old, new).boxed().await?;
+            self.swap_if_unused(before, old, new).await?;
         }
         Ok(false)
     }
 
     /// All tiers, by name.
     pub async fn list(&self) -> Result<Vec<Destination>, TierError> {
-        Ok(self.definitions().list().boxed().await?)
+        Ok(self.definitions().list().await?)
     }
 
     /// A tier and its definition.
     pub async fn open(&self, name: &str) -> Result<(Destination, TierDefinition), TierError> {
-        let opened = self.definitions().open(name).boxed().await?;
+        let opened = self.definitions().open(name).await?;
         opened.ok_or_else(|| no_such_tier(name))
     }
 
@@ -181,10 +175,8 @@ impl Tiers {
         if self.has_bodies(name).await? {
             return Err(in_use(name));
         }
-        self.swap_if_unused(before, definition, None)
-            .boxed()
-            .await?;
-        Ok(self.forget_work(name).boxed().await?)
+        self.swap_if_unused(before, definition, None).await?;
+        Ok(self.forget_work(name).await?)
     }
 
     pub(super) fn definitions(&self) -> Destinations<'_, TierDefinition> {
@@ -192,7 +184,7 @@ impl Tiers {
     }
 
     pub(super) async fn get(&self, name: &str) -> Result<Destination, TierError> {
-        let found = self.definitions().get(name).boxed().await?;
+        let found = self.definitions().get(name).await?;
         found.ok_or_else(|| no_such_tier(name))
     }
 
@@ -207,7 +199,7 @@ impl Tiers {
         before: &Destination,
         new: Option<(&Offer, &TierDefinition)>,
     ) -> Result<(), TierError> {
-        let is_done = self.definitions().swap(before, new).boxed().await?;
+        let is_done = self.definitions().swap(before, new).await?;
         is_done.then_some(()).ok_or(CatalogError::Busy.into())
     }
 
@@ -234,7 +226,7 @@ impl Tiers {
             return Err(CatalogError::Busy.into());
         }
         let is_used = match new {
-            Some(_) => self.is_needed(name).boxed().await,
+            Some(_) => self.is_needed(name).await,
             None => self.has_bodies(name).await.map_err(TierError::from),
         };
         if !matches!(is_used, Ok(false)) {

@@ -79,7 +79,7 @@ async fn until_defined(defined: &mut watch::Receiver<Vec<String>>, tier: &str, i
 
 async fn run_sweeps(sweep: &Sweep<'_>) {
     loop {
-        match sweep.take_turn().boxed().await {
+        match sweep.take_turn().await {
             Ok(Step::More) => continue,
             Ok(Step::Done) | Err(Interrupted::Superseded) => {}
             Err(Interrupted::Failed(why)) => {
@@ -93,7 +93,7 @@ async fn run_sweeps(sweep: &Sweep<'_>) {
 
 async fn set_gauges(objects: &Objects, tier: &str) {
     loop {
-        match objects.tiers().status(tier).boxed().await {
+        match objects.tiers().status(tier).await {
             Ok(status) => metrics::tier_state(tier, &status),
             Err(error) => tracing::debug!(tier, %error, "cannot read the state of a tier"),
         }

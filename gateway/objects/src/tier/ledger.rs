@@ -4,7 +4,6 @@
 
 use super::Tiers;
 use crate::{ObjectHandle, Objects, System};
-use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, LedgerRecord, LedgerRegister};
 use ringfort_ring::ballot::Ballot;
@@ -130,14 +129,14 @@ impl Tiers {
         address: &KeyAddress,
     ) -> Result<Option<Arc<Bucket>>, CatalogError> {
         let name = BucketName::parse(&address.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
-        let found = self.catalog.bucket_fresh(&name).boxed().await?;
+        let found = self.catalog.bucket_fresh(&name).await?;
         Ok(found.filter(|it| it.reference.id == address.bucket_id))
     }
 
     /// Decides by linearizable reads alone. No clock takes part.
     pub(crate) async fn judge(&self, entry: &LedgerEntry) -> Result<Verdict, OperationError> {
         let verdict = match self.bucket_of(&entry.address).await? {
-            Some(bucket) => self.judge_in(&bucket, entry).boxed().await?,
+            Some(bucket) => self.judge_in(&bucket, entry).await?,
             None => Verdict::Garbage,
         };
         Ok(match verdict {
@@ -197,7 +196,7 @@ impl Tiers {
             NamedVersion::Adopted { id, .. } => {
                 let (objects, id) = (Objects::new(self.catalog.clone()), VersionId::parse(id)?);
                 let object = objects.object(&System, bucket, key);
-                let found = object.find_if_present(&id, false).boxed().await?;
+                let found = object.find_if_present(&id, false).await?;
                 Ok(found.map(|version| version.head))
             }
         }

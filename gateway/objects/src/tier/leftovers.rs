@@ -6,7 +6,6 @@
 use super::client::id_in;
 use super::ledger::{bodies_prefix, parse_name};
 use super::{TierClient, Tiers};
-use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{CatalogError, LedgerRecord, LedgerRegister};
 use ringfort_coordinator::ReadError;
@@ -91,7 +90,7 @@ impl Tiers {
                 client.delete(key).await?;
             } else if key.ends_with(".0") {
                 // It may have been deleted since it was listed.
-                match client.get(key.clone(), 0..1).boxed().await {
+                match client.get(key.clone(), 0..1).await {
                     Err(ReadError::Corrupt(_)) => {}
                     found => stranded += found.map(|_| 1)?,
                 }

@@ -61,7 +61,7 @@ impl Tiers {
         let mut heads = Vec::new();
         for digit in FIRST_DIGITS.chars() {
             let prefix = format!("{}{digit}", bodies_prefix(name));
-            heads.extend(self.find_needed(prefix).boxed().await?.0);
+            heads.extend(self.find_needed(prefix).await?.0);
         }
         Ok(heads)
     }
@@ -133,10 +133,10 @@ impl Tiers {
         let Some(body) = head.tiered() else {
             return Ok(());
         };
-        let remote = client.open_body(&body, head.size).boxed().await?;
-        remote.probe().boxed().await?;
+        let remote = client.open_body(&body, head.size).await?;
+        remote.probe().await?;
         let count = remote.list.chunks.len();
         let last = count.saturating_sub(1)..count;
-        remote.verify(self.coordinator(), last).boxed().await
+        remote.verify(self.coordinator(), last).await
     }
 }

@@ -7,7 +7,7 @@ use super::Tiers;
 use super::ledger::KeyAddress;
 use crate::lifecycle::{Expiry, PlannedTransition};
 use crate::{ObjectHandle, Objects, System};
-use futures_util::{FutureExt as _, StreamExt as _, stream};
+use futures_util::{StreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{CatalogError, LedgerRecord, LedgerRegister};
 use ringfort_coordinator::{ReadError, WriteError};
@@ -120,7 +120,7 @@ impl ObjectHandle<'_> {
                     None => Ok(()),
                 }
             };
-            if let Err(error) = queued.boxed().await {
+            if let Err(error) = queued.await {
                 tracing::debug!(?error, "cannot queue a move to a tier; the sweep will");
             }
         });
@@ -211,11 +211,11 @@ impl<'a> Worker<'a> {
             Some((name, position))
         });
         let done = names.for_each_concurrent(TASKS_AT_ONCE, |name| async move {
-            if let Err(error) = self.attempt(name).boxed().await {
+            if let Err(error) = self.attempt(name).await {
                 report::error(error);
             }
         });
-        done.boxed().await;
+        done.await;
     }
 
     async fn next_task(&self, position: &mut Position) -> String {
@@ -262,7 +262,7 @@ impl<'a> Worker<'a> {
         }
         let (is_running, mut ended) = watch::channel(());
         let work = async {
-            let result = self.perform(&task).boxed().await;
+            let result = self.perform(&task).await;
             drop(is_running);
             result
         };
@@ -333,7 +333,7 @@ impl<'a> Worker<'a> {
         let (coordinator, row) = (tiers.coordinator(), object.row());
         let is_busy =
             coordinator.is_being_rewritten(bucket.reference, &row, task.version, WRITER_ALIVE_MS);
-        if is_busy.boxed().await? {
+        if is_busy.await? {
             return Err(WriteError::Conflict.into());
         }
         match (&task.work, &bucket.lifecycle) {
@@ -342,7 +342,7 @@ impl<'a> Worker<'a> {
                     .coordinator()
                     .read_version(bucket.reference, key, task.version);
                 match read.await?.as_ref().and_then(VersionId::of_state) {
-                    Some(id) => object.tend(&id).boxed().await,
+                    Some(id) => object.tend(&id).await,
                     None => Ok(()),
                 }
             }
@@ -353,7 +353,7 @@ impl<'a> Worker<'a> {
                     lifecycle,
                     day: self.objects.lifecycle_day(),
                 };
-                expiry.transition(key, planned).boxed().await
+                expiry.transition(key, planned).await
             }
             (Work::Transition(_), None) => Ok(()),
         }

@@ -2,7 +2,6 @@
 
 use super::{RemoteBody, Work};
 use crate::{ObjectHandle, ObjectVersion};
-use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Edited, ReadError};
 use ringfort_s3::condition::WriteCondition;
@@ -65,13 +64,13 @@ impl ObjectHandle<'_> {
             }
             Ok(Some((head, outcome)))
         });
-        let Edited::Done(Some((head, outcome))) = edited.boxed().await? else {
+        let Edited::Done(Some((head, outcome))) = edited.await? else {
             // Either way, the next request finds out more.
             return Err(ErrorCode::SlowDown.into());
         };
         // A refused request queues it too: the gateway that took the first may have died before this step.
         if let Some(tier) = labels::storage_class(&head.extensions).filter(|_| has_tier) {
-            self.queue_restore(tier, &head).boxed().await?;
+            self.queue_restore(tier, &head).await?;
         }
         Ok(outcome.ok_or(ErrorCode::RestoreAlreadyInProgress)?)
     }
@@ -108,7 +107,7 @@ impl ObjectHandle<'_> {
             return Ok(None);
         };
         let opened = self.objects.tiers().open_body(&body, head.size);
-        opened.boxed().await.map(Some)
+        opened.await.map(Some)
     }
 
     /// Refuses a client's read of a body that it has to restore first. Jobs always read through.
@@ -119,7 +118,7 @@ impl ObjectHandle<'_> {
         if self.actor.event_source().cause != Cause::Client {
             return Ok(());
         }
-        let tier = self.objects.tiers().readable(&body.tier).boxed().await?;
+        let tier = self.objects.tiers().readable(&body.tier).await?;
         if tier.definition.requires_restore {
             let message = "The operation is not valid for the object's storage class";
             let error = S3Error::with_message(ErrorCode::InvalidObjectState, message);

@@ -182,14 +182,14 @@ impl Sweep<'_> {
         }
         progress.phase = match progress.phase.clone() {
             Phase::Start => self.next_bucket(None).await?,
-            Phase::Bucket(name, after) => self.sweep_bucket(&client, name, after).boxed().await?,
-            Phase::Ledger(after) => self.sweep_ledger(&client, after, progress).boxed().await?,
-            Phase::Store(after) => match self.tiers().sweep_store(&client, &after).boxed().await {
+            Phase::Bucket(name, after) => self.sweep_bucket(&client, name, after).await?,
+            Phase::Ledger(after) => self.sweep_ledger(&client, after, progress).await?,
+            Phase::Store(after) => match self.tiers().sweep_store(&client, &after).await {
                 Ok((stranded, next)) => {
                     progress.stranded += stranded;
                     if next.is_none() {
                         let own = self.tiers().incarnation()?;
-                        Self::check_rules(&client, own, progress).boxed().await;
+                        Self::check_rules(&client, own, progress).await;
                     }
                     next.map_or(Phase::Deletions(None), Phase::Store)
                 }
@@ -201,10 +201,10 @@ impl Sweep<'_> {
             },
             Phase::Deletions(after) => {
                 let next = self.tiers().forget_deletions(self.tier, after.as_deref());
-                match next.boxed().await? {
+                match next.await? {
                     Some(next) => Phase::Deletions(Some(next)),
                     None => {
-                        self.tiers().forget_removed_buckets().boxed().await?;
+                        self.tiers().forget_removed_buckets().await?;
                         return Ok(Step::Done);
                     }
                 }
@@ -248,7 +248,7 @@ impl Sweep<'_> {
                 .map(|it| self.check_version(&bucket, it, takes).boxed())
                 .collect();
             let checked = stream::iter(checks).buffer_unordered(AT_ONCE);
-            checked.try_collect::<()>().boxed().await?;
+            checked.try_collect::<()>().await?;
             if next.is_some() {
                 return Ok(Phase::Bucket(name, next));
             }
@@ -315,7 +315,6 @@ impl Sweep<'_> {
         let results: Vec<_> = stream::iter(checks)
             .buffered(AT_ONCE)
             .collect::<Vec<_>>()
-            .boxed()
             .await;
         let mut folders = BTreeSet::new();
         for ((_, size), result) in entries.into_iter().zip(results) {
@@ -332,9 +331,7 @@ impl Sweep<'_> {
         // The next phase checks this one.
         folders.remove(&self.tiers().incarnation()?);
         for incarnation in folders {
-            Self::check_rules(client, incarnation, progress)
-                .boxed()
-                .await;
+            Self::check_rules(client, incarnation, progress).await;
         }
         report::progress(progress.bodies, None, "bodies");
         Ok(match names.last().filter(|_| has_more) {
@@ -353,7 +350,7 @@ impl Sweep<'_> {
             return;
         }
         let folder = client.folder(incarnation);
-        if let Err(error) = client.check_rules(&folder).boxed().await {
+        if let Err(error) = client.check_rules(&folder).await {
             progress.note_failure(&error.into());
         }
     }
@@ -374,7 +371,7 @@ impl Sweep<'_> {
         let name = Some(entry.name);
         let (mut verdict, mut obstacle) = (tiers.judge(&entry).await?, Obstacle::Passing);
         if matches!(verdict, Verdict::Busy) {
-            obstacle = tiers.clear_obstacle(&entry).boxed().await?;
+            obstacle = tiers.clear_obstacle(&entry).await?;
             verdict = tiers.judge(&entry).await?;
         }
         match verdict {
@@ -428,7 +425,7 @@ impl LeasedJob for Sweep<'_> {
             let why = "the sweep waits until more of the tier's garbage is deleted";
             return Err(Interrupted::Failed(why.to_owned()));
         }
-        self.sweep_page(progress).boxed().await.map_err(interrupted)
+        self.sweep_page(progress).await.map_err(interrupted)
     }
 
     async fn save(

@@ -5,7 +5,6 @@
 use crate::rewrite::{RewriteOutcome, StagedBody};
 use crate::{ObjectHandle, ObjectVersion, metrics};
 use bytes::Bytes;
-use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodySwap, ClassChange, ReadError, WriteError};
 use ringfort_s3::condition::WriteCondition;
@@ -17,32 +16,28 @@ use ringfort_types::tier::{TierRestore, TieredBody};
 impl ObjectHandle<'_> {
     /// Takes the next step for a version, if it needs one.
     pub(super) async fn tend(&self, id: &VersionId) -> Result<(), OperationError> {
-        let Some(version) = self.find_if_present(id, true).boxed().await? else {
+        let Some(version) = self.find_if_present(id, true).await? else {
             return Ok(());
         };
         let Some(body) = version.head.tiered() else {
-            return self.tend_local(version).boxed().await;
+            return self.tend_local(version).await;
         };
         let tier = self.objects.tiers().readable(&body.tier).await?;
         let action = match version.head.tier_restore() {
             _ if tier.definition.is_draining => {
-                self.bring_home(version, None).boxed().await?;
+                self.bring_home(version, None).await?;
                 "brought_home"
             }
             None => return Ok(()),
             Some(TierRestore::Pending { days }) => {
-                self.make_restored_copy(version, &body, days)
-                    .boxed()
-                    .await?;
+                self.make_restored_copy(version, &body, days).await?;
                 "restored"
             }
             Some(TierRestore::Ready { .. }) if self.is_held_by_restore(&version.head) => {
                 return self.queue_restore(&body.tier, &version.head).await;
             }
             Some(TierRestore::Ready { expires_ms }) => {
-                self.drop_restored_copy(version, &body, expires_ms)
-                    .boxed()
-                    .await?;
+                self.drop_restored_copy(version, &body, expires_ms).await?;
                 "expired"
             }
         };
@@ -57,14 +52,12 @@ impl ObjectHandle<'_> {
             return self.queue_restore(&class, &version.head).await;
         }
         if let Some(TierRestore::Ready { expires_ms }) = version.head.tier_restore() {
-            self.end_local_restore(&version.head, expires_ms)
-                .boxed()
-                .await?;
+            self.end_local_restore(&version.head, expires_ms).await?;
             version.head.set_tier_restore(None);
         }
         let tiers = self.objects.tiers();
         if let Some(tier) = tiers.accepting(&class, &self.bucket.owner).await? {
-            self.move_to_tier(version, &tier, None).boxed().await?;
+            self.move_to_tier(version, &tier, None).await?;
         }
         Ok(())
     }
@@ -80,7 +73,7 @@ impl ObjectHandle<'_> {
         if let Some(class) = class {
             labels::set_storage_class(&mut version.head.extensions, class);
         }
-        let staged = self.stage_relocation(version).boxed().await?;
+        let staged = self.stage_relocation(version).await?;
         let mut staged = StagedBody {
             old,
             class_change,
@@ -92,7 +85,7 @@ impl ObjectHandle<'_> {
             restore => restore,
         };
         staged.new.set_tier_restore(restore);
-        self.swap_in(staged).boxed().await
+        self.swap_in(staged).await
     }
 
     async fn make_restored_copy(
@@ -101,12 +94,12 @@ impl ObjectHandle<'_> {
         body: &TieredBody,
         days: u32,
     ) -> Result<(), OperationError> {
-        let mut staged = self.stage_relocation(version).boxed().await?;
+        let mut staged = self.stage_relocation(version).await?;
         let ready = self.ready_for(&staged, days).await?;
         staged.new.set_tiered(Some(body));
         staged.new.set_tier_restore(Some(ready));
         let restored = staged.new.clone();
-        self.swap_in(staged).boxed().await?;
+        self.swap_in(staged).await?;
         self.queue_restore(&body.tier, &restored).await
     }
 
@@ -136,11 +129,11 @@ impl ObjectHandle<'_> {
         expires_ms: u64,
     ) -> Result<(), OperationError> {
         let old = &*version.head;
-        match self.check_tiered_copy(body, old.size).boxed().await {
+        match self.check_tiered_copy(body, old.size).await {
             // The copy is the last one. Storing it in the tier again repairs the loss.
             Err(OperationError::Read(ReadError::Corrupt(why))) => {
                 tracing::warn!(%why, "a tier has lost a body; keeping its restored copy");
-                return self.bring_home(version, None).boxed().await.map(drop);
+                return self.bring_home(version, None).await.map(drop);
             }
             checked => checked?,
         }
@@ -156,7 +149,7 @@ impl ObjectHandle<'_> {
                 is_current: version.row == self.row(),
             }),
         };
-        self.swap_and_release(&swap, new.owner).boxed().await??;
+        self.swap_and_release(&swap, new.owner).await??;
         Ok(())
     }
 

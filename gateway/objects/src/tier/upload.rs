@@ -57,7 +57,7 @@ impl ObjectHandle<'_> {
         // Each attempt leaves an entry, which only a store that answers can clear.
         tier.check_answers().await?;
         if version.head.body.key().is_none() && !version.head.body.is_inline() {
-            version = self.seal_in_place(version).boxed().await?;
+            version = self.seal_in_place(version).await?;
         }
         let (coordinator, row) = (self.coordinator(), self.row());
         let opened =
@@ -76,7 +76,7 @@ impl ObjectHandle<'_> {
                 inline: Bytes::new(),
                 class_change,
             };
-            Ok::<_, OperationError>(self.swap_and_release(&swap, upload).boxed().await??)
+            Ok::<_, OperationError>(self.swap_and_release(&swap, upload).await??)
         };
         let moved = moved.await;
         match &moved {
@@ -95,14 +95,14 @@ impl ObjectHandle<'_> {
     /// Seals the chunks of an earlier release, and returns the version as it is then.
     async fn seal_in_place(&self, version: ObjectVersion) -> Result<ObjectVersion, OperationError> {
         let (id, extensions) = (version.version.clone(), version.head.extensions.clone());
-        let staged = self.stage_relocation(version).boxed().await?;
+        let staged = self.stage_relocation(version).await?;
         let owner = staged.head().owner;
-        self.swap_in(staged).boxed().await?;
+        self.swap_in(staged).await?;
         // The caller has decided by the labels that it saw.
         let is_same = |head: &ObjectHead| {
             head.owner == owner && extensions.iter().all(|it| head.extensions.contains(it))
         };
-        let sealed = self.find_if_present(&id, true).boxed().await?;
+        let sealed = self.find_if_present(&id, true).await?;
         Ok(sealed
             .filter(|it| is_same(&it.head))
             .ok_or(WriteError::Conflict)?)
