@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Checks that links between pages, and mentions of pages and design sections in code, resolve, and that the index is complete.
+"""Checks that links between pages, and mentions of pages and design sections in code, resolve, and that the indexes are complete.
 
 Also checks that the tests in the list of deletions exist.
 """
@@ -14,6 +14,7 @@ from pathlib import Path
 
 ROOT = Path(__file__).resolve().parents[1]
 DOCS = ROOT / "docs"
+DESIGN = DOCS / "internals/design"
 
 
 def grep(pattern: str, *paths: str) -> list[tuple[str, str]]:
@@ -56,6 +57,15 @@ def missing_tests(page: Path) -> Iterator[str]:
         yield from (f"{page.relative_to(ROOT)}: there is no test {name}" for name in names if name not in defined)
 
 
+def unlisted_pages(folder: Path, pattern: str) -> Iterator[str]:
+    """The folder's README must link to every page that matches the pattern."""
+    index = folder / "README.md"
+    listed = local_links(index)
+    for page in sorted(folder.glob(pattern)):
+        if page != index and str(page.relative_to(folder)) not in listed:
+            yield f"{index.relative_to(ROOT)}: add a row for {page.relative_to(folder)}"
+
+
 def problems() -> Iterator[str]:
     yield from missing_tests(DOCS / "internals/deletions.md")
     for name, _ in grep(r"\]\(", "*.md"):
@@ -65,14 +75,13 @@ def problems() -> Iterator[str]:
     for name, link in grep(r"docs/[A-Za-z0-9/_-]+\.md(#[a-z0-9-]+)?", ":!*.md"):
         if not resolves(ROOT / "README.md", link):
             yield f"{name}: {link} does not exist"
-    sections = re.findall(r"^#+ (\d+(?:\.\d+)?)", prose(DOCS / "internals/design.md"), re.M)
+    sections = [number for page in DESIGN.glob("*.md") for number in re.findall(r"^#+ (\d+(?:\.\d+)?)", prose(page), re.M)]
+    yield from (f"the design has two sections {number}" for number, count in Counter(sections).items() if count > 1)
     for name, citation in grep(r"DESIGN [0-9]+(\.[0-9]+)?"):
         if citation.split()[1] not in sections:
             yield f"{name}: {citation} does not exist"
-    listed = local_links(DOCS / "README.md")
-    for page in sorted(DOCS.glob("*/*.md")):
-        if str(page.relative_to(DOCS)) not in listed:
-            yield f"docs/README.md: add a row for {page.relative_to(DOCS)}"
+    yield from unlisted_pages(DOCS, "*/*.md")
+    yield from unlisted_pages(DESIGN, "*.md")
 
 
 if __name__ == "__main__":

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 const INTRODUCTION: &str = "# Metrics
 
 Every process serves its metrics in the Prometheus text format at `/metrics` on its admin port, without credentials.
-[Monitor](../guide/monitor.md) says what to alert on. [Design](../internals/design.md) defines *row*, *partition* and *floor*.
+[Monitor](../guide/monitor.md) says what to alert on. [Design](../internals/design/README.md) defines *row*, *partition* and *floor*.
 
 Counters start at 0, so that alerts notice the first event. Histograms, and series for a `request`, an unsupported operation or a
 rare status, appear with their first event.";
