@@ -4,7 +4,7 @@ use crate::attributes::{self, NULL_ID};
 use crate::error::{WorkError, has_code};
 use crate::job::Goal;
 use crate::key::KeyTask;
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use http::HeaderMap;
 use http::header::CONTENT_TYPE;
 use metrics::counter;

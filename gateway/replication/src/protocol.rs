@@ -12,7 +12,6 @@
 use crate::ReplicationError;
 use crate::link::Link;
 use bytes::{Bytes, BytesMut};
-use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::Catalog;
 use ringfort_catalog::failure::OperationError;
