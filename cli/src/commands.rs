@@ -19,9 +19,9 @@ mod layout;
 mod lifecycle;
 mod node;
 mod operator;
+mod order;
 mod output;
 mod policy;
-mod poller;
 mod quota;
 mod rate_limit;
 mod ready;
@@ -38,6 +38,7 @@ mod status;
 mod target;
 mod tier;
 mod verify;
+mod wait;
 
 use crate::failure::Failure;
 use crate::logging;

@@ -2,6 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{moment, print_json, print_table, printable, span};
+use crate::commands::wait;
 use crate::failure::Failure;
 use crate::settings::DurationArg;
 use clap::{Args, Subcommand};
@@ -10,9 +11,6 @@ use ringfort_admin_api::feed::{ChangeFeed, EventInfo, FeedInfo, SubscriptionInfo
 use ringfort_s3::time::iso8601;
 use std::io::{ErrorKind, Write as _};
 use std::time::Duration;
-
-/// How long a watch waits before it asks an unreachable cluster again.
-const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// What to do with a feed.
 #[derive(Subcommand)]
@@ -162,22 +160,10 @@ pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
                 return Ok(());
             }
         }
-        let mut is_first_failure = true;
-        page = loop {
-            match client.events(&args.name, &page.cursor).await {
-                Ok(next) => break next,
-                Err(
-                    error @ (AdminError::Unreachable { .. }
-                    | AdminError::Refused { status: 503, .. }),
-                ) => {
-                    if std::mem::take(&mut is_first_failure) {
-                        anstream::eprintln!("{error}; trying again");
-                    }
-                    tokio::time::sleep(RETRY_AFTER).await;
-                }
-                Err(error) => return Err(Failure::failed(error)),
-            }
-        };
+        let request = || client.events(&args.name, &page.cursor);
+        let announce = |error: &AdminError| anstream::eprintln!("{error}; trying again");
+        let next = wait::outlast(Duration::MAX, request, announce).await;
+        page = next.map_err(Failure::failed)?;
     }
 }
 

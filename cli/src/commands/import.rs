@@ -5,21 +5,16 @@ mod start;
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::printable;
-use crate::commands::rewrite::{OUTAGE_MAX, retry_outages};
+use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure, INCOMPLETE};
 use clap::{Args, Subcommand};
-use indicatif::ProgressBar;
-use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::import::{ImportAction, ImportConsent, ImportInfo, ImportState};
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
 
-/// Short, because clients wait for `finish`.
-const POLL_EVERY: Duration = Duration::from_millis(100);
-/// How often the progress is printed where there is no terminal.
-const LOG_EVERY: Duration = Duration::from_secs(10);
+/// For how long an error may hold up a pass before the command reports it.
+const PATIENCE: Duration = Duration::from_secs(60);
 
 /// What to do.
 #[derive(Subcommand)]
@@ -141,7 +136,12 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
         error => needs_upgrade(error),
     })?;
     if waits {
-        info = wait(&client, info).await?;
+        let awaited = info.clone();
+        let request = || client.import(&awaited.name);
+        info = wait::until(args.admin.json, Some(info), request, |info| {
+            assess(info, &awaited)
+        })
+        .await?;
     }
     if args.admin.json {
         show::json(&client, &info).await?;
@@ -154,34 +154,25 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
     Ok(ExitCode::from(exit_code(&info)))
 }
 
-/// Returns at the end of the pass, or once an error has held it up for a while.
-async fn wait(client: &AdminClient, mut info: ImportInfo) -> Result<ImportInfo, Failure> {
-    // Drawn on standard error, and only if that is a terminal.
-    let bar = ProgressBar::new_spinner();
-    let (mut moved, mut logged) = (Instant::now(), Instant::now());
-    while info.state.is_busy() && moved.elapsed() < OUTAGE_MAX {
-        bar.set_message(show::progress(&info));
-        if bar.is_hidden() && logged.elapsed() > LOG_EVERY {
-            anstream::eprintln!("{}", show::progress(&info));
-            logged = Instant::now();
-        }
-        sleep(POLL_EVERY).await;
-        let next = retry_outages(|| client.import(&info.name)).await?;
-        if (next.started_ms, next.pass) != (info.started_ms, info.pass) {
-            return Err(Failure::failed(
-                "somebody has begun another pass: see `ringfort import status`",
-            ));
-        }
-        match &next.error {
-            Some(error) if next.state.is_busy() && next.error != info.error => {
-                bar.suspend(|| anstream::eprintln!("trying again: {}", printable(error)));
-            }
-            Some(_) => {}
-            None => moved = Instant::now(),
-        }
-        info = next;
+/// The wait is over at the end of the pass that `awaited` describes.
+fn assess(info: ImportInfo, awaited: &ImportInfo) -> Verdict<ImportInfo> {
+    if (info.started_ms, info.pass) != (awaited.started_ms, awaited.pass) {
+        return Verdict::Failed(Failure::failed(
+            "somebody has begun another pass: see `ringfort import status`",
+        ));
     }
-    Ok(info)
+    if !info.state.is_busy() {
+        return Verdict::Done(info);
+    }
+    let progress = Progress::new(show::progress(&info));
+    match &info.error {
+        None => Verdict::Waiting(progress),
+        Some(error) => Verdict::Blocked {
+            progress: progress.with_errors([format!("trying again: {error}")]),
+            patience: PATIENCE,
+            outcome: Ok(info),
+        },
+    }
 }
 
 fn exit_code(info: &ImportInfo) -> u8 {

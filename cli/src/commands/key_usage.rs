@@ -3,7 +3,7 @@
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{bytes, print_json, print_table};
-use crate::commands::rewrite::retry_outages;
+use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use clap::Args;
 use indicatif::ProgressBar;

@@ -3,16 +3,18 @@
 //! `plan` and `apply` take the same flags: what was previewed is what is done.
 
 mod control;
+pub(super) mod moves;
 mod paper;
 pub(super) mod table;
 mod values;
-pub(super) mod wait;
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::print_json;
+use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use control::{ControlConstraints, control_for};
+use moves::until_moved;
 use ringfort_admin_api::change::{ChangeRequest, WantedChange};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::message::NodeState;
@@ -21,11 +23,9 @@ use std::process::ExitCode;
 use std::time::Duration;
 use table::{print_layout, print_plan};
 use values::{Class, Size, Weight, Zone};
-use wait::until_moved;
 
-/// A node that has not answered when it was asked so often does not respond.
-const SILENT_AFTER: u32 = 10;
-const ASK_EVERY: Duration = Duration::from_secs(1);
+/// A node that has not answered for so long does not respond.
+const SILENT_AFTER: Duration = Duration::from_secs(9);
 
 /// What to do with the layout.
 #[derive(Subcommand)]
@@ -171,18 +171,21 @@ fn without_all(name: &str) -> &str {
 }
 
 /// The nodes that do not respond. One that has just joined may need a moment.
-async fn silent_nodes(client: &AdminClient) -> Result<Vec<NodeState>, Failure> {
-    let mut asked = 0;
-    loop {
-        let status = client.status().await.map_err(Failure::failed)?;
+async fn silent_nodes(client: &AdminClient, is_json: bool) -> Result<Vec<NodeState>, Failure> {
+    let request = || client.status();
+    wait::until(is_json, None, request, |status| {
         let mut silent = status.nodes;
         silent.retain(|node| !node.is_reachable && node.watch.standing != "out");
-        asked += 1;
-        if silent.is_empty() || asked == SILENT_AFTER {
-            return Ok(silent);
+        match silent.first() {
+            None => Verdict::Done(silent),
+            Some(node) => Verdict::Blocked {
+                progress: Progress::new(format!("waiting for node {}", node.name)),
+                patience: SILENT_AFTER,
+                outcome: Ok(silent),
+            },
         }
-        tokio::time::sleep(ASK_EVERY).await;
-    }
+    })
+    .await
 }
 
 /// Adds the control set that goes with a new number of replicas, unless the operator chooses one.
@@ -190,12 +193,13 @@ async fn complete(
     changes: &ChangeArgs,
     request: &mut ChangeRequest,
     client: &AdminClient,
+    is_json: bool,
 ) -> Result<(), Failure> {
     let Some(replicas) = changes.replicas.filter(|_| changes.control.is_empty()) else {
         return Ok(());
     };
     let layout = client.layout().await.map_err(Failure::failed)?;
-    let silent = silent_nodes(client).await?;
+    let silent = silent_nodes(client, is_json).await?;
     let weighed = changes.weight.iter().filter(|weight| weight.1.0 > 0);
     let used = changes.used.iter().map(|name| without_all(name));
     let leaving = [&changes.drain, &changes.out, &changes.remove];
@@ -272,7 +276,7 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
         return paper::plan(paper, args.rate, args.admin.json);
     }
     let client = args.admin.client()?;
-    complete(&args.changes, &mut request, &client).await?;
+    complete(&args.changes, &mut request, &client, args.admin.json).await?;
     let plan = client
         .plan_layout(&request)
         .await
@@ -287,7 +291,7 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
 async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let mut request = args.changes.request(args.rate);
     if request.changes.is_empty() && args.wait {
-        return until_moved(&args.admin.client()?).await;
+        return until_moved(&args.admin.client()?, args.admin.json).await;
     }
     if request.changes.is_empty() {
         return Err(Failure::usage(
@@ -300,7 +304,7 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
         ));
     }
     let client = args.admin.client()?;
-    complete(&args.changes, &mut request, &client).await?;
+    complete(&args.changes, &mut request, &client, args.admin.json).await?;
     let plan = client.plan_layout(&request).await;
     if args.yes {
         // The process that is asked may know an older layout, and is not the one that judges the change.
@@ -317,7 +321,7 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let said = "`ringfort layout plan` shows what is left to move";
     change(&args.admin, &request, said).await?;
     if args.wait {
-        until_moved(&client).await?;
+        until_moved(&client, args.admin.json).await?;
     }
     Ok(())
 }

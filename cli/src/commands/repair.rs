@@ -2,17 +2,15 @@
 //! Exit code 1 if something was left undone.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::order::{Order, Restarts};
 use crate::commands::output::print_json;
-use crate::commands::poller::TaskPoller;
+use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
-use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::health::{NodeRepairState, RepairState};
 use serde::Serialize;
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::time::Instant;
 
 /// For how long a node may say nothing, or owe the same chunks, before it is no longer waited for.
 const PATIENCE: Duration = Duration::from_secs(60);
@@ -49,7 +47,7 @@ struct RepairReport {
 /// Runs the command.
 pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
-    let order = TaskPoller::begin();
+    let order = Order::begin();
     let started = client.start_repair().await.map_err(Failure::failed)?;
     if args.no_wait {
         if args.admin.json {
@@ -64,7 +62,11 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let outcome = wait(&client, order, &started.nodes).await?;
+    let request = || async { Ok((order.restarts(&client).await?, client.repair().await?)) };
+    let outcome = wait::until(args.admin.json, None, request, |(restarts, state)| {
+        assess(look(&state, &started.nodes), &restarts)
+    })
+    .await?;
     if args.admin.json {
         print_json(&outcome)?;
     } else {
@@ -106,56 +108,28 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
     })
 }
 
-async fn wait(
-    client: &AdminClient,
-    mut order: TaskPoller,
-    started: &[(String, u64)],
-) -> Result<RepairReport, Failure> {
-    // Drawn on standard error, and only if that is a terminal.
-    let bar = ProgressBar::new(0);
-    let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
-    bar.set_style(style.map_err(Failure::failed)?);
-    let mut heard = Instant::now();
-    let mut missing_before = None;
-    loop {
-        let mut awaited = Vec::new();
-        let silence = match client.repair().await {
-            Ok(state) => match look(&state, started) {
-                RepairProgress::Silent(why) => Some(why),
-                RepairProgress::UnderWay { busy, done, total } => {
-                    awaited = busy;
-                    heard = Instant::now();
-                    bar.set_length(total);
-                    bar.set_position(done);
-                    bar.set_message(format!("{done} of {total} replicas compared"));
-                    None
-                }
-                RepairProgress::Compared(outcome) if outcome.chunks_missing == 0 => {
-                    bar.finish_and_clear();
-                    return Ok(outcome);
-                }
-                RepairProgress::Compared(outcome) => {
-                    let missing = outcome.chunks_missing;
-                    bar.set_message(format!("fetching {missing} chunks"));
-                    if missing_before != Some(missing) {
-                        missing_before = Some(missing);
-                        heard = Instant::now();
-                    }
-                    if heard.elapsed() > PATIENCE {
-                        bar.abandon();
-                        return Ok(outcome);
-                    }
-                    None
-                }
+fn assess(progress: RepairProgress, restarts: &Restarts) -> Verdict<RepairReport> {
+    match progress {
+        RepairProgress::UnderWay { busy, done, total } => match restarts.failure(&busy) {
+            Some(failure) => Verdict::Failed(failure),
+            None => {
+                let summary = format!("{done} of {total} replicas compared");
+                Verdict::Waiting(Progress::new(summary).with_left(total - done))
+            }
+        },
+        RepairProgress::Compared(report) => match report.chunks_missing {
+            0 => Verdict::Done(report),
+            missing => Verdict::Blocked {
+                progress: Progress::new(format!("fetching {missing} chunks")).with_left(missing),
+                patience: PATIENCE,
+                outcome: Ok(report),
             },
-            Err(error @ AdminError::Unreachable { .. }) => Some(error.to_string()),
-            Err(error) => return Err(Failure::failed(error)),
-        };
-        if let Some(why) = silence.filter(|_| heard.elapsed() > PATIENCE) {
-            bar.abandon();
-            return Err(Failure::failed(format!("{why}; the other nodes continue")));
-        }
-        order.pause(client, &awaited).await?;
+        },
+        RepairProgress::Silent(why) => Verdict::Blocked {
+            outcome: Err(Failure::failed(format!("{why}; the other nodes continue"))),
+            progress: Progress::new(why),
+            patience: PATIENCE,
+        },
     }
 }
 

@@ -3,7 +3,7 @@
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{moment, print_json, printable};
-use crate::commands::rewrite::retry_outages;
+use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::{AdminClient, AdminError};
@@ -15,11 +15,9 @@ use serde::Serialize;
 use serde_json::json;
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::time::Instant;
 
-const POLL_EVERY: Duration = Duration::from_millis(250);
 /// How long `--wait` bears a failure. One whose cause is gone shows until the link's next attempt.
-const FAILURE_BORNE: Duration = Duration::from_secs(30);
+const PATIENCE: Duration = Duration::from_secs(30);
 
 /// What to do.
 #[derive(Subcommand)]
@@ -174,24 +172,17 @@ struct LinkReport {
 
 async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<ExitCode, Failure> {
     let client = admin.client()?;
-    let mut links = client.links(bucket).await.map_err(failure)?.links;
+    let mut list = client.links(bucket).await.map_err(failure)?;
     if wait {
         // The cluster's clock counts, not this machine's.
-        let began_ms = Some(client.status().await.map_err(failure)?.at_ms);
-        let mut was_well = Instant::now();
-        while links
-            .iter()
-            .any(|it| it.arrived_before_ms < began_ms || needs_attention(it))
-        {
-            if !links.iter().any(needs_attention) {
-                was_well = Instant::now();
-            } else if was_well.elapsed() > FAILURE_BORNE {
-                break;
-            }
-            tokio::time::sleep(POLL_EVERY).await;
-            links = retry_outages(|| client.links(bucket)).await?.links;
-        }
+        let began_ms = client.status().await.map_err(failure)?.at_ms;
+        let request = || client.links(bucket);
+        list = wait::until(admin.json, Some(list), request, |list| {
+            assess(list, began_ms)
+        })
+        .await?;
     }
+    let links = list.links;
     // A script that fails over must not take a missing link for a complete copy.
     let has_failed = links.iter().any(needs_attention) || (wait && links.is_empty());
     let mut reports = Vec::new();
@@ -213,6 +204,22 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
         }
     }
     Ok(ExitCode::from(if has_failed { FAILED } else { 0 }))
+}
+
+/// The wait is over when every link is well, and has delivered what was written before `began_ms`.
+fn assess(list: LinkList, began_ms: u64) -> Verdict<LinkList> {
+    if let Some(link) = list.links.iter().find(|it| needs_attention(it)) {
+        return Verdict::Blocked {
+            progress: Progress::new(link.sentence()),
+            patience: PATIENCE,
+            outcome: Ok(list),
+        };
+    }
+    let is_behind = |link: &&LinkInfo| link.arrived_before_ms < Some(began_ms);
+    match list.links.iter().find(is_behind) {
+        Some(link) => Verdict::Waiting(Progress::new(link.sentence())),
+        None => Verdict::Done(list),
+    }
 }
 
 /// Empty for an operator who may not see the names of objects.

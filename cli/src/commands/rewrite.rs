@@ -2,23 +2,16 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{bytes, moment, print_json, print_table, printable};
+use crate::commands::output::{bytes, moment, print_json, print_table};
+use crate::commands::wait::{self, Progress, Verdict, retry_outages};
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
-use indicatif::ProgressBar;
-use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::relocation::{RelocationPage, RelocationRequest};
 use ringfort_admin_api::rewrite::{
     RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite,
 };
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::process::ExitCode;
-use std::time::Duration;
-use tokio::time::{Instant, sleep};
-
-const POLL_EVERY: Duration = Duration::from_secs(1);
-/// For how long a command that has begun outlasts an outage of the admin API.
-pub(super) const OUTAGE_MAX: Duration = Duration::from_secs(60);
 
 /// What to do.
 #[derive(Subcommand)]
@@ -135,7 +128,12 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         anstream::eprintln!("warning: {warning}");
     }
     if args.wait {
-        list.rewrites = wait(&client, list.rewrites).await?;
+        let awaited = list.rewrites.iter().map(identity).collect();
+        let request = || async { Ok(client.rewrites().await?.rewrites) };
+        list.rewrites = wait::until(args.admin.json, Some(list.rewrites), request, |rewrites| {
+            assess(rewrites, &awaited)
+        })
+        .await?;
     }
     if args.admin.json {
         print_json(&list)?;
@@ -200,49 +198,29 @@ fn is_unfinished(rewrite: &RewriteInfo) -> bool {
     matches!(rewrite.state, RewriteState::Waiting | RewriteState::Running)
 }
 
-async fn wait(
-    client: &AdminClient,
-    mut rewrites: Vec<RewriteInfo>,
-) -> Result<Vec<RewriteInfo>, Failure> {
-    let identity = |it: &RewriteInfo| (it.bucket.clone(), it.started_ms);
-    let awaited: BTreeSet<_> = rewrites.iter().map(identity).collect();
-    // Drawn on standard error, and only if that is a terminal.
-    let bar = ProgressBar::new_spinner();
-    let mut shown = BTreeMap::new();
-    while let Some(first) = rewrites.iter().find(|it| is_unfinished(it)) {
-        bar.set_message(format!("{}: {} versions", first.bucket, scanned(first)));
-        for rewrite in &rewrites {
-            if let Some(error) = &rewrite.last_error
-                && shown.insert(rewrite.bucket.clone(), error.clone()).as_ref() != Some(error)
-            {
-                bar.suspend(|| anstream::eprintln!("{}: {}", rewrite.bucket, printable(error)));
-            }
-        }
-        sleep(POLL_EVERY).await;
-        rewrites = retry_outages(|| client.rewrites()).await?.rewrites;
-        rewrites.retain(|it| awaited.contains(&identity(it)));
-        if rewrites.len() < awaited.len() {
-            return Err(Failure::failed(
-                "a rewrite was cancelled or started again: see `ringfort rewrite status`",
-            ));
-        }
-    }
-    Ok(rewrites)
+/// Tells a rewrite from a later one of the same bucket.
+fn identity(rewrite: &RewriteInfo) -> (String, u64) {
+    (rewrite.bucket.clone(), rewrite.started_ms)
 }
 
-/// Repeats a request that changes nothing.
-pub(super) async fn retry_outages<T, F: Future<Output = Result<T, AdminError>>>(
-    request: impl Fn() -> F,
-) -> Result<T, Failure> {
-    let began = Instant::now();
-    loop {
-        match request().await {
-            Err(AdminError::Unreachable { .. } | AdminError::Refused { status: 503, .. })
-                if began.elapsed() < OUTAGE_MAX => {}
-            result => return result.map_err(needs_upgrade),
-        }
-        sleep(POLL_EVERY).await;
+fn assess(
+    mut rewrites: Vec<RewriteInfo>,
+    awaited: &BTreeSet<(String, u64)>,
+) -> Verdict<Vec<RewriteInfo>> {
+    rewrites.retain(|it| awaited.contains(&identity(it)));
+    if rewrites.len() < awaited.len() {
+        return Verdict::Failed(Failure::failed(
+            "a rewrite was cancelled or started again: see `ringfort rewrite status`",
+        ));
     }
+    let Some(first) = rewrites.iter().find(|it| is_unfinished(it)) else {
+        return Verdict::Done(rewrites);
+    };
+    let summary = format!("{}: {} versions", first.bucket, scanned(first));
+    let errors = rewrites
+        .iter()
+        .filter_map(|it| Some(format!("{}: {}", it.bucket, it.last_error.as_ref()?)));
+    Verdict::Waiting(Progress::new(summary).with_errors(errors))
 }
 
 fn scanned(rewrite: &RewriteInfo) -> String {

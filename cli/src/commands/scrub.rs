@@ -2,12 +2,11 @@
 //! undone, or if `verify` found anything.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::order::{Order, Restarts};
 use crate::commands::output::{bytes, print_json, print_table};
-use crate::commands::poller::TaskPoller;
+use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
-use indicatif::{ProgressBar, ProgressStyle};
-use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::message::{
     DiskScrubState, ScrubPassState, ScrubState, StartScrub, StartedPass,
 };
@@ -51,7 +50,7 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
         rate_mib: args.rate_mib,
         is_mending,
     };
-    let order = TaskPoller::begin();
+    let order = Order::begin();
     let started = client.start_scrub(&wanted).await.map_err(Failure::failed)?;
     let is_on_all = started.not_on.is_empty();
     if !is_on_all {
@@ -77,7 +76,11 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
         anstream::println!("started; `ringfort status` shows the progress");
         return Ok(code(true));
     }
-    let ended = wait(&client, order, &started.passes).await?;
+    let request = || async { Ok((order.restarts(&client).await?, client.scrub().await?)) };
+    let ended = wait::until(args.admin.json, None, request, |(restarts, state)| {
+        assess(&state, &started.passes, &restarts)
+    })
+    .await?;
     let is_well = ended.iter().all(|it| {
         let left = match is_mending {
             true => it.pass.found.saturating_sub(it.pass.mended),
@@ -93,74 +96,12 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
     Ok(code(is_well))
 }
 
-/// Waits for all of these passes.
-async fn wait(
-    client: &AdminClient,
-    mut order: TaskPoller,
+/// The wait is over when all of `passes` have ended.
+fn assess(
+    state: &ScrubState,
     passes: &[StartedPass],
-) -> Result<Vec<FinishedScrub>, Failure> {
-    // Drawn on standard error, and only if that is a terminal.
-    let bar = ProgressBar::new(0);
-    let style = ProgressStyle::with_template("{bar:30} {percent:>3}%  {msg}");
-    bar.set_style(style.map_err(Failure::failed)?);
-    let mut heard = tokio::time::Instant::now();
-    loop {
-        let mut awaited = Vec::new();
-        let silence = match client.scrub().await {
-            Ok(state) => match look(&state, passes) {
-                ScrubProgress::Ended(ended) => {
-                    bar.finish_and_clear();
-                    return Ok(ended);
-                }
-                ScrubProgress::UnderWay {
-                    busy,
-                    bytes_done,
-                    bytes_expected,
-                    found,
-                    mended,
-                } => {
-                    awaited = busy;
-                    heard = tokio::time::Instant::now();
-                    bar.set_length(bytes_expected);
-                    bar.set_position(bytes_done);
-                    bar.set_message(format!(
-                        "{} of {} read, {found} damaged, {mended} repaired",
-                        bytes(bytes_done),
-                        bytes(bytes_expected)
-                    ));
-                    None
-                }
-                ScrubProgress::Silent(why) => Some(why),
-            },
-            Err(error @ AdminError::Unreachable { .. }) => Some(error.to_string()),
-            Err(error) => return Err(Failure::failed(error)),
-        };
-        if let Some(why) = silence.filter(|_| heard.elapsed() > PATIENCE) {
-            bar.abandon();
-            return Err(Failure::failed(format!(
-                "{why}; the scrub continues on the other nodes, and `ringfort status` shows the progress"
-            )));
-        }
-        order.pause(client, &awaited).await?;
-    }
-}
-
-/// How far the passes are.
-enum ScrubProgress {
-    Ended(Vec<FinishedScrub>),
-    UnderWay {
-        /// The nodes that have not finished.
-        busy: Vec<String>,
-        bytes_done: u64,
-        bytes_expected: u64,
-        found: u64,
-        mended: u64,
-    },
-    /// Somebody does not answer.
-    Silent(String),
-}
-
-fn look(state: &ScrubState, passes: &[StartedPass]) -> ScrubProgress {
+    restarts: &Restarts,
+) -> Verdict<Vec<FinishedScrub>> {
     let (mut ended, mut busy) = (Vec::new(), Vec::new());
     let (mut bytes_done, mut bytes_expected, mut found, mut mended) = (0, 0, 0, 0);
     for started in passes {
@@ -169,7 +110,14 @@ fn look(state: &ScrubState, passes: &[StartedPass]) -> ScrubProgress {
         let Some(disk) = disk else {
             let why = node.and_then(|node| node.error.clone());
             let why = why.unwrap_or_else(|| "the disk is missing from its answer".to_owned());
-            return ScrubProgress::Silent(format!("node {}: {why}", started.node));
+            let why = format!("node {}: {why}", started.node);
+            return Verdict::Blocked {
+                outcome: Err(Failure::failed(format!(
+                    "{why}; the scrub continues on the other nodes, and `ringfort status` shows the progress"
+                ))),
+                progress: Progress::new(why),
+                patience: PATIENCE,
+            };
         };
         let DiskScrubState { current, last, .. } = disk;
         // A later one of the same disk says as much.
@@ -191,15 +139,17 @@ fn look(state: &ScrubState, passes: &[StartedPass]) -> ScrubProgress {
         }
     }
     if busy.is_empty() {
-        return ScrubProgress::Ended(ended);
+        return Verdict::Done(ended);
     }
-    ScrubProgress::UnderWay {
-        busy,
-        bytes_done,
-        bytes_expected,
-        found,
-        mended,
+    if let Some(failure) = restarts.failure(&busy) {
+        return Verdict::Failed(failure);
     }
+    let summary = format!(
+        "{} of {} read, {found} damaged, {mended} repaired",
+        bytes(bytes_done),
+        bytes(bytes_expected)
+    );
+    Verdict::Waiting(Progress::new(summary).with_left(bytes_expected - bytes_done))
 }
 
 fn print_ended(ended: &[FinishedScrub]) {
@@ -276,23 +226,21 @@ mod tests {
             disk: "d".to_owned(),
             number: 5,
         }];
-        let done = |state: &ScrubState| match look(state, &passes) {
-            ScrubProgress::Ended(ended) => Some(ended.len()),
-            ScrubProgress::UnderWay { .. } | ScrubProgress::Silent(_) => None,
+        let verdict = |state: &ScrubState| assess(state, &passes, &Restarts::default());
+        let done = |state: &ScrubState| match verdict(state) {
+            Verdict::Done(ended) => Some(ended.len()),
+            _ => None,
         };
         assert_eq!(done(&state(Some(5), Some(4))), None);
         assert_eq!(done(&state(None, Some(4))), None);
         assert_eq!(done(&state(None, Some(5))), Some(1));
         assert_eq!(done(&state(Some(7), Some(6))), Some(1));
         let silent = ScrubState { nodes: Vec::new() };
-        assert!(matches!(look(&silent, &passes), ScrubProgress::Silent(_)));
-        assert!(matches!(
-            look(&state(Some(5), None), &passes),
-            ScrubProgress::UnderWay {
-                bytes_done: 30,
-                bytes_expected: 100,
-                found: 2,
-                mended: 1, busy } if busy == ["n"]
-        ));
+        assert!(matches!(verdict(&silent), Verdict::Blocked { .. }));
+        let Verdict::Waiting(progress) = verdict(&state(Some(5), None)) else {
+            panic!("the pass is under way")
+        };
+        assert_eq!(progress.left, Some(70));
+        assert!(progress.summary.ends_with("2 damaged, 1 repaired"));
     }
 }

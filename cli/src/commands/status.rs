@@ -2,7 +2,7 @@
 //! ready, so that a script can wait for it.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::layout::wait;
+use crate::commands::layout::moves;
 use crate::commands::output::{bytes, moment, print_json, print_table, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
@@ -26,7 +26,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
         print_json(&status)?;
     } else {
         print_status(&status);
-        let left = wait::left(&client).await;
+        let left = moves::left(&client).await;
         if let Some(line) = left.ok().as_ref().and_then(still_to_move) {
             anstream::println!("\n{line}");
         }
@@ -42,7 +42,7 @@ fn still_to_move(left: &LayoutPlan) -> Option<String> {
     match (left.replicas, left.replicas_without_room) {
         (0, 0) => None,
         (0, waiting) => Some(ringfort_admin_api::layout::no_room(waiting)),
-        _ => Some(wait::in_words(left)),
+        _ => Some(moves::in_words(left)),
     }
 }
 

@@ -6,19 +6,15 @@ use crate::commands::output::{
 };
 use crate::commands::remote::StoreArgs;
 use crate::commands::replication::failure;
-use crate::commands::rewrite::retry_outages;
+use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use indicatif::ProgressBar;
-use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::tier::{AddTier, TierAction, TierInfo, TierSettings, WAITING_MAX, waiting};
 use std::process::ExitCode;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
 
-const POLL_EVERY: Duration = Duration::from_millis(500);
 /// For how long `--wait` outlasts errors without progress.
-const STALL_MAX: Duration = Duration::from_mins(2);
+const PATIENCE: Duration = Duration::from_mins(2);
 
 /// What to do.
 #[derive(Subcommand)]
@@ -163,7 +159,14 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
         .await
         .map_err(failure)?;
     if waits {
-        tier = wait(&client, tier, action).await?;
+        let name = tier.name.clone();
+        let mut before = tier.clone();
+        let request = || client.tier(&name);
+        tier = wait::until(args.admin.json, Some(tier), request, |tier| {
+            let before = std::mem::replace(&mut before, tier.clone());
+            assess(tier, &before, action)
+        })
+        .await?;
     }
     let has_skipped = action == TierAction::Sweep && tier.failed > 0;
     let has_failed = waits && (has_skipped || !is_done(&tier, action));
@@ -192,40 +195,28 @@ fn is_done(tier: &TierInfo, action: TierAction) -> bool {
     !tier.is_sweeping && tier.moves_waiting == 0
 }
 
-/// Returns once the action is done, or has stalled.
-async fn wait(
-    client: &AdminClient,
-    mut tier: TierInfo,
-    action: TierAction,
-) -> Result<TierInfo, Failure> {
-    // Drawn on standard error, and only if that is a terminal.
-    let bar = ProgressBar::new_spinner();
-    let (mut shown, mut progressed) = (None, Instant::now());
-    while !is_done(&tier, action) && progressed.elapsed() < STALL_MAX {
-        if action == TierAction::BringHome && !tier.is_coming_home {
-            return Err(Failure::failed(
-                "somebody has called it off with `ringfort tier resume`",
-            ));
-        }
-        bar.set_message(tier.sentence());
-        if let Some(error) = &tier.last_error
-            && shown.replace(error.clone()).as_ref() != Some(error)
-        {
-            bar.suspend(|| anstream::eprintln!("{}", printable(error)));
-        }
-        sleep(POLL_EVERY).await;
-        let next = retry_outages(|| client.tier(&tier.name)).await?;
-        if next.last_error.is_none()
-            || next.moves_waiting < tier.moves_waiting
-            || next.bodies < tier.bodies
-            || (next.moves_waiting >= WAITING_MAX && next.bodies != tier.bodies)
-        {
-            progressed = Instant::now();
-        }
-        tier = next;
+/// An error blocks the action only if no body has moved since the status `before`.
+fn assess(tier: TierInfo, before: &TierInfo, action: TierAction) -> Verdict<TierInfo> {
+    if is_done(&tier, action) {
+        return Verdict::Done(tier);
     }
-    bar.finish_and_clear();
-    Ok(tier)
+    if action == TierAction::BringHome && !tier.is_coming_home {
+        return Verdict::Failed(Failure::failed(
+            "somebody has called it off with `ringfort tier resume`",
+        ));
+    }
+    let progress = Progress::new(tier.sentence()).with_errors(tier.last_error.clone());
+    let has_moved = tier.moves_waiting < before.moves_waiting
+        || tier.bodies < before.bodies
+        || (tier.moves_waiting >= WAITING_MAX && tier.bodies != before.bodies);
+    if tier.last_error.is_none() || has_moved {
+        return Verdict::Waiting(progress);
+    }
+    Verdict::Blocked {
+        progress,
+        patience: PATIENCE,
+        outcome: Ok(tier),
+    }
 }
 
 fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure> {

@@ -3,6 +3,7 @@
 
 use crate::commands::output::{bytes, print_json, printable};
 use crate::commands::scrub::{self, ScrubArgs};
+use crate::commands::wait;
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use indicatif::ProgressBar;
@@ -138,19 +139,17 @@ async fn next_page(
     client: &AdminClient,
     request: &VerifyRequest,
 ) -> Result<VerifyPage, StopReason> {
+    if request.cursor.is_none() {
+        return Ok(client.verify(request).await?);
+    }
     let began = Instant::now();
     loop {
-        let why = match client.verify(request).await {
-            first if request.cursor.is_none() => return Ok(first?),
-            Ok(page) if page.next != request.cursor => return Ok(page),
-            Ok(_) => StopReason::Stalled,
-            Err(
-                error @ (AdminError::Unreachable { .. } | AdminError::Refused { status: 503, .. }),
-            ) => error.into(),
-            Err(error) => return Err(error.into()),
-        };
+        let page = wait::outlast(STALL_TIMEOUT, || client.verify(request), |_| ()).await?;
+        if page.next != request.cursor {
+            return Ok(page);
+        }
         if began.elapsed() > STALL_TIMEOUT {
-            return Err(why);
+            return Err(StopReason::Stalled);
         }
         sleep(RETRY_PAUSE).await;
     }

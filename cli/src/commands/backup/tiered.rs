@@ -1,7 +1,7 @@
 //! Sends the cluster those versions of a backup whose bodies are in tiers.
 
 use super::file::{self, Object, Section};
-use crate::commands::rewrite::retry_outages;
+use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use ringfort_admin_api::backup::{RestoreTiered, RestoredTiered, SavedHistory};
 use ringfort_admin_api::client::{AdminClient, AdminError};

@@ -1,7 +1,7 @@
 //! Prints an import and its report.
 
 use crate::commands::output::{bytes, print_json, printable, span};
-use crate::commands::rewrite::retry_outages;
+use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use anstream::{eprintln, println};
 use ringfort_admin_api::client::AdminClient;
