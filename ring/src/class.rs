@@ -8,7 +8,7 @@ use crate::assign;
 use crate::code::Code;
 use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, LayoutError};
-use crate::level::Level;
+use crate::level::{self, Level};
 use crate::piece::PieceId;
 use crate::placement;
 use crate::pool::{self, ChunkHome, PoolId};
@@ -338,12 +338,7 @@ pub(crate) fn define(
     name: ClassName,
     rule: &ClassRule,
 ) -> Result<(), LayoutError> {
-    if layout.level < LEVEL {
-        return Err(format!(
-            "storage classes can be defined from feature level {LEVEL}: ringfort layout apply --level {LEVEL}"
-        )
-        .into());
-    }
+    level::require("a storage class", LEVEL, Some(layout.level))?;
     let rule = ClassRule {
         replicas: rule.replicas,
         zones: known_zones(layout, &rule.zones)?,

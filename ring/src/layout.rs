@@ -5,7 +5,7 @@
 
 use crate::class::StorageClass;
 use crate::id::{BootId, ClusterId, DiskId, Epoch, Era, NodeId, PartitionId};
-use crate::level::Level;
+use crate::level::{Level, LevelTooLow};
 use crate::pool::{Pool, PoolState};
 use crate::quorum::{QuorumRule, Replica};
 use alloc::borrow::Cow;
@@ -233,6 +233,12 @@ impl fmt::Display for LayoutError {
 impl From<&'static str> for LayoutError {
     fn from(sentence: &'static str) -> Self {
         Self(Cow::Borrowed(sentence))
+    }
+}
+
+impl From<LevelTooLow> for LayoutError {
+    fn from(refusal: LevelTooLow) -> Self {
+        alloc::format!("{refusal}").into()
     }
 }
 

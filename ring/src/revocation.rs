@@ -3,7 +3,7 @@
 
 use crate::id::NodeId;
 use crate::layout::{Layout, LayoutError};
-use crate::level::Level;
+use crate::level::{self, Level};
 use alloc::format;
 
 /// The feature level from which a layout can list revoked ids.
@@ -14,11 +14,8 @@ const REVOKED_MAX: usize = 65_536;
 
 /// The rules for the list, as part of [`Layout::check`].
 pub(crate) fn check(layout: &Layout) -> Result<(), LayoutError> {
-    if layout.level < LEVEL && !layout.revoked.is_empty() {
-        return Err(format!(
-            "revoking a certificate needs feature level {LEVEL}: raise it with `ringfort layout apply --level {LEVEL}`"
-        )
-        .into());
+    if !layout.revoked.is_empty() {
+        level::require("revoking a certificate", LEVEL, Some(layout.level))?;
     }
     if layout.revoked.len() > REVOKED_MAX {
         return Err(format!("at most {REVOKED_MAX} certificates can be revoked").into());

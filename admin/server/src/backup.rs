@@ -236,9 +236,9 @@ async fn restore_key(
     restored: &mut Restored,
 ) -> Option<String> {
     if !limit.is_none()
-        && let Some(why) = rate_limits::why_none(catalog)
+        && let Err(refusal) = rate_limits::check_level(catalog)
     {
-        return Some(why.to_owned());
+        return Some(refusal.to_string());
     }
     let id = key.id.clone().unwrap_or_default();
     let was_there = matches!(catalog.stored_key(&id).await, Ok(Some(_)));
@@ -370,8 +370,8 @@ pub(crate) async fn restore(
                     None => problem,
                 }
             }
-            Ok(BackupEntry::Account(account, quota)) => match quotas::why_none(catalog) {
-                None => match catalog.set_account_quota(&account, quota).await {
+            Ok(BackupEntry::Account(account, quota)) => match quotas::check_level(catalog) {
+                Ok(()) => match catalog.set_account_quota(&account, quota).await {
                     Ok(()) => {
                         let value = quotas::in_words(quota.objects, "objects", quota.bytes);
                         caller.changed(&account, "SetAccountQuota", &account, &value);
@@ -379,7 +379,7 @@ pub(crate) async fn restore(
                     }
                     Err(error) => Some(error.to_string()),
                 },
-                Some(why) => Some(why.to_owned()),
+                Err(refusal) => Some(refusal.to_string()),
             },
             Ok(BackupEntry::Key(key, terms, limit)) => {
                 restore_key(catalog, &caller, (*key, terms, limit), &mut restored).await

@@ -7,6 +7,7 @@ use axum::response::{IntoResponse, Response};
 use ringfort_admin_api::message::Problem;
 use ringfort_catalog::CatalogError;
 use ringfort_coordinator::WriteError;
+use ringfort_ring::level::LevelTooLow;
 use serde::de::DeserializeOwned;
 
 #[derive(Debug)]
@@ -99,6 +100,12 @@ impl IntoResponse for ApiError {
             );
         }
         response
+    }
+}
+
+impl From<LevelTooLow> for ApiError {
+    fn from(refusal: LevelTooLow) -> Self {
+        Self::new(StatusCode::CONFLICT, "FeatureLevel", refusal.to_string())
     }
 }
 

@@ -151,7 +151,7 @@ pub(crate) async fn findings(kms: &Kms) -> Vec<Finding> {
             }
             findings
         }
-        Ok(Err(KmsError::LevelTooLow)) if !kms.is_external() => Vec::new(),
+        Ok(Err(KmsError::LevelTooLow(_))) if !kms.is_external() => Vec::new(),
         Ok(Err(error)) => vec![keys_unchecked(&error.to_string())],
         Err(_) => vec![keys_unchecked("it took too long")],
     }
@@ -225,7 +225,7 @@ fn from_source(source: Source) -> KmsSource {
 impl From<KmsError> for ApiError {
     fn from(error: KmsError) -> Self {
         let (status, code) = match error {
-            KmsError::LevelTooLow => (StatusCode::CONFLICT, "FeatureLevel"),
+            KmsError::LevelTooLow(_) => (StatusCode::CONFLICT, "FeatureLevel"),
             KmsError::NoSuchKey(_) => (StatusCode::NOT_FOUND, "NoSuchKmsKey"),
             KmsError::KeyExists(_) => (StatusCode::CONFLICT, "KmsKeyExists"),
             KmsError::KeyMissing(_) => (StatusCode::CONFLICT, "KmsKeyMissing"),

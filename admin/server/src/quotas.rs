@@ -5,10 +5,10 @@ use crate::caller::Caller;
 use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use ringfort_admin_api::quota::{AccountInfo, AccountList, QuotaInfo, UsageInfo};
 use ringfort_catalog::{Catalog, Quota};
 use ringfort_coordinator::{BucketRef, Coordinator};
+use ringfort_ring::level::LevelTooLow;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::message::Usage;
 use std::collections::BTreeMap;
@@ -120,15 +120,9 @@ pub(crate) async fn usage_of(
     }
 }
 
-/// Why quotas are not available yet, if they are not.
-pub(crate) fn why_none(catalog: &Catalog) -> Option<&'static str> {
-    let may_be = catalog.supports(ExtensionTag::QUOTA);
-    (!may_be).then_some("quotas need feature level 1: ringfort layout apply --level 1")
-}
-
-fn check_level(catalog: &Catalog) -> Result<(), ApiError> {
-    let refuse = |why| ApiError::new(StatusCode::CONFLICT, "FeatureLevel", why);
-    why_none(catalog).map_or(Ok(()), |why| Err(refuse(why)))
+/// Refuses quotas until the cluster can store them.
+pub(crate) fn check_level(catalog: &Catalog) -> Result<(), LevelTooLow> {
+    catalog.require(ExtensionTag::QUOTA, "a quota")
 }
 
 /// A quota or a rate limit, formatted for the audit log.

@@ -6,9 +6,9 @@ use crate::error::{ApiError, JsonBody};
 use crate::quotas::in_words;
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::StatusCode;
 use ringfort_admin_api::rate_limit::RateLimitInfo;
 use ringfort_catalog::{Catalog, RateLimit};
+use ringfort_ring::level::LevelTooLow;
 use ringfort_types::form::ExtensionTag;
 
 /// Sets a bucket's rate limit.
@@ -47,15 +47,9 @@ pub(crate) async fn set_of_key(
     Ok(Json(request))
 }
 
-/// Why rate limits are not available yet, if they are not.
-pub(crate) fn why_none(catalog: &Catalog) -> Option<&'static str> {
-    let may_be = catalog.supports(ExtensionTag::RATE_LIMIT);
-    (!may_be).then_some("rate limits need feature level 1: ringfort layout apply --level 1")
-}
-
-fn check_level(catalog: &Catalog) -> Result<(), ApiError> {
-    let refuse = |why| ApiError::new(StatusCode::CONFLICT, "FeatureLevel", why);
-    why_none(catalog).map_or(Ok(()), |why| Err(refuse(why)))
+/// Refuses rate limits until the cluster can store them.
+pub(crate) fn check_level(catalog: &Catalog) -> Result<(), LevelTooLow> {
+    catalog.require(ExtensionTag::RATE_LIMIT, "a rate limit")
 }
 
 pub(crate) fn to_info(limit: RateLimit) -> RateLimitInfo {

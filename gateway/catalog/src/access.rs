@@ -66,11 +66,8 @@ impl Catalog {
         sharing: &Sharing,
         policy: Option<&BucketPolicy>,
     ) -> Result<CreateOutcome, CatalogError> {
-        if policy.is_some() && !self.supports(ExtensionTag::BUCKET_POLICY) {
-            return Err(CatalogError::Invalid(
-                "bucket policies need a higher feature level: see `ringfort layout apply --level`"
-                    .to_owned(),
-            ));
+        if policy.is_some() {
+            self.require(ExtensionTag::BUCKET_POLICY, "a bucket policy")?;
         }
         self.insert_bucket(name, owner, |record| {
             record.with_sharing(sharing).with_policy(policy)

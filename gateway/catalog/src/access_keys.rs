@@ -12,6 +12,7 @@ use super::session::Session;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_kms::KmsError;
+use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use std::fmt;
 use std::sync::Arc;
@@ -181,9 +182,11 @@ impl Catalog {
         mut terms: KeyTerms,
         limit: RateLimit,
     ) -> Result<AccessKey, CatalogError> {
-        if !terms.are_plain() && !self.may_have_identities() {
-            let why = "a key of a user, and one that expires or has a policy, need feature level 1: ringfort layout apply --level 1";
-            return Err(CatalogError::Invalid(why.to_owned()));
+        if !terms.are_plain() {
+            self.require(
+                ExtensionTag::KEY_TERMS,
+                "a key that belongs to a user, expires or has a policy",
+            )?;
         }
         self.check_document_levels(terms.policy.as_deref())?;
         // A key from a backup brings its own record of the owners.
@@ -279,10 +282,7 @@ impl Catalog {
     /// `NoSuchKey`; or if registers could not be changed, in which case the call should be repeated.
     #[boxed]
     pub async fn set_key_active(&self, id: &str, is_active: bool) -> Result<(), CatalogError> {
-        if !self.may_have_identities() {
-            let why = "switching keys off needs feature level 1: ringfort layout apply --level 1";
-            return Err(CatalogError::Invalid(why.to_owned()));
-        }
+        self.require(ExtensionTag::KEY_TERMS, "switching a key off")?;
         self.change_key(id, |_, terms| terms.is_inactive = !is_active)
             .await?;
         self.settle_keys().await

@@ -136,12 +136,7 @@ impl Catalog {
         versioning: Versioning,
         sharing: &Sharing,
     ) -> Result<CreateOutcome, CatalogError> {
-        if !self.supports(ExtensionTag::BUCKET_IMPORT) {
-            let level = ExtensionTag::BUCKET_IMPORT.level();
-            return Err(CatalogError::Invalid(format!(
-                "an import needs feature level {level}: ringfort layout apply --level {level}"
-            )));
-        }
+        self.require(ExtensionTag::BUCKET_IMPORT, "an import")?;
         let closed = BucketImport::Closed {
             import: import.to_owned(),
             fence: 0,

@@ -84,7 +84,7 @@ impl Catalog {
                     }
                     CHECK_EVERY
                 }
-                Err(KmsError::LevelTooLow) => RETRY_EVERY,
+                Err(KmsError::LevelTooLow(_)) => RETRY_EVERY,
                 Err(error) => {
                     report::error(&error);
                     RETRY_EVERY
@@ -196,7 +196,7 @@ impl Catalog {
         let mut record = plain.clone();
         let secret = record.replace_secret(&[]);
         let sealed = match self.kms.seal_secret(register, &secret).await {
-            Err(KmsError::LevelTooLow) => return Ok(plain),
+            Err(KmsError::LevelTooLow(_)) => return Ok(plain),
             sealed => sealed?,
         };
         record.extensions_mut().set(SEALED, Some(&sealed));

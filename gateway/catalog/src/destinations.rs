@@ -113,13 +113,7 @@ impl Catalog {
     }
 
     fn require_destinations(&self) -> Result<(), CatalogError> {
-        if self.supports(ExtensionTag::DESTINATION) {
-            return Ok(());
-        }
-        let level = ExtensionTag::DESTINATION.level();
-        Err(CatalogError::Invalid(format!(
-            "this needs feature level {level}: ringfort layout apply --level {level}"
-        )))
+        Ok(self.require(ExtensionTag::DESTINATION, "a target, remote or tier")?)
     }
 }
 

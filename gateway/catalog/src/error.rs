@@ -3,6 +3,7 @@
 use super::record::RecordError;
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_kms::KmsError;
+use ringfort_ring::level::LevelTooLow;
 
 /// Why a catalog operation failed or was refused.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -61,6 +62,12 @@ impl CatalogError {
             self,
             Self::Kms(KmsError::KeyMissing(_) | KmsError::Corrupt(_))
         )
+    }
+}
+
+impl From<LevelTooLow> for CatalogError {
+    fn from(refusal: LevelTooLow) -> Self {
+        Self::Invalid(refusal.to_string())
     }
 }
 

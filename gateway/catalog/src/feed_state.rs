@@ -257,12 +257,7 @@ impl Catalog {
         if wanted.is_empty() && !record.had_feed() {
             return Ok(record);
         }
-        let level = ExtensionTag::BUCKET_FEED.level();
-        if !self.supports(ExtensionTag::BUCKET_FEED) {
-            return Err(CatalogError::Invalid(format!(
-                "a change feed needs feature level {level}: ringfort layout apply --level {level}"
-            )));
-        }
+        self.require(ExtensionTag::BUCKET_FEED, "a change feed")?;
         let is_needed = feed.is_enabled || feed.watched_until_ms.is_some() || !wanted.is_empty();
         let had = feed.subscriptions.iter().map(|it| &it.name);
         if is_needed == feed.since.is_some() && had.eq(&wanted) {

@@ -192,12 +192,8 @@ impl ImportPages<'_> {
         page: u64,
         bytes: Vec<u8>,
     ) -> Result<(), CatalogError> {
-        if !self.catalog.supports(ExtensionTag::SEALED_SECRET) {
-            let level = ExtensionTag::SEALED_SECRET.level();
-            return Err(CatalogError::Invalid(format!(
-                "imports need feature level {level}: ringfort layout apply --level {level}"
-            )));
-        }
+        self.catalog
+            .require(ExtensionTag::SEALED_SECRET, "an import")?;
         let register = self.register(revision, page);
         let mut record = SecretRecord {
             secret: bytes,

@@ -5,7 +5,7 @@ use super::access_keys::{NewKey, ROOT_ACCOUNT};
 use super::error::CatalogError;
 use super::identities::KeyTerms;
 use super::record::KeyRecord;
-use ringfort_ring::level::Level;
+use ringfort_ring::level::{self, Level};
 use ringfort_s3::names::BucketName;
 
 /// The maximum length of a name or an account.
@@ -36,11 +36,10 @@ impl Catalog {
             .secret
             .unwrap_or_else(|| draw(&random[18..58], SECRET_ALPHABET));
         check_id(&id)?;
-        let layout = self.coordinator.layout();
-        if id.contains(ADDRESS_CHARS) && layout.is_some_and(|layout| layout.level < ADDRESS_IDS) {
-            return Err(CatalogError::Invalid(format!(
-                "an access key id with @ or + needs feature level {ADDRESS_IDS}: ringfort layout apply --level {ADDRESS_IDS}"
-            )));
+        if id.contains(ADDRESS_CHARS)
+            && let current @ Some(_) = self.level()
+        {
+            level::require("an access key id with @ or +", ADDRESS_IDS, current)?;
         }
         check_secret(&secret)?;
         check_buckets(spec.buckets.as_deref())?;

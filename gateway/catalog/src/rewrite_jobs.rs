@@ -99,12 +99,7 @@ impl Catalog {
         bucket: &Bucket,
         action: RewriteAction,
     ) -> Result<Option<RewriteJob>, CatalogError> {
-        if !self.supports(ExtensionTag::REWRITES) {
-            let level = ExtensionTag::REWRITES.level();
-            return Err(CatalogError::Invalid(format!(
-                "rewrites need feature level {level}: ringfort layout apply --level {level}"
-            )));
-        }
+        self.require(ExtensionTag::REWRITES, "a rewrite")?;
         let job = RewriteJob {
             lease: Lease::default(),
             bucket: bucket.name.as_str().to_owned(),

@@ -9,7 +9,7 @@ use super::{BucketPolicy, Catalog, CatalogError, CreateOutcome, NewKey, RateLimi
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::level::Level;
+use ringfort_ring::level::{self, Level};
 use ringfort_s3::names::BucketName;
 use ringfort_types::form::version_of;
 use ringfort_types::manifest::Extensions;
@@ -127,15 +127,9 @@ impl Catalog {
     }
 
     /// Refuses a new bucket whose settings need a higher feature level than the cluster has.
-    pub(super) fn check_settings_level(&self, level: Level) -> Result<(), CatalogError> {
-        if self
-            .coordinator
-            .layout()
-            .is_some_and(|layout| layout.level < level)
-        {
-            return Err(CatalogError::Invalid(format!(
-                "its settings need feature level {level}: ringfort layout apply --level {level}"
-            )));
+    pub(super) fn check_settings_level(&self, needed: Level) -> Result<(), CatalogError> {
+        if let current @ Some(_) = self.level() {
+            level::require("a setting of this bucket", needed, current)?;
         }
         Ok(())
     }

@@ -2,13 +2,14 @@
 
 use crate::name::KeyName;
 use ringfort_coordinator::WriteError;
+use ringfort_ring::level::LevelTooLow;
 
 /// Why an operation with keys failed.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum KmsError {
     /// The cluster cannot store envelopes yet.
-    #[error("encryption needs feature level 3: ringfort layout apply --level 3")]
-    LevelTooLow,
+    #[error(transparent)]
+    LevelTooLow(LevelTooLow),
     /// The request is invalid.
     #[error("{0}")]
     Invalid(String),

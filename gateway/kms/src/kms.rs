@@ -15,6 +15,7 @@ use crate::vault::Vault;
 use futures_util::{FutureExt as _, TryFutureExt as _};
 use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
+use ringfort_ring::level;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_wire::environment::Environment;
@@ -211,7 +212,7 @@ impl Kms {
         };
         let loaded = loading.await;
         let state = match &loaded {
-            Ok(_) | Err(KmsError::LevelTooLow) => MasterKeyState::Usable,
+            Ok(_) | Err(KmsError::LevelTooLow(_)) => MasterKeyState::Usable,
             Err(KmsError::KeyMissing(why) | KmsError::Unavailable(why)) => {
                 MasterKeyState::Unusable(why.clone())
             }
@@ -265,11 +266,8 @@ impl Kms {
 
     pub(crate) fn check_level(&self) -> Result<(), KmsError> {
         let layout = self.sources.built_in.layout()?;
-        if ExtensionTag::SEALED_SECRET.may_be_written(&layout) {
-            Ok(())
-        } else {
-            Err(KmsError::LevelTooLow)
-        }
+        let needed = ExtensionTag::SEALED_SECRET.level();
+        level::require("encryption", needed, Some(layout.level)).map_err(KmsError::LevelTooLow)
     }
 
     async fn current_for(&self, name: &KeyName, purpose: Purpose) -> Result<KeyVersion, KmsError> {

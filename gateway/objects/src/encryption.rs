@@ -332,7 +332,7 @@ fn key_name(managed: &ManagedEncryption) -> Result<KeyName, KmsError> {
 
 pub(crate) fn kms_failure(error: KmsError) -> OperationError {
     let (code, message) = match &error {
-        KmsError::LevelTooLow => (ErrorCode::NotImplemented, error.to_string()),
+        KmsError::LevelTooLow(_) => (ErrorCode::NotImplemented, error.to_string()),
         KmsError::Invalid(_) | KmsError::NoSuchKey(_) => (ErrorCode::KmsNotFound, error.to_string()),
         KmsError::CustomerKeyRequired => (
             ErrorCode::InvalidRequest,

@@ -5,6 +5,7 @@
 
 use super::xml::escape;
 use http::HeaderName;
+use ringfort_ring::level::LevelTooLow;
 use std::borrow::Cow;
 use std::fmt;
 
@@ -21,6 +22,12 @@ pub struct S3Error {
     pub extra: Vec<(&'static str, String)>,
     /// Headers that HTTP requires with the status.
     pub headers: Vec<(HeaderName, String)>,
+}
+
+impl From<LevelTooLow> for S3Error {
+    fn from(refusal: LevelTooLow) -> Self {
+        Self::with_message(ErrorCode::NotImplemented, refusal.to_string())
+    }
 }
 
 impl S3Error {

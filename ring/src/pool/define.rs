@@ -6,6 +6,7 @@ use crate::class::{self, ClassName};
 use crate::code::Code;
 use crate::id::Epoch;
 use crate::layout::{Layout, LayoutError};
+use crate::level;
 use crate::piece::POOLS_MAX;
 use alloc::format;
 use alloc::string::String;
@@ -54,12 +55,7 @@ pub(crate) fn set_code(
         }
         return Err("zones apply only together with a code".into());
     };
-    if layout.level < LEVEL {
-        return Err(format!(
-            "erasure codes need feature level {LEVEL}: ringfort layout apply --level {LEVEL}"
-        )
-        .into());
-    }
+    level::require("an erasure code", LEVEL, Some(layout.level))?;
     let zones = class::known_zones(layout, zones)?;
     let is_same =
         |pool: &Pool| (pool.class, pool.code, pool.state) == (class, code, PoolState::Retired);

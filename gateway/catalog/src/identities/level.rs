@@ -2,7 +2,7 @@
 
 use crate::{Catalog, CatalogError};
 use ringfort_policy::Policy;
-use ringfort_ring::level::Level;
+use ringfort_ring::level::{self, Level};
 
 /// From this level on, every gateway reads the extended policy syntax and the policies in a session token's second part.
 const EXTENDED_POLICIES: Level = Level(3);
@@ -10,13 +10,7 @@ const EXTENDED_POLICIES: Level = Level(3);
 impl Catalog {
     /// Refuses `what` unless every gateway supports extended policies.
     pub fn require_extended_policies(&self, what: &str) -> Result<(), CatalogError> {
-        let layout = self.coordinator.layout();
-        if layout.is_some_and(|layout| layout.level >= EXTENDED_POLICIES) {
-            return Ok(());
-        }
-        Err(CatalogError::Invalid(format!(
-            "{what} needs feature level {EXTENDED_POLICIES}: ringfort layout apply --level {EXTENDED_POLICIES}"
-        )))
+        Ok(level::require(what, EXTENDED_POLICIES, self.level())?)
     }
 
     /// Refuses a policy that needs a higher feature level.

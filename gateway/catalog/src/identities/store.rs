@@ -63,19 +63,12 @@ impl Entity {
 }
 
 impl Catalog {
-    /// Whether users, groups, managed policies and key terms may be stored: every process in the cluster supports them.
-    #[must_use]
-    pub fn may_have_identities(&self) -> bool {
-        let layout = self.coordinator.layout();
-        layout.is_some_and(|layout| ExtensionTag::KEY_TERMS.may_be_written(&layout))
-    }
-
     pub(super) fn require_identities(&self) -> Result<(), IdentityError> {
-        let why = "users, groups, managed policies and users' keys need feature level 1: ringfort layout apply --level 1";
-        match self.may_have_identities() {
-            true => Ok(()),
-            false => Err(IdentityError::Invalid(why.to_owned())),
-        }
+        self.require(
+            ExtensionTag::KEY_TERMS,
+            "managing users, groups and policies",
+        )
+        .map_err(|refusal| IdentityError::Invalid(refusal.to_string()))
     }
 
     /// A user, a group or a role. Names ignore case.

@@ -37,11 +37,5 @@ pub(super) async fn put_object_lock_configuration(
 
 /// Refuses locks until the cluster can store them.
 pub(super) fn require_locks(catalog: &Catalog) -> Result<(), S3Error> {
-    match catalog.supports(ExtensionTag::BUCKET_LOCK) {
-        true => Ok(()),
-        false => Err(S3Error::with_message(
-            ErrorCode::NotImplemented,
-            "Object lock needs feature level 1: raise the cluster's level with `ringfort layout apply --level 1`",
-        )),
-    }
+    Ok(catalog.require(ExtensionTag::BUCKET_LOCK, "Object lock")?)
 }

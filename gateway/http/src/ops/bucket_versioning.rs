@@ -9,7 +9,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_import::IMPORTING_HEADER;
 use ringfort_replication::incarnation;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::S3Error;
 use ringfort_s3::replication::{INCARNATION_HEADER, OBJECT_LOCK_HEADER};
 use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
@@ -37,13 +37,9 @@ pub(super) async fn put_bucket_versioning(
 ) -> Result<Response, OperationError> {
     let asked = read_versioning(document, bucket.versioning)?;
     let catalog = request.gateway.catalog();
-    if !catalog.supports(ExtensionTag::BUCKET_VERSIONING) {
-        return Err(S3Error::with_message(
-            ErrorCode::NotImplemented,
-            "Versioning needs feature level 1: raise the cluster's level with `ringfort layout apply --level 1`",
-        )
-        .into());
-    }
+    catalog
+        .require(ExtensionTag::BUCKET_VERSIONING, "Versioning")
+        .map_err(S3Error::from)?;
     catalog.configure_versioning(bucket, asked).await?;
     Ok(empty(StatusCode::OK))
 }

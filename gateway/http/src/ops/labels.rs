@@ -5,9 +5,9 @@
 use super::RequestContext;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_ring::level::Level;
+use ringfort_ring::level::{self, Level};
 use ringfort_s3::checksum_headers::newer_algorithm;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::error::S3Error;
 use ringfort_s3::storage_class::{STANDARD, STORAGE_CLASS};
 use ringfort_s3::tags::TAGGING;
 use ringfort_types::form::ExtensionTag;
@@ -54,19 +54,16 @@ impl RequestContext {
         self.require_level(form.level(), name)
     }
 
-    fn require_level(&self, level: Level, name: &str) -> Result<(), S3Error> {
-        let layout = self.coordinator().layout();
+    fn require_level(&self, needed: Level, name: &str) -> Result<(), S3Error> {
         // Without a layout nothing is written anyway.
-        if layout.is_none_or(|layout| layout.level >= level) {
+        let Some(layout) = self.coordinator().layout() else {
             return Ok(());
-        }
-        Err(S3Error::with_message(
-            ErrorCode::NotImplemented,
-            format!(
-                "This needs feature level {level}. An operator can raise the cluster's level once all processes support it: \
-                 ringfort layout apply --level {level}"
-            ),
+        };
+        level::require(
+            format_args!("This use of {name}"),
+            needed,
+            Some(layout.level),
         )
-        .with_extra("Header", name))
+        .map_err(|refusal| S3Error::from(refusal).with_extra("Header", name))
     }
 }

@@ -34,10 +34,10 @@ pub(super) async fn listen(
 ) -> Result<Response, OperationError> {
     let (gateway, bucket) = (&request.gateway, authorized_bucket(&request, pace).await?);
     let wanted = Listen::parse(&request.routed.query)?;
-    if !gateway.catalog().supports(ExtensionTag::BUCKET_FEED) {
-        let why = "Events need feature level 3: ringfort layout apply --level 3";
-        return Err(S3Error::with_message(ErrorCode::NotImplemented, why).into());
-    }
+    gateway
+        .catalog()
+        .require(ExtensionTag::BUCKET_FEED, "Listening for events")
+        .map_err(S3Error::from)?;
     let permit = Arc::clone(&gateway.listeners)
         .try_acquire_owned()
         .map_err(|_| ErrorCode::SlowDown)?;

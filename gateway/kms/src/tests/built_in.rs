@@ -110,9 +110,12 @@ async fn nothing_is_stored_below_level_3() {
     let mut cluster = Cluster::new();
     cluster.layout.level = Level(2);
     let kms = cluster.gateway_with_vault();
-    assert_eq!(kms.prepare().await, Err(KmsError::LevelTooLow));
+    assert!(matches!(kms.prepare().await, Err(KmsError::LevelTooLow(_))));
     assert_eq!(kms.why_unready(), None);
-    assert_eq!(wrap(&kms, "master").await, Err(KmsError::LevelTooLow));
+    assert!(matches!(
+        wrap(&kms, "master").await,
+        Err(KmsError::LevelTooLow(_))
+    ));
     assert!(cluster.state.lock().records.is_empty());
 }
 

@@ -158,9 +158,11 @@ impl Objects {
             "enable the bucket's versioning first: while it is suspended, a restore would overwrite versions".to_owned()
         } else if bucket.is_closed() {
             "the bucket is being imported: finish the import first".to_owned()
-        } else if !self.catalog.supports(ExtensionTag::REWRITES) {
-            let level = ExtensionTag::REWRITES.level();
-            format!("a restore needs feature level {level}: ringfort layout apply --level {level}")
+        } else if let Err(refusal) = self
+            .catalog
+            .require(ExtensionTag::REWRITES, "`bucket restore`")
+        {
+            refusal.to_string()
         } else if request.to_ms > now_ms {
             format!("choose a time in the past: it is now {}", iso8601(now_ms))
         } else if request.to_ms < bucket.created_ms && !bucket.has_foreign_versions() {
