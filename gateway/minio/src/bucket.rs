@@ -6,7 +6,6 @@ mod element;
 mod lifecycle;
 
 use crate::Omission;
-use element::Element;
 use ringfort_catalog::{Bucket, BucketPolicy, Catalog, CatalogError, Quota, Sharing};
 use ringfort_kms::{KeyName, KmsError};
 use ringfort_policy::Effect;
@@ -339,9 +338,9 @@ impl<'a> Source<'a> {
         // MinIO's answer has an example in a comment.
         if self
             .read("logging", |document| {
-                Element::parse(document, "BucketLoggingStatus")
+                element::parse(document, "BucketLoggingStatus")
             })
-            .is_some_and(|it| it.is_set())
+            .is_some_and(|it| element::is_set(&it))
         {
             self.skip("logging", REASON);
         }
@@ -409,11 +408,11 @@ fn versioning(
     item: &str,
     omissions: &mut Vec<Omission>,
 ) -> Result<Versioning, S3Error> {
-    let root = Element::parse(document, "VersioningConfiguration")?;
+    let root = element::parse(document, "VersioningConfiguration")?;
     for extra in root
         .children
         .iter()
-        .filter(|it| it.name != "Status" && it.is_set())
+        .filter(|it| it.name != "Status" && element::is_set(it))
     {
         let what = format!("{} {}", extra.name, extra.text_at(&["Prefix"]));
         omissions.push(Omission::skipped(
@@ -434,8 +433,8 @@ fn object_lock(
     item: &str,
     omissions: &mut Vec<Omission>,
 ) -> Result<Option<BucketLock>, S3Error> {
-    let mut root = Element::parse(document, "ObjectLockConfiguration")?;
-    root.children.retain(Element::is_set);
+    let mut root = element::parse(document, "ObjectLockConfiguration")?;
+    root.children.retain(element::is_set);
     if root.children.is_empty() {
         return Ok(None);
     }

@@ -1,7 +1,7 @@
 //! Buckets and their settings.
 
 use crate::request::S3Request;
-use crate::xml::{Element, parse_time_ms};
+use crate::xml::{parse_time_ms, parse_tree, parse_tree_as, required};
 use crate::{RemoteError, RemoteStore};
 use bytes::Bytes;
 use std::collections::{BTreeMap, BTreeSet};
@@ -33,7 +33,7 @@ impl RemoteStore {
             let request = S3Request::path("/").query_if_set("continuation-token", &token);
             let page = self
                 .fetch(&request, |body| {
-                    Element::parse_as(&body, "ListAllMyBucketsResult")
+                    parse_tree_as(&body, "ListAllMyBucketsResult")
                 })
                 .await?;
             if page.child("Owner").and_then(|owner| owner.text_of("ID")) == Some(MINIO_OWNER_ID) {
@@ -41,7 +41,7 @@ impl RemoteStore {
             }
             for bucket in page.all("Buckets").flat_map(|list| list.all("Bucket")) {
                 let created_ms = bucket.text_of("CreationDate").and_then(parse_time_ms);
-                buckets.insert(bucket.required("Name", Some)?.to_owned(), created_ms);
+                buckets.insert(required(bucket, "Name", Some)?.to_owned(), created_ms);
             }
             match page.text_of("ContinuationToken") {
                 Some(next) => next.clone_into(&mut token),
@@ -88,7 +88,7 @@ pub(crate) fn parse_setting(body: Bytes) -> Result<Option<Bytes>, RemoteError> {
         return Ok(Some(body));
     }
     // SeaweedFS ignores a subresource that it does not know, and has an empty rule where ownership is not set.
-    let root = Element::parse(&body)?;
+    let root = parse_tree(&body)?;
     let ownership = root
         .child("Rule")
         .and_then(|rule| rule.child("ObjectOwnership"));

@@ -3,7 +3,7 @@
 use crate::request::S3Request;
 use crate::retry::Failure;
 use crate::store::header;
-use crate::xml::Element;
+use crate::xml::{parse_tree_as, required};
 use crate::{RemoteError, RemoteStore};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
@@ -143,11 +143,11 @@ impl RemoteStore {
         let Some(document) = self.object_setting(object, "tagging").await? else {
             return Ok(Vec::new());
         };
-        let tagging = Element::parse_as(&document, "Tagging")?;
+        let tagging = parse_tree_as(&document, "Tagging")?;
         let tags = tagging.all("TagSet").flat_map(|set| set.all("Tag"));
         tags.map(|tag| {
             let value = tag.text_of("Value").unwrap_or_default();
-            Ok((tag.required("Key", Some)?.to_owned(), value.to_owned()))
+            Ok((required(tag, "Key", Some)?.to_owned(), value.to_owned()))
         })
         .collect()
     }

@@ -2,11 +2,12 @@
 
 use crate::bucket::parse_setting;
 use crate::request::S3Request;
-use crate::xml::Element;
+use crate::xml::parse_tree;
 use crate::{ObjectRef, Payload, RemoteError, RemoteStore};
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use http::HeaderMap;
+use ringfort_s3::xml::tree::Element;
 
 const CONTENT: &[u8] = b"Ringfort tests this bucket. This object can be deleted.";
 
@@ -73,7 +74,7 @@ impl RemoteStore {
     pub async fn retention(&self, bucket: &str, prefix: &str) -> Result<Retention, RemoteError> {
         let request = S3Request::bucket(bucket).query("lifecycle", "");
         let rules = match self.fetch(&request, parse_setting).await {
-            Ok(Some(document)) => Element::parse(&document)?,
+            Ok(Some(document)) => parse_tree(&document)?,
             Ok(None) => Element::default(),
             Err(RemoteError::Refused { status, code, .. }) if code != "NoSuchBucket" => {
                 if code != "NoSuchLifecycleConfiguration" {
@@ -94,7 +95,7 @@ impl RemoteStore {
     /// If the key may not read the setting, the version id of the test object decides. Object lock needs versions too.
     async fn check_versioning(&self, bucket: &str) -> Result<(), RemoteError> {
         match self.bucket_setting(bucket, "versioning").await {
-            Ok(Some(document)) if Element::parse(&document)?.text_of("Status").is_some() => {
+            Ok(Some(document)) if parse_tree(&document)?.text_of("Status").is_some() => {
                 Err(has_versions(bucket))
             }
             Ok(_) | Err(RemoteError::Refused { status: 403, .. }) => Ok(()),
@@ -199,7 +200,7 @@ mod tests {
             (format!("{on}<Filter><Tag/></Filter>{expiry}"), false),
             (format!("<Status>Disabled</Status>{expiry}"), false),
         ] {
-            let parsed = Element::parse(format!("<Rule>{rule}</Rule>").as_bytes());
+            let parsed = parse_tree(format!("<Rule>{rule}</Rule>").as_bytes());
             assert_eq!(
                 parsed.map(|it| takes_away(&it, "cold/")),
                 Ok(is_harmful),

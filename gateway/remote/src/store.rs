@@ -3,13 +3,14 @@
 use crate::config::{Route, origin_of};
 use crate::request::S3Request;
 use crate::retry::{Backoff, Failure};
-use crate::xml::{Element, root_name};
+use crate::xml::{parse_tree, root_name};
 use crate::{Clock, Credentials, RemoteConfig, RemoteError};
 use bytes::Bytes;
 use http::response::Parts;
 use http::{HeaderMap, Response, Uri};
 use parking_lot::Mutex;
 use ringfort_http_client::{BodyStream, HttpClient, HttpError, PooledClient, Proxies, read_body};
+use ringfort_s3::xml::tree::Element;
 use ringfort_tls::Trust;
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -139,7 +140,7 @@ impl RemoteStore {
             return Err(Failure::cut_short());
         }
         if root_name(&body).as_deref() == Some("Error") {
-            let error = Element::parse(&body).map_err(Failure::Transient)?;
+            let error = parse_tree(&body).map_err(Failure::Transient)?;
             return Err(refusal(&head, &error));
         }
         Ok((head.headers, body))
@@ -196,7 +197,7 @@ impl RemoteStore {
             let (head, body) = response.into_parts();
             let body = read_document(body, ERROR_BYTES_MAX).await?;
             // A response to HEAD, or from a proxy, has only its status to tell.
-            let error = Element::parse(&body).unwrap_or_default();
+            let error = parse_tree(&body).unwrap_or_default();
             let status = head.status.as_u16();
             let region = header(&head.headers, "x-amz-bucket-region").or(error.text_of("Region"));
             if matches!(status, 301 | 307 | 400)

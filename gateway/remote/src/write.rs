@@ -7,7 +7,7 @@ use crate::object::expiry;
 use crate::request::S3Request;
 use crate::retry::Failure;
 use crate::store::{RESPONSE_TIMEOUT, header};
-use crate::xml::Element;
+use crate::xml::{parse_tree, parse_tree_as, required};
 use crate::{ObjectRef, RemoteError, RemoteStore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -132,7 +132,7 @@ impl RemoteStore {
             answer => answer?,
         };
         Ok(BucketVersioning {
-            is_enabled: Element::parse(&body)?.text_of("Status") == Some("Enabled"),
+            is_enabled: parse_tree(&body)?.text_of("Status") == Some("Enabled"),
             headers,
         })
     }
@@ -251,7 +251,7 @@ impl RemoteStore {
         let request = S3Request::object(object).query("uploads", "");
         let request = request.headers(headers).with(Method::POST, Payload::of(""));
         self.fetch(&request, |body| {
-            Element::parse(&body)?.required("UploadId", |id| Some(id.to_owned()))
+            required(&parse_tree(&body)?, "UploadId", |id| Some(id.to_owned()))
         })
         .await
     }
@@ -294,9 +294,9 @@ impl RemoteStore {
         let request = S3Request::object(object).query("uploadId", upload);
         let request = request.with(Method::POST, Payload::of(document));
         let (headers, body) = self.once(&request).await?;
-        let result = Element::parse_as(&body, "CompleteMultipartUploadResult")?;
+        let result = parse_tree_as(&body, "CompleteMultipartUploadResult")?;
         Ok(StoredObject {
-            etag: result.required("ETag", |it| Some(it.trim_matches('"').to_owned()))?,
+            etag: required(&result, "ETag", |it| Some(it.trim_matches('"').to_owned()))?,
             ..StoredObject::of(&headers)
         })
     }

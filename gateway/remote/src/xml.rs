@@ -1,94 +1,36 @@
-//! Reads a response into a tree. Unlike serde, this keeps the spaces around a key, and the order of unlike elements.
+//! Reads the XML of responses, and the values in it.
 
 use crate::RemoteError;
 use percent_encoding::percent_decode_str;
 use quick_xml::Reader;
-use quick_xml::escape::resolve_xml_entity;
 use quick_xml::events::Event;
+use ringfort_s3::xml::tree::Element;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-const DEPTH_MAX: usize = 16;
-const ELEMENTS_MAX: usize = 1 << 20;
-
-#[derive(Default)]
-pub(crate) struct Element {
-    pub(crate) name: String,
-    pub(crate) text: String,
-    pub(crate) children: Vec<Element>,
+pub(crate) fn parse_tree(document: &[u8]) -> Result<Element, RemoteError> {
+    Element::parse(document)
+        .ok_or_else(|| RemoteError::protocol("the body is not complete XML; is this the S3 port?"))
 }
 
-impl Element {
-    pub(crate) fn parse(document: &[u8]) -> Result<Self, RemoteError> {
-        read_tree(document).ok_or_else(|| {
-            RemoteError::protocol("the body is not complete XML; is this the S3 port?")
-        })
+pub(crate) fn parse_tree_as(document: &[u8], root: &str) -> Result<Element, RemoteError> {
+    let element = parse_tree(document)?;
+    if element.name != root {
+        return Err(RemoteError::Protocol(format!(
+            "the body is no {root}; is this the S3 port?"
+        )));
     }
-
-    pub(crate) fn parse_as(document: &[u8], root: &str) -> Result<Self, RemoteError> {
-        let element = Self::parse(document)?;
-        if element.name != root {
-            return Err(RemoteError::Protocol(format!(
-                "the body is no {root}; is this the S3 port?"
-            )));
-        }
-        Ok(element)
-    }
-
-    pub(crate) fn all<'a>(&'a self, name: &'a str) -> impl Iterator<Item = &'a Self> {
-        self.children.iter().filter(move |child| child.name == name)
-    }
-
-    pub(crate) fn child(&self, name: &str) -> Option<&Self> {
-        self.children.iter().find(|child| child.name == name)
-    }
-
-    /// The text of a child, unless it is missing or empty.
-    pub(crate) fn text_of(&self, name: &str) -> Option<&str> {
-        Some(self.child(name)?.text.as_str()).filter(|text| !text.is_empty())
-    }
-
-    pub(crate) fn required<'a, T>(
-        &'a self,
-        name: &str,
-        parse: impl FnOnce(&'a str) -> Option<T>,
-    ) -> Result<T, RemoteError> {
-        let value = self.text_of(name).and_then(parse);
-        value.ok_or_else(|| RemoteError::Protocol(format!("{} has no valid {name}", self.name)))
-    }
+    Ok(element)
 }
 
-fn read_tree(document: &[u8]) -> Option<Element> {
-    let mut reader = Reader::from_str(str::from_utf8(document).ok()?);
-    reader.config_mut().expand_empty_elements = true;
-    let mut parents = Vec::new();
-    let mut current = Element::default();
-    let mut count = 0;
-    while parents.len() <= DEPTH_MAX && count <= ELEMENTS_MAX {
-        match reader.read_event().ok()? {
-            Event::Start(start) => {
-                parents.push(std::mem::take(&mut current));
-                current.name.push_str(start.local_name().into_inner());
-                count += 1;
-            }
-            Event::End(_) if parents.len() == 1 => return Some(current),
-            Event::End(_) => {
-                let child = std::mem::replace(&mut current, parents.pop()?);
-                current.children.push(child);
-            }
-            Event::Text(text) => current.text.push_str(&text.xml10_content()),
-            Event::CData(text) => current.text.push_str(&text.xml10_content()),
-            Event::GeneralRef(reference) => match reference.resolve_char_ref().ok()? {
-                Some(character) => current.text.push(character),
-                None => current
-                    .text
-                    .push_str(resolve_xml_entity(&reference.xml10_content())?),
-            },
-            Event::Eof => break,
-            _ => {}
-        }
-    }
-    None
+/// The value of a child that `parent` must have.
+pub(crate) fn required<'a, T>(
+    parent: &'a Element,
+    name: &str,
+    parse: impl FnOnce(&'a str) -> Option<T>,
+) -> Result<T, RemoteError> {
+    let value = parent.text_of(name).and_then(parse);
+    value.ok_or_else(|| RemoteError::Protocol(format!("{} has no valid {name}", parent.name)))
 }
 
 /// The name of the first element, if the document starts as XML.

@@ -2,7 +2,7 @@
 
 use super::Dialect;
 use super::condition_keys::KeyReview;
-use super::element::Element;
+use super::element;
 use crate::Omission;
 use crate::policy::document::{is_everyone, items, write};
 use crate::policy::{Holder, Translation};
@@ -159,7 +159,7 @@ pub(super) fn access_list(
     item: &str,
     omissions: &mut Vec<Omission>,
 ) -> Result<AccessList, S3Error> {
-    let mut root = Element::parse(document, "AccessControlPolicy")?;
+    let mut root = element::parse(document, "AccessControlPolicy")?;
     let mut grants = vec![Grant::full(account)];
     for grant in root
         .take("AccessControlList")

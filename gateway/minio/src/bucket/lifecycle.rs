@@ -1,11 +1,12 @@
 //! Translates lifecycle rules one by one. A rule may lose an action, but never part of its filter: it deletes nothing that the
 //! source would have kept.
 
-use super::element::Element;
+use super::element;
 use crate::Omission;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::lifecycle::{FilterPlace, Lifecycle, TransitionMinimumSize};
 use ringfort_s3::xml::lifecycle::read_lifecycle;
+use ringfort_s3::xml::tree::Element;
 
 const ROOT: &str = "LifecycleConfiguration";
 const ACTIONS: [&str; 3] = [
@@ -21,7 +22,7 @@ pub(super) fn translate(
 ) -> Result<Option<Lifecycle>, S3Error> {
     let smallest = TransitionMinimumSize::default();
     let mut rules = Vec::new();
-    for (index, mut rule) in Element::parse(document, ROOT)?
+    for (index, mut rule) in element::parse(document, ROOT)?
         .take("Rule")
         .into_iter()
         .enumerate()
@@ -71,7 +72,7 @@ pub(super) fn translate(
 
 fn translate_actions(rule: &mut Element, item: &str, omissions: &mut Vec<Omission>) {
     let mut leave_out = |parent: &mut Element, name: &str, why: &str| {
-        if parent.take(name).iter().any(Element::is_set) {
+        if parent.take(name).iter().any(element::is_set) {
             omissions.push(Omission::skipped(item, format!("left out {name}, {why}")));
         }
     };

@@ -2,7 +2,7 @@
 
 use super::page::decode_key;
 use crate::request::S3Request;
-use crate::xml::{Element, parse_bool};
+use crate::xml::{parse_bool, parse_tree_as, required};
 use crate::{RemoteError, RemoteStore};
 
 /// Empty pages in a row. A store returns them while it skips deleted keys.
@@ -27,12 +27,12 @@ impl RemoteStore {
                 .query_if_set("prefix", prefix)
                 .query_if_set("start-after", after)
                 .query_if_set("continuation-token", &token);
-            let parse = |body: bytes::Bytes| Element::parse_as(&body, "ListBucketResult");
+            let parse = |body: bytes::Bytes| parse_tree_as(&body, "ListBucketResult");
             let page = self.fetch(&request, parse).await?;
-            let is_truncated = page.required("IsTruncated", parse_bool)?;
+            let is_truncated = required(&page, "IsTruncated", parse_bool)?;
             let mut keys = Vec::new();
             for entry in page.all("Contents") {
-                keys.push(entry.required("Key", |key| decode_key(&page, key))?);
+                keys.push(required(entry, "Key", |key| decode_key(&page, key))?);
             }
             keys.retain(|key| key.starts_with(prefix) && key.as_str() > after);
             keys.sort_unstable();

@@ -2,7 +2,8 @@
 
 use super::{KeyHistory, ListedDetails, ListedVersion};
 use crate::RemoteError;
-use crate::xml::{Element, parse_bool, parse_time_ms, url_decode};
+use crate::xml::{parse_bool, parse_time_ms, parse_tree, required, url_decode};
+use ringfort_s3::xml::tree::Element;
 use std::collections::BTreeMap;
 
 /// Where a page starts. Empty fields are not sent.
@@ -39,8 +40,8 @@ struct Entry {
 
 impl Page {
     pub(super) fn parse(document: &[u8]) -> Result<Self, RemoteError> {
-        let root = Element::parse(document)?;
-        let is_truncated = root.required("IsTruncated", parse_bool)?;
+        let root = parse_tree(document)?;
+        let is_truncated = required(&root, "IsTruncated", parse_bool)?;
         let is_entry = |element: &&Element| {
             matches!(
                 element.name.as_str(),
@@ -55,7 +56,7 @@ impl Page {
 
         let mut keys = BTreeMap::<String, Vec<Entry>>::new();
         for element in elements {
-            let key = element.required("Key", |key| decode_key(&root, key))?;
+            let key = required(element, "Key", |key| decode_key(&root, key))?;
             keys.entry(key).or_default().push(Entry::parse(element)?);
         }
         let histories: Vec<KeyHistory> = keys
@@ -90,7 +91,7 @@ impl Entry {
             version_id: (element.name != "Contents")
                 .then(|| element.text_of("VersionId").unwrap_or("null").to_owned()),
             is_delete_marker,
-            modified_ms: element.required("LastModified", parse_time_ms)?,
+            modified_ms: required(element, "LastModified", parse_time_ms)?,
             etag: element
                 .text_of("ETag")
                 .unwrap_or_default()
@@ -99,7 +100,7 @@ impl Entry {
             size: if is_delete_marker {
                 0
             } else {
-                element.required("Size", |size| size.parse().ok())?
+                required(element, "Size", |size| size.parse().ok())?
             },
             storage_class: element.text_of("StorageClass").map(str::to_owned),
             details: parse_details(element),

@@ -3,7 +3,7 @@
 use super::page::{Marker, decode_key};
 use super::pager::stuck;
 use crate::request::S3Request;
-use crate::xml::{Element, parse_bool};
+use crate::xml::{parse_bool, parse_tree_as, required};
 use crate::{ObjectRef, RemoteError, RemoteStore};
 
 const PAGES_MAX: usize = 10_000;
@@ -105,14 +105,14 @@ fn parse(
     document: &[u8],
     marker: &Marker,
 ) -> Result<(Vec<OpenUpload>, Option<Marker>), RemoteError> {
-    let root = Element::parse_as(document, "ListMultipartUploadsResult")?;
+    let root = parse_tree_as(document, "ListMultipartUploadsResult")?;
     // SeaweedFS announces an encoding that it does not apply.
     let decode = |key: &str| decode_key(&root, key).unwrap_or_else(|| key.to_owned());
     let mut uploads = Vec::new();
     for upload in root.all("Upload") {
         uploads.push(OpenUpload {
-            key: decode(upload.required("Key", Some)?),
-            upload_id: upload.required("UploadId", Some)?.to_owned(),
+            key: decode(required(upload, "Key", Some)?),
+            upload_id: required(upload, "UploadId", Some)?.to_owned(),
         });
     }
     if root.text_of("IsTruncated").and_then(parse_bool) != Some(true) {

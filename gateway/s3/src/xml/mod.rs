@@ -22,6 +22,7 @@ pub mod read_setting;
 pub mod read_versioning;
 pub mod replication;
 pub mod tagging;
+pub mod tree;
 pub mod website;
 pub mod write;
 pub mod write_bucket;
