@@ -13,7 +13,6 @@ use futures_util::StreamExt as _;
 use futures_util::future::join_all;
 use futures_util::stream::FuturesUnordered;
 use ringfort_ring::piece::PieceId;
-use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::{Held, Slots};
 use ringfort_types::fragment::Geometry;
@@ -47,8 +46,14 @@ impl Coordinator {
         read: &ChunkRead,
         damage: &mut KnownDamage,
     ) -> Result<Vec<Bytes>, Vec<FetchFailure>> {
-        let sources = self.sources(place, slots, read.chunk.id, damage);
-        let mut plan = ReadPlan::new(slots.code(), geometry, read.stored_range(), sources);
+        let sources = self.sources(place, slots, damage);
+        let mut plan = ReadPlan::new(
+            read.chunk.id,
+            slots.code(),
+            geometry,
+            read.stored_range(),
+            sources,
+        );
         if read.is_probe {
             plan.probe();
         }
@@ -82,14 +87,8 @@ impl Coordinator {
         }])
     }
 
-    /// Old members come first: a new one may not have its fragment yet. Whole copies follow, where the writer has put them first.
-    fn sources(
-        &self,
-        place: &Place,
-        slots: &Slots,
-        chunk: ChunkId,
-        damage: &KnownDamage,
-    ) -> Vec<Source> {
+    /// Old members come first: a new one may not have its fragment yet.
+    fn sources(&self, place: &Place, slots: &Slots, damage: &KnownDamage) -> Vec<Source> {
         let health = &self.inner.health;
         let sources = slots.all().flat_map(|slot| {
             let replica = slot.replica;
@@ -102,13 +101,9 @@ impl Coordinator {
                 is_suspect,
             })
         });
-        let mut sources: Vec<Source> = sources
-            .filter(|it| !damage.pieces.contains(&(it.replica, it.held)))
-            .collect();
-        sources.sort_by_cached_key(|it| {
-            (it.held == Held::Whole).then(|| read_rank(chunk.0, it.replica.disk))
-        });
         sources
+            .filter(|it| !damage.pieces.contains(&(it.replica, it.held)))
+            .collect()
     }
 
     /// Fetches until the plan is complete. Members that lack their fragment then get a hint. Returns the memory for decoding.

@@ -6,9 +6,11 @@
 use bytes::Bytes;
 use ringfort_erasure::{CodingError, reconstruct};
 use ringfort_ring::code::Code;
+use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::Held;
 use ringfort_types::fragment::Geometry;
+use ringfort_types::id::ChunkId;
 use std::ops::Range;
 
 /// A piece that a member may have.
@@ -33,19 +35,21 @@ enum State {
 }
 
 pub(super) struct ReadPlan {
+    chunk: ChunkId,
     code: Code,
     geometry: Geometry,
     /// What to read of a whole copy.
     range: Range<u32>,
     /// What to read of the data fragments.
     segments: Vec<Segment>,
-    /// Best first.
+    /// The sources of each fragment are in order, best first.
     sources: Vec<Source>,
     requests: Vec<(Request, State)>,
 }
 
 impl ReadPlan {
     pub(super) fn new(
+        chunk: ChunkId,
         code: Code,
         geometry: Geometry,
         range: Range<u32>,
@@ -53,6 +57,7 @@ impl ReadPlan {
     ) -> Self {
         let segments = geometry.locate(range.clone()).collect();
         Self {
+            chunk,
             code,
             geometry,
             range,
@@ -181,13 +186,18 @@ impl ReadPlan {
 
     /// The best source of a piece that has neither failed nor been late.
     fn source(&self, held: Held, allows_suspects: bool) -> Option<Source> {
-        self.sources.iter().copied().find(|source| {
+        let mut usable = self.sources.iter().copied().filter(|source| {
             source.held == held
                 && (allows_suspects || !source.is_suspect)
                 && !self
                     .states_of(*source)
                     .any(|it| matches!(it, State::Late | State::Failed))
-        })
+        });
+        match held {
+            Held::Fragment(_) => usable.next(),
+            // The writer puts whole copies on the members of the lowest rank. Only a degraded read pays for these hashes.
+            Held::Whole => usable.min_by_key(|it| read_rank(self.chunk.0, it.replica.disk)),
+        }
     }
 
     fn states_of(&self, source: Source) -> impl Iterator<Item = &State> {
@@ -268,6 +278,7 @@ mod tests {
 
     /// Three fragments of 64 bytes, and one of 58.
     const LEN: u32 = 250;
+    const CHUNK: ChunkId = ChunkId([7; 16]);
 
     fn plan(range: Range<u32>, suspects: u8) -> ReadPlan {
         let sources = (0..6).flat_map(|index| {
@@ -282,6 +293,7 @@ mod tests {
             })
         });
         ReadPlan::new(
+            CHUNK,
             Code::new(4, 2).unwrap(),
             Geometry::new(LEN, 4).unwrap(),
             range,
@@ -341,6 +353,21 @@ mod tests {
             [0, 2, 3, 4].map(|it| (Fragment(it), 6..16))
         );
         assert_eq!(asked(&mut plan(0..LEN, 0b10)).len(), 4);
+    }
+
+    #[test]
+    fn whole_copies_are_sought_in_the_order_of_their_rank() {
+        let mut plan = plan(0..LEN, 0);
+        let mut ranks = Vec::new();
+        while let Some(requests) = Some(plan.poll()).filter(|it| !it.is_empty()) {
+            for request @ (source, _) in &requests {
+                if source.held == Whole {
+                    ranks.push(read_rank(CHUNK.0, source.replica.disk));
+                }
+                plan.handle_answer(request, None);
+            }
+        }
+        assert!(ranks.len() == 6 && ranks.is_sorted(), "{ranks:?}");
     }
 
     #[test]
