@@ -64,16 +64,18 @@ def differences(path: str, stored: object, found: object) -> Iterator[str]:
         yield f"{path}: stored {stored!r}, now {found!r}"
 
 
-def main(endpoint: str, access_key: str, secret_key: str, manifest: str) -> int:
+def main(usage: str | None, read: Callable[[Any, Any, str], object]) -> int:
+    """Compares each entry of the manifest with what `read` gets from the S3 and IAM clients."""
+    if len(sys.argv) != 6 or sys.argv[1] != "check":
+        sys.exit(usage)
+    endpoint, access_key, secret_key, manifest = sys.argv[2:]
     session = boto3.Session(access_key, secret_key, region_name="us-east-1")
     s3, iam = (session.client(service, endpoint_url=endpoint, config=Config(proxies={})) for service in ("s3", "iam"))
     entries = json.loads(Path(manifest).read_text())
-    lines = [line for name, stored in entries.items() for line in differences(name, stored, read_entry(s3, iam, name))]
+    lines = [line for name, stored in entries.items() for line in differences(name, stored, read(s3, iam, name))]
     print(*lines, f"{len(entries)} entries stored, {len(lines)} differences", sep="\n")
     return int(bool(lines))
 
 
 if __name__ == "__main__":
-    if len(sys.argv) != 6 or sys.argv[1] != "check":
-        sys.exit(__doc__)
-    sys.exit(main(*sys.argv[2:]))
+    sys.exit(main(__doc__, read_entry))
