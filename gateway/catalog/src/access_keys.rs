@@ -9,8 +9,6 @@ use super::record::KeyRecord;
 use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue, Update};
 use super::role::Role;
 use super::session::Session;
-use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_kms::KmsError;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
@@ -19,7 +17,7 @@ use std::sync::Arc;
 
 pub(super) const PREFIX: &str = "key/";
 pub(super) const READS_AT_ONCE: usize = 16;
-pub(super) const NAMES_A_PAGE: usize = 1000;
+
 /// An access key.
 #[derive(Clone, PartialEq, Eq)]
 pub struct AccessKey {
@@ -226,26 +224,8 @@ impl Catalog {
     /// If a register could not be read.
     #[boxed]
     pub async fn list_keys(&self) -> Result<Vec<AccessKey>, CatalogError> {
-        let mut keys = Vec::new();
-        let mut after: Option<String> = None;
-        loop {
-            let (names, is_truncated) = self
-                .registers
-                .names(PREFIX, after.as_deref(), NAMES_A_PAGE)
-                .await?;
-            after = names.last().cloned();
-            let page: Vec<RegisterValue<KeyRecord>> = stream::iter(names)
-                .map(|register| async move { self.registers.read(&register).await }.boxed())
-                .buffered(READS_AT_ONCE)
-                .try_collect()
-                .await?;
-            for record in page.into_iter().filter_map(|found| found.record) {
-                keys.push(to_key(record)?);
-            }
-            if !is_truncated || after.is_none() {
-                return Ok(keys);
-            }
-        }
+        let records: Vec<KeyRecord> = self.registers.all_records(PREFIX).await?;
+        records.into_iter().map(to_key).collect()
     }
 
     /// Revokes a key. Returns once no gateway accepts it any more.

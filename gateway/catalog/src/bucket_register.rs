@@ -23,9 +23,6 @@ pub(super) enum StepOutcome {
     Looking,
 }
 
-/// How many names are requested per page.
-const NAMES_A_PAGE: usize = 1000;
-
 /// The prefix of the names of bucket registers.
 pub(super) const PREFIX: &str = ringfort_types::catalog::BUCKET_PREFIX;
 
@@ -131,20 +128,10 @@ impl Catalog {
     #[boxed]
     pub async fn overtake_generations(&self) -> Result<usize, CatalogError> {
         let mut count = 0;
-        let mut after: Option<String> = None;
-        loop {
-            let (names, is_truncated) = self
-                .registers
-                .names(PREFIX, after.as_deref(), NAMES_A_PAGE)
-                .await?;
-            after = names.last().cloned();
-            for register in names {
-                count += usize::from(self.overtake(&register).await?);
-            }
-            if !is_truncated || after.is_none() {
-                return Ok(count);
-            }
+        for register in self.registers.all_names(PREFIX).await? {
+            count += usize::from(self.overtake(&register).await?);
         }
+        Ok(count)
     }
 
     /// The era that the cluster is in.

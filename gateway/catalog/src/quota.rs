@@ -18,7 +18,6 @@ use serde::{Deserialize, Serialize};
 const QUOTA: Extension<Quota> = Extension::new(ExtensionTag::QUOTA);
 
 const PREFIX: &str = "account/";
-const NAMES_A_PAGE: usize = 1000;
 
 /// How much a bucket, or all buckets of an account, may hold.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -119,22 +118,8 @@ impl Catalog {
     /// If a register could not be read.
     #[boxed]
     pub async fn account_quotas(&self) -> Result<Vec<(String, Quota)>, CatalogError> {
-        let mut quotas = Vec::new();
-        let mut after: Option<String> = None;
-        loop {
-            let (names, is_truncated) = self
-                .registers
-                .names(PREFIX, after.as_deref(), NAMES_A_PAGE)
-                .await?;
-            after = names.last().cloned();
-            for register in names {
-                let found: RegisterValue<AccountRecord> = self.registers.read(&register).await?;
-                quotas.extend(found.record.map(|record| (record.name, record.quota)));
-            }
-            if !is_truncated || after.is_none() {
-                return Ok(quotas);
-            }
-        }
+        let records: Vec<AccountRecord> = self.registers.all_records(PREFIX).await?;
+        Ok(records.into_iter().map(|it| (it.name, it.quota)).collect())
     }
 }
 

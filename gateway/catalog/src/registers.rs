@@ -3,9 +3,12 @@
 //! A record is the inline body of the register's head. The head's version is the ballot of the proposal that wrote
 //! it, unique and kept through identity rounds: comparing it compares the whole value.
 
+use super::access_keys::READS_AT_ONCE;
 use super::error::CatalogError;
 use super::record::{self, Record};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::{
     BucketRef, Change, Coordinator, InlineBody, ListQuery, Listed, Proposed, WriteError,
 };
@@ -356,6 +359,19 @@ impl Registers {
                 return Ok(all);
             }
         }
+    }
+
+    /// The records of all registers with this prefix, in the byte order of their names.
+    pub(super) async fn all_records<T: Record>(
+        &self,
+        prefix: &str,
+    ) -> Result<Vec<T>, CatalogError> {
+        let found: Vec<RegisterValue<T>> = stream::iter(self.all_names(prefix).await?)
+            .map(|name| async move { self.read(&name).await }.boxed())
+            .buffered(READS_AT_ONCE)
+            .try_collect()
+            .await?;
+        Ok(found.into_iter().filter_map(|found| found.record).collect())
     }
 
     /// The distinct prefixes of register names, up to the first slash after `prefix`, in byte order.

@@ -4,12 +4,9 @@ use super::error::IdentityError;
 use super::pin::Identified;
 use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
 use super::rules::{POLICIES_MAX, count_max};
-use crate::access_keys::{NAMES_A_PAGE, READS_AT_ONCE};
 use crate::record::{self, Record};
 use crate::registers::{RegisterValue, Update};
 use crate::{Catalog, CatalogError};
-use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 
@@ -125,7 +122,9 @@ impl Catalog {
         account: &str,
         kind: IdentityKind,
     ) -> Result<Vec<Identity>, CatalogError> {
-        self.all(&folder(account, kind.name())).await
+        self.registers
+            .all_records(&folder(account, kind.name()))
+            .await
     }
 
     /// A managed policy of the account.
@@ -151,28 +150,7 @@ impl Catalog {
         &self,
         account: &str,
     ) -> Result<Vec<ManagedPolicy>, CatalogError> {
-        self.all(&folder(account, POLICY)).await
-    }
-
-    async fn all<T: Record>(&self, folder: &str) -> Result<Vec<T>, CatalogError> {
-        let mut all = Vec::new();
-        let mut after: Option<String> = None;
-        loop {
-            let (names, is_truncated) = self
-                .registers
-                .names(folder, after.as_deref(), NAMES_A_PAGE)
-                .await?;
-            after = names.last().cloned();
-            let page: Vec<RegisterValue<T>> = stream::iter(names)
-                .map(|register| async move { self.registers.read(&register).await }.boxed())
-                .buffered(READS_AT_ONCE)
-                .try_collect()
-                .await?;
-            all.extend(page.into_iter().filter_map(|found| found.record));
-            if !is_truncated || after.is_none() {
-                return Ok(all);
-            }
-        }
+        self.registers.all_records(&folder(account, POLICY)).await
     }
 
     /// Adds a user or a group, if its account has room for one more.
