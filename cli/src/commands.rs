@@ -42,9 +42,9 @@ mod wait;
 
 use crate::failure::Failure;
 use crate::logging;
-use crate::process::minio_variables::MinioVariables;
-use crate::process::{gateway, server};
 use clap::{CommandFactory, Parser, Subcommand};
+use ringfort_server::settings::minio_variables::MinioVariables;
+use ringfort_server::{gateway, server};
 use std::process::ExitCode;
 
 /// An S3-compatible, replicated object store.

@@ -1,8 +1,7 @@
-//! Reads what people type and save: flags, variables and text files. What an editor, a shell or an env file adds is dropped, and
-//! what is ambiguous is refused with its cause.
+//! Reads the command line and its variables, by the rules that also apply to settings files.
 
 pub(crate) mod command_line;
-pub(crate) mod paths;
-pub(crate) mod ranges;
 pub(crate) mod stand_in;
-pub(crate) mod text;
+
+use ringfort_server::input::paths;
+pub(crate) use ringfort_server::input::text;

@@ -4,20 +4,13 @@
 //! started; 3 stopped without waiting for every request.
 
 mod commands;
-#[cfg(test)]
-mod examples;
-mod failure;
-mod folder;
 mod input;
 mod logging;
-mod probe;
-mod process;
-mod secrets;
-mod settings;
 
 use clap::{CommandFactory, FromArgMatches};
 use commands::{Cli, Command};
 use failure::Failure;
+use ringfort_server::{failure, folder, secrets, settings};
 use std::process::ExitCode;
 
 #[global_allocator]

@@ -2,15 +2,15 @@
 
 use crate::failure::Failure;
 use crate::input::text;
-use crate::process::admin_endpoint::AdminEndpoint;
-use crate::process::admin_token;
-use crate::process::server::DEFAULT_DATA;
-use crate::process::tls;
 use crate::secrets;
 use crate::settings::whole_folders;
 use clap::Args;
 use ringfort_admin_api::client::AdminClient;
 use ringfort_control::file;
+use ringfort_server::folder::admin_endpoint::AdminEndpoint;
+use ringfort_server::folder::admin_token;
+use ringfort_server::listen::tls;
+use ringfort_server::server::DEFAULT_DATA;
 use ringfort_tls::Trust;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -78,7 +78,7 @@ impl AdminArgs {
 
     /// The folder with the token: the first one of a store.
     fn data(&self) -> Option<PathBuf> {
-        crate::process::server::folder_for_commands(&whole_folders(&self.data))
+        ringfort_server::server::folder_for_commands(&whole_folders(&self.data))
     }
 
     fn trust(&self) -> Result<Trust, Failure> {

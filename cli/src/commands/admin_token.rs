@@ -3,13 +3,13 @@
 use crate::failure::Failure;
 use crate::folder;
 use crate::input::text::unquote;
-use crate::process::admin_token::{CHARS_MIN, is_usable};
-use crate::process::member;
-use crate::process::server;
 use crate::secrets;
 use crate::settings::{data_folder, whole_folders};
 use clap::Args;
 use ringfort_admin_server::hash_token;
+use ringfort_server::folder::admin_token::{CHARS_MIN, is_usable};
+use ringfort_server::member;
+use ringfort_server::server;
 use ringfort_wire::environment::Environment;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -69,8 +69,8 @@ pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<ExitCode, Failure> 
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::process::member::Membership;
     use ringfort_ring::id::ClusterId;
+    use ringfort_server::member::Membership;
     use ringfort_wire::message::Role;
 
     #[test]

@@ -1,10 +1,10 @@
 //! `ringfort config check`: whether a server, node or gateway would accept these settings, without starting it.
 
 use crate::failure::Failure;
-use crate::process::gateway::{self, GatewayArgs};
-use crate::process::node::{self, NodeArgs};
-use crate::process::server::{self, ServerArgs};
 use clap::{Args, Subcommand};
+use ringfort_server::gateway::{self, GatewayArgs};
+use ringfort_server::node::{self, NodeArgs};
+use ringfort_server::server::{self, ServerArgs};
 use std::process::ExitCode;
 
 /// Commands for settings.

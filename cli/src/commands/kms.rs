@@ -4,7 +4,6 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::key_usage::{self, KeyUsageArgs};
 use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::failure::Failure;
-use crate::process::kms::read_keys;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::kms::{
     CreateKmsKey, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsSource, MASTER_KEY,
@@ -12,6 +11,7 @@ use ringfort_admin_api::kms::{
 };
 use ringfort_control::file::{self, Secrecy};
 use ringfort_kms::KeyFile;
+use ringfort_server::settings::kms::read_keys;
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::process::ExitCode;

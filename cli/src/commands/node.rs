@@ -2,8 +2,8 @@
 
 use crate::commands::rebuild;
 use crate::failure::Failure;
-use crate::process::node::{self, NodeArgs};
 use clap::{Args, Subcommand};
+use ringfort_server::node::{self, NodeArgs};
 use std::process::ExitCode;
 
 /// A storage node, or something done to its folder while it does not run.

@@ -1,12 +1,12 @@
 //! `ringfort ready`: a health check that needs no token.
 
 use crate::failure::Failure;
-use crate::process::admin_endpoint::AdminEndpoint;
-use crate::process::server::{DEFAULT_DATA, folder_for_commands};
 use crate::settings::whole_folders;
 use clap::Args;
 use hyper::body::Bytes;
 use ringfort_http_client::{HttpClient as _, Limits, PooledClient, Proxies};
+use ringfort_server::folder::admin_endpoint::AdminEndpoint;
+use ringfort_server::server::{DEFAULT_DATA, folder_for_commands};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;

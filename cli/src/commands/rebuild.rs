@@ -7,11 +7,11 @@
 use crate::commands::output::{print_json, print_table};
 use crate::failure::Failure;
 use crate::folder;
-use crate::process::node;
 use crate::settings::{data_folder, whole_folders};
 use clap::Args;
 use ringfort_engine::disk::os::OsDisk;
 use ringfort_engine::{Engine, EngineOptions, EngineStats, RecoveryReport};
+use ringfort_server::node;
 use ringfort_wire::blocking::spawn_blocking;
 use serde::Serialize;
 use std::path::{Path, PathBuf};
@@ -122,7 +122,7 @@ fn in_figures(engine: &Engine, folder: PathBuf, report: &RecoveryReport) -> Rebu
 
 /// The disks that a folder's settings name.
 fn disks_of(data: &Path) -> Result<Vec<PathBuf>, Failure> {
-    let in_process = crate::process::server::disks_of(data)?;
+    let in_process = ringfort_server::server::disks_of(data)?;
     if !in_process.is_empty() {
         return Ok(in_process);
     }

@@ -4,7 +4,7 @@
 //! cleaned follows from the argument's declaration, so a new setting needs nothing here.
 
 use super::paths;
-use super::text::{comment_warning, items, trim, unquote, unwrap_list};
+use super::text::{boolean, comment_warning, items, trim, unquote, unwrap_list};
 use crate::failure::{Failure, USAGE};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -188,15 +188,6 @@ fn clean(arg: &Arg, written: &OsStr, warnings: &mut Vec<String>) -> Result<OsStr
         warnings.extend(comment_warning(&flag(arg), &value));
     }
     Ok(value.into())
-}
-
-/// `true` or `false` for their usual spellings; otherwise the text itself.
-pub(crate) fn boolean(text: &str) -> &str {
-    match text.to_ascii_lowercase().as_str() {
-        "true" | "t" | "yes" | "y" | "on" | "enabled" | "1" => "true",
-        "false" | "f" | "no" | "n" | "off" | "disabled" | "0" => "false",
-        _ => text,
-    }
 }
 
 /// Replaces a value of one flag.

@@ -21,11 +21,11 @@ const UNPINNED: &[&str] = &[
     "admin/server/src/s3/",
     "admin/server/src/targets.rs",
     // Settings, whose keys are the flags.
-    "cli/src/process/gateway.rs",
-    "cli/src/process/gateway_settings.rs",
-    "cli/src/process/node/settings.rs",
-    "cli/src/process/server/settings.rs",
-    "cli/src/settings.rs",
+    "server/src/gateway.rs",
+    "server/src/node/settings.rs",
+    "server/src/server/settings.rs",
+    "server/src/settings.rs",
+    "server/src/settings/gateway.rs",
     // What other programs write.
     "gateway/access/src/oidc/",
     "gateway/import/src/hidden_keys.rs",

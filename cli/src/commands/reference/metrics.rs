@@ -1,7 +1,7 @@
 //! The page on metrics, from the descriptions that `/metrics` also shows.
 
-use crate::process::metrics::{SECONDS, describe};
 use metrics::{Counter, Gauge, Histogram, Key, KeyName, Metadata, Recorder, SharedString, Unit};
+use ringfort_server::metrics::{SECONDS, describe};
 use std::cell::RefCell;
 use std::collections::BTreeMap;
 

@@ -1,0 +1,18 @@
+//! Starts, runs and stops the long-lived processes: a [`server`], a [`node`] or a [`gateway`].
+//!
+//! Commands use this crate too, to read a data [`folder`], [`secrets`] and other [`input`] as the processes do.
+
+mod drain;
+#[cfg(test)]
+mod examples;
+pub mod failure;
+pub mod folder;
+pub mod gateway;
+pub mod input;
+pub mod listen;
+pub mod member;
+pub mod metrics;
+pub mod node;
+pub mod secrets;
+pub mod server;
+pub mod settings;

@@ -1,0 +1,98 @@
+//! The admin API and the console, as every kind of process serves them.
+
+use crate::failure::Failure;
+use crate::folder;
+use crate::listen::s3::S3Listeners;
+use crate::secrets::read_secret;
+use crate::settings::gateway::GatewayFlags;
+use axum::Router;
+use ringfort_admin_server::{
+    AdminAccess, AdminState, JoinTokens, Recover, S3Backend, TrafficReporter, by_the_control_set,
+    parse_endpoint,
+};
+use ringfort_gateway::{Gateway, traffic};
+use ringfort_wire::task::spawn_boxed;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// Their settings, validated.
+pub(crate) struct AdminApi {
+    public_url: Option<Arc<str>>,
+    oidc_client_secret: Option<Arc<str>>,
+    s3_port: Option<u16>,
+    secret_files: Arc<[PathBuf]>,
+}
+
+impl AdminApi {
+    pub(crate) fn new(flags: &GatewayFlags) -> Result<Self, Failure> {
+        let public_url = flags.public_url.as_deref().map(|url| {
+            let (scheme, host) = parse_endpoint(url).ok_or_else(|| {
+                Failure::usage(
+                    "--public-url must be a URL without a path, such as https://s3.example.com",
+                )
+            })?;
+            Ok::<_, Failure>(format!("{scheme}://{host}").into())
+        });
+        let secret_file = flags.oidc_client_secret_file.as_deref();
+        if secret_file.is_some() && flags.oidc_issuer.is_empty() {
+            return Err(Failure::usage(
+                "--oidc-client-secret-file needs --oidc-issuer, the URL of the provider",
+            ));
+        }
+        Ok(Self {
+            public_url: public_url.transpose()?,
+            oidc_client_secret: secret_file.map(read_secret).transpose()?.map(Arc::from),
+            s3_port: None,
+            secret_files: Arc::default(),
+        })
+    }
+
+    /// Tells the console where this process serves S3.
+    pub(crate) fn advertise(&mut self, s3: &S3Listeners) {
+        self.s3_port = Some(s3.address().port());
+    }
+
+    /// Tells `doctor` where this process may keep unsealed secrets.
+    pub(crate) fn set_folder(&mut self, data: &Path) {
+        self.secret_files = folder::secret_files(data).into();
+    }
+
+    /// Starts reporting traffic, and returns the routes. Only a storage node has `join_tokens` and `recover`.
+    pub(crate) fn start(
+        self,
+        gateway: &Arc<Gateway>,
+        access: AdminAccess,
+        join_tokens: Option<JoinTokens>,
+        recover: Option<Arc<dyn Recover>>,
+    ) -> Router {
+        let (coordinator, backend) = (gateway.coordinator(), Arc::clone(gateway));
+        let reporter = TrafficReporter::default();
+        let job = (reporter.clone(), Arc::clone(coordinator));
+        spawn_boxed(coordinator.jobs().supervise("traffic-report", move || {
+            job.0.clone().run(Arc::clone(&job.1), traffic::take)
+        }));
+        ringfort_admin_server::router(AdminState {
+            catalog: gateway.catalog().clone(),
+            coordinator: Arc::clone(coordinator),
+            feeds: gateway.objects().feeds().clone(),
+            identities: Arc::clone(gateway.identities()),
+            notifier: gateway.notifier().clone(),
+            tiers: gateway.objects().tiers().clone(),
+            access,
+            s3: S3Backend {
+                connect: Arc::new(move |peer, key| Arc::clone(&backend).connect_as(peer, key)),
+                port: self.s3_port,
+                public_url: self.public_url,
+            },
+            traffic: reporter,
+            trusted_proxies: gateway.config().trusted_proxies.clone().into(),
+            oidc_client_secret: self.oidc_client_secret,
+            secret_files: self.secret_files,
+            lifecycle_day: gateway.config().lifecycle_day,
+            default_object_ownership: gateway.config().default_object_ownership,
+            join_tokens,
+            change_layout: Some(by_the_control_set(Arc::clone(coordinator))),
+            recover,
+        })
+    }
+}

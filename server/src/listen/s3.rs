@@ -1,0 +1,136 @@
+//! The ports of a gateway, in whichever process it runs: S3 and static websites.
+
+use crate::failure::Failure;
+use crate::listen::{self, ReadinessCheck, ReservedListener};
+use crate::settings::check_domains;
+use ringfort_gateway::Gateway;
+use ringfort_tls::Acceptor;
+use std::net::SocketAddr;
+use std::sync::Arc;
+use tokio::net::TcpListener;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+/// Refuses settings that would have no effect.
+pub(crate) fn check_websites(at: Option<SocketAddr>, domains: &[String]) -> Result<(), Failure> {
+    check_domains("--website-domain", domains)?;
+    match at.is_none() && !domains.is_empty() {
+        true => Err(Failure::usage(
+            "--website-domain needs --website-listen, the address where websites are served",
+        )),
+        false => Ok(()),
+    }
+}
+
+/// The bound ports for S3 and websites.
+pub(crate) struct S3Listeners {
+    address: SocketAddr,
+    s3: ReservedListener,
+    /// With the domains below which buckets are names.
+    websites: Option<(TcpListener, Vec<String>)>,
+}
+
+impl S3Listeners {
+    /// Binds S3 to the `address` that `flag` has set, and websites if they have an address.
+    pub(crate) async fn bind(
+        flag: &str,
+        address: SocketAddr,
+        websites_at: Option<SocketAddr>,
+        domains: &[String],
+    ) -> Result<Self, Failure> {
+        let s3 = listen::bind(flag, address).await?;
+        let websites = match websites_at {
+            Some(at) => Some((
+                listen::bind("--website-listen", at).await?,
+                domains.to_vec(),
+            )),
+            None => None,
+        };
+        Ok(Self {
+            address: s3.local_addr().unwrap_or(address),
+            s3: ReservedListener::new(s3),
+            websites,
+        })
+    }
+
+    /// Where S3 is served.
+    pub(crate) fn address(&self) -> SocketAddr {
+        self.address
+    }
+
+    /// Starts to serve both, over TLS if there is any.
+    pub(crate) async fn serve(
+        self,
+        gateway: &Arc<Gateway>,
+        tls: Option<Acceptor>,
+    ) -> Result<S3Server, Failure> {
+        let (stop, stops) = watch::channel(false);
+        let mut tasks = JoinSet::new();
+        let s3 = self.s3.open().await?;
+        if let Some((listener, domains)) = self.websites {
+            tasks.spawn(
+                gateway
+                    .websites(domains)
+                    .serve(listener, tls.clone(), stops.clone()),
+            );
+        }
+        tasks.spawn(Arc::clone(gateway).serve(s3, tls, stops));
+        Ok(S3Server { stop, tasks })
+    }
+}
+
+/// The tasks that serve S3 and websites.
+pub(crate) struct S3Server {
+    stop: watch::Sender<bool>,
+    tasks: JoinSet<()>,
+}
+
+impl S3Server {
+    /// Closes the ports, and waits for requests in progress until the grace period ends.
+    pub(crate) async fn shutdown(mut self) {
+        self.stop.send_replace(true);
+        while let Some(ended) = self.tasks.join_next().await {
+            if let Err(error) = ended {
+                tracing::error!(%error, "serving S3 failed");
+            }
+        }
+    }
+}
+
+/// A gateway's own view of whether it should get traffic.
+pub(crate) fn gateway_ready(gateway: &Arc<Gateway>) -> ReadinessCheck {
+    let gateway = Arc::clone(gateway);
+    Arc::new(move || {
+        let readiness = gateway.coordinator().readiness();
+        let answer = if gateway.is_draining() {
+            (false, "shutting down".to_owned())
+        } else if readiness.takes_traffic
+            && let Some(why) = gateway.catalog().kms().why_unready()
+        {
+            (false, why)
+        } else {
+            (readiness.takes_traffic, readiness.reason)
+        };
+        Box::pin(std::future::ready(answer))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_domain_of_websites_needs_their_listener() {
+        let at = Some(SocketAddr::from(([127, 0, 0, 1], 80)));
+        let domains = ["web.example.net".to_owned()];
+        assert!(
+            check_websites(at, &domains).is_ok()
+                && check_websites(None, &[]).is_ok()
+                && check_websites(at, &[]).is_ok()
+        );
+        let refused = check_websites(None, &domains).unwrap_err();
+        assert!(refused.message.contains("--website-listen"));
+        let refused = check_websites(at, &["*.x".to_owned()]).unwrap_err();
+        assert!(refused.message.contains("--website-domain"));
+    }
+}

@@ -1,0 +1,272 @@
+//! Secrets from outside: a variable, a file that a variable names, or a flag; an empty value prevents the start.
+//!
+//! Left out: flags for the secret key, which every user of the machine could read in the list of processes.
+
+use crate::failure::Failure;
+use crate::input::{paths, text};
+use std::path::Path;
+
+/// The environment, handed in so that tests need not change the process's own.
+pub type Lookup<'a> = &'a dyn Fn(&str) -> Option<String>;
+
+/// The process's environment.
+pub fn environment(name: &str) -> Option<String> {
+    std::env::var_os(name).map(|value| value.to_string_lossy().into_owned())
+}
+
+/// Keys as given from outside.
+#[derive(Clone, PartialEq, Eq)]
+pub struct GivenKeys {
+    /// The public half.
+    pub access_key: String,
+    /// The secret half.
+    pub secret_key: String,
+    /// Whether they were meant for Ringfort, not for AWS's tools in general.
+    pub is_ours: bool,
+}
+
+/// The root key as the environment gives it, if it does.
+pub fn root_keys(lookup: Lookup<'_>) -> Result<Option<GivenKeys>, Failure> {
+    let ours = pair(lookup, "RINGFORT_ACCESS_KEY", "RINGFORT_SECRET_KEY")?;
+    let given = match ours {
+        Some((access_key, secret_key)) => GivenKeys {
+            access_key,
+            secret_key,
+            is_ours: true,
+        },
+        // Temporary credentials end, and their requests carry a token that no key of ours has.
+        None if lookup("AWS_SESSION_TOKEN").is_some() => return Ok(None),
+        None => match pair(lookup, "AWS_ACCESS_KEY_ID", "AWS_SECRET_ACCESS_KEY")? {
+            Some((access_key, secret_key)) => GivenKeys {
+                access_key,
+                secret_key,
+                is_ours: false,
+            },
+            None => return Ok(None),
+        },
+    };
+    Ok(Some(given))
+}
+
+fn pair(
+    lookup: Lookup<'_>,
+    access: &str,
+    secret: &str,
+) -> Result<Option<(String, String)>, Failure> {
+    match (variable(lookup, access)?, variable(lookup, secret)?) {
+        (Some(access_key), Some(secret_key)) => {
+            check_access_key(access, &access_key)?;
+            check_secret_key(secret, &secret_key)?;
+            Ok(Some((access_key, secret_key)))
+        }
+        (None, None) => Ok(None),
+        (Some(_), None) => Err(Failure::usage(format!(
+            "{access} is set, but {secret} is not: set both, or neither"
+        ))),
+        (None, Some(_)) => Err(Failure::usage(format!(
+            "{secret} is set, but {access} is not: set both, or neither"
+        ))),
+    }
+}
+
+/// A variable, or the content of the file that `<name>_FILE` names.
+pub fn variable(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, Failure> {
+    let from_file = format!("{name}_FILE");
+    let is_filled = |value: &String| !text::unquote(value).is_empty();
+    let path = lookup(&from_file).filter(is_filled);
+    let value = match (
+        lookup(name).filter(|value| path.is_none() || is_filled(value)),
+        path,
+    ) {
+        (Some(_), Some(_)) => {
+            return Err(Failure::usage(format!(
+                "both {name} and {from_file} are set: set one of them"
+            )));
+        }
+        (Some(value), None) => value,
+        (None, Some(path)) => {
+            let path = paths::one(&path, &mut Vec::new());
+            let path = path.map_err(|why| Failure::usage(format!("{from_file}: {why}")))?;
+            read_line(Path::new(&path))?
+        }
+        (None, None) => return Ok(None),
+    };
+    let value = text::unquote(&value);
+    if value.is_empty() {
+        return Err(Failure::usage(format!(
+            "{name} is set but empty: give it a value, or unset it"
+        )));
+    }
+    warn_of_comment(name, value);
+    Ok(Some(value.to_owned()))
+}
+
+/// A secret from a file. Quotes around it are part of it: keys that were created from the same file have them.
+pub fn read_secret(path: &Path) -> Result<String, Failure> {
+    let (secret, origin) = (read_line(path)?, path.display().to_string());
+    if text::unquote(&secret) != secret {
+        tracing::warn!(
+            "the quotes in {origin} are part of the secret: remove them if they do not belong to it"
+        );
+    }
+    warn_of_comment(&origin, &secret);
+    Ok(secret)
+}
+
+/// A target's signing secret from a file. As in a variable, quotes around it are dropped.
+pub fn read_signing_secret(path: &Path) -> Result<String, Failure> {
+    let line = read_line(path)?;
+    let (secret, origin) = (text::unquote(&line), path.display().to_string());
+    if secret.is_empty() {
+        return Err(is_empty(path));
+    }
+    if secret != line {
+        tracing::warn!(
+            "ignoring the quotes around the secret in {origin}: if they belong to it, put quotes of the other kind around them"
+        );
+    }
+    warn_of_comment(&origin, secret);
+    Ok(secret.to_owned())
+}
+
+/// A secret may contain any character, so this cannot be refused.
+pub(crate) fn warn_of_comment(origin: &str, secret: &str) {
+    if let Some(warning) = text::comment_warning(origin, secret) {
+        tracing::warn!("{warning}");
+    }
+}
+
+/// The only line of a secret's file, without white space around it, for a caller that has its own rule for quotes.
+pub fn read_line(path: &Path) -> Result<String, Failure> {
+    let text = text::read("secret", path)?;
+    let text = text::trim(&text);
+    if text.contains('\n') {
+        return Err(Failure::usage(format!(
+            "the secret file {} has several lines: keep only the secret, on one line",
+            path.display()
+        )));
+    }
+    if text.is_empty() {
+        return Err(is_empty(path));
+    }
+    Ok(text.to_owned())
+}
+
+fn is_empty(path: &Path) -> Failure {
+    Failure::usage(format!(
+        "the secret file {} is empty: put the secret into it",
+        path.display()
+    ))
+}
+
+fn check_access_key(name: &str, key: &str) -> Result<(), Failure> {
+    ringfort_catalog::check_key_id(key).map_err(|why| Failure::usage(format!("{name}: {why}")))
+}
+
+fn check_secret_key(name: &str, key: &str) -> Result<(), Failure> {
+    if (8..=128).contains(&key.len()) && key.bytes().all(|c| c.is_ascii_graphic()) {
+        return Ok(());
+    }
+    Err(Failure::usage(format!(
+        "{name}: a secret key must have 8 to 128 printable ASCII characters without spaces"
+    )))
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_control::file;
+    use std::collections::BTreeMap;
+
+    fn keys(set: &[(&str, &str)]) -> Result<Option<GivenKeys>, Failure> {
+        let set: BTreeMap<String, String> = set
+            .iter()
+            .map(|(name, value)| ((*name).to_owned(), (*value).to_owned()))
+            .collect();
+        root_keys(&|name| set.get(name).cloned())
+    }
+
+    fn why(set: &[(&str, &str)]) -> String {
+        match keys(set) {
+            Err(failure) => failure.message,
+            Ok(_) => panic!("{set:?} was taken"),
+        }
+    }
+
+    #[test]
+    fn our_variables_come_before_those_of_aws() {
+        let aws = [
+            ("AWS_ACCESS_KEY_ID", "AKIDAWS"),
+            ("AWS_SECRET_ACCESS_KEY", "secretaws"),
+        ];
+        let ours = [
+            ("RINGFORT_ACCESS_KEY", "'AKIDOURS'\r"),
+            ("RINGFORT_SECRET_KEY", "secretours"),
+        ];
+        assert_eq!(keys(&aws).unwrap().unwrap().access_key, "AKIDAWS");
+        assert_eq!(
+            keys(&[aws, ours].concat()).unwrap().unwrap().access_key,
+            "AKIDOURS"
+        );
+        assert!(keys(&[]).unwrap().is_none());
+        let temporary = [&aws[..], &[("AWS_SESSION_TOKEN", "x")]].concat();
+        assert!(keys(&temporary).unwrap().is_none());
+    }
+
+    #[test]
+    fn an_empty_half_or_odd_secret_is_a_refusal_that_names_it() {
+        assert!(
+            why(&[("RINGFORT_SECRET_KEY", "")]).contains("RINGFORT_SECRET_KEY is set but empty")
+        );
+        assert!(why(&[("RINGFORT_ACCESS_KEY", "abcd")]).contains("RINGFORT_SECRET_KEY is not"));
+        assert!(why(&[("AWS_SECRET_ACCESS_KEY", "abcd")]).contains("AWS_ACCESS_KEY_ID is not"));
+        let with = |access, secret| {
+            why(&[
+                ("RINGFORT_ACCESS_KEY", access),
+                ("RINGFORT_SECRET_KEY", secret),
+            ])
+        };
+        assert!(with("a/b", "longenough").contains("access key"));
+        assert!(with("abc", "short").contains("secret key"));
+        assert!(with("abc", "with a space").contains("secret key"));
+        let both = [
+            ("RINGFORT_ACCESS_KEY", "abc"),
+            ("RINGFORT_ACCESS_KEY_FILE", "/x"),
+        ];
+        assert!(why(&both).contains("both"));
+        assert!(why(&[("RINGFORT_ACCESS_KEY_FILE", "/nowhere/x")]).contains("does not exist"));
+    }
+
+    #[test]
+    fn only_signing_secrets_and_variables_lose_their_quotes() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("secret");
+        for (written, meant) in [
+            ("plain\n", Some("plain")),
+            ("\"as jq prints it\"\n", Some("as jq prints it")),
+            ("'\"kept\"'", Some("\"kept\"")),
+            ("\"half", Some("\"half")),
+            ("a # b", Some("a # b")),
+            ("\"\"", None),
+        ] {
+            file::write_durably(&path, written.as_bytes(), file::Secrecy::Secret).unwrap();
+            assert_eq!(read_secret(&path).unwrap(), written.trim());
+            assert_eq!(read_signing_secret(&path).ok().as_deref(), meant);
+            for (name, value) in [("S", written), ("S_FILE", path.to_str().unwrap())] {
+                let lookup = |asked: &str| (asked == name).then(|| value.to_owned());
+                assert_eq!(variable(&lookup, "S").ok().flatten().as_deref(), meant);
+            }
+        }
+    }
+
+    #[test]
+    fn a_secret_file_is_read_without_its_line_end_and_must_not_be_empty() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("secret");
+        file::write_durably(&path, b"\xef\xbb\xbfhidden123\r\n", file::Secrecy::Secret).unwrap();
+        assert_eq!(read_secret(&path).unwrap(), "hidden123");
+        file::write_durably(&path, b" \n", file::Secrecy::Secret).unwrap();
+        assert!(read_secret(&path).unwrap_err().message.contains("is empty"));
+    }
+}

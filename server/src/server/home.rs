@@ -1,0 +1,256 @@
+//! The folder that a server runs from: the first of `--data`, or a further disk's copy of its files while the first is missing,
+//! unreadable, read-only or hung.
+
+use super::folders::{ANCHOR, FOLDER, check_order};
+use super::spare;
+use crate::failure::Failure;
+use crate::folder::probe;
+use crate::folder::{self, remembered_path};
+use crate::node::NodeArgs;
+use crate::settings::{absolute, data_folder};
+use ringfort_control::acceptor::ControlAcceptor;
+use ringfort_control::file::{self, FileError, Secrecy};
+use ringfort_control::layout_store::LayoutStore;
+use ringfort_control::mirror::{LayoutCopy, Mirror, Target, Vote, is_majority};
+use ringfort_engine::disk::os::NEW_DISK;
+use ringfort_ring::id::NodeId;
+use std::path::{Path, PathBuf};
+
+const MADE: &str = "server.json";
+
+/// Where a start finds the server's own files.
+pub(super) struct Home {
+    first: PathBuf,
+    /// The folders of `--data` that answer, with the home in place of the first.
+    folders: Vec<PathBuf>,
+    /// The copies on further disks, by folder.
+    copies: Vec<(PathBuf, LayoutCopy)>,
+    /// The newest of all copies, once the home has caught up with it.
+    base: Option<LayoutCopy>,
+}
+
+impl Home {
+    /// Chooses it. If `is_check`, writes nothing. Blocks.
+    pub(super) fn find(named: &[PathBuf], is_check: bool) -> Result<Self, Failure> {
+        let first = named[0].clone();
+        let further = if named.len() > 1 {
+            named[1..].to_vec()
+        } else {
+            remembered(&first)
+        };
+        let (mut folders, mut copies) = (named.to_vec(), Vec::new());
+        let found = probe::each(&further, |disk| LayoutCopy::read(&disk.join(FOLDER)));
+        let mut hung = Vec::new();
+        for (disk, found) in further.iter().zip(found) {
+            match found {
+                Some(Ok(Some(copy))) => copies.push((disk.join(FOLDER), copy)),
+                // The mirror repairs or reports such a copy.
+                Some(Ok(None) | Err(_)) => {}
+                None => hung.push(disk),
+            }
+        }
+        let substitutes = copies.iter().rev().filter(|(folder, copy)| {
+            copy.is_mirrored() && copy.layout.replicas > 1 && folder.join(MADE).exists()
+        });
+        let is_usable = if is_check { is_present } else { is_writable };
+        if let Some((substitute, _)) = substitutes.max_by_key(|(_, copy)| copy.rank())
+            && probe::one(&first, is_usable) != Some(true)
+        {
+            tracing::error!(
+                first = %first.display(),
+                copy = %substitute.display(),
+                "the first --data folder is missing, unusable or hung; running from a copy of the server's own files"
+            );
+            folders[0].clone_from(substitute);
+        }
+        data_folder(folders.first())?;
+        // A first start waits for every folder: their number decides that of the replicas.
+        if !copies.is_empty() || remembered_path(&folders[0]).exists() {
+            folders.retain(|folder| !hung.contains(&folder));
+        }
+        check_order(&folders)?;
+        Ok(Self {
+            first,
+            folders,
+            copies,
+            base: None,
+        })
+    }
+
+    /// The folder with the server's own files.
+    pub(super) fn path(&self) -> &Path {
+        &self.folders[0]
+    }
+
+    /// That folder, followed by the further ones that answer.
+    pub(super) fn folders(&self) -> &[PathBuf] {
+        &self.folders
+    }
+
+    /// Takes over what has happened while this folder was away. The process must have locked it. Blocks.
+    pub(super) fn catch_up(&mut self) -> Result<(), FileError> {
+        let home = &self.folders[0];
+        // Opening the layout reports a damaged one.
+        let own = LayoutCopy::read(home).ok().flatten();
+        let copies = self.copies.iter().filter(|(_, copy)| {
+            own.as_ref()
+                .is_none_or(|own| own.layout.cluster == copy.layout.cluster)
+        });
+        self.base = LayoutCopy::newest(copies.clone().map(|(_, copy)| copy).chain(&own));
+        let Some(base) = &self.base else {
+            return Ok(());
+        };
+        if own
+            .as_ref()
+            .map_or(base.is_mirrored(), |own| own.layout != base.layout)
+        {
+            base.install(home)?;
+        }
+        let is_first = *home == self.first;
+        let is_replaced = own.as_ref().is_some_and(|own| !own.is_mirrored());
+        if is_first && (is_replaced || base.vote() == Vote::InFirstFolder) {
+            return Ok(());
+        }
+        if let Some((newest, _)) = copies
+            .max_by_key(|(_, copy)| copy.rank())
+            .filter(|_| is_first)
+        {
+            spare::bring_back(newest, home)?;
+        }
+        if base.layout.nodes.len() == 1 {
+            ControlAcceptor::reset(home)
+        } else if is_first && base.vote() == Vote::Suspended {
+            Ok(())
+        } else {
+            ControlAcceptor::mark_lost(home)
+        }
+    }
+
+    /// Refuses a start if a missing disk may hold a newer layout than all that are present. Going on would fork the layout, and that
+    /// disk would return as an old copy and lose its data. New and replaced folders know no layout, so they do not count. Blocks.
+    pub(super) fn check_majority(&self, awaited: &[PathBuf]) -> Result<(), Failure> {
+        let has_first = self.path() == self.first;
+        let base = self.base.as_ref().filter(|base| base.is_mirrored());
+        let Some(base) = base.filter(|_| !has_first || !awaited.is_empty()) else {
+            return Ok(());
+        };
+        let first = has_first
+            .then(|| LayoutCopy::read(&self.first).ok().flatten())
+            .flatten();
+        let in_first = spare::count_mirrored(&base.layout, &first);
+        let present = in_first
+            + spare::count_mirrored(&base.layout, self.copies.iter().map(|(_, copy)| copy));
+        let total = remembered(self.path()).len() + 1;
+        if is_majority(present, total, in_first > 0) {
+            return Ok(());
+        }
+        Err(Failure::failed(format!(
+            "the layout is on only {present} of the server's {total} disks, and a missing one may have newer data. {}",
+            remedy()
+        )))
+    }
+
+    /// Keeps the layout on a majority of the first folder and the `further` disks from now on. Blocks.
+    pub(super) fn mirror(
+        self,
+        layouts: &LayoutStore,
+        node: NodeId,
+        further: &[PathBuf],
+    ) -> Result<(), Failure> {
+        let Some(layout) = layouts.current().filter(|_| !further.is_empty()) else {
+            return Ok(());
+        };
+        let (first, home) = (absolute(&self.first)?, absolute(self.path())?);
+        let mut targets = vec![Target {
+            marker: first.join(MADE),
+            folder: first,
+        }];
+        targets.extend(further.iter().map(|disk| Target {
+            folder: disk.join(FOLDER),
+            marker: disk.join(ANCHOR),
+        }));
+        let mut base = self
+            .base
+            .unwrap_or_else(|| LayoutCopy::first((*layout).clone()));
+        base.layout = (*layout).clone();
+        let mirror = Mirror::begin(targets, &home, node, base)
+            .map_err(|error| Failure::failed(format!("{error}. {}", remedy())))?;
+        layouts.mirror_with(mirror);
+        Ok(())
+    }
+}
+
+fn remedy() -> String {
+    format!(
+        "Mount the missing disks and start again. Only if all of them are lost for good, replace them: create an empty file \
+         {NEW_DISK} in the folder of each (in disk1/ of the first folder)"
+    )
+}
+
+/// The folder in which a command finds the admin token: the first of `--data`, or else a further disk's copy.
+pub fn for_commands(named: &[PathBuf]) -> Option<PathBuf> {
+    let own_or_copy = |folder: &Path| {
+        let mut places = [folder.to_owned(), folder.join(FOLDER)].into_iter();
+        places.find(|it| remembered_path(it).exists() || folder::admin_token_path(it).exists())
+    };
+    let find = |folders: &[PathBuf]| {
+        folders
+            .iter()
+            .find_map(|it| probe::one(it, own_or_copy).flatten())
+    };
+    find(named)
+        .or_else(|| find(&probe::one(named.first()?, super::minio::recorded_folders)?))
+        .or_else(|| named.first().cloned())
+}
+
+/// All folders from which the server of these `--data` folders may run, the first one first. Those that are away are returned
+/// separately. `None` if the folders are not a server's.
+pub fn all_homes(named: &[PathBuf]) -> Option<(Vec<PathBuf>, Vec<PathBuf>)> {
+    let manifest =
+        |home: &Path| probe::one(home, |it| file::read(&it.join(MADE)).ok().flatten()).flatten();
+    let found = absolute(&for_commands(named)?).ok()?;
+    let own = manifest(&found)?;
+    let kept = folder::read_json::<NodeArgs>(&remembered_path(&found));
+    let kept = kept.ok().flatten().unwrap_or_default();
+    let copies = kept.disk.iter().skip(1).map(|disk| disk.join(FOLDER));
+    let mut homes: Vec<_> = kept.data.into_iter().chain(copies).collect();
+    let real = |home: &Path| probe::one(home, |it| it.canonicalize().ok()).flatten();
+    // A store that was moved or copied remembers folders that are not its own.
+    if !homes.iter().any(|home| real(home) == real(&found)) {
+        homes = named.chunks(1).filter_map(for_commands).collect();
+    }
+    Some(
+        homes
+            .into_iter()
+            .partition(|home| manifest(home).as_ref() == Some(&own)),
+    )
+}
+
+/// The further disks of earlier starts. Opening the store reports damaged settings.
+fn remembered(first: &Path) -> Vec<PathBuf> {
+    let kept = folder::read_json::<NodeArgs>(&remembered_path(first));
+    let kept = kept.ok().flatten().unwrap_or_default();
+    let now = |disk: &PathBuf| {
+        let inside = kept
+            .data
+            .as_deref()
+            .and_then(|then| disk.strip_prefix(then).ok());
+        inside.map_or_else(|| disk.clone(), |inside| first.join(inside))
+    };
+    kept.disk.iter().skip(1).map(now).collect()
+}
+
+/// Whether the first folder can be read, and is more than a mount point.
+fn is_present(first: &Path) -> bool {
+    let has_disk = |disk: &Path| disk.join(ANCHOR).exists() || disk.join(NEW_DISK).exists();
+    let made = file::read(&first.join(MADE));
+    made.is_ok_and(|made| made.is_some() || has_disk(&first.join("disk1")) || has_disk(first))
+}
+
+fn is_writable(first: &Path) -> bool {
+    let path = first.join("probe");
+    is_present(first)
+        && file::write_durably(&path, b"\n", Secrecy::Plain)
+            .and_then(|()| file::remove(&path))
+            .is_ok()
+}

@@ -1,0 +1,140 @@
+//! The first access key of a folder.
+
+use crate::failure::Failure;
+use crate::folder::first_key;
+use crate::folder::{self, RootKey};
+use crate::input::text::unquote;
+use crate::secrets::{self, GivenKeys};
+use crate::settings::minio_variables::MinioVariables;
+use ringfort_wire::environment::Environment;
+use std::path::Path;
+
+/// The key that the environment gives: in Ringfort's variables, else in MinIO's, else in those of AWS.
+///
+/// Unless the command line `is_minio`'s, an existing store ignores another key in MinIO's variables, which may be meant for a MinIO.
+pub(super) fn given(
+    data: &Path,
+    variables: &mut MinioVariables,
+    is_minio: bool,
+) -> Result<Option<GivenKeys>, Failure> {
+    let other = secrets::root_keys(&secrets::environment)?;
+    if other.as_ref().is_some_and(|keys| keys.is_ours) {
+        return Ok(other);
+    }
+    let mut remaining = variables.clone();
+    let of_minio = remaining.take_root_key();
+    let kept = folder::root_key(data)?;
+    let is_kept = |given: &GivenKeys| {
+        kept.as_ref()
+            .is_none_or(|it| it.access_key == given.access_key && it.secret_key == given.secret_key)
+    };
+    let is_new = kept.is_none() && !first_key::is_made(data)?;
+    match of_minio {
+        Ok(Some(given)) if is_kept(&given) => {
+            *variables = remaining;
+            Ok(Some(given))
+        }
+        Ok(Some(_)) if is_minio => Err(Failure::usage(
+            "MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are not the first access key of this folder: unset them, and change keys with \
+             `ringfort key`",
+        )),
+        Err(failure) if is_minio || is_new => Err(failure),
+        _ => {
+            if is_minio && is_new && other.is_none() {
+                tracing::warn!(
+                    "there is no default key minioadmin, so one is generated: to choose it, start an empty folder with MINIO_ROOT_USER \
+                     and MINIO_ROOT_PASSWORD"
+                );
+            }
+            Ok(other)
+        }
+    }
+}
+
+/// The first access key: from the folder, else from the environment, else drawn. It is stored in the folder, unless it
+/// was given and the master key `is_external`. `None` if the operator has taken the file away.
+pub(super) fn first_access_key(
+    data: &Path,
+    given: Option<GivenKeys>,
+    is_external: bool,
+    environment: &Environment,
+) -> Result<Option<RootKey>, Failure> {
+    if let Some(kept) = folder::root_key(data)? {
+        agree(&kept, given.as_ref())?;
+        return Ok(Some(kept));
+    }
+    if first_key::is_made(data)? {
+        return Ok(None);
+    }
+    match given {
+        Some(given) if is_external => Ok(Some(RootKey {
+            access_key: given.access_key,
+            secret_key: given.secret_key,
+            is_given: true,
+        })),
+        given => folder::create_root_key(data, given, environment).map(Some),
+    }
+}
+
+/// Whether the keys of the environment are ones that a start would take.
+pub(super) fn check(data: &Path, given: Option<&GivenKeys>) -> Result<(), Failure> {
+    let kept = folder::root_key(data)?;
+    kept.map_or(Ok(()), |kept| agree(&kept, given))
+}
+
+/// Keys given again must be those of the first start: silently accepting others would lock somebody out, or in.
+fn agree(kept: &RootKey, given: Option<&GivenKeys>) -> Result<(), Failure> {
+    let Some(given) = given else { return Ok(()) };
+    if (&given.access_key, &given.secret_key) == (&kept.access_key, &kept.secret_key) {
+        return Ok(());
+    }
+    if given.access_key == kept.access_key && given.secret_key == unquote(&kept.secret_key) {
+        tracing::warn!(
+            "the first secret key was stored with the quotes around it: clients must include them"
+        );
+        return Ok(());
+    }
+    if given.is_ours {
+        return Err(Failure::usage(format!(
+            "RINGFORT_ACCESS_KEY and RINGFORT_SECRET_KEY are not the first access key of this folder ({}): unset them, and \
+             create more keys with `ringfort key create`",
+            kept.access_key
+        )));
+    }
+    tracing::warn!(
+        access_key = %kept.access_key,
+        "ignoring AWS_ACCESS_KEY_ID in the environment, because it is not the first access key of this folder"
+    );
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn other_keys_than_the_kept_ones_are_refused_where_they_were_meant_for_us() {
+        let kept = RootKey {
+            access_key: "one".to_owned(),
+            secret_key: "secretone".to_owned(),
+            is_given: true,
+        };
+        let given = |access: &str, is_ours| GivenKeys {
+            access_key: access.to_owned(),
+            secret_key: "secretone".to_owned(),
+            is_ours,
+        };
+        let quoted = RootKey {
+            secret_key: "'secretone'".to_owned(),
+            ..kept.clone()
+        };
+        assert!(agree(&quoted, Some(&given("one", true))).is_ok());
+        assert!(agree(&kept, None).is_ok());
+        assert!(agree(&kept, Some(&given("one", true))).is_ok());
+        assert!(agree(&kept, Some(&given("two", false))).is_ok());
+        let refusal = agree(&kept, Some(&given("two", true))).unwrap_err();
+        assert!(refusal.message.contains("ringfort key create"));
+        assert!(!refusal.message.contains("secretone"));
+    }
+}

@@ -1,0 +1,66 @@
+//! How the all-in-one server is run.
+
+use super::minio::MinioArgs;
+use crate::settings::gateway::with_gateway_settings;
+use crate::settings::storage::with_storage_settings;
+use crate::settings::{listen_at, read_folders, read_listen_at, read_names};
+use clap::Args;
+use serde::{Deserialize, Serialize};
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+with_gateway_settings! { with_storage_settings! {
+    /// Every flag is also a variable, and a key of the settings file.
+    #[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case", deny_unknown_fields, default)]
+    struct ServerArgs {
+        /// A TOML file with these settings; flags and variables take precedence
+        #[arg(long, env = "RINGFORT_CONFIG")]
+        #[serde(skip)]
+        pub(crate) config: Option<PathBuf>,
+        /// Validate the settings and exit
+        #[arg(long)]
+        #[serde(skip)]
+        pub check: bool,
+        /// Where S3 is served [default: 127.0.0.1:9000]
+        #[arg(long, env = "RINGFORT_LISTEN", value_parser = listen_at)]
+        #[serde(deserialize_with = "read_listen_at")]
+        pub(crate) listen: Option<SocketAddr>,
+        /// Where the admin API, /metrics and /health are served [default: 127.0.0.1:9001]
+        #[arg(long, env = "RINGFORT_ADMIN_LISTEN", value_parser = listen_at)]
+        #[serde(deserialize_with = "read_listen_at")]
+        pub(crate) admin_listen: Option<SocketAddr>,
+        /// The data folder (repeatable; each further one is another disk). With one or two folders at the first start, each
+        /// object has one replica; with three or more, it has three on different disks [default: ./ringfort-data]
+        #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',', num_args = 1..)]
+        #[serde(deserialize_with = "read_folders")]
+        pub(super) data: Vec<PathBuf>,
+        /// The address at which nodes and gateways on other machines can join this server; stored in the data folder
+        #[arg(long, env = "RINGFORT_NODE_LISTEN", value_parser = listen_at)]
+        #[serde(deserialize_with = "read_listen_at")]
+        pub(super) node_listen: Option<SocketAddr>,
+        /// The address at which other machines reach --node-listen, HOST:PORT; stored in the data folder [default: --node-listen]
+        #[arg(long, env = "RINGFORT_ADVERTISE")]
+        pub(super) advertise: Option<String>,
+        /// Create this many storage nodes in one folder, to try out a cluster; fixed at the first start
+        #[arg(long, env = "RINGFORT_NODES")]
+        pub(super) nodes: Option<u16>,
+        /// Number of replicas at the first start: 1, 3 or 5 [default: 3 with --nodes or three --data folders, otherwise 1]
+        #[arg(long, env = "RINGFORT_REPLICAS")]
+        pub(super) replicas: Option<u8>,
+        /// The erasure code at the first start, such as 2+1 or 4+2; it needs K+M --data folders [default: none, only replicas]
+        #[arg(long, env = "RINGFORT_CODE", value_name = "K+M")]
+        pub(super) code: Option<String>,
+        /// Number of partitions; fixed at the first start [default: 256]
+        #[arg(long, env = "RINGFORT_PARTITIONS")]
+        pub(super) partitions: Option<u32>,
+        /// A bucket to create, if it does not exist (repeatable). NAME:download, NAME:upload and NAME:public let everybody
+        /// read, write or do both
+        #[arg(long, env = "RINGFORT_BUCKET", value_delimiter = ',')]
+        #[serde(deserialize_with = "read_names")]
+        pub(super) bucket: Vec<String>,
+        #[command(flatten)]
+        #[serde(skip)]
+        pub(super) minio: MinioArgs,
+    }
+}}

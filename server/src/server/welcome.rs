@@ -1,0 +1,307 @@
+//! What is printed when the server is ready: where it is, and lines to copy.
+//!
+//! The standard output may be a journal, a container's log or a file that others read: keys are shown to a terminal only, and
+//! only if generated here: a user who gave keys has them.
+
+use super::store::Store;
+use crate::folder::{self, RootKey};
+use crate::listen::local_url;
+use crate::listen::tls::Tls;
+use ringfort_admin_api::figures::bytes;
+use ringfort_gateway::config::GatewayConfig;
+use ringfort_ring::layout::{DiskEntry, Layout};
+use std::collections::BTreeSet;
+use std::io::IsTerminal as _;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+
+/// Where a client on this machine reaches the process.
+pub(super) struct Endpoint {
+    s3: String,
+    admin: String,
+    /// The certificate that clients have to be given.
+    authority: Option<PathBuf>,
+}
+
+impl Endpoint {
+    /// From the addresses as bound (a port of 0 has become one).
+    pub(super) fn new(s3: SocketAddr, admin: SocketAddr, tls: Option<&Tls>) -> Self {
+        let url = |address| local_url(address, tls);
+        let authority = tls.and_then(Tls::authority);
+        Self {
+            s3: url(s3),
+            admin: url(admin),
+            authority: authority
+                .map(|path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned())),
+        }
+    }
+}
+
+/// How the server has come up.
+pub(super) struct StartupSummary<'a> {
+    pub(super) endpoint: &'a Endpoint,
+    pub(super) data: &'a Path,
+    pub(super) config: &'a GatewayConfig,
+    /// The first access key; `None` if it was deleted.
+    pub(super) key: Option<&'a RootKey>,
+    /// Whether the folder keeps the first access key.
+    pub(super) has_key_file: bool,
+    /// If the disks are too full for uploads: how much must be free on each.
+    pub(super) full_below: Option<u64>,
+    /// Why signatures cannot be checked yet.
+    pub(super) why_unready: Option<String>,
+    /// How many replicas each object has, and where.
+    pub(super) replicas: Option<String>,
+}
+
+/// How many replicas of each object a layout has, and where. `store`: that of the process, if it has one.
+pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
+    let used = |disk: &&DiskEntry| layout.weight_bytes(disk) > 0;
+    let disks = layout.weighted_disks();
+    let nodes = layout.disks.iter().filter(used).map(|disk| disk.node);
+    let nodes = nodes.collect::<BTreeSet<u16>>().len();
+    let replicas = layout.replicas;
+    let standard = layout.rows.iter().zip(0..layout.standard_partitions());
+    let held = standard.map(|(row, _)| row.deciders().len());
+    // The copies take longer than the change of the number.
+    let held = held.min().unwrap_or_default();
+    let said = match replicas {
+        _ if store.is_none() => {
+            format!(
+                "{replicas} of each object, on {nodes} nodes in this folder: for trying out a cluster"
+            )
+        }
+        _ if held < usize::from(replicas) => {
+            format!("{held} of each object, being raised to {replicas}: see `ringfort status`")
+        }
+        1 if disks == 1 => "1 of each object, on one disk".to_owned(),
+        1 => {
+            format!("1 of each object, on one of {disks} disks: if a disk is lost, so is its data")
+        }
+        _ if nodes >= usize::from(replicas) => {
+            format!("{replicas} of each object, on different nodes")
+        }
+        _ if store.is_some_and(Store::shares_a_disk) => format!(
+            "{replicas} of each object, but some --data folders are on the same disk and can be lost together"
+        ),
+        _ => format!("{replicas} of each object, on different disks"),
+    };
+    let said = match layout.standard_code() {
+        Some(code) => {
+            format!("{said}\n  erasure code  {code} instead of replicas, for all but small objects")
+        }
+        None => said,
+    };
+    match store.map_or(0, |store| store.unused(layout)) {
+        0 => said,
+        unused => format!(
+            "{said}\n  unused disks  {unused}: `ringfort layout show` lists them, and `ringfort layout apply --use DISK` uses one"
+        ),
+    }
+}
+
+#[allow(
+    clippy::print_stdout,
+    reason = "what an operator is to copy goes to the standard output"
+)]
+pub(super) fn print_welcome(up: &StartupSummary<'_>) {
+    anstream::println!("{}", welcome(up, std::io::stdout().is_terminal()));
+}
+
+fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
+    let Endpoint {
+        s3,
+        admin,
+        authority,
+    } = up.endpoint;
+    let region = &up.config.region;
+    let data = up.data.display();
+    let shown = up.key.filter(|key| is_terminal && folder::is_drawn(key));
+    let keys = match (up.key, shown) {
+        _ if !up.has_key_file => "  access key    not kept in the data folder".to_owned(),
+        (None, _) => format!(
+            "  access key    the first one was deleted: `ringfort key list --data {data} --admin-endpoint {admin}`"
+        ),
+        (Some(_), None) => format!(
+            "  access key    in {}",
+            folder::root_key_path(up.data).display()
+        ),
+        (_, Some(key)) => format!(
+            "  access key    {}\n  secret key    {}",
+            key.access_key, key.secret_key
+        ),
+    };
+    let state = match (&up.why_unready, up.full_below) {
+        (Some(why), _) => format!("is running, but {why}"),
+        (None, Some(least)) => format!(
+            "is running, but the disks are full: uploads get 503 until {} are free (--disk-reserve-mib)",
+            bytes(least)
+        ),
+        (None, None) => "is ready".to_owned(),
+    };
+    let replicas = up.replicas.as_ref();
+    let replicas = replicas.map_or_else(String::new, |said| format!("\n  replicas      {said}"));
+    let lines = shown.map_or_else(String::new, |key| lines_to_copy(key, up.endpoint, region));
+    let authority = authority.as_ref().map_or_else(String::new, |authority| {
+        format!(
+            "\n  certificate   clients have to trust {}",
+            authority.display()
+        )
+    });
+    format!(
+        "\
+Ringfort {release} {state}.
+
+  S3 endpoint   {s3}
+{keys}
+  region        {region}
+  console       {admin}/console/
+  admin API     {admin}   (token in {data}/admin-token)
+  data          {data}{replicas}{authority}
+{lines}
+State of the cluster:  ringfort status --data {data} --admin-endpoint {admin}
+",
+        release = env!("CARGO_PKG_VERSION"),
+    )
+}
+
+fn lines_to_copy(key: &RootKey, endpoint: &Endpoint, region: &str) -> String {
+    let RootKey {
+        access_key,
+        secret_key,
+        ..
+    } = key;
+    let s3 = &endpoint.s3;
+    let (bundle, verify) = match &endpoint.authority {
+        None => (String::new(), String::new()),
+        Some(path) => (
+            format!("\n  export AWS_CA_BUNDLE={}", path.display()),
+            format!(", verify=\"{}\"", path.display()),
+        ),
+    };
+    format!(
+        "
+Copy for the aws command line:
+
+  export AWS_ACCESS_KEY_ID={access_key}
+  export AWS_SECRET_ACCESS_KEY={secret_key}
+  export AWS_DEFAULT_REGION={region}
+  export AWS_ENDPOINT_URL={s3}{bundle}
+  aws s3 mb s3://my-bucket
+  aws s3 cp /etc/hosts s3://my-bucket/hosts
+  aws s3 ls s3://my-bucket
+
+Copy for boto3:
+
+  import boto3
+  s3 = boto3.client(\"s3\", endpoint_url=\"{s3}\", region_name=\"{region}\",
+                    aws_access_key_id=\"{access_key}\", aws_secret_access_key=\"{secret_key}\"{verify})
+  print(s3.list_buckets()[\"Buckets\"])
+"
+    )
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::server::{ServerArgs, spare};
+    use ringfort_ring::id::{ClusterId, NodeId};
+    use ringfort_wire::environment::Environment;
+
+    fn text(key: Option<&RootKey>, is_terminal: bool) -> String {
+        let any = SocketAddr::from(([0, 0, 0, 0], 9000));
+        let up = StartupSummary {
+            endpoint: &Endpoint::new(any, any, None),
+            data: Path::new("/d"),
+            config: &GatewayConfig::default(),
+            key,
+            has_key_file: true,
+            full_below: None,
+            why_unready: None,
+            replicas: None,
+        };
+        welcome(&up, is_terminal)
+    }
+
+    #[test]
+    fn a_server_without_room_is_not_called_ready() {
+        let any = SocketAddr::from(([0, 0, 0, 0], 9000));
+        let up = StartupSummary {
+            endpoint: &Endpoint::new(any, any, None),
+            data: Path::new("/d"),
+            config: &GatewayConfig::default(),
+            key: None,
+            has_key_file: true,
+            full_below: Some(1 << 30),
+            why_unready: None,
+            replicas: Some("1 of each object, on one disk".to_owned()),
+        };
+        let text = welcome(&up, false);
+        assert!(
+            !text.contains("ready") && text.contains("1.0 GiB"),
+            "{text}"
+        );
+        assert!(text.contains("\n  replicas      1 of each"), "{text}");
+    }
+
+    #[test]
+    fn disks_without_data_are_named() {
+        let layout = spare::tests::layout(ClusterId::from_u128(7));
+        let said = |folders: &[PathBuf]| {
+            let args = ServerArgs::default();
+            let store =
+                Store::open(&folders[0], folders, &args, None, NodeId::from_u128(1)).unwrap();
+            replicas(&layout, Some(&store))
+        };
+        let folders = ["/absent/a", "/absent/b"].map(PathBuf::from);
+        assert_eq!(said(&folders[..1]), "1 of each object, on one disk");
+        let one_more = said(&folders);
+        assert!(one_more.contains("unused disks  1:"), "{one_more}");
+    }
+
+    #[test]
+    fn replicas_count_when_they_are_there() {
+        let mut layout = spare::tests::layout(ClusterId::from_u128(7));
+        layout.replicas = 3;
+        let args = ServerArgs::default();
+        let folders = [PathBuf::from("/absent/a")];
+        let store = Store::open(&folders[0], &folders, &args, None, NodeId::from_u128(1)).unwrap();
+        let said = replicas(&layout, Some(&store));
+        assert!(
+            said.starts_with("1 of each object, being raised to 3"),
+            "{said}"
+        );
+    }
+
+    #[test]
+    fn keys_are_shown_to_a_terminal_alone_and_only_those_drawn_here() {
+        let drawn = folder::draw_key(&Environment::os());
+        assert!(text(Some(&drawn), true).contains(&drawn.secret_key));
+        let given = RootKey {
+            access_key: "AKIDSOMEBODYS".to_owned(),
+            secret_key: "secretofsomebody".to_owned(),
+            // As an older release stored it.
+            is_given: false,
+        };
+        let alike = RootKey {
+            is_given: true,
+            ..drawn.clone()
+        };
+        for (key, is_terminal) in [
+            (&drawn, false),
+            (&given, true),
+            (&given, false),
+            (&alike, true),
+        ] {
+            let text = text(Some(key), is_terminal);
+            assert!(!text.contains(&key.secret_key) && !text.contains(&key.access_key));
+            assert!(text.contains("in /d/root-key.json"), "{text}");
+        }
+        let deleted = text(None, true);
+        assert!(
+            deleted.contains("deleted") && !deleted.contains("AWS_"),
+            "{deleted}"
+        );
+    }
+}

@@ -1,0 +1,253 @@
+//! The settings for serving S3, which `ringfort gateway`, `ringfort node` and `ringfort server` share.
+
+use crate::failure::Failure;
+use clap::Args;
+use serde::{Deserialize, Serialize};
+
+/// The beginnings of the settings that also have an effect on a node that serves no S3.
+const ADMIN_PORT_SETTINGS: &[&str] = &[
+    "tls-",
+    "kms-",
+    "vault-",
+    "default-encryption",
+    "allow-sse-c-over-http",
+    "lifecycle-day",
+    "oidc-",
+    "public-url",
+    "region",
+    "trusted-proxy",
+    "default-object-ownership",
+];
+
+/// Adds the shared settings to a subcommand's own, then passes the struct to the inner macro: `with_storage_settings!` or
+/// `with_nothing_else!`. serde's `flatten` cannot do this, because it does not reject unknown keys.
+///
+/// Gateways and nodes store these fields in `settings.json`, and older releases reject keys that they do not know. So a new
+/// field needs `skip_serializing_if`.
+macro_rules! with_gateway_settings {
+    ($inner:ident! { $(#[$of_struct:meta])* struct $name:ident { $($own:tt)* } }) => {
+        with_gateway_settings! {
+            @ $inner $(#[$of_struct])* struct $name { $($own)* }
+            /// A PEM file with the TLS certificate for the S3 and admin ports, and the intermediate certificates (repeatable:
+            /// clients get the certificate for the host name that they request)
+            #[arg(long, env = "RINGFORT_TLS_CERT", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            tls_cert: Vec<std::path::PathBuf>,
+            /// The private key of each --tls-cert [default: in the same file]
+            #[arg(long, env = "RINGFORT_TLS_KEY", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            tls_key: Vec<std::path::PathBuf>,
+            /// Serve TLS with a certificate that is generated in --data, for trying it out
+            #[arg(long, env = "RINGFORT_TLS_SELF_SIGNED")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            tls_self_signed: Option<bool>,
+            /// A proxy from which X-Forwarded-For, X-Forwarded-Proto and Forwarded are accepted: an address, or a network
+            /// such as 10.0.0.0/8 (repeatable)
+            #[arg(long, env = "RINGFORT_TRUSTED_PROXY", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            trusted_proxy: Vec<String>,
+            /// The region in the signatures of clients [default: us-east-1]
+            #[arg(long, env = "RINGFORT_REGION", value_parser = clap::builder::NonEmptyStringValueParser::new())]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            region: Option<String>,
+            /// Also accept signatures and new buckets that name another region
+            #[arg(long, env = "RINGFORT_ALLOW_ANY_REGION")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            allow_any_region: Option<bool>,
+            /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable)
+            #[arg(long, env = "RINGFORT_BASE_DOMAIN", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            base_domain: Vec<String>,
+            /// Also accept Signature Version 2, which is less secure
+            #[arg(long, env = "RINGFORT_ALLOW_SIGNATURE_V2")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            allow_signature_v2: Option<bool>,
+            /// Accept customer-provided encryption keys (SSE-C) from clients without TLS
+            #[arg(long, env = "RINGFORT_ALLOW_SSE_C_OVER_HTTP")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            allow_sse_c_over_http: Option<bool>,
+            /// Encrypt new objects in buckets without a default of their own: `AES256` or `aws:kms:NAME`. Set it on every gateway
+            #[arg(long, env = "RINGFORT_DEFAULT_ENCRYPTION")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            default_encryption: Option<String>,
+            /// Where static websites are served; the port must differ from the S3 port
+            #[arg(long, env = "RINGFORT_WEBSITE_LISTEN", value_parser = $crate::settings::listen_at)]
+            #[serde(deserialize_with = "crate::settings::read_listen_at", skip_serializing_if = "Option::is_none")]
+            website_listen: Option<std::net::SocketAddr>,
+            /// A domain under which `<bucket>.<domain>` is the bucket's website (repeatable)
+            #[arg(long, env = "RINGFORT_WEBSITE_DOMAIN", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            website_domain: Vec<String>,
+            /// The object ownership of new buckets: BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter. The last two
+            /// enable access control lists [default: BucketOwnerEnforced]
+            #[arg(long, env = "RINGFORT_DEFAULT_OBJECT_OWNERSHIP")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            default_object_ownership: Option<String>,
+            /// The issuer URL of an OpenID Connect provider; its users can get temporary credentials (repeatable)
+            #[arg(long, env = "RINGFORT_OIDC_ISSUER", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            oidc_issuer: Vec<String>,
+            /// This cluster's client id at the OpenID Connect provider; tokens must be issued for it (repeatable)
+            #[arg(long, env = "RINGFORT_OIDC_AUDIENCE", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            oidc_audience: Vec<String>,
+            /// A file with the console's client secret at the first --oidc-issuer; a public client needs none
+            #[arg(long, env = "RINGFORT_OIDC_CLIENT_SECRET_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            oidc_client_secret_file: Option<std::path::PathBuf>,
+            /// The URL at which clients reach S3, for the console's share links [default: the console's host and the S3 port]
+            #[arg(long, env = "RINGFORT_PUBLIC_URL")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            public_url: Option<String>,
+            /// A file with encryption keys, one NAME:KEY per line; `master` is the key for SSE-S3 and credentials
+            #[arg(long, env = "RINGFORT_KMS_KEY_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            kms_key_file: Option<std::path::PathBuf>,
+            /// How long a key from a file or Vault is used for objects before it is fetched again [default: 5m]
+            #[arg(long, env = "RINGFORT_KMS_CACHE_TIME")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            kms_cache_time: Option<$crate::settings::DurationArg>,
+            /// The URL of Vault or OpenBao, whose transit engine then protects the encryption keys
+            #[arg(long, env = "RINGFORT_VAULT_ADDRESS")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_address: Option<String>,
+            /// A file with the Vault token; it can be replaced at any time [default: the variable VAULT_TOKEN]
+            #[arg(long, env = "RINGFORT_VAULT_TOKEN_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_token_file: Option<std::path::PathBuf>,
+            /// A PEM file with the authority of Vault's certificate [default: the machine's authorities]
+            #[arg(long, env = "RINGFORT_VAULT_CA_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_ca_file: Option<std::path::PathBuf>,
+            /// The path of the transit engine [default: transit]
+            #[arg(long, env = "RINGFORT_VAULT_MOUNT")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_mount: Option<String>,
+            /// The Vault namespace
+            #[arg(long, env = "RINGFORT_VAULT_NAMESPACE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_namespace: Option<String>,
+            /// The transit key for new generations of the master key [default: ringfort]
+            #[arg(long, env = "RINGFORT_VAULT_MASTER_KEY")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            vault_master_key: Option<String>,
+            /// How long a client may stop reading a response before it is disconnected [default: 5m]
+            #[arg(long, env = "RINGFORT_DOWNLOAD_STALL_TIMEOUT")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            download_stall_timeout: Option<$crate::settings::DurationArg>,
+            /// The memory for the bodies of all uploads and downloads, in MiB; at least 32 [default: 256]
+            #[arg(long, env = "RINGFORT_BODY_MEMORY_MIB")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            body_memory_mib: Option<u32>,
+            /// For tests: the length of a day for lifecycle rules; must be the same on every gateway [default: 24h]
+            #[arg(long, env = "RINGFORT_LIFECYCLE_DAY")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            lifecycle_day: Option<$crate::settings::DurationArg>,
+        }
+    };
+    (
+        @ $inner:ident $(#[$of_struct:meta])* struct $name:ident { $($own:tt)* }
+        $($(#[$($of_field:tt)*])* $field:ident: $container:ident<$value:ty>,)*
+    ) => {
+        $inner! {
+            $(#[$of_struct])*
+            struct $name {
+                $($own)*
+                $($(#[$($of_field)*])* pub $field: $container<$value>,)*
+            }
+        }
+
+        impl From<&$name> for $crate::settings::gateway::GatewayFlags {
+            fn from(all: &$name) -> Self {
+                Self { $($field: Clone::clone(&all.$field),)* }
+            }
+        }
+    };
+}
+pub(crate) use with_gateway_settings;
+
+/// Defines the struct without adding more settings.
+macro_rules! with_nothing_else {
+    ($(#[$of_struct:meta])* struct $name:ident { $($fields:tt)* }) => {
+        $(#[$of_struct])*
+        pub struct $name { $($fields)* }
+    };
+}
+pub(crate) use with_nothing_else;
+
+with_gateway_settings! { with_nothing_else! {
+    /// Only the shared settings, as given.
+    #[derive(Args, Clone, Debug, Default, Serialize, Deserialize)]
+    #[serde(rename_all = "kebab-case", default)]
+    struct GatewayFlags {}
+}}
+
+impl GatewayFlags {
+    /// Refuses the settings that have no effect on a node without `--s3-listen`. Variables are dropped with a warning instead,
+    /// because nodes and gateways often share an environment file.
+    pub(crate) fn without_s3(&self, is_set: impl Fn(&str) -> bool) -> Result<Self, Failure> {
+        let given = serde_json::to_value(self).map_err(Failure::failed)?;
+        let mut kept = serde_json::Map::new();
+        for (key, value) in given.as_object().into_iter().flatten() {
+            let variable = format!("RINGFORT_{}", key.to_uppercase().replace('-', "_"));
+            if ADMIN_PORT_SETTINGS.iter().any(|it| key.starts_with(it)) {
+                kept.insert(key.clone(), value.clone());
+            } else if is_set(&variable) {
+                tracing::warn!("ignoring {variable}, because this node has no --s3-listen");
+            } else {
+                return Err(Failure::usage(format!(
+                    "--{key} needs --s3-listen, the address where this node serves S3"
+                )));
+            }
+        }
+        serde_json::from_value(kept.into()).map_err(Failure::failed)
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::GatewayFlags;
+    use crate::gateway::GatewayArgs;
+    use crate::node::NodeArgs;
+    use crate::server::ServerArgs;
+    use crate::settings::parse;
+
+    #[test]
+    fn a_node_without_s3_takes_no_setting_that_would_have_no_effect() {
+        let flags = |text| GatewayFlags::from(&parse::<NodeArgs>(text).unwrap());
+        let both = flags("tls-self-signed = true\nwebsite-listen = ':80'");
+        let refusal = both.without_s3(|_| false).unwrap_err().message;
+        assert!(refusal.starts_with("--website-listen needs --s3-listen"));
+        let kept = both
+            .without_s3(|name| name == "RINGFORT_WEBSITE_LISTEN")
+            .unwrap();
+        assert_eq!(
+            (kept.tls_self_signed, kept.website_listen),
+            (Some(true), None)
+        );
+    }
+
+    #[test]
+    fn an_absent_setting_leaves_no_key_that_an_older_release_would_reject() {
+        assert_eq!(
+            serde_json::to_string(&GatewayFlags::default()).unwrap(),
+            "{}"
+        );
+    }
+
+    #[test]
+    fn each_command_accepts_shared_keys_and_rejects_those_of_the_other() {
+        let shared = "listen = ':9000'\ntls-self-signed = true\nlifecycle-day = '3s'";
+        assert!(parse::<GatewayArgs>(shared).is_ok());
+        assert!(parse::<ServerArgs>(shared).is_ok());
+        let refusal = parse::<GatewayArgs>("nodes = 3").unwrap_err();
+        assert!(refusal.contains("unknown field `nodes`"), "{refusal}");
+        let refusal = parse::<ServerArgs>("join = 'token'").unwrap_err();
+        assert!(refusal.contains("unknown field `join`"), "{refusal}");
+    }
+}

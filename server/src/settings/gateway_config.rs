@@ -1,0 +1,108 @@
+//! Validates the gateway settings, and turns them into the configuration of each component.
+
+use crate::drain::DrainOptions;
+use crate::failure::Failure;
+use crate::listen::s3::check_websites;
+use crate::listen::tls::{self, TlsSettings};
+use crate::settings::gateway::GatewayFlags;
+use crate::settings::kms;
+use crate::settings::oidc;
+use crate::settings::{self, DurationArg};
+use ringfort_coordinator::CoordinatorOptions;
+use ringfort_gateway::config::GatewayConfig;
+use ringfort_kms::KeyName;
+use ringfort_s3::encryption::ManagedEncryption;
+use std::net::SocketAddr;
+use std::time::Duration;
+
+impl GatewayFlags {
+    /// Validates the settings and fills in the defaults.
+    pub(crate) fn config(&self, drain: DrainOptions) -> Result<GatewayConfig, Failure> {
+        settings::check_region(self.region.as_deref())?;
+        settings::check_base_domains(&self.base_domain)?;
+        check_websites(self.website_listen, &self.website_domain)?;
+        let defaults = GatewayConfig::default();
+        let ownership = self.default_object_ownership.as_deref();
+        Ok(GatewayConfig {
+            region: self.region.as_ref().unwrap_or(&defaults.region).clone(),
+            allow_any_region: self.allow_any_region.unwrap_or_default(),
+            base_domains: self.base_domain.clone(),
+            allow_signature_v2: self.allow_signature_v2.unwrap_or_default(),
+            allow_sse_c_over_http: self.allow_sse_c_over_http.unwrap_or_default(),
+            default_encryption: self
+                .default_encryption
+                .as_deref()
+                .map(default_encryption)
+                .transpose()?,
+            shutdown_grace: drain.timeout,
+            download_stall_timeout: download_stall_timeout(self.download_stall_timeout)?,
+            lifecycle_day: lifecycle_day(self.lifecycle_day)?,
+            trusted_proxies: settings::trusted_proxies(&self.trusted_proxy)?,
+            default_object_ownership: settings::object_ownership(ownership)?,
+            kms: kms::config(self)?,
+            oidc_issuers: oidc::issuers(&self.oidc_issuer, &self.oidc_audience)?,
+            oidc_audiences: self.oidc_audience.clone(),
+            ..defaults
+        })
+    }
+
+    /// The coordinator's part of the settings.
+    pub(crate) fn coordinator_options(&self) -> Result<CoordinatorOptions, Failure> {
+        let mut options = CoordinatorOptions::default();
+        match self.body_memory_mib {
+            None => {}
+            Some(..32) => return Err(Failure::usage("--body-memory-mib must be at least 32")),
+            Some(mib) => options.body_memory_bytes = (mib as usize).saturating_mul(1 << 20),
+        }
+        Ok(options)
+    }
+
+    /// The TLS settings, with their files checked.
+    pub(crate) fn tls(&self) -> Result<TlsSettings, Failure> {
+        let tls = TlsSettings::new(&self.tls_cert, &self.tls_key, self.tls_self_signed)?;
+        tls.check()?;
+        Ok(tls)
+    }
+
+    /// The names for a self-signed certificate.
+    pub(crate) fn tls_names(&self, listeners: &[SocketAddr]) -> Vec<String> {
+        tls::names(
+            &[&self.base_domain[..], &self.website_domain].concat(),
+            listeners,
+        )
+    }
+}
+
+fn default_encryption(text: &str) -> Result<ManagedEncryption, Failure> {
+    let refuse = |why: &str| Failure::usage(format!("--default-encryption {text}: {why}"));
+    let encryption: ManagedEncryption = text.parse().map_err(refuse)?;
+    if let Some(id) = &encryption.key_id {
+        KeyName::from_key_id(id).map_err(|error| refuse(&error.to_string()))?;
+    }
+    Ok(encryption)
+}
+
+/// How long a client may stop reading a response, from settings.
+fn download_stall_timeout(given: Option<DurationArg>) -> Result<Duration, Failure> {
+    let timeout = given.map_or(GatewayConfig::default().download_stall_timeout, |span| {
+        span.0
+    });
+    if timeout < Duration::from_secs(1) {
+        return Err(Failure::usage(
+            "--download-stall-timeout must be at least 1s",
+        ));
+    }
+    Ok(timeout)
+}
+
+/// How long a day of lifecycle rules lasts, from settings.
+fn lifecycle_day(given: Option<DurationArg>) -> Result<Duration, Failure> {
+    let day = Duration::from_hours(24);
+    match given {
+        None => Ok(day),
+        Some(span) if (Duration::from_secs(1)..=day).contains(&span.0) => Ok(span.0),
+        Some(_) => Err(Failure::usage(
+            "--lifecycle-day is for tests and must be 1s to 24h; without it, a day has 24 hours",
+        )),
+    }
+}

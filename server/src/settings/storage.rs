@@ -1,0 +1,361 @@
+//! The settings of storage nodes, which `ringfort node` and `ringfort server` share, and what follows from them.
+
+use crate::drain::DrainOptions;
+use crate::failure::Failure;
+use crate::settings::DurationArg;
+use clap::Args;
+use ringfort_control::conductor::ConductorSettings;
+use ringfort_control::layout_store::LayoutStore;
+use ringfort_engine::{EngineError, EngineOptions};
+use ringfort_ring::id::{ClusterId, NodeId};
+use ringfort_storage_node::assembly::{OpenError, OpenNode};
+use ringfort_storage_node::node::{NodeConfig, NodeStartError};
+use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
+use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::environment::Environment;
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Defines a subcommand's settings: its own fields, then those of storage nodes. serde cannot do it: a struct that flattens
+/// another one's fields does not refuse unknown keys.
+macro_rules! with_storage_settings {
+    ($(#[$of_struct:meta])* struct $name:ident { $($own:tt)* }) => {
+        with_storage_settings! {
+            @ $(#[$of_struct])* struct $name { $($own)* }
+            /// Free space to keep on each disk, in MiB [default: 1024]
+            #[arg(long, env = "RINGFORT_DISK_RESERVE_MIB")]
+            disk_reserve_mib: u64,
+            /// The largest allowed difference between clocks, in milliseconds [default: 500]
+            #[arg(long, env = "RINGFORT_MAX_CLOCK_SKEW_MS")]
+            max_clock_skew_ms: u64,
+            /// How often replicas are compared, at least 1s [default: 60s]
+            #[arg(long, env = "RINGFORT_SWEEP_INTERVAL")]
+            sweep_interval: $crate::settings::DurationArg,
+            /// How often each disk is read back completely (scrubbed) [default: 14d]
+            #[arg(long, env = "RINGFORT_SCRUB_INTERVAL")]
+            scrub_interval: $crate::settings::DurationArg,
+            /// How often garbage is collected [default: 10m]
+            #[arg(long, env = "RINGFORT_GC_INTERVAL")]
+            gc_interval: $crate::settings::DurationArg,
+            /// How long the records of deletions are kept; must be the same on every node [default: 24h]
+            #[arg(long, env = "RINGFORT_TOMBSTONE_AGE")]
+            tombstone_age: $crate::settings::DurationArg,
+            /// How long an upload of one body may take; the chunks of unfinished writes are deleted afterwards. Must be
+            /// the same on every node [default: 24h]
+            #[arg(long, env = "RINGFORT_ORPHAN_AGE")]
+            orphan_age: $crate::settings::DurationArg,
+            /// How long a node must be unreachable to count as down [default: 20s]
+            #[arg(long, env = "RINGFORT_DOWN_AFTER")]
+            down_after: $crate::settings::DurationArg,
+            /// How long a node must be down before its data is rebuilt elsewhere [default: 10m]
+            #[arg(long, env = "RINGFORT_OUT_AFTER")]
+            out_after: $crate::settings::DurationArg,
+            /// How long a node must respond again to count as back [default: 30s]
+            #[arg(long, env = "RINGFORT_BACK_AFTER")]
+            back_after: $crate::settings::DurationArg,
+            /// How long half of a disk's fsyncs must take more than 100 ms for it to count as slow [default: 30s]
+            #[arg(long, env = "RINGFORT_SLOW_AFTER")]
+            slow_after: $crate::settings::DurationArg,
+            /// How many partitions move at a time [default: 512]
+            #[arg(long, env = "RINGFORT_MOVES_AT_ONCE")]
+            moves_at_once: u16,
+            /// Speed of rebuilding lost replicas, in MiB per second into each node [default: 256]
+            #[arg(long, env = "RINGFORT_REPAIR_RATE_MIB")]
+            repair_rate_mib: u64,
+            /// Speed of moves that only balance, in MiB per second into each node [default: 64]
+            #[arg(long, env = "RINGFORT_BALANCE_RATE_MIB")]
+            balance_rate_mib: u64,
+            /// How long new requests are accepted after SIGTERM, while /health/ready is 503 [default: 0s]
+            #[arg(long, env = "RINGFORT_DRAIN_DELAY")]
+            drain_delay: $crate::settings::DurationArg,
+            /// How long requests in progress may take after that [default: 30s]
+            #[arg(long, env = "RINGFORT_DRAIN_TIMEOUT")]
+            drain_timeout: $crate::settings::DurationArg,
+        }
+    };
+    (
+        @ $(#[$of_struct:meta])* struct $name:ident { $($own:tt)* }
+        $($(#[$of_field:meta])* $field:ident: $value:ty,)*
+    ) => {
+        $(#[$of_struct])*
+        pub struct $name {
+            $($own)*
+            $($(#[$of_field])* pub $field: Option<$value>,)*
+        }
+
+        impl From<&$name> for $crate::settings::storage::StorageSettings {
+            fn from(all: &$name) -> Self {
+                Self { $($field: all.$field,)* }
+            }
+        }
+    };
+}
+pub(crate) use with_storage_settings;
+
+with_storage_settings! {
+    /// Only the storage settings; `None`: the default.
+    #[derive(Args, Clone, Copy, Debug, Default)]
+    struct StorageSettings {}
+}
+
+impl StorageSettings {
+    /// Validates the settings before anything is opened.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        self.conductor()?;
+        self.join()?;
+        self.sweep()?;
+        self.scrub()?;
+        self.garbage().map(drop)
+    }
+
+    /// A node with these settings.
+    pub(crate) fn node(
+        &self,
+        id: NodeId,
+        name: String,
+        cluster: ClusterId,
+        disks: Vec<PathBuf>,
+    ) -> Result<NodeConfig, Failure> {
+        let mut engine = EngineOptions::default();
+        if let Some(mib) = self.disk_reserve_mib {
+            engine.reserve_bytes = mib.saturating_mul(1 << 20);
+        }
+        Ok(NodeConfig {
+            id,
+            name,
+            cluster,
+            disks,
+            awaited: Vec::new(),
+            max_clock_skew_ms: self.max_clock_skew_ms.unwrap_or(500),
+            engine,
+            sweep: self.sweep()?,
+            join: self.join()?,
+            scrub: self.scrub()?,
+            garbage: self.garbage()?,
+        })
+    }
+
+    /// How the process ends.
+    pub(crate) fn drain(&self) -> DrainOptions {
+        DrainOptions::new(self.drain_delay, self.drain_timeout)
+    }
+
+    /// How the layout is driven.
+    pub(crate) fn conductor(&self) -> Result<ConductorSettings, Failure> {
+        let mut settings = ConductorSettings::default();
+        let ms = |flag: &str, given: Option<DurationArg>, least_s: u64, default: u64| {
+            let span = at_least(flag, given, least_s, Duration::from_millis(default))?;
+            Ok(u64::try_from(span.as_millis()).unwrap_or(u64::MAX))
+        };
+        let liveness = &mut settings.liveness;
+        // Shorter than the time within which a node is asked would take a busy one for a dead one.
+        liveness.down_after_ms = ms("--down-after", self.down_after, 3, liveness.down_after_ms)?;
+        liveness.out_after_ms = ms("--out-after", self.out_after, 1, liveness.out_after_ms)?;
+        liveness.steady_ms = ms("--back-after", self.back_after, 1, liveness.steady_ms)?;
+        liveness.slow_for_ms = ms("--slow-after", self.slow_after, 5, liveness.slow_for_ms)?;
+        settings.joint_max = match self.moves_at_once {
+            None => settings.joint_max,
+            Some(0) => return Err(Failure::usage("--moves-at-once must be at least 1")),
+            Some(moves) => usize::from(moves),
+        };
+        Ok(settings)
+    }
+
+    /// How much a node's new members copy.
+    fn join(&self) -> Result<JoinPace, Failure> {
+        let default = JoinPace::default();
+        let rate = |flag: &str, mib: Option<u64>, default: u64| match mib {
+            None => Ok(default),
+            Some(0) => Err(Failure::usage(format!(
+                "{flag} must be at least 1; `ringfort layout pause` stops moves that only balance"
+            ))),
+            Some(mib) => Ok(mib.saturating_mul(1 << 20)),
+        };
+        Ok(JoinPace {
+            repair_bytes_per_s: rate(
+                "--repair-rate-mib",
+                self.repair_rate_mib,
+                default.repair_bytes_per_s,
+            )?,
+            balance_bytes_per_s: rate(
+                "--balance-rate-mib",
+                self.balance_rate_mib,
+                default.balance_bytes_per_s,
+            )?,
+        })
+    }
+
+    /// How replicas are compared.
+    fn sweep(&self) -> Result<SweepPace, Failure> {
+        let default = SweepPace::default();
+        let every = at_least("--sweep-interval", self.sweep_interval, 1, default.every)?;
+        Ok(SweepPace { every, ..default })
+    }
+
+    /// How disks are read back.
+    fn scrub(&self) -> Result<ScrubPace, Failure> {
+        let default = ScrubPace::default();
+        let every = at_least("--scrub-interval", self.scrub_interval, 60, default.every);
+        let every = every.map_err(|failure| {
+            let why = failure.message;
+            Failure::usage(format!("{why}; `ringfort scrub` starts a scrub now"))
+        })?;
+        Ok(ScrubPace { every, ..default })
+    }
+
+    /// How garbage is collected.
+    fn garbage(&self) -> Result<GarbagePace, Failure> {
+        let default = GarbagePace::default();
+        let (tombstones, orphans) = (default.tombstone_age, default.orphan_age);
+        Ok(GarbagePace {
+            every: at_least("--gc-interval", self.gc_interval, 1, default.every)?,
+            tombstone_age: at_least("--tombstone-age", self.tombstone_age, 1, tombstones)?,
+            orphan_age: at_least("--orphan-age", self.orphan_age, 1, orphans)?,
+            ..default
+        })
+    }
+}
+
+fn at_least(
+    flag: &str,
+    given: Option<DurationArg>,
+    least_s: u64,
+    default: Duration,
+) -> Result<Duration, Failure> {
+    match given {
+        None => Ok(default),
+        Some(span) if span.0 < Duration::from_secs(least_s) => Err(Failure::usage(format!(
+            "{flag} must be at least {least_s}s"
+        ))),
+        Some(span) => Ok(span.0),
+    }
+}
+
+/// Opens a node off the async threads: recovery reads the log. `folder`: the node's own.
+pub(crate) fn open_node(
+    folder: PathBuf,
+    config: NodeConfig,
+    environment: Environment,
+    layouts: &Arc<LayoutStore>,
+) -> impl Future<Output = Result<OpenNode, Failure>> + use<> {
+    let layouts = Arc::clone(layouts);
+    async move {
+        spawn_blocking(move || OpenNode::open(&folder, config, environment, &layouts))
+            .await
+            .map_err(Failure::failed)?
+            .map_err(not_opened)
+    }
+}
+
+fn not_opened(error: OpenError) -> Failure {
+    match error {
+        OpenError::Folder(error) => Failure::start(error),
+        OpenError::Disks(
+            error @ (NodeStartError::OtherCluster { .. }
+            | NodeStartError::NoDisk
+            | NodeStartError::Disk {
+                error: EngineError::Corrupt { .. },
+                ..
+            }),
+        ) => Failure::usage(error),
+        // A disk may be back in a moment.
+        OpenError::Disks(error) => Failure::failed(error),
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::node::NodeArgs;
+    use crate::server::ServerArgs;
+    use crate::settings::parse;
+
+    const ALL: &str = "
+        disk-reserve-mib = 3
+        max-clock-skew-ms = 250
+        sweep-interval = '2s'
+        scrub-interval = '61s'
+        gc-interval = '3s'
+        tombstone-age = '4s'
+        orphan-age = '6s'
+        down-after = '5s'
+        out-after = '7s'
+        back-after = '9s'
+        slow-after = '11s'
+        moves-at-once = 3
+        repair-rate-mib = 2
+        balance-rate-mib = 1
+        drain-delay = '8s'
+        drain-timeout = '10s'
+    ";
+
+    #[test]
+    fn every_setting_has_its_effect_in_both_commands() {
+        let of_node = StorageSettings::from(&parse::<NodeArgs>(ALL).unwrap());
+        let of_server = StorageSettings::from(&parse::<ServerArgs>(ALL).unwrap());
+        for settings in [of_node, of_server] {
+            let conductor = settings.conductor().unwrap();
+            assert_eq!(conductor.liveness.down_after_ms, 5_000);
+            assert_eq!(conductor.liveness.out_after_ms, 7_000);
+            assert_eq!(conductor.liveness.steady_ms, 9_000);
+            assert_eq!(conductor.liveness.slow_for_ms, 11_000);
+            assert_eq!(conductor.joint_max, 3);
+            let (id, cluster) = (NodeId::default(), ClusterId::from_u128(1));
+            let node = settings.node(id, String::new(), cluster, Vec::new());
+            let node = node.unwrap();
+            assert_eq!(node.engine.reserve_bytes, 3 << 20);
+            assert_eq!(node.max_clock_skew_ms, 250);
+            assert_eq!(node.join.repair_bytes_per_s, 2 << 20);
+            assert_eq!(node.join.balance_bytes_per_s, 1 << 20);
+            let garbage = node.garbage;
+            let spans = [
+                (node.sweep.every, 2),
+                (node.scrub.every, 61),
+                (garbage.every, 3),
+                (garbage.tombstone_age, 4),
+                (garbage.orphan_age, 6),
+                (settings.drain().delay, 8),
+                (settings.drain().timeout, 10),
+            ];
+            for (span, wanted_s) in spans {
+                assert_eq!(span, Duration::from_secs(wanted_s));
+            }
+        }
+    }
+
+    #[test]
+    fn a_setting_that_would_do_harm_is_refused_by_name() {
+        assert_eq!(StorageSettings::default().check(), Ok(()));
+        for wrong in [
+            "down-after = '1s'",
+            "out-after = '0s'",
+            "back-after = '0s'",
+            "slow-after = '4s'",
+            "moves-at-once = 0",
+            "repair-rate-mib = 0",
+            "balance-rate-mib = 0",
+            "sweep-interval = '0s'",
+            "scrub-interval = '59s'",
+            "gc-interval = '0s'",
+            "tombstone-age = '0s'",
+            "orphan-age = '0s'",
+        ] {
+            let settings = StorageSettings::from(&parse::<NodeArgs>(wrong).unwrap());
+            let refusal = settings.check().unwrap_err().message;
+            let name = wrong.split(' ').next().unwrap();
+            assert!(refusal.starts_with(&format!("--{name} ")), "{refusal}");
+        }
+    }
+
+    #[test]
+    fn an_unknown_key_beside_shared_ones_is_refused_with_its_line() {
+        let text = "gc-interval = '3s'\ngc-intervall = '3s'";
+        let of_node = parse::<NodeArgs>(text).unwrap_err();
+        let of_server = parse::<ServerArgs>(text).unwrap_err();
+        for refusal in [of_node, of_server] {
+            assert!(refusal.contains("line 2") && refusal.contains("gc-intervall"));
+        }
+    }
+}
