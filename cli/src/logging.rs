@@ -79,16 +79,19 @@ fn directives(written: &str) -> String {
     all.join(",")
 }
 
-/// Log targets of version 0.2.0, and the crates that now hold their code.
-const MOVED_TARGETS: [(&str, &str); 10] = [
+/// Log targets of earlier releases, and the crates that now hold their code.
+const MOVED_TARGETS: [(&str, &str); 13] = [
     ("ringfort_gateway::admin", "ringfort_admin_server"),
     ("ringfort_gateway::catalog", "ringfort_catalog"),
     ("ringfort_gateway::iam", "ringfort_access::iam"),
-    ("ringfort_gateway::lifecycle", "ringfort_objects::lifecycle"),
+    ("ringfort_gateway::lifecycle", "ringfort_lifecycle"),
     ("ringfort_gateway::oidc", "ringfort_access::oidc"),
     ("ringfort_gateway::ops", "ringfort_objects"),
     ("ringfort_gateway::quota", "ringfort_objects::quota"),
     ("ringfort_gateway::sts", "ringfort_access::sts"),
+    ("ringfort_objects::lifecycle", "ringfort_lifecycle"),
+    ("ringfort_objects::rewrite", "ringfort_rewrite"),
+    ("ringfort_objects::tier", "ringfort_tiers"),
     ("ringfort_storage_node::disk", "ringfort_engine::disk"),
     ("ringfort_storage_node::engine", "ringfort_engine"),
 ];

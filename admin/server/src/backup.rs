@@ -96,7 +96,7 @@ pub(crate) async fn objects(
 ) -> Result<Json<ObjectPage>, ApiError> {
     let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
     if page.after.is_none() {
-        keep_reminder_if(state.tiers.begin_backup(&name).await);
+        keep_reminder_if(state.tiers.stores().begin_backup(&name).await);
     }
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.bucket_fresh(&name).await?;
@@ -105,9 +105,9 @@ pub(crate) async fn objects(
             Err(ReadError::BucketChanged) => {}
             read => {
                 let (read, saved) = read.map_err(CatalogError::Read)?;
-                let mut noted = state.tiers.note_saved(&bucket, &saved).await;
+                let mut noted = state.tiers.stores().note_saved(&bucket, &saved).await;
                 if noted.is_ok() && read.next.is_none() {
-                    noted = state.tiers.end_backup(&name).await;
+                    noted = state.tiers.stores().end_backup(&name).await;
                 }
                 keep_reminder_if(noted);
                 return Ok(Json(read));

@@ -12,9 +12,9 @@ use ringfort_admin_api::backup::{
 };
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_objects::tier::Adoption;
 use ringfort_objects::{ATTEMPTS_MAX, ObjectHandle, Objects, System};
 use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_tiers::{Adoption, Tiers};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
@@ -39,7 +39,7 @@ pub(crate) async fn restore_tiered(
         caller.changed(&bucket.owner, "RestoreTieredObjects", name.as_str(), &count);
         let keys = request.keys.iter();
         let work: Vec<_> = keys
-            .map(|it| restore_key(&objects, &bucket, it).boxed())
+            .map(|it| restore_key(&objects, &state.tiers, &bucket, it).boxed())
             .collect();
         let outcomes = stream::iter(work).buffered(KEYS_AT_ONCE);
         match outcomes.try_collect::<Vec<_>>().await {
@@ -75,6 +75,7 @@ fn check_bucket(bucket: &Bucket, owner: &str) -> Result<(), ApiError> {
 /// Stops at the first version that is refused, so that a later try keeps the order.
 async fn restore_key(
     objects: &Objects,
+    tiers: &Tiers,
     bucket: &Bucket,
     saved: &SavedHistory,
 ) -> Result<RestoredTiered, OperationError> {
@@ -96,7 +97,7 @@ async fn restore_key(
             let id = VersionId::of_state(&state).unwrap_or(VersionId::Null);
             format!("{}/{key}, version {}: {why}", bucket.name, id.as_str())
         };
-        match object.adopt_tiered(&state).await {
+        match tiers.handle(object).adopt_tiered(&state).await {
             Ok(Adoption::Added) if is_tiered => restored.versions_made += 1,
             Ok(Adoption::Skipped) if is_tiered => {
                 if is_present(object, &state).await? {

@@ -64,9 +64,9 @@ use ringfort_coordinator::Coordinator;
 use ringfort_feed::Feeds;
 use ringfort_notify::Notifier;
 use ringfort_objects::Objects;
-use ringfort_objects::tier::Tiers;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
+use ringfort_tiers::Tiers;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -114,7 +114,7 @@ impl AdminState {
     fn objects(&self) -> Objects {
         let objects = Objects::new(self.catalog.clone()).with_feeds(self.feeds.clone());
         objects
-            .with_tiers(self.tiers.clone())
+            .with_tier_stores(self.tiers.stores().clone())
             .with_lifecycle_day(self.lifecycle_day)
     }
 

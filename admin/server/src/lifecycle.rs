@@ -12,7 +12,7 @@ use ringfort_admin_api::lifecycle::{
 };
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError};
-use ringfort_objects::lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
+use ringfort_lifecycle::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
 use ringfort_s3::lifecycle::{
     Expiration, Lifecycle, LifecycleDay, Rule, Transition, TransitionMinimumSize, TransitionTime,
 };

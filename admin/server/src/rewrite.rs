@@ -13,7 +13,7 @@ use ringfort_admin_api::rewrite::{
     RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite,
 };
 use ringfort_catalog::{Bucket, CatalogError, RewriteAction, RewriteJob};
-use ringfort_objects::rewrite::{key_usage_page, relocation_page};
+use ringfort_rewrite::{key_usage_page, relocation_page};
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_s3::names::BucketName;
 

@@ -14,10 +14,11 @@ use ringfort_admin_api::tier::{
     AddTier, ChangeTier, TIERS_PATH, TierAction, TierInfo, TierList, TierSettings,
 };
 use ringfort_catalog::{Destination, Offer};
-use ringfort_objects::tier::{TierDefinition, TierError};
+use ringfort_objects::tier_store::TierDefinition;
 use ringfort_ring::class::ClassName;
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use ringfort_s3::storage_class::STORAGE_CLASS;
+use ringfort_tiers::TierError;
 use std::time::Duration;
 
 /// `status` and `doctor` must answer even if the catalog cannot be read.

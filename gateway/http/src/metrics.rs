@@ -5,12 +5,13 @@ use metrics::{
     gauge, histogram,
 };
 use parking_lot::RwLock;
-use ringfort_objects::metrics::{
+use ringfort_lifecycle::metrics::{
     LIFECYCLE_FAILED, LIFECYCLE_REMOVED, LIFECYCLE_REMOVED_BYTES, LIFECYCLE_TRANSITIONED_BYTES,
-    QUOTA_EXCEEDED, TIER_BODIES, TIER_BYTES, TIER_ERRORS, TIER_STORED_BYTES, TIER_WAITING,
     lifecycle_removed,
 };
+use ringfort_objects::metrics::{QUOTA_EXCEEDED, TIER_BYTES, TIER_ERRORS};
 use ringfort_s3::operation::Operation;
+use ringfort_tiers::metrics::{TIER_BODIES, TIER_STORED_BYTES, TIER_WAITING};
 use std::collections::BTreeMap;
 use std::sync::LazyLock;
 use std::time::Duration;

@@ -8,9 +8,10 @@ use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
 use ringfort_notify::Notifier;
 use ringfort_objects::Objects;
-use ringfort_objects::tier::Tiers;
+use ringfort_objects::tier_store::TierStores;
 use ringfort_replication::Replicator;
 use ringfort_s3::sigv4::Verifier;
+use ringfort_tiers::Tiers;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 
@@ -19,6 +20,7 @@ pub struct Gateway {
     coordinator: Arc<Coordinator>,
     catalog: Catalog,
     objects: Objects,
+    tiers: Tiers,
     replicator: Replicator,
     notifier: Notifier,
     rate_limits: Arc<RateLimits>,
@@ -52,12 +54,16 @@ impl Gateway {
         let catalog =
             Catalog::with_kms(Arc::clone(&coordinator), &config.region, config.kms.clone());
         let objects = Objects::new(catalog.clone())
-            .with_tiers(Tiers::new(catalog.clone(), config.source_client.0.clone()))
+            .with_tier_stores(TierStores::new(
+                catalog.clone(),
+                config.source_client.0.clone(),
+            ))
             .with_lifecycle_day(config.lifecycle_day)
             .with_default_encryption(config.default_encryption.clone());
         let notifier = Notifier::new(catalog.clone(), config.webhook_client.clone());
         objects.feeds().register(Arc::new(notifier.clone()));
         Arc::new(Self {
+            tiers: Tiers::new(objects.clone()),
             objects,
             notifier,
             replicator: Replicator::new(catalog.clone(), config.source_client.clone()),
@@ -87,6 +93,7 @@ impl Gateway {
             coordinator: Arc::clone(&self.coordinator),
             catalog: self.catalog.clone(),
             objects: self.objects.clone(),
+            tiers: self.tiers.clone(),
             replicator: self.replicator.clone(),
             notifier: self.notifier.clone(),
             rate_limits: Arc::clone(&self.rate_limits),
@@ -136,6 +143,12 @@ impl Gateway {
     #[must_use]
     pub fn objects(&self) -> &Objects {
         &self.objects
+    }
+
+    /// The storage classes that live in other stores.
+    #[must_use]
+    pub fn tiers(&self) -> &Tiers {
+        &self.tiers
     }
 
     /// Replication to other stores.

@@ -111,12 +111,12 @@ impl ObjectHandle<'_> {
         };
         let bare = head.body.key().and_then(StoredKey::bare);
         let key = bare.map(|it| it.data_key().clone()).or(unwrapped);
-        let (tiers, size) = (self.objects.tiers().clone(), head.size);
+        let (stores, size) = (self.objects.tier_stores().clone(), head.size);
         let start = async move {
             let wrapped = || ReadError::Corrupt("the body's key was not unwrapped".to_owned());
-            let remote = tiers.open_body(&body, size).await?;
+            let remote = stores.open_body(&body, size).await?;
             Ok::<_, ReadError>(remote.plaintext(
-                tiers.coordinator(),
+                stores.coordinator(),
                 key.ok_or_else(wrapped)?,
                 range,
             ))

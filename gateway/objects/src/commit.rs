@@ -118,7 +118,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Commits a change that has no condition and no body.
-    pub(crate) async fn commit_unconditional(
+    pub async fn commit_unconditional(
         &self,
         invocation: Option<InvocationDigest>,
         mut mutation: KeyMutation<'_>,
@@ -267,7 +267,7 @@ impl ObjectHandle<'_> {
             if let Proposed::Written { ballot, state, .. } = &outcome
                 && let Some(head) = state.object().filter(|it| it.version == *ballot)
             {
-                object.queue_move(head);
+                object.announce_arrival(head);
             }
             mutation.clean_up(object, &outcome);
             return Ok(CommitResult { outcome, reloaded });

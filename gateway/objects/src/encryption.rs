@@ -129,6 +129,12 @@ impl ObjectHandle<'_> {
             .or(self.objects.default_encryption())
     }
 
+    /// Fails if the key for [`Self::default_encryption`] cannot be used now.
+    pub async fn check_default_key(&self) -> Result<(), OperationError> {
+        let request = EncryptionRequest::default();
+        self.new_cipher(&request, None).await.map(drop)
+    }
+
     /// The cipher of a new body or upload. It has a fresh data key, unless the body is sealed under `data_key` already.
     pub(crate) async fn new_cipher(
         &self,

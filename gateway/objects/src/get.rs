@@ -18,9 +18,9 @@ pub struct ObjectVersion {
     /// Its id, as clients name it.
     pub version: VersionId,
     /// The register that holds it.
-    pub(crate) row: RowKey,
+    pub row: RowKey,
     /// Its inline body, if requested.
-    pub(crate) inline: Bytes,
+    pub inline: Bytes,
     /// Its key, once it is unlocked.
     pub(crate) cipher: BodyCipher,
 }
@@ -41,6 +41,18 @@ impl ObjectHandle<'_> {
             }
         }
         Err(ErrorCode::SlowDown.into())
+    }
+
+    /// Like [`Self::find`], but `None` if the version is gone or a delete marker.
+    pub async fn find_if_present(
+        &self,
+        id: &VersionId,
+        wants_body: bool,
+    ) -> Result<Option<ObjectVersion>, OperationError> {
+        match self.find(Some(id), wants_body).await {
+            Err(OperationError::Refused(error)) if error.code != ErrorCode::SlowDown => Ok(None),
+            found => found.map(Some),
+        }
     }
 
     /// The parts that a version was assembled from.

@@ -1,7 +1,7 @@
 //! The entry points of the object layer.
 
 use crate::quota::Quotas;
-use crate::tier::Tiers;
+use crate::tier_store::TierStores;
 use crate::{Actor, Invocation};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, Catalog};
@@ -24,7 +24,7 @@ pub struct Objects {
     pub(crate) catalog: Catalog,
     quotas: Arc<Quotas>,
     feeds: Feeds,
-    tiers: Tiers,
+    tier_stores: TierStores,
     lifecycle_day: LifecycleDay,
     default_encryption: Option<ManagedEncryption>,
 }
@@ -36,7 +36,7 @@ impl Objects {
         Self {
             quotas: Quotas::new(catalog.clone()),
             feeds: Feeds::new(catalog.clone()),
-            tiers: Tiers::new(catalog.clone(), None),
+            tier_stores: TierStores::new(catalog.clone(), None),
             catalog,
             lifecycle_day: LifecycleDay::lasting(Duration::from_hours(24)),
             default_encryption: None,
@@ -66,18 +66,26 @@ impl Objects {
 
     /// Shares the connections of the process's gateway to its tiers.
     #[must_use]
-    pub fn with_tiers(mut self, tiers: Tiers) -> Self {
-        self.tiers = tiers;
+    pub fn with_tier_stores(mut self, stores: TierStores) -> Self {
+        self.tier_stores = stores;
         self
     }
 
-    /// The storage classes that live in other stores.
+    /// The stores that hold tiered bodies.
     #[must_use]
-    pub fn tiers(&self) -> &Tiers {
-        &self.tiers
+    pub fn tier_stores(&self) -> &TierStores {
+        &self.tier_stores
     }
 
-    pub(crate) fn lifecycle_day(&self) -> LifecycleDay {
+    /// The buckets and their settings.
+    #[must_use]
+    pub fn catalog(&self) -> &Catalog {
+        &self.catalog
+    }
+
+    /// How long a day of lifecycle rules lasts.
+    #[must_use]
+    pub fn lifecycle_day(&self) -> LifecycleDay {
         self.lifecycle_day
     }
 
@@ -174,22 +182,29 @@ impl<'a> ObjectHandle<'a> {
     }
 
     /// The same key in the reloaded bucket, if there is one.
-    pub(crate) fn in_bucket(self, reloaded: Option<&'a Bucket>) -> Self {
+    #[must_use]
+    pub fn in_bucket(self, reloaded: Option<&'a Bucket>) -> Self {
         Self {
             bucket: reloaded.unwrap_or(self.bucket),
             ..self
         }
     }
 
-    pub(crate) fn coordinator(&self) -> &'a Arc<Coordinator> {
+    /// The coordinator of its quorums.
+    #[must_use]
+    pub fn coordinator(&self) -> &'a Arc<Coordinator> {
         self.objects.coordinator()
     }
 
-    pub(crate) fn now_ms(&self) -> u64 {
+    /// This process's time, in milliseconds since 1970.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
         self.coordinator().environment().now_ms()
     }
 
-    pub(crate) fn row(&self) -> RowKey {
+    /// The key's register, which holds its newest version.
+    #[must_use]
+    pub fn row(&self) -> RowKey {
         RowKey::object(self.bucket.reference.id, self.key.clone())
     }
 

@@ -11,7 +11,7 @@ use ringfort_types::manifest::{BodyOwner, KeyState};
 
 impl ObjectHandle<'_> {
     /// Opens a hidden upload for a copy of `source`. That ends an earlier one for the same source, whose space is then freed.
-    pub(crate) async fn open_hidden_upload(
+    pub async fn open_hidden_upload(
         &self,
         source: &VersionId,
     ) -> Result<BodyOwner, OperationError> {

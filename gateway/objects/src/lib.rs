@@ -2,6 +2,9 @@
 //!
 //! [`Objects::object`] gives an [`Actor`] a handle for one key. Every change goes through [`ObjectHandle::commit`] or, for
 //! existing versions, [`ObjectHandle::commit_edit`]. Every body goes through `body`. The caller authorizes.
+//!
+//! Background services live in crates above this one: rewrites, tiers and lifecycle. They change how a version is stored through
+//! [`swap`]. A read needs none of them, because [`tier_store`] fetches the bodies that are in a tier.
 
 mod actor;
 mod body;
@@ -15,7 +18,6 @@ mod handle;
 mod hidden_upload;
 pub mod history;
 mod invocation;
-pub mod lifecycle;
 pub mod limits;
 pub mod metrics;
 pub mod multipart;
@@ -26,11 +28,12 @@ pub mod quota;
 mod receipt;
 mod relabel;
 mod restore;
-pub mod rewrite;
-mod stored_chunks;
+mod resume;
+pub mod stored_chunks;
+pub mod swap;
 #[cfg(test)]
 mod tests;
-pub mod tier;
+pub mod tier_store;
 pub mod verify;
 mod version_ids;
 

@@ -12,7 +12,7 @@ use ringfort_types::sealed::FRAME_BYTES;
 const SHORT_PIECE_BYTES: u32 = 1 << 20;
 
 /// Yields each chunk in one piece, checked against its digest. It waits for memory, so drop each before asking for the next.
-pub(crate) fn whole(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> BodyStream {
+pub fn whole(coordinator: &Coordinator, chunks: Vec<ChunkRef>) -> BodyStream {
     let coordinator = coordinator.clone();
     Box::pin(stream::iter(chunks).then(move |chunk| {
         let coordinator = coordinator.clone();

@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 use ringfort_catalog::Catalog;
 use ringfort_import::SourceClient;
 use ringfort_objects::Objects;
-use ringfort_objects::tier::Tiers;
+use ringfort_objects::tier_store::TierStores;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
@@ -53,7 +53,7 @@ impl Replicator {
         Self {
             // Not the gateway's own, whose feed holds this as a consumer.
             objects: Objects::new(catalog.clone())
-                .with_tiers(Tiers::new(catalog.clone(), client.0.clone())),
+                .with_tier_stores(TierStores::new(catalog.clone(), client.0.clone())),
             catalog,
             client,
             remotes: Arc::default(),

@@ -77,7 +77,7 @@ impl AdminApi {
             feeds: gateway.objects().feeds().clone(),
             identities: Arc::clone(gateway.identities()),
             notifier: gateway.notifier().clone(),
-            tiers: gateway.objects().tiers().clone(),
+            tiers: gateway.tiers().clone(),
             access,
             s3: S3Backend {
                 connect: Arc::new(move |peer, key| Arc::clone(&backend).connect_as(peer, key)),

@@ -5,7 +5,7 @@ use ringfort_admin_api::replication::RemoteDefinition;
 use ringfort_admin_api::target::TargetDefinition;
 use ringfort_catalog::{Definition, Offer};
 use ringfort_kms::KeyName;
-use ringfort_objects::tier::TierDefinition;
+use ringfort_objects::tier_store::TierDefinition;
 use serde::{Deserialize, Serialize};
 
 const URL: &str = "https://store.example";

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_objects::tier::TierDefinition;
+use ringfort_objects::tier_store::TierDefinition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::lifecycle::{Lifecycle, TransitionMinimumSize};
 use ringfort_s3::xml::lifecycle::{read_lifecycle, write_lifecycle};

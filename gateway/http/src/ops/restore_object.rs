@@ -10,13 +10,13 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use http::{HeaderMap, StatusCode};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_objects::tier::RestoreOutcome;
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::restore::{
     RESTORE_HEADER, RestoreStatus, read_restore_request, wants_restore_status,
 };
 use ringfort_s3::xml::write_list::ListedObject;
+use ringfort_tiers::RestoreOutcome;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::ObjectHead;
@@ -35,7 +35,8 @@ pub(super) async fn restore_object(
     request.require_form(ExtensionTag::TIER_RESTORE, "restore")?;
     let days = read_restore_request(document)?;
     let (object, found) = (request.object(bucket)?, request.find(bucket, false).await?);
-    let mut response = empty(match object.restore_from_tier(&found, days).await? {
+    let tiered = request.gateway.tiers().handle(object);
+    let mut response = empty(match tiered.restore_from_tier(&found, days).await? {
         RestoreOutcome::Started => StatusCode::ACCEPTED,
         RestoreOutcome::Extended => StatusCode::OK,
     });

@@ -22,9 +22,9 @@ mod website;
 
 use crate::state::Gateway;
 use ringfort_import::run_imports;
-use ringfort_objects::lifecycle::apply_rules;
-use ringfort_objects::rewrite::run_rewrites;
-use ringfort_objects::tier::run_tiers;
+use ringfort_lifecycle::{apply_rules, run_queued_transition};
+use ringfort_rewrite::run_rewrites;
+use ringfort_tiers::run_tiers;
 use ringfort_tls::Acceptor;
 use ringfort_tls::slots::Slots;
 use ringfort_wire::transport::BoxFuture;
@@ -66,8 +66,9 @@ impl Gateway {
             self.id(),
             self.config().lifecycle_day,
         );
+        let tiers = self.tiers().clone();
         jobs.spawn("lifecycle", shutdown, move || {
-            apply_rules(objects.clone(), id, day)
+            apply_rules(objects.clone(), tiers.clone(), id, day)
         });
         let feeds = self.objects().feeds().clone();
         jobs.spawn("feed", shutdown, move || feeds.clone().run());
@@ -75,8 +76,10 @@ impl Gateway {
         jobs.spawn("rewrite", shutdown, move || {
             run_rewrites(objects.clone(), id)
         });
-        let objects = self.objects().clone();
-        jobs.spawn("tiers", shutdown, move || run_tiers(objects.clone(), id));
+        let tiers = self.tiers().clone();
+        jobs.spawn("tiers", shutdown, move || {
+            run_tiers(tiers.clone(), run_queued_transition, id)
+        });
         let (catalog, objects) = (self.catalog().clone(), self.objects().clone());
         let client = self.config().source_client.clone();
         jobs.spawn("import", shutdown, move || {

@@ -3,14 +3,16 @@
 use super::ForeignVersion;
 use crate::hidden_upload::end_hidden_upload;
 use crate::quota::{UsageDelta, freed_usage};
-use crate::{CommitOutcome, Mutation, NewObject, ObjectHandle, Round};
+use crate::{CommitOutcome, Mutation, NewObject, ObjectHandle, PendingChunks, Round};
+use bytes::Bytes;
+use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyNeed, Change, InlineBody, Proposed, RowRead};
 use ringfort_ring::register::versions::Version;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::alias::Alias;
-use ringfort_types::manifest::KeyState;
+use ringfort_types::manifest::{KeyState, ObjectHead};
 
 /// The refusal if the history is not what the caller has read.
 pub(super) const OUTDATED: ErrorCode = ErrorCode::PreconditionFailed;
@@ -21,6 +23,47 @@ pub(super) struct Append<'a> {
     pub(super) object: Option<NewObject>,
     /// Otherwise it gets a new id, as a client's version does.
     pub(super) keeps_id: bool,
+}
+
+impl ObjectHandle<'_> {
+    /// Appends a version whose body is stored already and belongs to an open hidden upload, or without `head` a delete marker.
+    /// Returns `false` if it is the newest version already.
+    pub async fn append_stored(
+        &self,
+        version: &ForeignVersion,
+        head: Option<ObjectHead>,
+    ) -> Result<bool, OperationError> {
+        let owner = head.as_ref().map(|it| it.owner);
+        let mut append = Append {
+            version,
+            object: head.map(|head| NewObject {
+                head,
+                inline: Bytes::new(),
+            }),
+            keeps_id: true,
+        };
+        let outcome = self.commit_owned(owner, &mut append, PendingChunks::default());
+        Ok(!matches!(outcome.await?, Proposed::Refused(_)))
+    }
+
+    /// Whether the key, in this state, has a version. A recovered cluster may have it under its own id, and not as an original one.
+    pub async fn has_version(
+        &self,
+        state: &KeyState,
+        id: &VersionId,
+    ) -> Result<bool, OperationError> {
+        if id.names(state) {
+            return Ok(true);
+        }
+        let imported = self.resolve_alias_in(state, id).await?;
+        let Some(position) = imported.or_else(|| id.find(&state.versions())) else {
+            return Ok(false);
+        };
+        let read = self
+            .coordinator()
+            .read_version(self.bucket.reference, self.key, position);
+        Ok(read.await?.is_some())
+    }
 }
 
 impl Mutation for Append<'_> {

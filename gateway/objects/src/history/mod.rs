@@ -3,7 +3,6 @@
 //! A history grows only at its newest end. An importer never reloads a bucket that has changed, so raising its generation stops
 //! every importer that began before.
 
-pub(crate) mod adopt;
 mod append;
 mod foreign;
 mod handle;
@@ -22,5 +21,4 @@ pub use list::{HistoryEntry, HistoryPage, KeyHistory};
 pub use replica::{
     ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState, short_digest,
 };
-pub(crate) use selection::awaits_replication;
-pub use selection::{Candidate, replication_status, target_id};
+pub use selection::{Candidate, awaits_replication, replication_status, target_id};

@@ -85,7 +85,8 @@ pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Opti
 }
 
 /// Whether a target still waits for this object. As on S3, lifecycle rules then leave it alone.
-pub(crate) fn awaits_replication(bucket: &Bucket, key: &str, head: &ObjectHead) -> bool {
+#[must_use]
+pub fn awaits_replication(bucket: &Bucket, key: &str, head: &ObjectHead) -> bool {
     matches!(
         replication_status(bucket, key, head),
         Some("PENDING" | "FAILED")

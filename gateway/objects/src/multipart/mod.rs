@@ -10,5 +10,5 @@ mod upload;
 pub use complete::{CompleteOptions, Completion};
 pub use expected::ExpectedObject;
 pub use part::part_algorithm;
-pub use state::{find_ended, find_open};
+pub use state::{ended_between, find_ended, find_open};
 pub use upload::UploadOptions;

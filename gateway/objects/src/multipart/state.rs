@@ -42,7 +42,7 @@ pub(crate) fn unchanged_body(state: &KeyState) -> InlineBody {
 }
 
 /// The uploads that a write has ended. The chosen round may be an earlier one, which selected fewer than the last.
-pub(crate) fn ended_between<'a>(
+pub fn ended_between<'a>(
     before: &'a KeyState,
     after: &'a KeyState,
 ) -> impl Iterator<Item = &'a OpenUpload> {

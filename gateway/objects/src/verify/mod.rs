@@ -152,7 +152,7 @@ impl Scan {
         let checker = VersionChecker {
             coordinator: catalog.coordinator(),
             kms: catalog.kms(),
-            tiers: objects.tiers(),
+            tiers: objects.tier_stores(),
             bucket: bucket.ok_or(CatalogError::NoSuchBucket)?.reference,
             is_quick,
             budget,

@@ -1,7 +1,7 @@
 //! Reads one version back. A failure counts only if the version is still there afterwards, because a deletion takes its chunks
 //! with it.
 
-use crate::tier::Tiers;
+use crate::tier_store::TierStores;
 use futures_util::TryStreamExt as _;
 use futures_util::future::try_join_all;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
@@ -56,7 +56,7 @@ struct VersionLocation {
 pub(super) struct VersionChecker<'a> {
     pub(super) coordinator: &'a Coordinator,
     pub(super) kms: &'a Kms,
-    pub(super) tiers: &'a Tiers,
+    pub(super) tiers: &'a TierStores,
     pub(super) bucket: BucketRef,
     /// Whether to read only one byte of each chunk, or of k of its fragments.
     pub(super) is_quick: bool,
@@ -273,7 +273,7 @@ mod tests {
             let checker = VersionChecker {
                 coordinator: catalog.coordinator(),
                 kms: catalog.kms(),
-                tiers: objects.tiers(),
+                tiers: objects.tier_stores(),
                 bucket: bucket.reference,
                 is_quick: true,
                 budget: Duration::MAX,

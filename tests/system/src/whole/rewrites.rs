@@ -8,8 +8,9 @@ use futures_util::future::join_all;
 use ringfort_catalog::{Catalog, RewriteAction};
 use ringfort_coordinator::{AfterVersion, ListedVersion, VersionQuery};
 use ringfort_kms::KeyName;
-use ringfort_objects::rewrite::RewriteOutcome;
+use ringfort_objects::swap::RewriteOutcome;
 use ringfort_objects::{Objects, System};
+use ringfort_rewrite::rewrite_version;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
@@ -86,7 +87,8 @@ async fn rewrite_some(catalog: &Catalog, random: &mut Random, rewritten: &mut u6
             VersionId::of(*version, None),
         );
         let object = objects.object(&System, &bucket, &key);
-        let rewrite = object.rewrite(
+        let rewrite = rewrite_version(
+            object,
             &id,
             random.pick(&[Rewrap, Encrypt, Reencrypt, Reencrypt, Relocate]),
         );

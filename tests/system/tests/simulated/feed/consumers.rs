@@ -5,7 +5,8 @@ use crate::lifecycle::set_day;
 use ringfort_catalog::RewriteAction;
 use ringfort_control::recover::Wanted;
 use ringfort_feed::{Gap, SubscriptionStatus, WatchError};
-use ringfort_objects::rewrite::RewriteOutcome;
+use ringfort_objects::swap::RewriteOutcome;
+use ringfort_rewrite::rewrite_version;
 use ringfort_s3::event::event_name;
 use ringfort_s3::names::VersionId;
 use ringfort_wire::environment::WallClock as _;
@@ -219,7 +220,7 @@ fn lifecycle_rules_have_events_of_their_own_and_rewrites_have_none() {
         );
         let object = gateway.objects().object(&System, &bucket, &key);
         assert_ne!(
-            Box::pin(object.rewrite(&id, RewriteAction::Encrypt))
+            Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
                 .await
                 .unwrap(),
             RewriteOutcome::Unchanged

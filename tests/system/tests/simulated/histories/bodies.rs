@@ -3,7 +3,8 @@
 use super::*;
 use base64::Engine as _;
 use ringfort_catalog::RewriteAction;
-use ringfort_objects::rewrite::RewriteOutcome;
+use ringfort_objects::swap::RewriteOutcome;
+use ringfort_rewrite::rewrite_version;
 use ringfort_s3::encryption::{ManagedEncryption, SseAlgorithm};
 use ringfort_tests::model::digest::Algorithm;
 use ringfort_types::manifest::{ChecksumKind, StoredChecksum};
@@ -82,9 +83,12 @@ fn parts_checksums_and_encryption_arrive_and_outlast_a_rewrite() {
                     part.header("x-amz-checksum-crc32").unwrap(),
                     Algorithm::Crc32.of(PARTS[1])
                 );
-                let rewritten = object
-                    .rewrite(&VersionId::parse(id).unwrap(), RewriteAction::Reencrypt)
-                    .await;
+                let rewritten = rewrite_version(
+                    object,
+                    &VersionId::parse(id).unwrap(),
+                    RewriteAction::Reencrypt,
+                )
+                .await;
                 assert_ne!(rewritten.unwrap(), RewriteOutcome::Unchanged);
             }
         }

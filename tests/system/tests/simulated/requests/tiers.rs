@@ -2,7 +2,7 @@
 
 use super::client::{as_root, element, request};
 use ringfort_catalog::{Offer, Role};
-use ringfort_objects::tier::TierDefinition;
+use ringfort_objects::tier_store::TierDefinition;
 
 #[test]
 fn a_rule_names_only_tiers_that_are_offered_to_its_account() {

@@ -4,7 +4,8 @@ use super::*;
 use ringfort_catalog::RewriteAction::{Encrypt, Rewrap};
 use ringfort_control::recover::Wanted;
 use ringfort_kms::KeyName;
-use ringfort_objects::rewrite::RewriteOutcome::{OldBodyRetained, Rewritten};
+use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
+use ringfort_rewrite::rewrite_version;
 use ringfort_types::manifest::KeyState;
 
 impl Store {
@@ -95,7 +96,7 @@ fn a_survivor_that_missed_the_swap_still_has_the_old_body() {
     on_store(async |store| {
         let id = store.put(CHUNKED).await;
         let (old, staged) = (store.head(&id).await, store.stage(&id).await);
-        let new = staged.head().clone();
+        let new = staged.new.clone();
         pass_seconds(1).await;
         store.cluster.machines[2].lock().crash(false);
         let outcome = store.object().swap_in(staged).await.unwrap();
@@ -105,7 +106,7 @@ fn a_survivor_that_missed_the_swap_still_has_the_old_body() {
         pass_seconds(100).await;
         store.check(&id, CHUNKED, false).await;
         assert_eq!((store.copies(&old), store.copies(&new)), (1, 0));
-        let outcome = store.object().rewrite(&id, Encrypt).await.unwrap();
+        let outcome = rewrite_version(store.object(), &id, Encrypt).await.unwrap();
         assert_eq!(outcome, Rewritten);
         store.check(&id, CHUNKED, true).await;
     });
@@ -148,7 +149,7 @@ fn a_rewrite_of_older_versions_leaves_the_reserve_to_deletes() {
         store.send(Method::DELETE, KEY, &[], "").await;
         for action in [Encrypt, Rewrap] {
             let staged = store.stage(&versions[1].0).await;
-            let unused = staged.head().clone();
+            let unused = staged.new.clone();
             store.leave_free(48 << 20).await;
             let refused = store.object().swap_in(staged).await.unwrap_err();
             assert_eq!(refused.describe(), "the disks are full");

@@ -4,7 +4,7 @@ use super::*;
 use ringfort_admin_api::key_usage::{KeyUsagePage, KeyUsageRequest};
 use ringfort_catalog::{RewriteAction, RewriteProgress};
 use ringfort_kms::KeyName;
-use ringfort_objects::rewrite::key_usage_page;
+use ringfort_rewrite::key_usage_page;
 
 impl Store {
     pub(super) async fn start(&self, action: RewriteAction) {

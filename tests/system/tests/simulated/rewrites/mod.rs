@@ -11,7 +11,7 @@ mod rules;
 use bytes::Bytes;
 use http::Method;
 use ringfort_catalog::{Bucket, Catalog};
-use ringfort_objects::rewrite::StagedBody;
+use ringfort_objects::swap::StagedBody;
 use ringfort_objects::{ObjectHandle, Objects, System};
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_tests::clients::client::{Answer, Client, Request};

@@ -8,7 +8,8 @@ use ringfort_catalog::RewriteAction::Relocate;
 use ringfort_control::recover::Wanted;
 use ringfort_coordinator::{BodySwap, ClassChange, SwapOutcome};
 use ringfort_objects::KeyUse;
-use ringfort_objects::rewrite::relocation_page;
+use ringfort_rewrite::relocation_page;
+use ringfort_rewrite::rewrite_version;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::pool::PoolId;
@@ -192,7 +193,7 @@ fn a_download_with_a_customer_key_outlasts_a_relocation() {
             .unwrap();
         let download = object.read(&version, 0..40_000).await.unwrap();
         store.set_code("STANDARD", "2+1").await;
-        object.rewrite(&id, Relocate).await.unwrap();
+        rewrite_version(object, &id, Relocate).await.unwrap();
         pass_seconds(15).await;
         assert_eq!(store.copies(&version.head), 0);
         let parts: Vec<Bytes> = download.try_collect().await.unwrap();
@@ -207,7 +208,7 @@ fn ciphertext_that_does_not_read_back_replaces_nothing() {
         store.set_code("STANDARD", "2+1").await;
         let staged = object.stage_relocation(object.find(Some(&id), true).await.unwrap());
         let staged = Box::pin(staged).await.unwrap();
-        store.lose_chunk(staged.head()).await;
+        store.lose_chunk(&staged.new).await;
         object.swap_in(staged).await.unwrap_err();
         assert_eq!(store.get(&id).await.body, body(CHUNKED));
     });

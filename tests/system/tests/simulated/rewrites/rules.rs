@@ -4,7 +4,8 @@ use super::*;
 use futures_util::TryStreamExt as _;
 use ringfort_catalog::RewriteAction::{Encrypt, Reencrypt};
 use ringfort_coordinator::{BodySwap, SwapOutcome};
-use ringfort_objects::rewrite::RewriteOutcome::{OldBodyRetained, Rewritten};
+use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
+use ringfort_rewrite::rewrite_version;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 
@@ -58,9 +59,9 @@ fn an_abandoned_rewrite_expires_and_cannot_be_swapped_in() {
         let id = store.put(CHUNKED).await;
         let (old, staged) = (store.head(&id).await, store.stage(&id).await);
         pass_seconds(100).await;
-        assert_eq!(store.copies(staged.head()), 0);
+        assert_eq!(store.copies(&staged.new), 0);
         assert_eq!(
-            store.swap(&old, staged.head()).await,
+            store.swap(&old, &staged.new).await,
             Some(SwapOutcome::Outdated)
         );
         assert_eq!(store.get(&id).await.body, body(CHUNKED));
@@ -71,9 +72,11 @@ fn an_abandoned_rewrite_expires_and_cannot_be_swapped_in() {
 fn a_late_swap_neither_undoes_another_rewrite_nor_revives_a_version() {
     on_store(async |store| {
         let id = store.put(CHUNKED).await;
-        store.object().rewrite(&id, Encrypt).await.unwrap();
+        rewrite_version(store.object(), &id, Encrypt).await.unwrap();
         let stale = store.head(&id).await;
-        store.object().rewrite(&id, Reencrypt).await.unwrap();
+        rewrite_version(store.object(), &id, Reencrypt)
+            .await
+            .unwrap();
         assert_eq!(
             store.swap(&stale, &stale).await,
             Some(SwapOutcome::Outdated)
@@ -92,7 +95,7 @@ fn chunks_cannot_pass_to_another_owner() {
         let id = store.put(CHUNKED).await;
         let (old, staged) = (store.head(&id).await, store.stage(&id).await);
         let mixed = ObjectHead {
-            owner: staged.head().owner,
+            owner: staged.new.owner,
             ..old.clone()
         };
         assert_eq!(store.swap(&old, &mixed).await, None);
@@ -104,7 +107,7 @@ fn a_body_that_does_not_read_back_replaces_nothing() {
     on_store(async |store| {
         let id = store.put(CHUNKED).await;
         let staged = store.stage(&id).await;
-        store.lose_chunk(staged.head()).await;
+        store.lose_chunk(&staged.new).await;
         store.object().swap_in(staged).await.unwrap_err();
         assert_eq!(store.get(&id).await.body, body(CHUNKED));
     });
@@ -157,7 +160,7 @@ fn the_row_that_a_promotion_left_is_encrypted_too() {
             .await;
         pass_seconds(1).await;
         assert_eq!(store.unencrypted_rows(), 6);
-        store.object().rewrite(&id, Encrypt).await.unwrap();
+        rewrite_version(store.object(), &id, Encrypt).await.unwrap();
         assert_eq!(store.unencrypted_rows(), 0);
         assert_eq!(store.get(&id).await.body, body(INLINE));
     });
@@ -169,7 +172,7 @@ fn a_swapped_version_becomes_current_before_its_row_is_written() {
         let (id, newest) = (store.put(INLINE).await, store.put(1).await);
         let (old, staged) = (store.head(&id).await, store.stage(&id).await);
         assert_eq!(
-            store.swap(&old, staged.head()).await,
+            store.swap(&old, &staged.new).await,
             Some(SwapOutcome::Swapped)
         );
         assert_eq!(store.get(&id).await.body, body(INLINE));
@@ -199,7 +202,7 @@ fn a_reader_never_pairs_an_inline_amendment_with_a_rewritten_row() {
         let (id, _) = (store.put(INLINE).await, store.put(1).await);
         store.label(&id, "tagging", TAGS).await;
         let earlier = store.object().state().await.unwrap();
-        store.object().rewrite(&id, Encrypt).await.unwrap();
+        rewrite_version(store.object(), &id, Encrypt).await.unwrap();
         let (head, bucket) = (store.head(&id).await, store.bucket.reference);
         let row = RowKey::object(bucket.id, store.key.row_of(head.version));
         let later = store
@@ -228,7 +231,7 @@ fn a_download_outlasts_rewrites_but_not_a_deletion() {
         let doomed = object.read(&version, 0..100_000).await.unwrap();
         let mut read = Vec::new();
         for until in [40_000, usize::MAX] {
-            object.rewrite(&id, Reencrypt).await.unwrap();
+            rewrite_version(object, &id, Reencrypt).await.unwrap();
             pass_seconds(10).await;
             while read.len() < until
                 && let Some(bytes) = download.try_next().await.unwrap()
@@ -248,7 +251,7 @@ fn encrypting_draws_a_fresh_data_key() {
     on_store(async |store| {
         let id = store.put(CHUNKED).await;
         let bare = store.head(&id).await.body.key().unwrap().bare().unwrap();
-        store.object().rewrite(&id, Encrypt).await.unwrap();
+        rewrite_version(store.object(), &id, Encrypt).await.unwrap();
         let envelope =
             ringfort_kms::Envelope::decode(store.head(&id).await.body.envelope().unwrap()).unwrap();
         let fresh = store.catalog.kms().open(&envelope, None).await.unwrap();

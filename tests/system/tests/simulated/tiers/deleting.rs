@@ -100,7 +100,7 @@ fn a_removal_that_is_paused_at_any_step_takes_no_body_with_it() {
                 .unwrap()
                 .1,
         );
-        let (tiers, began) = (other.objects().tiers(), Instant::now());
+        let (tiers, began) = (other.tiers(), Instant::now());
         tiers.remove(TIER).await.unwrap();
         let (duration, mut refused) = (began.elapsed(), 0);
         for step in (1..12).step_by(2) {

@@ -3,9 +3,9 @@
 use super::*;
 use ringfort_control::recover::Wanted;
 use ringfort_coordinator::BucketRef;
-use ringfort_objects::tier::Adoption;
 use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::trace::Trace;
+use ringfort_tiers::Adoption;
 use ringfort_types::id::{BucketId, RowKey};
 use ringfort_types::manifest::KeyState;
 
@@ -75,7 +75,7 @@ impl Store {
         loop {
             let bucket = self.bucket().await;
             let object = gateway.objects().object(&System, &bucket, &key);
-            match Box::pin(object.adopt_tiered(saved)).await {
+            match Box::pin(gateway.tiers().handle(object).adopt_tiered(saved)).await {
                 Err(OperationError::BucketChanged) => {}
                 adopted => return adopted.map_err(|error| error.describe()),
             }

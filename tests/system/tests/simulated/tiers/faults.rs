@@ -147,7 +147,7 @@ async fn operator(store: &Store, mut random: Random, end: Instant) {
             .lock()
             .running
             .as_ref()
-            .map(|it| it.1.objects().tiers().clone())
+            .map(|it| it.1.tiers().clone())
         else {
             continue;
         };

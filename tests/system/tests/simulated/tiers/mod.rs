@@ -17,7 +17,7 @@ use ringfort_feed::Start;
 use ringfort_gateway::Gateway;
 use ringfort_import::SourceClient;
 use ringfort_objects::System;
-use ringfort_objects::tier::{RestoreOutcome, TierDefinition, TierError, TierStatus, Tiers};
+use ringfort_objects::tier_store::TierDefinition;
 use ringfort_s3::event::event_name;
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_tests::clients::client::{Answer, Client, Request};
@@ -25,6 +25,7 @@ use ringfort_tests::model::digest::md5_base64;
 use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::settings::Settings;
+use ringfort_tiers::{RestoreOutcome, TierError, TierStatus, Tiers};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::ObjectHead;
 use std::sync::Arc;
@@ -148,7 +149,7 @@ impl Store {
     }
 
     fn tiers(&self) -> Tiers {
-        self.gateway().objects().tiers().clone()
+        self.gateway().tiers().clone()
     }
 
     async fn define(&self, name: &str, definition: TierDefinition) -> Result<bool, TierError> {
@@ -282,7 +283,13 @@ impl Store {
         let found = object
             .find(Some(&VersionId::parse(&version.id)?), false)
             .await?;
-        Box::pin(object.restore_from_tier(&found, days)).await
+        Box::pin(
+            gateway
+                .tiers()
+                .handle(object)
+                .restore_from_tier(&found, days),
+        )
+        .await
     }
 
     async fn check(&self, version: &Version) {

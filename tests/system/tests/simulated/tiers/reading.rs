@@ -8,6 +8,7 @@ use futures_util::future::join_all;
 use ringfort_admin_api::verify::VerifyRequest;
 use ringfort_catalog::RewriteAction;
 use ringfort_objects::history::ReplicaBody;
+use ringfort_rewrite::rewrite_version;
 use ringfort_tests::clients::document::Element;
 
 const SSE_C: [(&str, &str); 3] = [
@@ -312,7 +313,7 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
             VersionId::Id(version.id.clone()),
         );
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(object.rewrite(&id, RewriteAction::Encrypt))
+        Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
             .await
             .unwrap();
         until("two new bodies", async || {
@@ -330,7 +331,7 @@ fn encrypting_or_reinstating_a_tiered_version_gives_it_a_body_of_its_own() {
             .rotate(&master, None, false)
             .await
             .unwrap();
-        Box::pin(object.rewrite(&id, RewriteAction::Rewrap))
+        Box::pin(rewrite_version(object, &id, RewriteAction::Rewrap))
             .await
             .unwrap();
         let after = store.head(&version).await;
@@ -441,16 +442,16 @@ fn a_body_with_a_new_name_asks_for_a_backup_that_begins_afterwards() {
         until("a reminder", async || unsaved().await == ["bucket"]).await;
 
         let (gateway, bucket, tiers) = (store.gateway(), store.bucket().await, store.tiers());
-        tiers.begin_backup(&bucket.name).await.unwrap();
+        tiers.stores().begin_backup(&bucket.name).await.unwrap();
         let (key, id) = (ObjectKey::parse("k").unwrap(), VersionId::Id(version.id));
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(object.rewrite(&id, RewriteAction::Encrypt))
+        Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
             .await
             .unwrap();
-        tiers.end_backup(&bucket.name).await.unwrap();
+        tiers.stores().end_backup(&bucket.name).await.unwrap();
         assert_eq!(unsaved().await, ["bucket"]);
-        tiers.begin_backup(&bucket.name).await.unwrap();
-        tiers.end_backup(&bucket.name).await.unwrap();
+        tiers.stores().begin_backup(&bucket.name).await.unwrap();
+        tiers.stores().end_backup(&bucket.name).await.unwrap();
         assert!(unsaved().await.is_empty());
     });
 }
@@ -461,10 +462,12 @@ fn a_backup_before_the_way_back_keeps_the_reminder() {
         let version = store.put_in_tier("k", CHUNKED).await;
         let (gateway, bucket, tiers) = (store.gateway(), store.bucket().await, store.tiers());
         let back_up = async || {
-            tiers.begin_backup(&bucket.name).await.unwrap();
+            tiers.stores().begin_backup(&bucket.name).await.unwrap();
             let saved = [store.save(&version).await];
-            Box::pin(tiers.note_saved(&bucket, &saved)).await.unwrap();
-            tiers.end_backup(&bucket.name).await.unwrap();
+            Box::pin(tiers.stores().note_saved(&bucket, &saved))
+                .await
+                .unwrap();
+            tiers.stores().end_backup(&bucket.name).await.unwrap();
             store.status().await.unsaved_buckets
         };
         // The body can be read, but cannot move back.
@@ -472,7 +475,7 @@ fn a_backup_before_the_way_back_keeps_the_reminder() {
         let key = ObjectKey::parse("k").unwrap();
         let id = VersionId::parse(&version.id).unwrap();
         let object = gateway.objects().object(&System, &bucket, &key);
-        Box::pin(object.rewrite(&id, RewriteAction::Encrypt))
+        Box::pin(rewrite_version(object, &id, RewriteAction::Encrypt))
             .await
             .unwrap();
         assert_eq!(back_up().await, ["bucket"]);

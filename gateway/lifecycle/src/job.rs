@@ -1,0 +1,414 @@
+//! Applies lifecycle rules. Every gateway polls for work; one of them processes each bucket once a day.
+//!
+//! - `survey` finds what the rules will remove, without changing anything. Previews use it too;
+//! - [`expire`](super::Expiry) checks each finding again and removes it;
+//! - [the catalog](ringfort_catalog::LifecycleJob) records who has the job and its progress, so that another gateway can resume it.
+
+use super::Expiry;
+use super::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
+use crate::metrics;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, CatalogError, JobClaim, LifecycleJob, Removed};
+use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
+use ringfort_objects::Objects;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
+use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_s3::versioning::Versioning;
+use ringfort_tiers::Tiers;
+use ringfort_types::id::ObjectKey;
+use ringfort_wire::task::boxed;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// How many times a day gateways poll for work.
+const POLLS_PER_DAY: u32 = 144;
+/// How many keys are processed at once.
+const KEYS_AT_ONCE: usize = 8;
+/// The minimum polling interval and claim duration, for tests with short days.
+const SHORTEST: Duration = Duration::from_millis(500);
+
+/// Applies the rules of all buckets, as the process `holder`. Never returns.
+#[boxed]
+pub async fn apply_rules(objects: Objects, tiers: Tiers, holder: [u8; 16], day: Duration) {
+    Worker::new(&objects, &tiers, holder, day).run().await;
+}
+
+struct Worker<'a> {
+    objects: &'a Objects,
+    tiers: &'a Tiers,
+    holder: [u8; 16],
+    day: LifecycleDay,
+    poll_every: Duration,
+}
+
+/// A day's work on one bucket.
+struct BucketPass<'a> {
+    worker: &'a Worker<'a>,
+    survey: ExpiryScan<'a>,
+}
+
+impl LeasedJob for BucketPass<'_> {
+    type Cursor = (ScanCursor, Removed);
+    type Claim = JobClaim<LifecycleJob>;
+
+    /// Removes what is due on one page.
+    async fn step(&self, (place, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
+        let page = self.survey.page(place.clone()).await;
+        let page = page.map_err(|error| interrupted(&error.into()))?;
+        // An expiration deals with all versions of its key, but a transition only with one.
+        let judged = if self.survey.lifecycle.has_transitions() {
+            &[]
+        } else {
+            &page.found[..]
+        };
+        let next = page.next.map(|next| next.past(judged));
+        self.worker
+            .remove_all(&self.survey, page.found, removed)
+            .await?;
+        let count = removed.counts().iter().map(|(_, count)| count).sum();
+        report::progress(count, None, "expired");
+        let Some(next) = next else {
+            return Ok(Step::Done);
+        };
+        *place = next;
+        Ok(Step::More)
+    }
+
+    async fn save(
+        &self,
+        claim: &mut Self::Claim,
+        (place, removed): &Self::Cursor,
+        checkpoint: Checkpoint,
+    ) -> Result<(), Interrupted> {
+        let (catalog, by) = (self.worker.objects.catalog(), self.worker.claimant());
+        catalog
+            .save_lifecycle_job(claim, (place.encode(), *removed), checkpoint, by)
+            .await
+    }
+}
+
+impl<'a> Worker<'a> {
+    fn new(objects: &'a Objects, tiers: &'a Tiers, holder: [u8; 16], length: Duration) -> Self {
+        Self {
+            objects,
+            tiers,
+            holder,
+            day: LifecycleDay::lasting(length),
+            poll_every: (length / POLLS_PER_DAY).max(SHORTEST),
+        }
+    }
+
+    async fn run(&self) {
+        let mut is_left = false;
+        loop {
+            if !is_left {
+                sleep(self.poll_every).await;
+            }
+            is_left = self.poll().await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "cannot look up lifecycle rules; trying again");
+                report::error(error);
+                false
+            });
+            report::pass_finished();
+        }
+    }
+
+    fn now_ms(&self) -> u64 {
+        self.objects.coordinator().environment().now_ms()
+    }
+
+    /// Short enough that another gateway can soon take over.
+    fn lease(&self) -> Duration {
+        (self.poll_every / 5).max(SHORTEST)
+    }
+
+    fn claimant(&self) -> Claimant {
+        Claimant {
+            holder: self.holder,
+            now_ms: self.now_ms(),
+            lease_ms: u64::try_from(self.lease().as_millis()).unwrap_or(u64::MAX),
+        }
+    }
+
+    /// Gives each bucket with rules a turn. Returns whether any has work left.
+    async fn poll(&self) -> Result<bool, CatalogError> {
+        let catalog = self.objects.catalog();
+        let names: Vec<_> = catalog.bucket_names("", None).try_collect().await?;
+        let found: Vec<BucketLookup> = stream::iter(names)
+            .map(|name| async move { (catalog.bucket_fresh(&name).await, name) }.boxed())
+            .buffered(KEYS_AT_ONCE)
+            .collect()
+            .await;
+        let (buckets, are_all) = with_rules(found);
+        if are_all {
+            let ids: BTreeSet<_> = buckets.iter().map(|it| it.reference.id).collect();
+            catalog.forget_lifecycle_jobs(&ids).await?;
+        }
+        let mut is_left = false;
+        for bucket in buckets {
+            let Some(lifecycle) = &bucket.lifecycle else {
+                continue;
+            };
+            let name = bucket.name.as_str();
+            match self.work(&bucket, lifecycle).await {
+                Ok(is_more) => is_left |= is_more,
+                Err(Interrupted::Superseded) => {}
+                Err(Interrupted::Failed(why)) => {
+                    metrics::lifecycle_failed();
+                    tracing::warn!(bucket = name, %why, "applying lifecycle rules was interrupted; trying again");
+                    report::error(format_args!("bucket {name}: {why}"));
+                }
+            }
+        }
+        Ok(is_left)
+    }
+
+    /// Does one turn of today's work on a bucket, unless it is done or claimed by another gateway. Returns whether any is left.
+    async fn work(&self, bucket: &Bucket, lifecycle: &Lifecycle) -> Result<bool, Interrupted> {
+        let catalog = self.objects.catalog();
+        let now_ms = self.now_ms();
+        let job = catalog.take_lifecycle_job(bucket, self.day.of(now_ms), self.claimant());
+        let Some(claim) = job.await? else {
+            return Ok(false);
+        };
+        let survey = ExpiryScan {
+            coordinator: self.objects.coordinator(),
+            bucket,
+            lifecycle,
+            day: self.day,
+            until_ms: now_ms,
+        };
+        report::subject(format!("bucket {}", bucket.name.as_str()));
+        let mut cursor = (
+            ScanCursor::decode(claim.record().place()),
+            claim.record().removed(),
+        );
+        let pass = BucketPass {
+            worker: self,
+            survey,
+        };
+        match run_turn(&pass, claim, &mut cursor, self.lease()).await {
+            Ok(Step::Done) => {}
+            Ok(Step::More) => return Ok(true),
+            // If the bucket's rules are still the same, the next turn goes on from here.
+            Err(Interrupted::Superseded) => return Ok(catalog.has_changed(bucket).await?),
+            Err(failed) => return Err(failed),
+        }
+        let (_, removed) = cursor;
+        tracing::info!(
+            bucket = bucket.name.as_str(),
+            objects = removed.objects,
+            older_versions = removed.older_versions,
+            delete_markers = removed.delete_markers,
+            uploads = removed.uploads,
+            bytes = removed.bytes,
+            "applied lifecycle rules"
+        );
+        Ok(false)
+    }
+
+    /// Removes what was found, a few keys at a time.
+    async fn remove_all(
+        &self,
+        survey: &ExpiryScan<'_>,
+        found: Vec<ExpiryCandidate>,
+        removed: &mut Removed,
+    ) -> Result<(), Interrupted> {
+        let expiry = Expiry {
+            objects: self.objects,
+            bucket: survey.bucket,
+            lifecycle: survey.lifecycle,
+            day: self.day,
+        };
+        let mut keys: BTreeMap<ObjectKey, Vec<ExpiryCandidate>> = BTreeMap::new();
+        for found in found {
+            keys.entry(found.key.clone()).or_default().push(found);
+        }
+        let mut done = stream::iter(keys)
+            .map(|(key, found)| {
+                async move { apply(expiry, self.tiers, &key, &found).await }.boxed()
+            })
+            .buffer_unordered(KEYS_AT_ONCE);
+        let (mut passed_over, mut why, mut failure) = (0_u64, None, None);
+        while let Some(result) = done.next().await {
+            match result {
+                Ok(of_key) => {
+                    metrics::lifecycle_removed(of_key.counts(), of_key.bytes);
+                    *removed += of_key;
+                }
+                // By the replicas' clocks, a lock has not expired yet.
+                Err(error) if is_locked(&error) => {}
+                Err(error) if concerns_one_key(&error) => {
+                    metrics::lifecycle_failed();
+                    passed_over += 1;
+                    why = error.to_log();
+                }
+                Err(error) => failure = Some(interrupted(&error)),
+            }
+        }
+        if let Some(why) = why {
+            report::error(&why);
+            tracing::warn!(
+                bucket = survey.bucket.name.as_str(),
+                keys = passed_over,
+                %why,
+                "lifecycle rules skip some keys until tomorrow"
+            );
+        }
+        failure.map_or(Ok(()), Err)
+    }
+}
+
+/// The result of looking up a bucket, and its name.
+type BucketLookup = (Result<Option<Arc<Bucket>>, CatalogError>, BucketName);
+
+/// The open buckets with rules, and whether the list is complete: buckets that are between two states are left out.
+fn with_rules(found: Vec<BucketLookup>) -> (Vec<Arc<Bucket>>, bool) {
+    let (mut buckets, mut are_all) = (Vec::new(), true);
+    for (bucket, name) in found {
+        match bucket {
+            Ok(bucket) => buckets
+                .extend(bucket.filter(|bucket| bucket.lifecycle.is_some() && !bucket.is_closed())),
+            Err(error) => {
+                are_all = false;
+                let bucket = name.as_str();
+                tracing::warn!(bucket, %error, "cannot look up the lifecycle rules of a bucket; trying again");
+                report::error(format_args!("bucket {bucket}: {error}"));
+            }
+        }
+    }
+    (buckets, are_all)
+}
+
+fn is_locked(failure: &OperationError) -> bool {
+    matches!(failure, OperationError::Refused(error) if error.code == ErrorCode::AccessDenied)
+}
+
+/// Whether the other keys can still be processed: this one is constantly being written, cannot be read, or is too large to change
+/// while disks are full (which other deletions may fix).
+fn concerns_one_key(failure: &OperationError) -> bool {
+    matches!(
+        failure,
+        OperationError::Write(WriteError::Conflict | WriteError::Full | WriteError::Corrupt(_))
+            | OperationError::Read(ReadError::Corrupt(_))
+    )
+}
+
+fn interrupted(failure: &OperationError) -> Interrupted {
+    match failure.to_log() {
+        Some(why) => Interrupted::Failed(why),
+        None => Interrupted::Superseded,
+    }
+}
+
+/// As on S3, a removal comes before a transition, and a transition before a delete marker.
+async fn apply(
+    expiry: Expiry<'_>,
+    tiers: &Tiers,
+    key: &ObjectKey,
+    found: &[ExpiryCandidate],
+) -> Result<Removed, OperationError> {
+    let what: BTreeSet<ExpiryKind> = found.iter().map(|it| it.what).collect();
+    let mut removed = Removed::default();
+    if what.contains(&ExpiryKind::OlderVersion) || what.contains(&ExpiryKind::DeleteMarker) {
+        removed += expiry.expire_versions(key).await?;
+    }
+    let is_replaced =
+        what.contains(&ExpiryKind::Object) && expiry.bucket.versioning != Versioning::Enabled;
+    let transitions: Vec<_> = found
+        .iter()
+        .filter_map(|it| it.transition.as_ref())
+        .filter(|it| !(is_replaced && it.version == VersionId::Null))
+        .collect();
+    for planned in transitions {
+        match expiry.begin_transition(tiers, key, planned, true).await {
+            // A client got in between.
+            Ok(()) | Err(OperationError::Write(WriteError::Conflict)) => {}
+            // A class that is full or down must not hold up expirations.
+            Err(error) => {
+                let why = error.to_log().ok_or(error)?;
+                metrics::lifecycle_failed();
+                tracing::warn!(bucket = expiry.bucket.name.as_str(), %key, %why, "a transition waits until tomorrow");
+                report::error(why);
+                break;
+            }
+        }
+    }
+    if what.contains(&ExpiryKind::Object) {
+        removed += expiry.expire_object(key).await?;
+    }
+    if what.contains(&ExpiryKind::Upload) {
+        removed += expiry.abort_uploads(key).await?;
+    }
+    Ok(removed)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_catalog::Sharing;
+    use ringfort_coordinator::BucketRef;
+    use ringfort_ring::id::Generation;
+    use ringfort_s3::ownership::ObjectOwnership;
+    use ringfort_types::id::BucketId;
+
+    #[test]
+    fn a_bucket_that_is_between_two_states_does_not_keep_the_others() {
+        let name = |text: &str| BucketName::parse(text).unwrap();
+        let bucket = |text: &str, lifecycle: Option<Lifecycle>| {
+            let bucket = Bucket {
+                name: name(text),
+                reference: BucketRef {
+                    id: BucketId([1; 16]),
+                    generation: Generation(1),
+                    shard_count: 1,
+                    partition: None,
+                },
+                owner: String::new(),
+                region: String::new(),
+                created_ms: 0,
+                versioning: Versioning::Unversioned,
+                lifecycle: lifecycle.map(Arc::new),
+                notifications: Default::default(),
+                settings: Default::default(),
+                lock: None,
+                quota: Default::default(),
+                rate_limit: Default::default(),
+                policy: None,
+                has_replicas: false,
+                import: None,
+                feed: Default::default(),
+                sharing: Sharing::new(ObjectOwnership::default(), ""),
+            };
+            (Ok(Some(Arc::new(bucket))), name(text))
+        };
+        let rules = Some(Lifecycle::default());
+        let mut found = vec![
+            bucket("plain", None),
+            bucket("ruled", rules),
+            (Ok(None), name("gone")),
+        ];
+        let (buckets, are_all) = with_rules(found.clone());
+        assert_eq!((buckets.len(), are_all), (1, true));
+        found.insert(0, (Err(CatalogError::Busy), name("busy")));
+        let (buckets, are_all) = with_rules(found);
+        assert_eq!((buckets[0].name.as_str(), are_all), ("ruled", false));
+    }
+
+    #[test]
+    fn a_key_that_stays_does_not_keep_the_others() {
+        assert!(is_locked(&WriteError::Locked.into()));
+        assert!(!is_locked(&WriteError::BucketChanged.into()));
+        assert!(concerns_one_key(&WriteError::Full.into()));
+        assert!(concerns_one_key(&WriteError::Conflict.into()));
+        let unreachable = WriteError::NotEnoughReplicas(String::new());
+        assert!(!concerns_one_key(&unreachable.into()));
+    }
+}

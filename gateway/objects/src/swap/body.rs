@@ -1,0 +1,333 @@
+//! Seals a version's body again under a fresh data key, reads it back, and swaps it in.
+//!
+//! Wrapping the old data key would not do: it lies bare in old segments and backups.
+
+use super::{RewriteOutcome, backlogged, require_swapped};
+use crate::encryption::{BodyCipher, KeyUse};
+use crate::{NewObject, ObjectHandle, ObjectVersion, PendingChunks, stored_chunks};
+use bytes::Bytes;
+use futures_util::future::BoxFuture;
+use futures_util::{FutureExt as _, TryStreamExt as _};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Body, BodySwap, ClassChange, PlacedBody, SwapOutcome, WriteError};
+use ringfort_s3::encryption::{EncryptionRequest, ManagedEncryption};
+use ringfort_types::data_key::DataKey;
+use ringfort_types::id::UploadId;
+use ringfort_types::labels;
+use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
+use ringfort_types::tier::TierRestore;
+use ringfort_wire::task::boxed;
+use std::sync::Arc;
+use std::time::Duration;
+
+/// Far below `--orphan-age`, after which an open rewrite expires.
+const RENEW_EVERY: Duration = Duration::from_secs(15);
+
+/// A version's new body, which is stored but not swapped in. Dropping it deletes its chunks.
+pub struct StagedBody {
+    /// The version as the swap expects to find it.
+    pub old: Box<ObjectHead>,
+    /// The version as it will be stored.
+    pub new: ObjectHead,
+    pub(crate) inline: Bytes,
+    /// Of the plaintext that was read from the old body. `None` if ciphertext was copied.
+    pub(crate) digest: Option<blake3::Hash>,
+    /// Set if the swap is a transition.
+    pub class_change: Option<ClassChange>,
+    pub(crate) body: Body,
+    pub(crate) placed: PlacedBody,
+}
+
+impl StagedBody {
+    /// Uses it for a new version instead of a swap.
+    pub(crate) fn into_new_object(self) -> (NewObject, PendingChunks) {
+        let object = NewObject {
+            head: self.new,
+            inline: self.inline,
+        };
+        let chunks = PendingChunks {
+            body: Some(self.body),
+            list: Some(self.placed),
+        };
+        (object, chunks)
+    }
+}
+
+impl ObjectHandle<'_> {
+    /// Stores the body of a version once more, with this encryption. The version must have been found with its body.
+    #[boxed]
+    pub async fn stage_body(
+        &self,
+        version: ObjectVersion,
+        target: ManagedEncryption,
+    ) -> Result<StagedBody, OperationError> {
+        let request = EncryptionRequest {
+            managed: Some(target),
+            ..EncryptionRequest::default()
+        };
+        let from = self
+            .open_cipher(version.head.body.key(), None, KeyUse::Body)
+            .await?;
+        let to = self.new_cipher(&request, None).await?;
+        let (coordinator, row) = (self.coordinator(), self.row());
+        // The swap of an older version cannot carry a body, so even a small one goes into a chunk.
+        let stays_inline = version.head.body.is_inline()
+            && version.row == row
+            && version.head.size <= coordinator.inline_max_of(self.bucket.reference) as u64;
+        let owner = if stays_inline {
+            BodyOwner::Upload(UploadId(coordinator.environment().random_id()))
+        } else {
+            let opened = coordinator
+                .open_rewrite(self.bucket.reference, &row, version.head.version, true)
+                .await?;
+            opened.ok_or_else(backlogged)?
+        };
+        self.while_open(
+            owner,
+            self.seal_again(version, (&from, &to), owner, stays_inline)
+                .boxed(),
+        )
+        .await
+    }
+
+    /// Checks a staged body, makes it the version's, and deletes the old one if every replica has the swap.
+    ///
+    /// # Errors
+    /// `Conflict` if the version is gone or stored differently by now, or the rewrite has expired.
+    #[boxed]
+    pub async fn swap_in(&self, mut staged: StagedBody) -> Result<RewriteOutcome, OperationError> {
+        self.while_open(staged.new.owner, self.read_back(&staged).boxed())
+            .await?;
+        // From here on the version may refer to the chunks, even if this future is dropped.
+        staged.body.keep();
+        staged.placed.keep();
+        let swap = BodySwap {
+            old: &staged.old,
+            new: &staged.new,
+            inline: staged.inline.clone(),
+            class_change: staged.class_change,
+        };
+        let swapped = self.swap_and_release(&swap, staged.new.owner).await?;
+        if swapped.is_err() {
+            staged.body.give_up();
+            staged.placed.give_up();
+        }
+        Ok(swapped?)
+    }
+
+    /// Swaps in the body that `upload` has written, and frees the old one if every replica has the swap. After the outer error,
+    /// the swap may have been applied. The inner one is a refusal.
+    pub async fn swap_and_release(
+        &self,
+        swap: &BodySwap<'_>,
+        upload: BodyOwner,
+    ) -> Result<Result<RewriteOutcome, WriteError>, OperationError> {
+        let (coordinator, row, mut bucket) =
+            (self.coordinator(), self.row(), self.bucket.reference);
+        let mut swapped = self.commit_swap(self.bucket, swap).await;
+        if swapped == Err(WriteError::BucketChanged) {
+            let current = self.current_bucket().await?;
+            bucket = current.reference;
+            if swap.class_change.is_none() || current.lifecycle == self.bucket.lifecycle {
+                swapped = self.commit_swap(&current, swap).await;
+            }
+        }
+        if swapped != Ok(SwapOutcome::Swapped) {
+            self.abort(upload).await;
+        }
+        if swapped == Err(WriteError::Full) {
+            return Ok(Err(WriteError::Full));
+        }
+        if let Err(refusal) = require_swapped(swapped?) {
+            return Ok(Err(refusal));
+        }
+        let noted = self
+            .objects
+            .tier_stores()
+            .note_swap(self.bucket, swap.old, swap.new);
+        if let Err(error) = noted.await {
+            tracing::warn!(%error, "a tiered body has a new name: take a new metadata backup");
+        }
+        let released = coordinator
+            .release_retired(bucket, &row)
+            .await
+            .unwrap_or_else(|error| {
+                tracing::debug!(%error, "cannot release a rewritten body; garbage collection will");
+                Vec::new()
+            });
+        if !released.contains(&swap.old.owner) {
+            return Ok(Ok(RewriteOutcome::OldBodyRetained));
+        }
+        coordinator.delete_replaced(swap.old);
+        Ok(Ok(RewriteOutcome::Rewritten))
+    }
+
+    pub(super) async fn seal_again(
+        &self,
+        version: ObjectVersion,
+        (from, to): (&BodyCipher, &BodyCipher),
+        owner: BodyOwner,
+        stays_inline: bool,
+    ) -> Result<StagedBody, OperationError> {
+        let (coordinator, old, chunk_owner) =
+            (self.coordinator(), version.head, self.chunk_owner(owner)?);
+        let mut new = ObjectHead {
+            owner,
+            ..(*old).clone()
+        };
+        // The new body is in the cluster, which completes a restore.
+        let restore = old.tier_restore().map(|restore| match restore {
+            TierRestore::Pending { days } => TierRestore::Ready {
+                expires_ms: self
+                    .objects
+                    .lifecycle_day()
+                    .midnight_after(self.now_ms(), days),
+            },
+            ready @ TierRestore::Ready { .. } => ready,
+        });
+        new.set_tiered(None);
+        new.set_tier_restore(restore);
+        let mut parts = self.body_list(&old).await?.parts;
+        for checksums in parts
+            .iter_mut()
+            .map(|part| &mut part.checksums)
+            .chain([&mut new.checksums])
+        {
+            from.open_checksums(checksums)?;
+            to.seal_checksums(checksums, coordinator.environment());
+        }
+        to.set_label(&mut new.extensions);
+
+        let (inline_max, class) = if stays_inline {
+            (coordinator.inline_max(), None)
+        } else {
+            (0, labels::storage_class(&old.extensions))
+        };
+        let mut writer = coordinator
+            .body_writer(chunk_owner.clone(), inline_max, to.key.clone())
+            .in_class(class);
+        writer.expect(old.size);
+        let mut plaintext =
+            self.plaintext(&old, version.inline, 0..old.size, from.data_key().cloned());
+        let mut hasher = blake3::Hasher::new();
+        while let Some(bytes) = writer.await_input(plaintext.try_next()).await?? {
+            hasher.update(&bytes);
+            writer.push(bytes).await?;
+        }
+        let body = writer.finish().await?;
+
+        let (placed, inline) = if stays_inline {
+            body.place().await?
+        } else {
+            let list = BodyList {
+                chunks: body.chunks().to_vec(),
+                parts,
+            };
+            let key = to.key.as_ref().map(|key| key.stored().clone());
+            (
+                coordinator.body_place(&chunk_owner, list, key).await?,
+                Bytes::new(),
+            )
+        };
+        new.body = placed.place().clone();
+        Ok(StagedBody {
+            old,
+            new,
+            inline,
+            digest: Some(hasher.finalize()),
+            class_change: None,
+            body,
+            placed,
+        })
+    }
+
+    /// Reads the new body as a client would, from its manifest alone.
+    async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
+        let Some(digest) = staged.digest else {
+            let (coordinator, new) = (self.coordinator(), &staged.new);
+            let chunks = coordinator.data_chunks(&new.body, new.size).await?;
+            let mut stored = stored_chunks::whole(coordinator, chunks);
+            while stored.try_next().await?.is_some() {}
+            return Ok(());
+        };
+        let key = self.data_key_of(&staged.new).await?;
+        let mut plaintext =
+            self.plaintext(&staged.new, staged.inline.clone(), 0..staged.new.size, key);
+        let mut hasher = blake3::Hasher::new();
+        while let Some(bytes) = plaintext.try_next().await? {
+            hasher.update(&bytes);
+        }
+        if hasher.count() != staged.old.size || hasher.finalize() != digest {
+            return Err(
+                WriteError::Corrupt("the rewritten body does not read back".to_owned()).into(),
+            );
+        }
+        Ok(())
+    }
+
+    pub(crate) async fn data_key_of(
+        &self,
+        head: &ObjectHead,
+    ) -> Result<Option<DataKey>, OperationError> {
+        let cipher = self
+            .open_cipher(head.body.key(), None, KeyUse::Body)
+            .await?;
+        Ok(cipher.data_key().cloned())
+    }
+
+    /// Keeps the rewrite from expiring during `work`, and aborts it if that fails.
+    pub async fn while_open<T, E: From<OperationError>>(
+        &self,
+        owner: BodyOwner,
+        work: BoxFuture<'_, Result<T, E>>,
+    ) -> Result<T, E> {
+        let result = tokio::select! {
+            biased;
+            result = work => result,
+            // A cancelled renewal changes at most the rewrite's date.
+            () = self.renew_until_ended(owner).boxed() => Err(OperationError::from(WriteError::Conflict).into()),
+        };
+        if result.is_err() {
+            self.abort(owner).await;
+        }
+        result
+    }
+
+    async fn renew_until_ended(&self, owner: BodyOwner) {
+        loop {
+            tokio::time::sleep(RENEW_EVERY).await;
+            let bucket = self
+                .current_bucket()
+                .await
+                .map_or(self.bucket.reference, |it| it.reference);
+            match self
+                .coordinator()
+                .renew_rewrite(bucket, &self.row(), owner)
+                .await
+            {
+                Ok(true) => {}
+                Ok(false) => return,
+                Err(error) => tracing::debug!(%error, "cannot renew a rewrite; trying again"),
+            }
+        }
+    }
+
+    /// Ends a hidden upload. If that fails, the upload expires later.
+    pub async fn abort(&self, owner: BodyOwner) {
+        if let Err(error) = self
+            .coordinator()
+            .abort_rewrite(self.bucket.reference, &self.row(), owner)
+            .await
+        {
+            tracing::debug!(%error, "cannot abort a rewrite; it will expire");
+        }
+    }
+
+    /// The bucket in its newest generation. A change of its settings must not cost hours of copying.
+    pub async fn current_bucket(&self) -> Result<Arc<Bucket>, OperationError> {
+        let found = self.objects.catalog.bucket_fresh(&self.bucket.name).await?;
+        let same = found.filter(|it| it.reference.id == self.bucket.reference.id);
+        same.ok_or(OperationError::BucketChanged)
+    }
+}

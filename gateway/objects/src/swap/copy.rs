@@ -1,0 +1,138 @@
+//! Copies a version's body to where its storage class keeps new ones.
+//!
+//! A sealed body is copied as ciphertext, so SSE-C needs no key. Any other is sealed on the way, as a new write would be.
+
+use super::{StagedBody, backlogged};
+use crate::encryption::{BodyCipher, KeyUse};
+use crate::{ObjectHandle, ObjectVersion, stored_chunks};
+use bytes::Bytes;
+use futures_util::{FutureExt as _, TryStreamExt as _};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Body, BodyStream, PlacedBody, ReadError};
+use ringfort_types::data_key::StoredKey;
+use ringfort_types::labels;
+use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, ObjectHead};
+use ringfort_wire::task::boxed;
+
+impl ObjectHandle<'_> {
+    /// Stores the body of a version once more, with the encryption that it has. The version must have been found with its body.
+    #[boxed]
+    pub async fn stage_relocation(
+        &self,
+        version: ObjectVersion,
+    ) -> Result<StagedBody, OperationError> {
+        self.open_and_copy(version, true).await
+    }
+
+    /// Like [`Self::stage_relocation`]. Without `needs_room`, it also begins while the key's own disks are full.
+    pub async fn open_and_copy(
+        &self,
+        version: ObjectVersion,
+        needs_room: bool,
+    ) -> Result<StagedBody, OperationError> {
+        let opened = self
+            .coordinator()
+            .open_rewrite(
+                self.bucket.reference,
+                &self.row(),
+                version.head.version,
+                needs_room,
+            )
+            .await?;
+        let owner = opened.ok_or_else(backlogged)?;
+        self.while_open(owner, self.stage_copy(version, owner).boxed())
+            .await
+    }
+
+    pub(crate) async fn stage_copy(
+        &self,
+        version: ObjectVersion,
+        owner: BodyOwner,
+    ) -> Result<StagedBody, OperationError> {
+        if version.head.body.key().is_none() {
+            let key = StoredKey::Bare(self.coordinator().new_data_key());
+            let cipher = self.open_cipher(Some(&key), None, KeyUse::Body).await?;
+            return self
+                .seal_again(version, (&BodyCipher::default(), &cipher), owner, false)
+                .await;
+        }
+        let mut copied = self
+            .copy_ciphertext(&version.head, &version.inline, owner)
+            .await;
+        if matches!(copied, Err(OperationError::Read(_))) && version.head.has_restored_copy() {
+            let mut in_tier = version.head.clone();
+            in_tier.set_tier_restore(None);
+            copied = self.copy_ciphertext(&in_tier, &version.inline, owner).await;
+        }
+        let (body, placed) = copied?;
+        let mut new = ObjectHead {
+            owner,
+            body: placed.place().clone(),
+            ..(*version.head).clone()
+        };
+        // The copy is in the cluster, and names in a tier are never shared.
+        if new.tiered().is_some() {
+            new.set_tiered(None);
+        }
+        Ok(StagedBody {
+            new,
+            old: version.head,
+            inline: Bytes::new(),
+            digest: None,
+            class_change: None,
+            body,
+            placed,
+        })
+    }
+
+    /// Copies a sealed body that is not empty into chunks of `owner`.
+    async fn copy_ciphertext(
+        &self,
+        head: &ObjectHead,
+        inline: &Bytes,
+        owner: BodyOwner,
+    ) -> Result<(Body, PlacedBody), OperationError> {
+        let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
+        let BodyList { chunks, parts } = self.body_list(head).await?;
+        let (chunks, stored) = match self.remote_body(head).await? {
+            Some(remote) => {
+                let stored = remote.chunks(coordinator, 0..chunks.len());
+                (chunks, stored)
+            }
+            None if head.body.is_inline() => stored_chunks::inline(head, inline)?,
+            None => (chunks.clone(), stored_chunks::whole(coordinator, chunks)),
+        };
+        let body = self
+            .copy_chunks(head, &chunks, stored, owner.clone())
+            .await?;
+        let list = BodyList {
+            chunks: body.chunks().to_vec(),
+            parts,
+        };
+        let placed = coordinator
+            .body_place(&owner, list, head.body.key().cloned())
+            .await?;
+        Ok((body, placed))
+    }
+
+    /// `stored` yields the bytes of each chunk in one piece.
+    async fn copy_chunks(
+        &self,
+        head: &ObjectHead,
+        chunks: &[ChunkRef],
+        mut stored: BodyStream,
+        owner: ChunkOwner,
+    ) -> Result<Body, OperationError> {
+        let class = labels::storage_class(&head.extensions);
+        let mut writer = self
+            .coordinator()
+            .body_writer(owner, 0, None)
+            .in_class(class);
+        for chunk in chunks {
+            let short = || ReadError::Corrupt("a body ends early".to_owned());
+            let data = stored.try_next().await?.ok_or_else(short)?;
+            writer.push_sealed(chunk.digest, data).await?;
+        }
+        Ok(writer.finish().await?)
+    }
+}

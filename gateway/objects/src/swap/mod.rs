@@ -1,0 +1,38 @@
+//! Changes how an existing version is stored, while clients use it (DESIGN 4.21). Its id, ETag, date, tags and lock stay.
+//!
+//! A new body is *staged* under a hidden upload, read back, and then *swapped* in. Rewrites, tiers and lifecycle decide when.
+
+mod body;
+mod copy;
+mod head;
+
+pub use body::StagedBody;
+
+use ringfort_coordinator::{SwapOutcome, WriteError};
+
+/// What became of a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RewriteOutcome {
+    /// It needs no change, or is gone.
+    Unchanged,
+    /// It is stored in the new way.
+    Rewritten,
+    /// The same, but a replica is behind, so garbage collection has to delete the old body later.
+    OldBodyRetained,
+}
+
+fn require_swapped(outcome: SwapOutcome) -> Result<(), WriteError> {
+    match outcome {
+        SwapOutcome::Swapped => Ok(()),
+        SwapOutcome::Outdated => Err(WriteError::Conflict),
+        SwapOutcome::Backlogged => Err(backlogged()),
+    }
+}
+
+/// The error if a key takes no further rewrite for now.
+#[must_use]
+pub fn backlogged() -> WriteError {
+    WriteError::NotEnoughReplicas(
+        "a key with many versions waits until all its replicas are up to date".to_owned(),
+    )
+}

@@ -1,0 +1,425 @@
+//! Reaches one tier's store, and keeps a store that hangs from occupying the gateway's requests.
+//!
+//! ```text
+//! PREFIX CLUSTER / TIER / ERA / first two digits of ID / ID . SEGMENT
+//!                                                        ID . list
+//! ```
+
+use super::{TierDefinition, TierStores};
+use crate::metrics;
+use bytes::{Bytes, BytesMut};
+use futures_util::{FutureExt as _, TryStreamExt as _};
+use http::{HeaderMap, HeaderValue};
+use parking_lot::Mutex;
+use ringfort_catalog::{CatalogError, Destination};
+use ringfort_coordinator::ReadError;
+use ringfort_remote::{ObjectBody, ObjectRef, Payload, RemoteError, RemoteStore, Retention};
+use ringfort_ring::id::{ClusterId, Era};
+use ringfort_s3::lifecycle::TRANSITION_CLASSES;
+use ringfort_s3::storage_class::STORAGE_CLASS;
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::BodyList;
+use ringfort_types::tier::RemoteName;
+use std::collections::VecDeque;
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::Semaphore;
+use tokio::time::{Instant, timeout};
+
+/// For the first bytes of a read.
+const ANSWER_TIMEOUT: Duration = Duration::from_secs(15);
+/// For later bytes. It leaves time to resume a stalled download.
+const STALL_TIMEOUT: Duration = Duration::from_secs(60);
+/// So many reads wait for the whole timeout. Further ones wait only while the store answers others.
+const PATIENT_READS: usize = 16;
+/// They outlast this much silence, or twice the time that the store has recently taken.
+const SILENCE_MIN: Duration = Duration::from_secs(4);
+const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// For so long, no body is sent to a store that has announced the expiry of one.
+const EXPIRY_PAUSE: Duration = Duration::from_secs(60);
+
+/// One revision of a tier's definition, ready for use.
+pub struct TierClient {
+    /// Its name, and the accounts that may use it.
+    pub destination: Destination,
+    /// Where it is, and how it behaves.
+    pub definition: TierDefinition,
+    store: RemoteStore,
+    patient_reads: Semaphore,
+    health: Mutex<Health>,
+    /// The long lists that were read last, oldest first.
+    pub(super) lists: Mutex<VecDeque<(UploadId, Arc<BodyList>)>>,
+}
+
+#[derive(Default)]
+struct Health {
+    answered: Option<Instant>,
+    /// Set until the store answers again.
+    error: Option<String>,
+    /// How long the slowest of the recent reads has waited for its first bytes.
+    latency: Duration,
+    /// When the store last said that it will take a body away, and the sentence about that.
+    expiry: Option<(Instant, String)>,
+}
+
+impl Health {
+    /// Whether the store seems to hang, to a read that began at this time.
+    fn is_silent(&self, began: Instant) -> bool {
+        let since = self.answered.map_or(began, |at| at.max(began));
+        since.elapsed() >= SILENCE_MIN.max(2 * self.latency)
+    }
+
+    fn note_latency(&mut self, latency: Duration) {
+        self.latency = latency.max(self.latency * 7 / 8);
+    }
+}
+
+/// One of the objects that hold a body.
+#[derive(Clone, Copy)]
+pub enum Piece {
+    /// Consecutive chunks.
+    Segment(usize),
+    /// The list of chunks, if it is too long for the manifest.
+    List,
+}
+
+impl TierStores {
+    /// The tier of a storage class, by a linearizable read.
+    pub async fn client(&self, name: &str) -> Result<Option<Arc<TierClient>>, CatalogError> {
+        if !TRANSITION_CLASSES.contains(&name) {
+            return Ok(None);
+        }
+        let definitions = self.catalog.destinations::<TierDefinition>();
+        let Some(found) = definitions.get(name).await? else {
+            self.shared.clients.lock().remove(name);
+            return Ok(None);
+        };
+        let cached = self.cached_client(name);
+        if let Some(cached) = cached.filter(|it| it.destination.revision == found.revision) {
+            return Ok(Some(cached));
+        }
+        let Some((found, definition)) = definitions.open(name).await? else {
+            return Ok(None);
+        };
+        let client = self.new_client(found, definition);
+        let client = Arc::new(client.map_err(|why| CatalogError::Invalid(why.to_string()))?);
+        let mut clients = self.shared.clients.lock();
+        clients.insert(name.to_owned(), Arc::clone(&client));
+        Ok(Some(client))
+    }
+
+    /// The tier that takes an account's bodies of this class, if any does.
+    pub async fn accepting(
+        &self,
+        class: &str,
+        account: &str,
+    ) -> Result<Option<Arc<TierClient>>, CatalogError> {
+        let found = self.client(class).await?;
+        Ok(found.filter(|it| !it.definition.is_draining && it.destination.offer.includes(account)))
+    }
+
+    /// Whether a tier exists, and is neither being brought home nor removed.
+    pub async fn is_open(&self, name: &str) -> Result<bool, CatalogError> {
+        let found = self.client(name).await?;
+        Ok(found.is_some_and(|it| !it.definition.is_draining))
+    }
+
+    /// A tier to read from. Any definition will do for that, because every byte is verified.
+    pub async fn readable(&self, name: &str) -> Result<Arc<TierClient>, ReadError> {
+        let unavailable =
+            |why: String| ReadError::TierUnavailable(format!("the tier {name} {why}"));
+        match self.client(name).await {
+            Ok(Some(client)) => Ok(client),
+            Ok(None) => Err(unavailable(
+                "is not defined: add it again, or restore it from a backup".to_owned(),
+            )),
+            Err(error) => self
+                .cached_client(name)
+                .ok_or_else(|| unavailable(format!("cannot be looked up: {error}"))),
+        }
+    }
+
+    /// The client that this process has used last, without a read.
+    pub fn cached_client(&self, name: &str) -> Option<Arc<TierClient>> {
+        self.shared.clients.lock().get(name).cloned()
+    }
+
+    /// A client for a definition that need not be stored. Sends nothing.
+    pub fn new_client(
+        &self,
+        destination: Destination,
+        definition: TierDefinition,
+    ) -> Result<TierClient, RemoteError> {
+        Ok(TierClient {
+            store: self.connect(&definition)?,
+            destination,
+            definition,
+            patient_reads: Semaphore::new(PATIENT_READS),
+            health: Mutex::default(),
+            lists: Mutex::default(),
+        })
+    }
+}
+
+impl TierClient {
+    /// The storage class.
+    pub fn name(&self) -> &str {
+        &self.destination.name
+    }
+
+    /// Why the last call has failed, unless the store has answered since.
+    pub fn last_error(&self) -> Option<String> {
+        self.health.lock().error.clone()
+    }
+
+    /// Holds everything that a cluster has written to this tier in one era, and nothing else.
+    pub fn folder(&self, (cluster, era): (ClusterId, Era)) -> String {
+        let (prefix, tier) = (&self.definition.prefix, self.name());
+        format!("{prefix}{cluster}/{tier}/{}/", era.0)
+    }
+
+    /// The store's key for a piece of a body.
+    pub fn key_of(&self, name: RemoteName, piece: Piece) -> String {
+        let (folder, id) = (self.folder((name.cluster, name.era)), name.id);
+        let [first, ..] = id.0;
+        match piece {
+            Piece::Segment(number) => format!("{folder}{first:02x}/{id}.{number}"),
+            Piece::List => format!("{folder}{first:02x}/{id}.list"),
+        }
+    }
+
+    /// Begins to read a range, and waits for its first bytes.
+    pub async fn get(
+        self: &Arc<Self>,
+        key: String,
+        range: Range<u64>,
+    ) -> Result<Download, ReadError> {
+        let patience = self.patient_reads.try_acquire().ok();
+        if let Some(why) = self.last_error().filter(|_| patience.is_none()) {
+            return Err(ReadError::TierUnavailable(why));
+        }
+        let mut opening = async {
+            let opened = self.store.get_range_and_expiry(self.object(&key), range);
+            let (mut body, expiry) = opened.await?;
+            let first = body.try_next().await?;
+            Ok::<_, RemoteError>((body, first.unwrap_or_default(), expiry))
+        }
+        .boxed();
+        let began = Instant::now();
+        let opened = loop {
+            if let Ok(opened) = timeout(LOOK_EVERY, &mut opening).await {
+                break opened;
+            }
+            let is_silent = self.health.lock().is_silent(began);
+            if began.elapsed() >= ANSWER_TIMEOUT || (is_silent && patience.is_none()) {
+                break Err(no_answer());
+            }
+        };
+        drop(opening);
+        let (body, received, expiry) = self.note(&key, opened)?;
+        self.health.lock().note_latency(began.elapsed());
+        Ok(Download {
+            client: Arc::clone(self),
+            key,
+            body,
+            received,
+            expiry,
+        })
+    }
+
+    /// Tried once. Returns what the store says about the object's expiry.
+    pub async fn put(&self, key: &str, payload: Payload) -> Result<Option<String>, RemoteError> {
+        let mut headers = HeaderMap::new();
+        if let Some(class) = &self.definition.storage_class {
+            let invalid = |_| RemoteError::Config("its storage class is not valid".to_owned());
+            headers.insert(
+                STORAGE_CLASS,
+                HeaderValue::from_str(class).map_err(invalid)?,
+            );
+        }
+        let length = payload.length;
+        let stored = self
+            .store
+            .put_object_and_expiry(self.object(key), &headers, payload);
+        let (_, expiry) = stored.await?;
+        metrics::tier_transferred(self.name(), "sent", length);
+        Ok(expiry)
+    }
+
+    /// Deletes an object, unless it is gone.
+    pub async fn delete(&self, key: &str) -> Result<(), ReadError> {
+        match self.store.delete_object(self.object(key)).await {
+            Err(error) if is_missing(&error) => Ok(()),
+            outcome => self.note(key, outcome),
+        }
+    }
+
+    /// Fails if the store has announced an object's expiry. No other copy may be given up for that object.
+    pub fn check_kept(&self, expiry: Option<&str>) -> Result<(), ReadError> {
+        expiry.map_or(Ok(()), |it| {
+            Err(self.takes_away(&format!("expires the bodies ({it})")))
+        })
+    }
+
+    /// Looks for a lifecycle rule that reaches a folder. If the store hides its rules, two of the objects are asked instead.
+    pub async fn check_rules(self: &Arc<Self>, folder: &str) -> Result<(), ReadError> {
+        let retention = self.store.retention(&self.definition.bucket, folder);
+        match self.note(folder, retention.await)? {
+            Retention::Kept => return Ok(()),
+            Retention::TakenAway => return Err(self.takes_away("expires or archives the bodies")),
+            Retention::Unknown(_) => {}
+        }
+        let (keys, _) = self.list(folder, "").await?;
+        for key in [keys.first(), keys.last()].into_iter().flatten() {
+            match self.get(key.clone(), 0..1).await {
+                // It was deleted after it was listed.
+                Err(ReadError::Corrupt(_)) => {}
+                download => download?.check_kept()?,
+            }
+        }
+        Ok(())
+    }
+
+    fn takes_away(&self, effect: &str) -> ReadError {
+        let (tier, bucket) = (self.name(), &self.definition.bucket);
+        let why = format!(
+            "the tier {tier}: a lifecycle rule of the remote bucket {bucket} {effect}, which are the only copies: remove that rule"
+        );
+        metrics::tier_failed(tier);
+        self.health.lock().expiry = Some((Instant::now(), why.clone()));
+        ReadError::TierUnavailable(why)
+    }
+
+    /// Fails quickly if the store has just announced an expiry, or if the last call has failed and it still does not answer.
+    pub async fn check_answers(&self) -> Result<(), ReadError> {
+        let expiry = self.health.lock().expiry.clone();
+        if let Some((_, why)) = expiry.filter(|(at, _)| at.elapsed() < EXPIRY_PAUSE) {
+            return Err(ReadError::TierUnavailable(why));
+        }
+        if self.last_error().is_none() {
+            return Ok(());
+        }
+        let nothing = self.folder(Default::default());
+        let listed = self.store.list_keys(&self.definition.bucket, &nothing, "");
+        let listed = timeout(ANSWER_TIMEOUT, listed.boxed()).await;
+        let listed = listed.unwrap_or_else(|_| Err(no_answer()));
+        self.note(&nothing, listed).map(drop)
+    }
+
+    /// The next keys in a folder, and whether more follow.
+    pub async fn list(&self, folder: &str, after: &str) -> Result<(Vec<String>, bool), ReadError> {
+        let listed = self.store.list_keys(&self.definition.bucket, folder, after);
+        self.note(folder, listed.await)
+    }
+
+    /// Records how a call about `key` has ended.
+    pub fn note<T>(&self, key: &str, outcome: Result<T, RemoteError>) -> Result<T, ReadError> {
+        let tier = self.name();
+        let error = match outcome {
+            Ok(value) => {
+                let mut health = self.health.lock();
+                (health.answered, health.error) = (Some(Instant::now()), None);
+                return Ok(value);
+            }
+            Err(error) => error,
+        };
+        if is_missing(&error) {
+            return Err(self.damaged(key, "is missing"));
+        }
+        if matches!(error, RemoteError::Refused { status: 416, .. }) {
+            return Err(self.damaged(key, "is too short"));
+        }
+        metrics::tier_failed(tier);
+        let why = format!("the tier {tier}: {error}");
+        self.health.lock().error = Some(why.clone());
+        Err(ReadError::TierUnavailable(why))
+    }
+
+    pub(super) fn damaged(&self, key: &str, how: &str) -> ReadError {
+        metrics::tier_failed(self.name());
+        ReadError::Corrupt(format!(
+            "the object {key} in the tier {} {how}",
+            self.name()
+        ))
+    }
+
+    fn object<'a>(&'a self, key: &'a str) -> ObjectRef<'a> {
+        ObjectRef {
+            bucket: &self.definition.bucket,
+            key,
+            version_id: None,
+        }
+    }
+}
+
+/// A range of one of the store's objects. Its bytes are not verified yet.
+pub struct Download {
+    client: Arc<TierClient>,
+    key: String,
+    body: ObjectBody,
+    received: Bytes,
+    expiry: Option<String>,
+}
+
+impl Download {
+    /// Fails if the store has announced the object's expiry.
+    pub(super) fn check_kept(&self) -> Result<(), ReadError> {
+        self.client.check_kept(self.expiry.as_deref())
+    }
+
+    /// Exactly the next `len` bytes.
+    pub(super) async fn take(&mut self, len: usize) -> Result<Bytes, ReadError> {
+        let mut taken = BytesMut::with_capacity(len);
+        loop {
+            let usable = self.received.len().min(len - taken.len());
+            taken.extend_from_slice(&self.received.split_to(usable));
+            if taken.len() == len {
+                metrics::tier_transferred(self.client.name(), "received", len as u64);
+                return Ok(taken.freeze());
+            }
+            let next = timeout(STALL_TIMEOUT, self.body.try_next()).await;
+            let next = next.unwrap_or_else(|_| Err(no_answer()));
+            let next = self.client.note(&self.key, next)?;
+            self.received = next.ok_or_else(|| self.client.damaged(&self.key, "is too short"))?;
+        }
+    }
+
+    pub(super) fn damaged(&self) -> ReadError {
+        self.client.damaged(&self.key, "is damaged")
+    }
+}
+
+/// The id in a key that [`TierClient::key_of`] has made for this folder.
+pub fn id_in(folder: &str, key: &str) -> Option<UploadId> {
+    let (digits, rest) = key.strip_prefix(folder)?.split_once('/')?;
+    let (id, piece) = rest.split_once('.')?;
+    let is_piece = piece == "list" || piece.parse::<usize>().is_ok();
+    UploadId::parse(id).filter(|_| is_piece && id.get(..2) == Some(digits))
+}
+
+/// A missing bucket or a proxy's 404 says nothing about an object.
+fn is_missing(error: &RemoteError) -> bool {
+    matches!(error, RemoteError::Refused { status: 404, code, .. } if code == "NoSuchKey")
+}
+
+fn no_answer() -> RemoteError {
+    RemoteError::Unavailable("it does not answer in time".to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_keys_of_the_folders_own_form_have_an_id() {
+        let id = UploadId([0xab; 16]);
+        let found = |key: String| id_in("f/0/", &key);
+        assert_eq!(found(format!("f/0/ab/{id}.12")), Some(id));
+        assert_eq!(found(format!("f/0/ab/{id}.list")), Some(id));
+        assert_eq!(found(format!("f/1/ab/{id}.0")), None);
+        assert_eq!(found(format!("f/0/cd/{id}.0")), None);
+        assert_eq!(found(format!("f/0/ab/{id}.0.copy")), None);
+        assert_eq!(found("f/0/ab/notes.0".to_owned()), None);
+    }
+}

@@ -1,0 +1,68 @@
+//! What the catalog stores about a tier.
+
+use super::TierStores;
+use ringfort_catalog::Definition;
+use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+/// Where a tier is, and how it behaves.
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct TierDefinition {
+    /// The URL of the store.
+    pub endpoint: String,
+    /// The region to sign for.
+    pub region: Option<String>,
+    /// The id of the key that signs.
+    pub access_key: String,
+    /// Its secret.
+    pub secret_key: String,
+    /// Certificate authorities to trust beside the system's.
+    pub ca_pem: Option<String>,
+    /// The store's bucket.
+    pub bucket: String,
+    /// Precedes every name in it. Empty, or ends with a slash.
+    pub prefix: String,
+    /// The store's own class for these objects.
+    pub storage_class: Option<String>,
+    /// Whether clients must restore an object before they read it.
+    pub requires_restore: bool,
+    /// Whether it takes nothing new, and its bodies are brought home.
+    pub is_draining: bool,
+}
+
+#[cfg(test)]
+ringfort_pins::pin_json!(TierDefinition);
+
+impl Definition for TierDefinition {
+    const KIND: &'static str = "tier";
+}
+
+impl TierDefinition {
+    /// The endpoint, bucket and prefix, which decide where the bodies are.
+    #[must_use]
+    pub fn place(&self) -> (&str, &str, &str) {
+        (&self.endpoint, &self.bucket, &self.prefix)
+    }
+}
+
+impl TierStores {
+    /// A client for a store. Sends nothing.
+    pub fn connect(&self, definition: &TierDefinition) -> Result<RemoteStore, RemoteError> {
+        let config = RemoteConfig::new(
+            &definition.endpoint,
+            definition.region.as_deref(),
+            &definition.access_key,
+            &definition.secret_key,
+        );
+        let environment = self.coordinator().environment().clone();
+        let clock = Arc::new(move || environment.now_ms());
+        RemoteStore::connect(
+            config,
+            definition.ca_pem.as_deref(),
+            self.http.clone(),
+            clock,
+        )
+    }
+}

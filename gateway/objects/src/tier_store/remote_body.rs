@@ -1,0 +1,338 @@
+//! Reads a body from its tier. Every byte is verified before it is passed on: by its frame's tag, or without the key by its chunk's MAC.
+//!
+//! A *segment* is one object of the store. It holds consecutive chunks, as they were stored on the nodes, and nothing else.
+
+use super::client::{Download, Piece};
+use super::{TierClient, TierStores};
+use bytes::Bytes;
+use futures_util::{TryStreamExt as _, stream};
+use ringfort_coordinator::{BodyStream, Coordinator, ReadError, Reservation};
+use ringfort_types::data_key::DataKey;
+use ringfort_types::manifest::{BodyList, ChunkRef};
+use ringfort_types::sealed::FRAME_BYTES;
+use ringfort_types::tier::{RemoteName, TieredBody, TieredList};
+use ringfort_wire::seal::{matches_digest, open_chunk, open_inline};
+use std::ops::Range;
+use std::sync::Arc;
+
+/// Part of the stored form. A segment of up to 256 MiB needs no multipart upload, which a crash would leave behind.
+pub const SEGMENT_CHUNKS: usize = 64;
+/// The lists of so many chunks are cached for each tier, in about 10 MB. The last list stays whatever its length.
+const CACHED_CHUNKS_MAX: usize = 200_000;
+
+/// A body in a tier, with its list.
+#[derive(Clone)]
+pub struct RemoteBody {
+    client: Arc<TierClient>,
+    name: RemoteName,
+    /// Its chunks and parts.
+    pub list: Arc<BodyList>,
+    purpose: Purpose,
+}
+
+/// Why a body is read.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Purpose {
+    /// For its bytes.
+    Use,
+    /// To give up another copy. So no cache may answer, and the store must not announce an expiry.
+    Evidence,
+}
+
+impl TierStores {
+    /// Finds the tier of a body of `size` bytes, and its list.
+    pub async fn open_body(&self, body: &TieredBody, size: u64) -> Result<RemoteBody, ReadError> {
+        let client = Box::pin(self.readable(&body.tier)).await?;
+        Box::pin(client.open_body(body, size)).await
+    }
+}
+
+impl TierClient {
+    /// Finds the list of a body of `size` bytes in this store.
+    pub async fn open_body(
+        self: &Arc<Self>,
+        body: &TieredBody,
+        size: u64,
+    ) -> Result<RemoteBody, ReadError> {
+        self.open_for(Purpose::Use, body, size).await
+    }
+
+    /// Reads and verifies every byte of a body and of its list. Only then may the cluster give up its own copy.
+    pub async fn read_back(
+        self: &Arc<Self>,
+        coordinator: &Coordinator,
+        body: &TieredBody,
+        size: u64,
+    ) -> Result<(), ReadError> {
+        let stored = self.open_for(Purpose::Evidence, body, size).await?;
+        let count = stored.list.chunks.len();
+        stored.verify(coordinator, 0..count).await
+    }
+
+    async fn open_for(
+        self: &Arc<Self>,
+        purpose: Purpose,
+        body: &TieredBody,
+        size: u64,
+    ) -> Result<RemoteBody, ReadError> {
+        let list = match &body.list {
+            TieredList::Embedded(list) => Arc::new(list.clone()),
+            TieredList::Remote { key, len } => {
+                self.read_list(purpose, body.name, key, *len).await?
+            }
+        };
+        let total: u64 = list.chunks.iter().map(|it| u64::from(plain_len(it))).sum();
+        if total != size {
+            let why = format!("its chunks hold {total} of {size} bytes");
+            return Err(ReadError::Corrupt(why));
+        }
+        Ok(RemoteBody {
+            client: Arc::clone(self),
+            name: body.name,
+            list,
+            purpose,
+        })
+    }
+
+    async fn read_list(
+        self: &Arc<Self>,
+        purpose: Purpose,
+        name: RemoteName,
+        key: &DataKey,
+        len: u64,
+    ) -> Result<Arc<BodyList>, ReadError> {
+        let cached = self.lists.lock().iter().find(|it| it.0 == name.id).cloned();
+        if let Some((_, list)) = cached.filter(|_| purpose == Purpose::Use) {
+            return Ok(list);
+        }
+        let mut download = self.get(self.key_of(name, Piece::List), 0..len).await?;
+        purpose.check(&download)?;
+        let len = usize::try_from(len).map_err(|_| download.damaged())?;
+        let sealed = download.take(len).await?;
+        let encoded = open_inline(key, &sealed).map_err(|_| download.damaged())?;
+        let list = Arc::new(BodyList::decode(&encoded).map_err(|_| download.damaged())?);
+        let mut lists = self.lists.lock();
+        lists.retain(|it| it.0 != name.id);
+        let mut chunks: usize = lists.iter().map(|(_, it)| weight(it)).sum();
+        while chunks + weight(&list) > CACHED_CHUNKS_MAX
+            && let Some((_, oldest)) = lists.pop_front()
+        {
+            chunks -= weight(&oldest);
+        }
+        lists.push_back((name.id, Arc::clone(&list)));
+        Ok(list)
+    }
+}
+
+impl Purpose {
+    fn check(self, download: &Download) -> Result<(), ReadError> {
+        match self {
+            Self::Use => Ok(()),
+            Self::Evidence => download.check_kept(),
+        }
+    }
+}
+
+impl RemoteBody {
+    /// A range of the plaintext. It holds one frame at a time.
+    pub(crate) fn plaintext(
+        self,
+        coordinator: &Coordinator,
+        key: DataKey,
+        range: Range<u64>,
+    ) -> BodyStream {
+        let reader = FrameReader {
+            body: self,
+            key,
+            index: 0,
+            offset: range.start,
+            remaining: range.end.saturating_sub(range.start),
+            download: None,
+            _memory: coordinator.reserve_download(),
+        };
+        Box::pin(stream::try_unfold(Box::new(reader), FrameReader::next))
+    }
+
+    /// The stored bytes of these chunks, each in one piece. Drop one before asking for the next.
+    pub fn chunks(self, coordinator: &Coordinator, indexes: Range<usize>) -> BodyStream {
+        let reader = ChunkReader {
+            body: self,
+            coordinator: coordinator.clone(),
+            indexes,
+            download: None,
+        };
+        Box::pin(stream::try_unfold(Box::new(reader), ChunkReader::next))
+    }
+
+    /// Reads these chunks, and checks each against its digest.
+    pub async fn verify(
+        self,
+        coordinator: &Coordinator,
+        indexes: Range<usize>,
+    ) -> Result<(), ReadError> {
+        let mut chunks = self.chunks(coordinator, indexes);
+        while chunks.try_next().await?.is_some() {}
+        Ok(())
+    }
+
+    /// Checks that every segment is there and long enough. That justifies no deletion.
+    pub async fn probe(&self) -> Result<(), ReadError> {
+        for number in 0..self.segments() {
+            self.probe_segment(number).await?;
+        }
+        Ok(())
+    }
+
+    /// The same for the segment of one chunk. Returns the first chunk after it.
+    pub(crate) async fn probe_from(&self, index: usize) -> Result<usize, ReadError> {
+        let number = index / SEGMENT_CHUNKS;
+        self.probe_segment(number).await?;
+        Ok(self.segment(number).end)
+    }
+
+    /// How many segments hold it.
+    pub fn segments(&self) -> usize {
+        self.list.chunks.len().div_ceil(SEGMENT_CHUNKS)
+    }
+
+    async fn probe_segment(&self, number: usize) -> Result<(), ReadError> {
+        let len = stored_len(&self.list.chunks[self.segment(number)]);
+        let mut download = self.get(number, len.saturating_sub(1)..len).await?;
+        download.take(1).await.map(drop)
+    }
+
+    fn segment(&self, number: usize) -> Range<usize> {
+        let start = number * SEGMENT_CHUNKS;
+        start..self.list.chunks.len().min(start + SEGMENT_CHUNKS)
+    }
+
+    /// Where a chunk begins in its segment.
+    fn offset_of(&self, index: usize) -> u64 {
+        stored_len(&self.list.chunks[index - index % SEGMENT_CHUNKS..index])
+    }
+
+    async fn get(&self, segment: usize, range: Range<u64>) -> Result<Download, ReadError> {
+        let key = self.client.key_of(self.name, Piece::Segment(segment));
+        let download = Box::pin(self.client.get(key, range)).await?;
+        self.purpose.check(&download)?;
+        Ok(download)
+    }
+}
+
+struct FrameReader {
+    body: RemoteBody,
+    key: DataKey,
+    index: usize,
+    /// Of the next byte, from the start of the chunk at `index`. It may lie in a later chunk.
+    offset: u64,
+    remaining: u64,
+    download: Option<Download>,
+    _memory: Reservation,
+}
+
+impl FrameReader {
+    async fn next(mut self: Box<Self>) -> Result<Option<(Bytes, Box<Self>)>, ReadError> {
+        if self.remaining == 0 {
+            return Ok(None);
+        }
+        let (chunk, start) = self.seek()?;
+        let frame_end = (start - start % FRAME_BYTES + FRAME_BYTES).min(plain_len(&chunk));
+        let range = start..frame_end.min(clamped(u64::from(start) + self.remaining));
+        let frame = chunk.frames_of(&range);
+        let mut download = match self.download.take() {
+            Some(download) => download,
+            None => {
+                let from = self.body.offset_of(self.index) + u64::from(frame.start);
+                let wanted = from..self.end_in_segment();
+                self.body.get(self.index / SEGMENT_CHUNKS, wanted).await?
+            }
+        };
+        let sealed = download.take(frame.len()).await?;
+        let plain =
+            open_chunk(&self.key, &chunk, &range, sealed).map_err(|_| download.damaged())?;
+        self.offset += plain.len() as u64;
+        self.remaining -= plain.len() as u64;
+        self.download = Some(download);
+        Ok(Some((plain, self)))
+    }
+
+    /// Moves on to the chunk that holds the next byte, and returns it with that byte's offset.
+    fn seek(&mut self) -> Result<(ChunkRef, u32), ReadError> {
+        while let Some(&chunk) = self.body.list.chunks.get(self.index) {
+            let len = u64::from(plain_len(&chunk));
+            if self.offset < len {
+                return Ok((chunk, clamped(self.offset)));
+            }
+            self.offset -= len;
+            self.index += 1;
+            if self.index.is_multiple_of(SEGMENT_CHUNKS) {
+                self.download = None;
+            }
+        }
+        Err(ReadError::Corrupt("a range is beyond its body".to_owned()))
+    }
+
+    /// Where the last frame that is wanted of this segment ends.
+    fn end_in_segment(&self) -> u64 {
+        let last = self.body.segment(self.index / SEGMENT_CHUNKS).end;
+        let (mut end, mut wanted) = (
+            self.body.offset_of(self.index),
+            self.offset + self.remaining,
+        );
+        for chunk in &self.body.list.chunks[self.index..last] {
+            let len = clamped(wanted).min(plain_len(chunk));
+            end += u64::from(chunk.frames_of(&(0..len)).end);
+            wanted -= u64::from(len);
+        }
+        end
+    }
+}
+
+struct ChunkReader {
+    body: RemoteBody,
+    coordinator: Coordinator,
+    indexes: Range<usize>,
+    download: Option<Download>,
+}
+
+impl ChunkReader {
+    async fn next(mut self: Box<Self>) -> Result<Option<(Bytes, Box<Self>)>, ReadError> {
+        let Some(index) = self.indexes.next() else {
+            return Ok(None);
+        };
+        let (chunk, number) = (self.body.list.chunks[index], index / SEGMENT_CHUNKS);
+        let mut download = match self.download.take() {
+            Some(download) if !index.is_multiple_of(SEGMENT_CHUNKS) => download,
+            _ => {
+                let last = self.body.segment(number).end.min(self.indexes.end);
+                let start = self.body.offset_of(index);
+                let len = stored_len(&self.body.list.chunks[index..last]);
+                self.body.get(number, start..start + len).await?
+            }
+        };
+        let memory = self.coordinator.reserve_whole(&chunk).await;
+        let data = download.take(chunk.len as usize).await?;
+        if !matches_digest(&chunk.digest, &data) {
+            return Err(download.damaged());
+        }
+        self.download = Some(download);
+        Ok(Some((memory.attach(data), self)))
+    }
+}
+
+/// The length of these chunks in a segment.
+pub fn stored_len(chunks: &[ChunkRef]) -> u64 {
+    chunks.iter().map(|it| u64::from(it.len)).sum()
+}
+
+fn plain_len(chunk: &ChunkRef) -> u32 {
+    chunk.seal().map_or(0, |seal| seal.plain_len)
+}
+
+fn weight(list: &BodyList) -> usize {
+    list.chunks.len() + list.parts.len()
+}
+
+fn clamped(value: u64) -> u32 {
+    u32::try_from(value).unwrap_or(u32::MAX)
+}

@@ -1,0 +1,274 @@
+//! The background job that carries out rewrites. Every gateway polls for work, and one at a time takes a turn at each bucket.
+//!
+//! An outage pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
+
+use super::rewrite_version;
+use super::scan::{ListedObject, list_objects};
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{
+    Bucket, CatalogError, JobClaim, RewriteAction, RewriteJob, RewriteProgress,
+};
+use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
+use ringfort_kms::KmsError;
+use ringfort_objects::swap::RewriteOutcome;
+use ringfort_objects::{Objects, System};
+use ringfort_s3::names::BucketName;
+use ringfort_wire::link::Pulse;
+use ringfort_wire::task::boxed;
+use std::time::Duration;
+
+const POLL_EVERY: Duration = Duration::from_secs(5);
+const LEASE_MS: u64 = 20_000;
+const KEYS_AT_ONCE: usize = 8;
+const VERSIONS_PER_STEP: usize = 128;
+/// A step ends with the version that takes it past this size.
+const BYTES_PER_STEP: u64 = 256 << 20;
+
+type VersionResult = Result<RewriteOutcome, OperationError>;
+
+/// Works on the rewrites of all buckets, as the process `holder`. Never returns.
+#[boxed]
+pub async fn run_rewrites(objects: Objects, holder: [u8; 16]) {
+    let pulse = Pulse::new(objects.coordinator().environment().now_ms());
+    let worker = Worker { objects, holder };
+    loop {
+        pulse.wait(POLL_EVERY).await;
+        while worker.poll().await {}
+    }
+}
+
+struct Worker {
+    objects: Objects,
+    holder: [u8; 16],
+}
+
+impl Worker {
+    /// Gives each rewrite a turn. Returns whether any can go on at once.
+    async fn poll(&self) -> bool {
+        let buckets = self.objects.catalog().buckets_to_rewrite().await;
+        let mut has_more = false;
+        for bucket in buckets.map_err(report::error).unwrap_or_default() {
+            match self.take_turn(&bucket).await {
+                Ok(step) => has_more |= step == Step::More,
+                Err(Interrupted::Superseded) => {}
+                Err(Interrupted::Failed(why)) => {
+                    tracing::warn!(%bucket, %why, "a rewrite was interrupted; trying again");
+                    report::error(format!("bucket {bucket}: {why}"));
+                }
+            }
+        }
+        report::pass_finished();
+        has_more
+    }
+
+    async fn take_turn(&self, bucket: &str) -> Result<Step, Interrupted> {
+        let claim = self
+            .objects
+            .catalog()
+            .take_rewrite(bucket, self.claimant())
+            .await?;
+        let claim = claim.ok_or(Interrupted::Superseded)?;
+        report::subject(format!("bucket {bucket}"));
+        let rewrite = BucketRewrite {
+            worker: self,
+            job: claim.record().clone(),
+        };
+        let mut progress = rewrite.job.progress.clone();
+        let step = run_turn(
+            &rewrite,
+            claim,
+            &mut progress,
+            Duration::from_millis(LEASE_MS),
+        )
+        .await?;
+        if step == Step::Done {
+            tracing::info!(
+                bucket,
+                rewritten = progress.rewritten,
+                failed = progress.failed,
+                "finished a rewrite"
+            );
+        }
+        Ok(step)
+    }
+
+    fn claimant(&self) -> Claimant {
+        Claimant {
+            holder: self.holder,
+            now_ms: self.objects.coordinator().environment().now_ms(),
+            lease_ms: LEASE_MS,
+        }
+    }
+}
+
+struct BucketRewrite<'a> {
+    worker: &'a Worker,
+    job: RewriteJob,
+}
+
+impl LeasedJob for BucketRewrite<'_> {
+    type Cursor = RewriteProgress;
+    type Claim = JobClaim<RewriteJob>;
+
+    async fn step(&self, progress: &mut RewriteProgress) -> Result<Step, Interrupted> {
+        show(progress);
+        let stepped = self.rewrite_page(progress).await;
+        show(progress);
+        match stepped {
+            Ok(step) => {
+                progress.last_error.take_if(|_| progress.failed == 0);
+                Ok(step)
+            }
+            Err(OperationError::BucketChanged) => Err(Interrupted::Superseded),
+            Err(error) => {
+                progress.last_error = Some(error.describe());
+                Err(Interrupted::Failed(error.describe()))
+            }
+        }
+    }
+
+    async fn save(
+        &self,
+        claim: &mut Self::Claim,
+        progress: &RewriteProgress,
+        checkpoint: Checkpoint,
+    ) -> Result<(), Interrupted> {
+        let catalog = self.worker.objects.catalog();
+        catalog
+            .save_rewrite(claim, progress.clone(), checkpoint, self.worker.claimant())
+            .await
+    }
+}
+
+impl BucketRewrite<'_> {
+    async fn rewrite_page(&self, progress: &mut RewriteProgress) -> Result<Step, OperationError> {
+        let (catalog, coordinator) = (
+            self.worker.objects.catalog(),
+            self.worker.objects.coordinator(),
+        );
+        let name = BucketName::parse(&self.job.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
+        let bucket = catalog.bucket_fresh(&name).await?;
+        let Some(bucket) =
+            bucket.filter(|it| it.reference.id == self.job.bucket_id && !self.job.is_done)
+        else {
+            return Ok(Step::Done);
+        };
+        if progress.after.is_none() {
+            let usage = coordinator.usage(&[bucket.reference]).await.pop().flatten();
+            progress.total = usage.map(|it| it.objects);
+        }
+        let is_first_step = progress.after == self.job.progress.after;
+        if is_first_step && self.job.action == RewriteAction::Relocate {
+            // By an older layout, versions would seem to be in place already.
+            coordinator.refresh_layout().await?;
+        }
+        // The last turn may have stopped at this version. Try it alone, or each retry would encrypt those after it again.
+        let limit = if is_first_step { 1 } else { VERSIONS_PER_STEP };
+        let (listed, next) =
+            list_objects(coordinator, bucket.reference, progress.after.clone(), limit).await?;
+        let batch = first_batch(&listed);
+        if let Some(first) = batch.first()
+            && self.job.action.encrypts()
+        {
+            // Without the default key every version would fail. Wait for it, or for a gateway that has it.
+            let object = self.worker.objects.object(&System, &bucket, &first.key);
+            object.check_default_key().await?;
+        }
+        let keys: Vec<_> = batch
+            .chunk_by(|one, other| one.key == other.key)
+            .map(|versions| self.rewrite_key(&bucket, versions).boxed())
+            .collect();
+        let results = stream::iter(keys).buffered(KEYS_AT_ONCE).concat().await;
+        self.record(progress, results)?;
+        if batch.len() == listed.len() {
+            let Some(next) = next else {
+                return Ok(Step::Done);
+            };
+            progress.after = Some(next);
+        }
+        Ok(Step::More)
+    }
+
+    /// One at a time, because the versions of a key share its register. Stops at an outage.
+    async fn rewrite_key<'v>(
+        &self,
+        bucket: &Bucket,
+        versions: &'v [ListedObject],
+    ) -> Vec<(&'v ListedObject, VersionResult)> {
+        let mut results = Vec::new();
+        for listed in versions {
+            let object = self.worker.objects.object(&System, bucket, &listed.key);
+            let result = rewrite_version(object, &listed.id, self.job.action).await;
+            let must_stop = result.as_ref().is_err_and(is_outage);
+            results.push((listed, result));
+            if must_stop {
+                break;
+            }
+        }
+        results
+    }
+
+    /// Counts the results, and moves the cursor up to the first outage, which is the error.
+    fn record(
+        &self,
+        progress: &mut RewriteProgress,
+        results: Vec<(&ListedObject, VersionResult)>,
+    ) -> Result<(), OperationError> {
+        for (listed, result) in &results {
+            if let Ok(outcome @ (RewriteOutcome::Rewritten | RewriteOutcome::OldBodyRetained)) =
+                result
+            {
+                progress.rewritten += 1;
+                progress.rewritten_bytes = progress.rewritten_bytes.saturating_add(listed.size);
+                progress.retained += u64::from(*outcome == RewriteOutcome::OldBodyRetained);
+            }
+        }
+        for (listed, result) in results {
+            match result {
+                Ok(_) => {}
+                Err(error) if is_outage(&error) => return Err(error),
+                Err(error) => {
+                    // Only the log names the key: the right to see jobs does not cover the names of objects.
+                    let why = error.describe();
+                    tracing::warn!(bucket = %self.job.bucket, key = %listed.key, version = listed.id.as_str(), %why, "cannot rewrite a version");
+                    report::error(&why);
+                    progress.failed += 1;
+                    progress.last_error = Some(why);
+                }
+            }
+            progress.scanned += 1;
+            progress.after = Some((listed.key.clone(), listed.version.id));
+        }
+        Ok(())
+    }
+}
+
+fn first_batch(listed: &[ListedObject]) -> &[ListedObject] {
+    let mut bytes = 0_u64;
+    let last = listed.iter().position(|it| {
+        bytes = bytes.saturating_add(it.size);
+        bytes > BYTES_PER_STEP
+    });
+    last.map_or(listed, |last| &listed[..=last])
+}
+
+fn show(progress: &RewriteProgress) {
+    report::progress(
+        progress.scanned,
+        progress.total.map(|total| total.max(progress.scanned)),
+        "versions",
+    );
+}
+
+/// Whether waiting may help, and other versions would probably fail too.
+fn is_outage(error: &OperationError) -> bool {
+    !matches!(
+        error,
+        OperationError::Refused(_)
+            | OperationError::Read(ReadError::Corrupt(_))
+            | OperationError::Write(WriteError::Conflict | WriteError::Corrupt(_))
+            | OperationError::Catalog(CatalogError::Kms(KmsError::KeyMissing(_)))
+    )
+}

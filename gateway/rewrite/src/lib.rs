@@ -1,0 +1,16 @@
+//! Rewraps, encrypts and moves existing versions while clients use them (DESIGN 4.21), and reports what still needs each key.
+//!
+//! This crate decides what to do with each version. [`ringfort_objects::swap`] stores the new body and swaps it in.
+
+mod job;
+mod key_usage;
+mod preview;
+mod relocate;
+pub mod scan;
+mod version;
+
+pub use job::run_rewrites;
+pub use key_usage::key_usage_page;
+pub use preview::relocation_page;
+pub use relocate::relocate;
+pub use version::rewrite_version;

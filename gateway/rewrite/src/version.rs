@@ -1,0 +1,83 @@
+//! Decides what a rewrite does to one version, and starts over if a client gets in between.
+
+use crate::relocate;
+use ringfort_catalog::RewriteAction;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::WriteError;
+use ringfort_objects::swap::RewriteOutcome;
+use ringfort_objects::{ATTEMPTS_MAX, ObjectHandle, ObjectVersion, object_encryption};
+use ringfort_s3::encryption::{ManagedEncryption, SseAlgorithm};
+use ringfort_s3::names::VersionId;
+use ringfort_wire::task::boxed;
+
+/// Rewrites one version. Its id, ETag, date, tags and lock stay. It is safe to cancel, and to run twice at once.
+///
+/// # Errors
+/// The version is then intact, and stored either in the old way or in the new one.
+#[boxed]
+pub async fn rewrite_version<'a>(
+    object: ObjectHandle<'a>,
+    id: &'a VersionId,
+    action: RewriteAction,
+) -> Result<RewriteOutcome, OperationError> {
+    for _ in 0..ATTEMPTS_MAX {
+        let Some(version) = object
+            .find_if_present(id, action != RewriteAction::Rewrap)
+            .await?
+        else {
+            return Ok(RewriteOutcome::Unchanged);
+        };
+        let owner = version.head.owner;
+        match try_rewrite(object, version, action).await {
+            Err(OperationError::Write(WriteError::Conflict)) => {}
+            // A deletion or another rewrite takes the chunks with it.
+            Err(error @ OperationError::Read(_)) => {
+                if object
+                    .find_if_present(id, false)
+                    .await?
+                    .is_some_and(|it| it.head.owner == owner)
+                {
+                    return Err(error);
+                }
+            }
+            outcome => return outcome,
+        }
+    }
+    Err(WriteError::Conflict.into())
+}
+
+async fn try_rewrite(
+    object: ObjectHandle<'_>,
+    version: ObjectVersion,
+    action: RewriteAction,
+) -> Result<RewriteOutcome, OperationError> {
+    let own = match (action, version.head.body.envelope().is_some()) {
+        (RewriteAction::Rewrap, _) => return object.rewrap(&version.head).await,
+        (RewriteAction::Relocate, _) => return relocate(object, version, None).await,
+        (RewriteAction::Encrypt | RewriteAction::Reencrypt, false) => {
+            Some(ManagedEncryption::default())
+        }
+        (RewriteAction::Encrypt, true) => None,
+        (RewriteAction::Reencrypt, true) => object_encryption(&version.head),
+    };
+    let Some(own) = own else {
+        return Ok(RewriteOutcome::Unchanged);
+    };
+    // Going from SSE-KMS to SSE-S3 would let anonymous readers of a public bucket in.
+    let is_as_strict = |it: &&ManagedEncryption| {
+        it.algorithm == SseAlgorithm::Kms || own.algorithm != SseAlgorithm::Kms
+    };
+    let target = match object.default_encryption().filter(is_as_strict) {
+        Some(default) => ManagedEncryption {
+            context: own.context,
+            ..default.clone()
+        },
+        None => own,
+    };
+    let staged = object.stage_body(version, target).await?;
+    let new = staged.new.clone();
+    let outcome = object.swap_in(staged).await?;
+    // A tiered body has come home for this.
+    object.announce_arrival(&new);
+    Ok(outcome)
+}

@@ -1,0 +1,103 @@
+//! What a tier holds, and what waits for it. Any process gives the same answer, because it comes from the ledger.
+
+use super::ledger::{bodies_prefix, parse_name};
+use super::queue::{Queue, Task};
+use super::{TierError, Tiers};
+use ringfort_catalog::CatalogError;
+
+const PAGE: usize = 1_000;
+/// A larger tier reports the figures of its last sweep.
+const COUNTED_MAX: u64 = 10_000;
+/// How many tasks of each queue are asked for their last error.
+const TASKS_READ: usize = 8;
+
+/// The state of a tier.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct TierStatus {
+    /// The bodies in it, including those on their way and those that wait for deletion.
+    pub bodies: u64,
+    /// Their size.
+    pub bytes: u64,
+    /// The versions that wait to move into it or out of it, up to 1,000.
+    pub moves_waiting: u64,
+    /// The restores and expirations that are due, up to 1,000.
+    pub restores_waiting: u64,
+    /// Whether a sweep is running or requested.
+    pub is_sweeping: bool,
+    /// When the last sweep ended, in milliseconds since 1970.
+    pub swept_ms: Option<u64>,
+    /// The bodies whose version is unknown, as after a recovery or a rollback. They are never deleted.
+    pub stranded: u64,
+    /// How many checks of the last sweep failed.
+    pub failed: u64,
+    /// Why a waiting task, this process's last call or the last sweep has failed.
+    pub last_error: Option<String>,
+    /// The buckets with bodies here that have another name than in the last metadata backup.
+    pub unsaved_buckets: Vec<String>,
+}
+
+impl Tiers {
+    /// The state of a tier.
+    pub async fn status(&self, name: &str) -> Result<TierStatus, TierError> {
+        self.get(name).await?;
+        let record = self.sweep_record(name).await?.value().cloned();
+        let record = record.unwrap_or_default();
+        let (swept, swept_ms) = record.finished.unzip();
+        let swept = swept.unwrap_or_default();
+        let (bodies, bytes) = match self.count_bodies(name).await? {
+            (bodies, bytes) if bodies < COUNTED_MAX => (bodies, bytes),
+            counted => counted.max((swept.bodies, swept.bytes)),
+        };
+        let (moves_waiting, of_moves) = self.count_tasks(name, Queue::Moves).await?;
+        let (restores_waiting, of_restores) = self.count_tasks(name, Queue::Restores).await?;
+        let of_calls = self
+            .stores()
+            .cached_client(name)
+            .and_then(|it| it.last_error());
+        Ok(TierStatus {
+            bodies,
+            bytes,
+            moves_waiting,
+            restores_waiting,
+            is_sweeping: record.running.is_some() || swept_ms.is_none(),
+            swept_ms,
+            stranded: swept.stranded,
+            failed: swept.failed,
+            last_error: of_restores.or(of_moves).or(of_calls).or(swept.last_error),
+            unsaved_buckets: self.stores().unsaved_buckets(name).await?,
+        })
+    }
+
+    async fn count_bodies(&self, tier: &str) -> Result<(u64, u64), CatalogError> {
+        let (prefix, mut after) = (bodies_prefix(tier), None::<String>);
+        let (mut bodies, mut bytes) = (0, 0_u64);
+        loop {
+            let listed = self.catalog.ledger_names(&prefix, after.as_deref(), PAGE);
+            let (mut names, has_more) = listed.await?;
+            for (_, size) in names.iter().filter_map(|name| parse_name(name)) {
+                bodies += 1;
+                bytes = bytes.saturating_add(size);
+            }
+            if !has_more || bodies >= COUNTED_MAX {
+                return Ok((bodies, bytes));
+            }
+            after = names.pop();
+        }
+    }
+
+    async fn count_tasks(
+        &self,
+        tier: &str,
+        queue: Queue,
+    ) -> Result<(u64, Option<String>), CatalogError> {
+        let (names, _) = self.due_tasks((tier, queue), None, PAGE).await?;
+        let count = names.len() as u64;
+        for name in names.into_iter().take(TASKS_READ) {
+            let register = self.catalog.ledger_register::<Task>(name).await?;
+            if let Some(why) = register.value().and_then(|it| it.last_error.clone()) {
+                return Ok((count, Some(why)));
+            }
+        }
+        Ok((count, None))
+    }
+}
