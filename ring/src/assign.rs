@@ -3,13 +3,13 @@
 //! A layout's tables describe the goal: nodes with zones and standings, disks with weights. Its rows follow step by step, and
 //! this module knows only the layout it is given:
 //! - [`first_layout`]: the layout of a new cluster;
-//! - [`target`]: the rows that the tables ask for, with as little movement from the current ones as possible;
+//! - [`desired_rows`]: the rows that the tables ask for, with as little movement from the current ones as possible;
 //! - [`advance`]: the next step towards them, which makes some rows `Joint`, repairs first;
 //! - [`advance_around`] and [`give_way`]: the same among [`Obstacles`], such as full disks;
 //! - [`settle`] and [`abort`]: the two ways out of `Joint`;
 //! - [`remove_node`] and [`remove_disk`]: remove empty nodes and disks from the tables.
 //!
-//! Each disk gets a target number of partitions, in proportion to its weight as far as the failure domains allow.
+//! Each disk gets a share of the partitions, in proportion to its weight as far as the failure domains allow.
 //! The outcome depends on nothing but the arguments.
 
 use crate::id::{DiskId, PartitionId};
@@ -18,27 +18,27 @@ use crate::section::Section;
 use alloc::vec::Vec;
 
 mod advance;
+mod apportion;
 mod balance;
 mod coded;
+mod desired;
 mod first;
 mod partners;
 mod progress;
 mod remove;
 mod room;
 mod settle;
-mod target;
-mod targets;
 
 pub use advance::{Limits, advance, advance_around, give_way};
 pub(crate) use coded::fragment_room;
+pub(crate) use desired::is_out;
+pub use desired::{desired_rows, shares};
 pub use first::first_layout;
 pub(crate) use first::{control_of, first_rows};
-pub use progress::{CopyReports, MoveProgress, Setbacks};
+pub use progress::{CopyReports, FailedMoves, MoveProgress};
 pub use remove::{remove_disk, remove_node};
 pub use room::Obstacles;
 pub use settle::{abort, is_repair, settle};
-pub(crate) use target::is_out;
-pub use target::{shares, target};
 
 /// One replica to be created.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -246,7 +246,7 @@ fn a_disk_shares_rows_with_most_others() {
 fn a_layout_that_is_as_wished_stays() {
     let layout = first(3, "a:5,7 b:9 c:4,4,4 a:6 b:8", 512);
     assert!(advance(&layout, &ALL).is_none());
-    let rows = target(&layout);
+    let rows = desired_rows(&layout);
     for (row, wanted) in layout.rows.iter().zip(rows) {
         let present: Vec<u16> = row.wanted().iter().map(|member| member.disk).collect();
         assert_eq!(present, wanted);
@@ -561,7 +561,7 @@ fn a_chain_of_moves_goes_around_the_failure_domains() {
         set_weight(&mut layout, disk, weight);
     }
     let (last, _) = carry_out(&layout, &ALL);
-    let shares = target::shares(&last);
+    let shares = desired::shares(&last);
     for (index, disk) in last.disks.iter().enumerate() {
         let load = loads(&last)[&disk.id];
         assert!(load.abs_diff(shares[index]) * 100 <= shares[index] * 5);
@@ -782,13 +782,13 @@ proptest::proptest! {
         let newcomer = u128::try_from(nodes.len() + 1).unwrap() * 100;
         set_weight(&mut layout, newcomer, weight);
         let before = loads(&layout);
-        let shares = target::shares(&layout);
+        let shares = desired::shares(&layout);
         let least: usize = layout.disks.iter().zip(&shares).map(|(disk, share)| {
             share.saturating_sub(before.get(&disk.id).copied().unwrap_or(0))
         }).sum();
         let (last, moves) = carry_out(&layout, &ALL);
         let after = loads(&last);
-        let shares = target::shares(&last);
+        let shares = desired::shares(&last);
         for (disk, share) in last.disks.iter().zip(&shares) {
             let load = after.get(&disk.id).copied().unwrap_or(0);
             proptest::prop_assert!(load.abs_diff(*share) <= (share * 5 / 100).max(2), "{load} for {share}");

@@ -65,7 +65,7 @@ pub enum Change<Inner> {
     Pause,
     /// Resumes them.
     Resume,
-    /// Reverts all moves except repairs, restores the weights from before their last change, and pauses balancing.
+    /// Reverts all moves except repairs, puts back the weights from before their last change, and pauses balancing.
     Abort,
     /// The nodes that decide the layout. A later version clears `control_before`, once a majority of the new set has what the old
     /// set decided.
@@ -131,7 +131,7 @@ trait Step {
     /// Whether it is a request, which may be refused. A statement of fact may not: a lost disk is lost.
     fn is_wish(&self) -> bool;
 
-    /// Whether it restores the previous weights.
+    /// Whether it puts back the previous weights.
     fn aborts(&self) -> bool;
 
     /// The highest feature level that it asks for.

@@ -159,7 +159,7 @@ pub struct ChunkPlacement {
     standard: u32,
     /// The first partition and the number of partitions of each defined class, by its position in [`NAMES`].
     classes: [Option<(u32, u32)>; NAMES.len()],
-    /// The same, and the code, for each pool.
+    /// The first partition, the number of partitions and the code of each pool.
     pools: Vec<(u32, u32, Code)>,
 }
 

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 
 const PARITY_MAX: u8 = 8;
 
-/// An erasure code: a chunk becomes k data fragments and m parity fragments, and any k of them restore it.
+/// An erasure code: a chunk becomes k data fragments and m parity fragments, and any k of them rebuild it.
 ///
 /// Invariants: k is at least 2, m is 1 to 8, and there are at most [`Code::WIDTH_MAX`] fragments. m is at most k, so any k
 /// members include one that stored a fragment of an acknowledged chunk.

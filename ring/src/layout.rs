@@ -110,7 +110,7 @@ pub struct DiskEntry {
     pub node: u16,
     /// Its weight, in bytes, as set by an operator. A disk of weight 0 holds nothing: it is new, or drained.
     pub capacity_bytes: u64,
-    /// The weight before the last change that an operator applied: an abort restores it.
+    /// The weight before the last change that an operator applied: an abort puts it back.
     pub capacity_before_bytes: u64,
     /// The size that it reported when it joined, in bytes.
     pub size_bytes: u64,

@@ -60,7 +60,7 @@ pub struct DiskPreview {
 pub struct Standing {
     /// The largest deviation of a disk's partitions from its share by weight alone, in hundredths of a percent.
     pub off_weight: u64,
-    /// The same, relative to its share as limited by the failure domains.
+    /// The largest deviation of a disk's partitions from its share as limited by the failure domains.
     pub off_share: u64,
     /// The fewest distinct nodes that a partition has.
     pub nodes: u64,

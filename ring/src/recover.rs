@@ -11,7 +11,7 @@
 //! Each era's versions are above those of all earlier eras, whatever an old member decided without the survivors' knowledge. So
 //! a version, or a row's epoch, is enough to tell older from newer.
 
-use crate::assign::target;
+use crate::assign::desired_rows;
 use crate::control::ControlSets;
 use crate::id::{Epoch, Era, NodeId, PartitionId};
 use crate::layout::{DiskStanding, Layout, LayoutError, Member, Members, NodeStanding, Row};
@@ -418,7 +418,7 @@ fn fill(next: &mut Layout, empty: &[usize]) -> Result<(), LayoutError> {
             class.rule.zones.clear();
         }
     }
-    let wanted = target(&tables);
+    let wanted = desired_rows(&tables);
     for at in empty {
         let mut members: Vec<Member> = wanted[*at]
             .iter()

@@ -7,9 +7,9 @@
 //! forgotten. The file is created at the first start, before any layout can name the node, so a member of the control set
 //! without one has lost it. It then abstains until a layout has replaced it.
 
+use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::layout_store::LayoutStore;
-use crate::sealed;
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::control::{Acceptor, Promise, Refusal};
@@ -73,7 +73,7 @@ impl ControlAcceptor {
     /// I/O errors. A damaged file counts as lost.
     pub fn open(folder: &Path, node: NodeId, layouts: Arc<LayoutStore>) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
-        let kept = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
+        let kept = match checksummed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
             Ok(kept) => kept,
             Err(FileError::Damaged { why, .. }) => {
                 tracing::error!(path = %path.display(), %why, "the `control` file is damaged");
@@ -269,13 +269,13 @@ fn is_control(layout: &Layout, node: NodeId) -> bool {
 
 fn write(path: &Path, state: &State) -> Result<(), FileError> {
     let body = postcard::to_allocvec(state).expect("the state is plain data");
-    let sealed = file::seal(Kind::Control, FORMAT_VERSION, &body);
-    sealed::write(path, &sealed, Secrecy::Plain)
+    let framed = file::frame(Kind::Control, FORMAT_VERSION, &body);
+    checksummed::write(path, &framed, Secrecy::Plain)
 }
 
 fn decode(path: &Path, bytes: &[u8]) -> Result<State, FileError> {
     let (version, body) =
-        file::unseal(Kind::Control, bytes).map_err(|why| file::damaged(path, why))?;
+        file::unframe(Kind::Control, bytes).map_err(|why| file::damaged(path, why))?;
     let state = match version {
         FORMAT_VERSION => postcard::from_bytes(body),
         _ => {

@@ -6,7 +6,7 @@
 //! remembered here until the layout has it ([`Authority::owed_to_layout`]). Left out: changing an existing layout (see
 //! `plane`).
 //!
-//! The state is one sealed file, `authority.state`, written whole at each step.
+//! The state is one checksummed file, `authority.state`, written whole at each step.
 
 mod checks;
 mod state;
@@ -15,10 +15,10 @@ pub(crate) use checks::check_joiner;
 pub use checks::{check_code, check_sizes};
 
 use crate::admission::{NOBODY, OVER, USED};
+use crate::checksummed;
 use crate::entries::NewNode;
 use crate::file::{self, FileError, Secrecy};
 use crate::layout_store::{LayoutError, LayoutStore};
-use crate::sealed;
 use crate::token::JoinToken;
 use checks::check_plan;
 use parking_lot::Mutex;
@@ -198,7 +198,7 @@ impl Authority {
     ) -> Result<Option<Self>, AuthorityError> {
         let path = folder.join(FILE_NAME);
         let decode = |bytes: &[u8]| State::decode(&path, bytes);
-        let Some(state) = sealed::read(&path, Secrecy::Secret, decode)? else {
+        let Some(state) = checksummed::read(&path, Secrecy::Secret, decode)? else {
             return Ok(None);
         };
         let certificates = CertificateAuthority::load(folder)?;

@@ -1,7 +1,7 @@
 //! Which start of a disk may vote. Pure: a layout and claims in, its successor and the answers out.
 //!
 //! The layout names the last accepted start of each disk. A new start is accepted if the disk knows that one: then it is the
-//! same disk, and has forgotten nothing that it said since. An old copy (a restored snapshot, a clone that was started earlier)
+//! same disk, and has forgotten nothing that it said since. An old copy (a rolled-back snapshot, a clone that was started earlier)
 //! does not know it, however often it starts, because the id was drawn after the copy was made. Of two copies that know the
 //! same start, the first is accepted, and the other does not know the new one. A copy made while the disk was running does know
 //! it, but its promise horizon is lower than the one seen since.
@@ -20,7 +20,7 @@ use std::collections::BTreeMap;
 
 /// The result of judging claims against a layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Judged {
+pub(crate) struct ClaimVerdicts {
     /// The next layout, if a start is accepted.
     pub(crate) next: Option<Layout>,
     /// The answers, in the order of the claims.
@@ -32,7 +32,7 @@ pub(crate) fn judge(
     layout: &Layout,
     seen: &BTreeMap<DiskId, Timestamp>,
     claims: &[(NodeId, DiskClaim)],
-) -> Judged {
+) -> ClaimVerdicts {
     let mut next = layout.clone();
     let claims = claims.iter();
     let answers = claims
@@ -40,7 +40,7 @@ pub(crate) fn judge(
         .collect();
     let has_changed = next != *layout;
     next.version = layout.version.saturating_add(1);
-    Judged {
+    ClaimVerdicts {
         next: has_changed.then_some(next),
         answers,
     }

@@ -14,10 +14,10 @@ const FORGOTTEN_AFTER: Duration = Duration::from_secs(600);
 
 /// The callers. Only members are tracked, so there are never more than were admitted.
 #[derive(Debug, Default)]
-pub(crate) struct Callers(Mutex<HashMap<NodeId, Known>>);
+pub(crate) struct Callers(Mutex<HashMap<NodeId, KnownCaller>>);
 
 #[derive(Debug)]
-struct Known {
+struct KnownCaller {
     met: ConnectedMember,
     met_at: Instant,
     connections: usize,
@@ -29,7 +29,7 @@ impl Callers {
     pub(crate) fn note(&self, met: &ConnectedMember, is_there: bool, now: Instant) {
         let mut callers = self.0.lock();
         if is_there {
-            let known = callers.entry(met.name.id).or_insert_with(|| Known {
+            let known = callers.entry(met.name.id).or_insert_with(|| KnownCaller {
                 met: met.clone(),
                 met_at: now,
                 connections: 0,

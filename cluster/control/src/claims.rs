@@ -40,12 +40,12 @@ struct Inner {
     layouts: Arc<LayoutStore>,
     transport: Arc<dyn Transport>,
     horizons: Arc<Horizons>,
-    waiting: Mutex<Vec<Waiting>>,
+    waiting: Mutex<Vec<WaitingClaims>>,
     /// Its holder decides all waiting claims.
     turn: AsyncMutex<()>,
 }
 
-struct Waiting {
+struct WaitingClaims {
     node: NodeId,
     claims: Vec<DiskClaim>,
     answer: oneshot::Sender<Result<ClaimDisksReply, String>>,
@@ -99,7 +99,7 @@ impl Claims {
         claims: Vec<DiskClaim>,
     ) -> Result<ClaimDisksReply, NodeError> {
         let (answer, mut answered) = oneshot::channel();
-        self.inner.waiting.lock().push(Waiting {
+        self.inner.waiting.lock().push(WaitingClaims {
             node,
             claims,
             answer,
@@ -136,7 +136,7 @@ impl Claims {
     /// The place of the layout that decides, and the answers to all claims in their order.
     async fn try_decide(
         &self,
-        waiting: &[Waiting],
+        waiting: &[WaitingClaims],
     ) -> Result<((Era, u64), Vec<ClaimAnswer>), String> {
         let mut claims = Vec::new();
         for one in waiting {

@@ -5,13 +5,13 @@
 //! it follows. A conductor knows only what nodes report about themselves and each other, which it asks for on each tick; it
 //! keeps nothing that another conductor would need.
 
+mod health;
 mod pools;
 mod reports;
 mod space;
 mod step;
 #[cfg(test)]
 mod testing;
-mod truth;
 mod view;
 
 pub use view::ConductorView;
@@ -19,6 +19,7 @@ pub use view::ConductorView;
 use crate::horizons::Horizons;
 use crate::layout_store::LayoutStore;
 use crate::plane::{ControlError, ControlPlane};
+use health::HealthTracker;
 use pools::RetiredPools;
 use reports::Reports;
 use ringfort_jobs::report;
@@ -35,10 +36,9 @@ use space::SpaceSurvey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use step::{Facts, Step, next_step};
+use step::{Step, StepInputs, next_step};
 use tokio::sync::watch;
 use tokio::time::Instant;
-use truth::Truth;
 
 /// How long a node has to report its state.
 const ASK_WITHIN: Duration = Duration::from_secs(2);
@@ -75,10 +75,10 @@ impl Default for ConductorSettings {
 /// Whether there was a step to take, with the layout version and the facts that this was found for. The check is repeated only
 /// when they change, because it is slow on a large layout.
 #[derive(Default)]
-struct StepCheck(Option<(u64, Facts, bool)>);
+struct StepCheck(Option<(u64, StepInputs, bool)>);
 
 impl StepCheck {
-    fn finds_step(&mut self, layout: &Layout, facts: &Facts) -> bool {
+    fn finds_step(&mut self, layout: &Layout, facts: &StepInputs) -> bool {
         match &self.0 {
             Some((version, known, found)) if *version == layout.version && known == facts => *found,
             _ => {
@@ -91,7 +91,7 @@ impl StepCheck {
 }
 
 /// What a conductor has seen so far.
-struct Watching {
+struct Observations {
     liveness: Liveness,
     /// The check as if every disk had room. While it finds nothing to do, free space does not matter.
     unlimited: StepCheck,
@@ -101,7 +101,7 @@ struct Watching {
     progress: MoveProgress,
     /// Since when, and for which layout version, a step has been waiting for the conductors ahead of this one.
     owed_since: Option<(u64, Instant)>,
-    truth: Truth,
+    tracker: HealthTracker,
     retired: RetiredPools,
     /// What nodes measured when they were last asked, and when to ask again.
     measured: BTreeMap<NodeId, NodeHealthReply>,
@@ -112,7 +112,7 @@ struct Watching {
     clock: Option<(Instant, u64)>,
 }
 
-impl Watching {
+impl Observations {
     fn new(settings: &ConductorSettings) -> Self {
         Self {
             liveness: Liveness::new(settings.liveness),
@@ -121,7 +121,7 @@ impl Watching {
             survey: SpaceSurvey::default(),
             progress: MoveProgress::default(),
             owed_since: None,
-            truth: Truth::default(),
+            tracker: HealthTracker::default(),
             retired: RetiredPools::default(),
             measured: BTreeMap::new(),
             measure_at: None,
@@ -145,7 +145,7 @@ impl Watching {
         now_ms: u64,
         layout: &Layout,
         reports: &Reports,
-        facts: &mut Facts,
+        facts: &mut StepInputs,
         transport: &dyn Transport,
     ) -> bool {
         if !layout.rows.iter().any(Row::is_joint) && !self.unlimited.finds_step(layout, facts) {
@@ -157,7 +157,7 @@ impl Watching {
             counters: &reports.copy_counters(),
         };
         let progress = &mut self.progress;
-        facts.obstacles.setbacks = progress.observe(now_ms, layout, copies, &facts.obstacles);
+        facts.obstacles.failed_moves = progress.observe(now_ms, layout, copies, &facts.obstacles);
         self.limited.finds_step(layout, facts)
     }
 
@@ -234,10 +234,10 @@ impl Conductor {
     }
 
     async fn watch(self, mut shutdown: watch::Receiver<bool>) {
-        let mut watching = Watching::new(&self.settings);
+        let mut observations = Observations::new(&self.settings);
         loop {
             tokio::select! {
-                () = self.tick(&mut watching) => report::pass_finished(),
+                () = self.tick(&mut observations) => report::pass_finished(),
                 _ = shutdown.wait_for(|stop| *stop) => return,
             }
             tokio::select! {
@@ -247,7 +247,7 @@ impl Conductor {
         }
     }
 
-    async fn tick(&self, watching: &mut Watching) {
+    async fn tick(&self, observations: &mut Observations) {
         for _ in 0..STEPS_MAX {
             let Some(layout) = self.layouts.current() else {
                 return self.view.show(None);
@@ -258,51 +258,57 @@ impl Conductor {
             };
             let (reports, measured) = tokio::join!(
                 self.ask(&layout),
-                self.measure(&layout, watching.measure_at)
+                self.measure(&layout, observations.measure_at)
             );
             self.remember_horizons(&layout, &reports);
             let now_ms = self.environment.now_ms();
-            if watching.was_clock_set(now_ms) {
+            if observations.was_clock_set(now_ms) {
                 tracing::warn!("this machine's clock was changed: restarting failure detection");
-                *watching = Watching::new(&self.settings);
+                *observations = Observations::new(&self.settings);
             }
-            reports.tell(&layout, &mut watching.liveness, now_ms);
+            reports.tell(&layout, &mut observations.liveness, now_ms);
             if let Some(measured) = measured {
-                watching.measure_at = Some(self.pulse.after(Instant::now(), MEASURE_EVERY));
-                tell_syncs(&measured, &mut watching.liveness, now_ms);
-                watching.absent =
-                    absent_disks(&layout, &measured, &watching.absent, &watching.liveness);
-                watching.liveness.observe_absent(now_ms, &watching.absent);
-                watching.measured = measured;
+                observations.measure_at = Some(self.pulse.after(Instant::now(), MEASURE_EVERY));
+                tell_syncs(&measured, &mut observations.liveness, now_ms);
+                observations.absent = absent_disks(
+                    &layout,
+                    &measured,
+                    &observations.absent,
+                    &observations.liveness,
+                );
+                observations
+                    .liveness
+                    .observe_absent(now_ms, &observations.absent);
+                observations.measured = measured;
             }
             // Keep this for absent nodes too: room for their data is checked when they no longer answer.
-            let (closed, used) = (reports.closed_disks(), watching.truth.used_bytes());
+            let (closed, used) = (reports.closed_disks(), observations.tracker.used_bytes());
             let known = liveness::Facts {
                 lost: &closed,
                 used_bytes: &used,
             };
-            let verdicts = watching.liveness.tick(now_ms, &layout, &known);
+            let verdicts = observations.liveness.tick(now_ms, &layout, &known);
             log(&layout, &verdicts);
-            let (measured, liveness) = (&watching.measured, &watching.liveness);
-            let seen = watching
-                .truth
+            let (measured, liveness) = (&observations.measured, &observations.liveness);
+            let seen = observations
+                .tracker
                 .look(now_ms, &layout, &reports, measured, liveness);
             self.view.show(Some(seen));
             let joint_max = self.settings.joint_max;
-            let mut facts = reports.facts(&layout, &watching.liveness, verdicts, joint_max);
-            facts.emptiness = watching
+            let mut facts = reports.facts(&layout, &observations.liveness, verdicts, joint_max);
+            facts.emptiness = observations
                 .retired
                 .survey(&layout, &reports, self.transport.as_ref())
                 .await;
             let transport = self.transport.as_ref();
-            let is_owed = watching.owes_step(now_ms, &layout, &reports, &mut facts, transport);
+            let is_owed = observations.owes_step(now_ms, &layout, &reports, &mut facts, transport);
             if !is_owed.await {
-                watching.owed_since = None;
+                observations.owed_since = None;
                 return;
             }
             let mut before_it = control.iter().take(rank);
             let is_first = !before_it.any(|node| reports.has(*node));
-            if !is_first && !watching.is_overdue(layout.version, rank) {
+            if !is_first && !observations.is_overdue(layout.version, rank) {
                 return;
             }
             match self.act(&facts).await {
@@ -366,7 +372,7 @@ impl Conductor {
     }
 
     /// Takes one step, if there is one to take.
-    async fn act(&self, facts: &Facts) -> Result<bool, ControlError> {
+    async fn act(&self, facts: &StepInputs) -> Result<bool, ControlError> {
         let mut taken: Option<Step> = None;
         self.plane
             .update(|layout| {

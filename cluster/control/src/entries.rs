@@ -34,7 +34,7 @@ pub struct FoundDisks {
 
 /// What a node's disks change in the layout.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Announced {
+pub struct AnnouncedDisks {
     /// The next layout, if anything changes.
     pub next: Option<Layout>,
     /// What happens, in sentences.
@@ -182,8 +182,8 @@ fn empty_disk(id: DiskId, node: u16, size_bytes: u64) -> DiskEntry {
 /// A disk is gone only if every folder could be opened and none holds it: it may still be intact in a folder that cannot be
 /// opened. Nothing changes for a node that the layout does not name.
 #[must_use]
-pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> Announced {
-    let mut announced = Announced {
+pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> AnnouncedDisks {
+    let mut announced = AnnouncedDisks {
         next: None,
         notes: Vec::new(),
     };
@@ -207,7 +207,7 @@ pub fn announce(layout: &Layout, node: NodeId, found: &FoundDisks) -> Announced 
             Some(_) => {}
         }
     }
-    // One that is out and has a weight was not replaced yet.
+    // A disk that is out and has a weight was not replaced yet.
     let is_gone = |disk: &DiskEntry| {
         let is_missed = disk.standing == DiskStanding::In || disk.capacity_bytes > 0;
         disk.node == index && is_missed && !open.contains(&disk.id)
@@ -385,7 +385,7 @@ mod tests {
         }
     }
 
-    fn announced(open: &[(u128, u64)], failed: usize) -> Announced {
+    fn announced(open: &[(u128, u64)], failed: usize) -> AnnouncedDisks {
         announce(&base(), NodeId::from_u128(1), &found(open, failed))
     }
 
@@ -448,7 +448,7 @@ mod tests {
                 (disk(3), 0, DiskStanding::In)
             ]
         );
-        // One that was given up first, after a failed sync for one, has an heir all the same, and one alone.
+        // A disk that was given up first, such as after a failed sync, still gets exactly one heir.
         let mut given_up = held_by_three();
         given_up.disks[0].standing = DiskStanding::Out;
         let exchanged = announce(&given_up, node, &found(&[(2, 300)], 0));

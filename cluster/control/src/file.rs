@@ -1,12 +1,12 @@
 //! Small files that a process cannot do without: who it is, its keys, its layout. All of `control` and the command
 //! line write through here, and through nothing else.
 //!
-//! After any crash a write is complete or absent: new file, fsync, rename, fsync of the folder. A *sealed* file carries a
-//! checksum to detect corruption; [`sealed`](crate::sealed) keeps two copies of each. Left out: large files and logs, which
+//! After any crash a write is complete or absent: new file, fsync, rename, fsync of the folder. A *checksummed* file carries a
+//! checksum to detect corruption; [`checksummed`](crate::checksummed) keeps two copies of each. Left out: large files and logs, which
 //! belong to the engine.
 //!
 //! ```text
-//! sealed file:  magic "RFCF" (4) | kind (1) | format version (1) | body length, u32 BE (4) | crc32c of body, u32 BE (4) | body
+//! checksummed file:  magic "RFCF" (4) | kind (1) | format version (1) | body length, u32 BE (4) | crc32c of body, u32 BE (4) | body
 //! ```
 
 use std::ffi::OsString;
@@ -34,7 +34,7 @@ pub enum Secrecy {
     Plain,
 }
 
-/// What a sealed file holds.
+/// What a checksummed file holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]
 pub enum Kind {
@@ -288,9 +288,9 @@ pub fn lock_folder(folder: &Path) -> Result<Option<FolderLock>, FileError> {
     }
 }
 
-/// Seals a body.
+/// Frames a body with its kind, version and checksum.
 #[must_use]
-pub fn seal(kind: Kind, format_version: u8, body: &[u8]) -> Vec<u8> {
+pub fn frame(kind: Kind, format_version: u8, body: &[u8]) -> Vec<u8> {
     let mut bytes = Vec::with_capacity(BODY_AT + body.len());
     bytes.extend_from_slice(&MAGIC);
     bytes.push(kind as u8);
@@ -302,11 +302,11 @@ pub fn seal(kind: Kind, format_version: u8, body: &[u8]) -> Vec<u8> {
     bytes
 }
 
-/// Checks and strips the seal. Returns the format version and the body.
+/// Checks and strips the frame. Returns the format version and the body.
 ///
 /// # Errors
 /// What is wrong with the file.
-pub fn unseal(kind: Kind, bytes: &[u8]) -> Result<(u8, &[u8]), &'static str> {
+pub fn unframe(kind: Kind, bytes: &[u8]) -> Result<(u8, &[u8]), &'static str> {
     let head = bytes.get(..BODY_AT).ok_or("it is too short")?;
     let body = &bytes[BODY_AT..];
     if head[..KIND_AT] != MAGIC {
@@ -363,24 +363,24 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_sealed_body_reads_back_and_any_flipped_bit_is_seen() {
-        let sealed = seal(Kind::Layout, 1, b"who holds what");
+    fn a_framed_body_reads_back_and_any_flipped_bit_is_seen() {
+        let framed = frame(Kind::Layout, 1, b"who holds what");
         assert_eq!(
-            unseal(Kind::Layout, &sealed),
+            unframe(Kind::Layout, &framed),
             Ok((1, &b"who holds what"[..]))
         );
-        assert!(unseal(Kind::Authority, &sealed).is_err());
-        for bit in 0..sealed.len() * 8 {
+        assert!(unframe(Kind::Authority, &framed).is_err());
+        for bit in 0..framed.len() * 8 {
             // The format version is the reader's to judge.
             if bit / 8 == VERSION_AT {
                 continue;
             }
-            let mut bent = sealed.clone();
+            let mut bent = framed.clone();
             bent[bit / 8] ^= 1 << (bit % 8);
-            assert!(unseal(Kind::Layout, &bent).is_err(), "bit {bit}");
+            assert!(unframe(Kind::Layout, &bent).is_err(), "bit {bit}");
         }
-        for length in 0..sealed.len() {
-            assert!(unseal(Kind::Layout, &sealed[..length]).is_err());
+        for length in 0..framed.len() {
+            assert!(unframe(Kind::Layout, &framed[..length]).is_err());
         }
     }
 

@@ -5,8 +5,8 @@
 //! conductor sees each disk's horizon about once a second and stores it every [`KEEP_EVERY`]; what happens in between is the
 //! residual risk described in `docs/reference/s3.md`.
 
+use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
-use crate::sealed;
 use parking_lot::Mutex;
 use ringfort_jobs::report;
 use ringfort_ring::hlc::Timestamp;
@@ -29,24 +29,24 @@ const KEEP_EVERY: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub struct Horizons {
     path: PathBuf,
-    seen: Mutex<Seen>,
+    seen: Mutex<SeenHorizons>,
     /// Told when there is something new to write.
     risen: Notify,
 }
 
 #[derive(Debug, Default)]
-struct Seen {
+struct SeenHorizons {
     of: BTreeMap<DiskId, Timestamp>,
     is_kept: bool,
 }
 
 #[derive(Serialize, Deserialize)]
-struct Kept {
+struct SavedHorizons {
     of: Vec<(DiskId, Timestamp)>,
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("file-horizons", types: [Kept]);
+ringfort_pins::pin!("file-horizons", types: [SavedHorizons]);
 
 impl Horizons {
     /// Loads the horizons from a folder. Blocks. A damaged file is started over: the other members remember them too.
@@ -55,7 +55,7 @@ impl Horizons {
     /// I/O errors.
     pub fn open(folder: &Path) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
-        let kept = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
+        let kept = match checksummed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
             Ok(kept) => kept.map_or_else(Vec::new, |kept| kept.of),
             Err(FileError::Damaged { why, .. }) => {
                 tracing::error!(path = %path.display(), %why, "the list of the disks' horizons is damaged; starting a new one");
@@ -63,7 +63,7 @@ impl Horizons {
             }
             Err(error) => return Err(error),
         };
-        let seen = Seen {
+        let seen = SeenHorizons {
             of: kept.into_iter().collect(),
             is_kept: true,
         };
@@ -107,13 +107,13 @@ impl Horizons {
                 return Ok(());
             }
             seen.is_kept = true;
-            Kept {
+            SavedHorizons {
                 of: seen.of.iter().map(|(disk, at)| (*disk, *at)).collect(),
             }
         };
         let body = postcard::to_allocvec(&kept).expect("what was seen is plain data");
-        let sealed = file::seal(Kind::Horizons, FORMAT_VERSION, &body);
-        let written = sealed::write(&self.path, &sealed, Secrecy::Plain);
+        let framed = file::frame(Kind::Horizons, FORMAT_VERSION, &body);
+        let written = checksummed::write(&self.path, &framed, Secrecy::Plain);
         if written.is_err() {
             self.seen.lock().is_kept = false;
         }
@@ -121,7 +121,7 @@ impl Horizons {
     }
 
     /// Waits until there is something to write.
-    async fn when_unkept(&self) {
+    async fn when_unsaved(&self) {
         let is_kept = || self.seen.lock().is_kept;
         while is_kept() {
             self.risen.notified().await;
@@ -134,7 +134,7 @@ impl Horizons {
         while !ends {
             let due = async {
                 tokio::time::sleep(KEEP_EVERY).await;
-                self.when_unkept().await;
+                self.when_unsaved().await;
             };
             tokio::select! {
                 () = due => {}
@@ -152,9 +152,9 @@ impl Horizons {
     }
 }
 
-fn decode(path: &Path, bytes: &[u8]) -> Result<Kept, FileError> {
+fn decode(path: &Path, bytes: &[u8]) -> Result<SavedHorizons, FileError> {
     let (version, body) =
-        file::unseal(Kind::Horizons, bytes).map_err(|why| file::damaged(path, why))?;
+        file::unframe(Kind::Horizons, bytes).map_err(|why| file::damaged(path, why))?;
     if version != FORMAT_VERSION {
         let why = format!("this release does not support its format version {version}");
         return Err(file::damaged(path, why));
@@ -178,7 +178,7 @@ mod tests {
         let horizons = Horizons::open(folder.path()).unwrap();
         horizons.see(disk(1), Timestamp(5));
         horizons.keep().unwrap();
-        let mut unkept = std::pin::pin!(horizons.when_unkept());
+        let mut unkept = std::pin::pin!(horizons.when_unsaved());
         horizons.see(disk(1), Timestamp(5));
         assert!(unkept.as_mut().now_or_never().is_none());
         horizons.see(disk(1), Timestamp(6));

@@ -59,16 +59,16 @@ impl Keyring {
             folder: folder.to_owned(),
             marker: folder.to_owned(),
         };
-        let targets = layouts.mirror_targets().unwrap_or_else(|| vec![own]);
-        Self::in_folders(targets, layouts.cluster(), shares_device)
+        let mirror_folders = layouts.mirror_folders().unwrap_or_else(|| vec![own]);
+        Self::in_folders(mirror_folders, layouts.cluster(), shares_device)
     }
 
-    fn in_folders(targets: Vec<Target>, cluster: ClusterId, shares_device: bool) -> Self {
-        let file = |target| KeyringFile::new(target, cluster);
+    fn in_folders(mirror_folders: Vec<Target>, cluster: ClusterId, shares_device: bool) -> Self {
+        let file = |mirror_folder| KeyringFile::new(mirror_folder, cluster);
         Self {
             entries: Entries::default(),
-            shares_device: shares_device || targets.len() > 1,
-            files: targets.into_iter().map(file).collect(),
+            shares_device: shares_device || mirror_folders.len() > 1,
+            files: mirror_folders.into_iter().map(file).collect(),
             durable: AtomicUsize::new(0),
             loaded: OnceCell::new(),
         }

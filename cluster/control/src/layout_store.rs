@@ -4,10 +4,10 @@
 //! cluster's layout, is refused and reported. Callers must pass only chosen layouts. Left out: who decides a layout (see
 //! `authority` for the first, `plane` for the others).
 
+use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::file_threads::FileThreads;
 use crate::mirror::{Mirror, Target};
-use crate::sealed;
 use parking_lot::Mutex;
 use ringfort_ring::id::ClusterId;
 use ringfort_ring::layout::Layout;
@@ -80,7 +80,7 @@ pub enum LayoutError {
 /// A damaged file.
 pub fn look_at_layout(folder: &Path) -> Result<Option<Layout>, FileError> {
     let path = folder.join(FILE_NAME);
-    sealed::look(&path, |bytes| decode(&path, bytes))
+    checksummed::look(&path, |bytes| decode(&path, bytes))
 }
 
 impl LayoutStore {
@@ -90,7 +90,7 @@ impl LayoutStore {
     /// A damaged file; another cluster's layout.
     pub fn open(folder: &Path, cluster: ClusterId) -> Result<Self, LayoutError> {
         let path = folder.join(FILE_NAME);
-        let known = sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes))?;
+        let known = checksummed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes))?;
         if let Some(layout) = &known {
             check(layout, cluster)?;
         }
@@ -112,8 +112,10 @@ impl LayoutStore {
         assert!(self.mirror.set(mirror).is_ok(), "a process has one mirror");
     }
 
-    pub(crate) fn mirror_targets(&self) -> Option<Vec<Target>> {
-        self.mirror.get().map(|mirror| mirror.targets.clone())
+    pub(crate) fn mirror_folders(&self) -> Option<Vec<Target>> {
+        self.mirror
+            .get()
+            .map(|mirror| mirror.mirror_folders.clone())
     }
 
     pub(crate) fn is_mirrored(&self) -> bool {
@@ -165,7 +167,7 @@ impl LayoutStore {
         }
         match self.mirror.get() {
             Some(mirror) => mirror.write(&layout)?,
-            None => sealed::write(&self.path, &encode(&layout), Secrecy::Plain)?,
+            None => checksummed::write(&self.path, &encode(&layout), Secrecy::Plain)?,
         }
         self.shown.send_replace(Some(Arc::new(layout)));
         Ok(true)
@@ -174,7 +176,7 @@ impl LayoutStore {
 
 /// Replaces the layout of a folder. Blocks.
 pub(crate) fn write(folder: &Path, layout: &Layout) -> Result<(), FileError> {
-    sealed::write(&folder.join(FILE_NAME), &encode(layout), Secrecy::Plain)
+    checksummed::write(&folder.join(FILE_NAME), &encode(layout), Secrecy::Plain)
 }
 
 fn check(layout: &Layout, own: ClusterId) -> Result<(), LayoutError> {
@@ -193,12 +195,12 @@ fn encode(layout: &Layout) -> Vec<u8> {
         Level::FIRST => FORMAT_VERSION,
         _ => FORMAT_VERSION_WITH_LEVEL,
     };
-    file::seal(Kind::Layout, version, &body)
+    file::frame(Kind::Layout, version, &body)
 }
 
 fn decode(path: &Path, bytes: &[u8]) -> Result<Layout, FileError> {
     let (version, body) =
-        file::unseal(Kind::Layout, bytes).map_err(|why| file::damaged(path, why))?;
+        file::unframe(Kind::Layout, bytes).map_err(|why| file::damaged(path, why))?;
     let layout = match version {
         FORMAT_VERSION | FORMAT_VERSION_WITH_LEVEL => postcard::from_bytes(body),
         _ => {
@@ -267,8 +269,8 @@ pub(crate) mod tests {
     fn a_format_that_no_release_wrote_is_refused() {
         let body = postcard::to_allocvec(&layout(7, 3, "a:1")).unwrap();
         for version in [1, 2, FORMAT_VERSION_WITH_LEVEL + 1] {
-            let sealed = file::seal(Kind::Layout, version, &body);
-            let error = decode(Path::new(FILE_NAME), &sealed).unwrap_err();
+            let framed = file::frame(Kind::Layout, version, &body);
+            let error = decode(Path::new(FILE_NAME), &framed).unwrap_err();
             assert!(error.to_string().contains("format version"), "{error}");
         }
     }

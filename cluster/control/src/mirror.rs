@@ -41,7 +41,7 @@ pub struct Target {
 pub struct Mirror {
     shared: Arc<Shared>,
     node: NodeId,
-    pub(crate) targets: Vec<Target>,
+    pub(crate) mirror_folders: Vec<Target>,
 }
 
 #[derive(Debug)]
@@ -68,17 +68,20 @@ struct State {
 }
 
 impl Mirror {
-    /// Begins a term from `base`, the [newest](LayoutCopy::newest) copy. The first target is the server's first folder. Blocks.
+    /// Begins a term from `base`, the [newest](LayoutCopy::newest) copy. The server's first folder comes first. Blocks.
     ///
     /// # Errors
     /// If no majority of the folders can be written, or they hold something newer than `base`.
     pub fn begin(
-        targets: Vec<Target>,
+        mirror_folders: Vec<Target>,
         home: &Path,
         node: NodeId,
         base: LayoutCopy,
     ) -> Result<Self, FileError> {
-        let vote = if targets.first().is_some_and(|first| first.folder == home) {
+        let vote = if mirror_folders
+            .first()
+            .is_some_and(|first| first.folder == home)
+        {
             Vote::InFirstFolder
         } else {
             base.vote().max(Vote::Suspended)
@@ -87,8 +90,8 @@ impl Mirror {
             round: 1,
             layout: None,
             vote,
-            outcomes: vec![(0, Ok(())); targets.len()],
-            locks: targets.iter().map(|_| None).collect(),
+            outcomes: vec![(0, Ok(())); mirror_folders.len()],
+            locks: mirror_folders.iter().map(|_| None).collect(),
             is_stopped: false,
         };
         let shared = Arc::new(Shared {
@@ -101,12 +104,12 @@ impl Mirror {
         let mirror = Self {
             shared,
             node,
-            targets: targets.clone(),
+            mirror_folders: mirror_folders.clone(),
         };
-        for (at, target) in targets.into_iter().enumerate() {
+        for (at, mirror_folder) in mirror_folders.into_iter().enumerate() {
             let shared = Arc::clone(&mirror.shared);
             let thread = std::thread::Builder::new().name("layout-mirror".to_owned());
-            let spawned = thread.spawn(move || shared.serve(at, &target));
+            let spawned = thread.spawn(move || shared.serve(at, &mirror_folder));
             spawned.map_err(|error| mirror.failure(error))?;
         }
         mirror.await_majority()?;
@@ -192,14 +195,14 @@ pub fn is_majority(count: usize, total: usize, has_first: bool) -> bool {
 
 impl Shared {
     /// The thread of one folder.
-    fn serve(&self, at: usize, target: &Target) {
+    fn serve(&self, at: usize, mirror_folder: &Target) {
         let mut state = self.state.lock();
         while !state.is_stopped {
             let (round, layout, vote) = (state.round, state.layout.clone(), state.vote);
             let lock = state.locks[at].take();
             drop(state);
-            let updated = self.lock(target, lock).and_then(|lock| {
-                self.update(&target.folder, layout.as_deref(), vote)?;
+            let updated = self.lock(mirror_folder, lock).and_then(|lock| {
+                self.update(&mirror_folder.folder, layout.as_deref(), vote)?;
                 Ok(lock)
             });
             state = self.state.lock();
@@ -225,11 +228,11 @@ impl Shared {
     /// The locks keep a second process, which may run from another folder, from getting a majority.
     fn lock(
         &self,
-        target: &Target,
+        mirror_folder: &Target,
         held: Option<FolderLock>,
     ) -> Result<Option<FolderLock>, FileError> {
-        let folder = &target.folder;
-        if !target.marker.exists() {
+        let folder = &mirror_folder.folder;
+        if !mirror_folder.marker.exists() {
             return Err(refusal(folder, "its disk is missing or unreadable"));
         }
         file::create_folder(folder)?;

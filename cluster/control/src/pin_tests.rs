@@ -1,4 +1,4 @@
-//! Pins the changes of a layout, and the frame of each sealed file.
+//! Pins the changes of a layout, and the frame of each checksummed file.
 
 use crate::file::{self, Kind};
 use ringfort_pins::Pins;
@@ -8,7 +8,7 @@ use ringfort_ring::layout::Layout;
 ringfort_pins::pin!("file-layout", types: [Layout, LayoutChange]);
 
 #[test]
-fn the_frames_of_sealed_files_are_pinned() {
+fn the_frames_of_checksummed_files_are_pinned() {
     let mut pins = Pins::default();
     for kind in [
         Kind::Layout,
@@ -20,8 +20,8 @@ fn the_frames_of_sealed_files_are_pinned() {
         Kind::Term,
         Kind::Keyring,
     ] {
-        let bytes = file::seal(kind, 2, b"body");
-        assert_eq!(file::unseal(kind, &bytes), Ok((2, &b"body"[..])));
+        let bytes = file::frame(kind, 2, b"body");
+        assert_eq!(file::unframe(kind, &bytes), Ok((2, &b"body"[..])));
         pins.add_bytes("version 2 of a file", &format!("{kind:?}"), &bytes);
     }
     pins.check("file-frames");

@@ -116,7 +116,7 @@ impl std::fmt::Debug for ControlPlane {
 }
 
 /// How an attempt ended.
-enum Ended {
+enum AttemptOutcome {
     /// The newest chosen layout, with the change in it.
     At(Arc<Layout>),
     /// A newer layout than base is chosen and stored.
@@ -210,9 +210,9 @@ impl ControlPlane {
             *last = self.inner.environment.tick().max(last.next());
             let attempt = self.attempt(&mut last, base, &mut change, &mut sent, deadline);
             let why = match attempt.await? {
-                Ended::At(layout) => return Ok(layout),
-                Ended::Moved => continue,
-                Ended::Failed(why) => why,
+                AttemptOutcome::At(layout) => return Ok(layout),
+                AttemptOutcome::Moved => continue,
+                AttemptOutcome::Failed(why) => why,
             };
             tracing::debug!(%why, "an attempt to change the layout failed");
             let jitter = self
@@ -250,7 +250,7 @@ impl ControlPlane {
         change: &mut (impl FnMut(&Layout) -> Result<Option<Layout>, E> + Send),
         sent: &mut Option<Arc<Layout>>,
         deadline: Instant,
-    ) -> Result<Ended, ControlError> {
+    ) -> Result<AttemptOutcome, ControlError> {
         let ballot = Ballot {
             time: *last,
             incarnation: self.inner.incarnation,
@@ -271,7 +271,7 @@ impl ControlPlane {
                     let decided = change(proposer.base());
                     let decided = decided.map_err(|why| ControlError::Refused(why.to_string()))?;
                     let Some(next) = decided else {
-                        return Ok(Ended::At(Arc::clone(proposer.base())));
+                        return Ok(AttemptOutcome::At(Arc::clone(proposer.base())));
                     };
                     step = proposer.propose(next).map_err(ControlError::Invalid)?;
                     continue;
@@ -294,24 +294,24 @@ impl ControlPlane {
                     tracing::info!(version = layout.version, "a new layout is chosen");
                     let is_own = sent.as_ref().is_some_and(|own| Arc::ptr_eq(own, &layout));
                     return Ok(if is_own {
-                        Ended::At(layout)
+                        AttemptOutcome::At(layout)
                     } else {
-                        Ended::Moved
+                        AttemptOutcome::Moved
                     });
                 }
                 Step::Newer(layout) => {
                     self.keep(&layout).await?;
-                    return Ok(Ended::Moved);
+                    return Ok(AttemptOutcome::Moved);
                 }
                 Step::Failed { past } => {
                     *last = past.time.max(*last);
-                    return Ok(Ended::Failed(in_words(&silent)));
+                    return Ok(AttemptOutcome::Failed(in_words(&silent)));
                 }
                 Step::Wait => {}
             }
             step = match timeout_at(deadline, calls.next()).await {
                 Ok(Some((node, reply))) => answered(&mut proposer, node, reply, &mut silent),
-                Ok(None) | Err(_) => return Ok(Ended::Failed(in_words(&silent))),
+                Ok(None) | Err(_) => return Ok(AttemptOutcome::Failed(in_words(&silent))),
             };
         }
     }

@@ -25,24 +25,24 @@ const AT_ONCE: usize = 16;
 /// How many times a node that has left the layout is tried.
 const TRIES_FOR_LEAVERS: u32 = 100;
 
-/// What is owed to whom.
+/// Offers the newest layout to the nodes that have not accepted it yet.
 pub(crate) struct Push {
     transport: Arc<dyn Transport>,
     introduce: Introduce,
     call_timeout: Duration,
     again_after: Duration,
-    owed: Mutex<Owed>,
+    owed: Mutex<PendingOffers>,
     wake: Notify,
 }
 
 #[derive(Default)]
-struct Owed {
+struct PendingOffers {
     layout: Option<Arc<Layout>>,
-    nodes: BTreeMap<NodeId, Debt>,
+    nodes: BTreeMap<NodeId, PendingOffer>,
 }
 
 #[derive(Clone)]
-struct Debt {
+struct PendingOffer {
     /// For a node that the layout does not name: its last address, and the tries left.
     left: Option<(String, u32)>,
 }
@@ -76,13 +76,13 @@ impl Push {
         }
         owed.layout = Some(Arc::clone(layout));
         for node in &before.nodes {
-            let debt = Debt {
+            let debt = PendingOffer {
                 left: Some((node.address.clone(), TRIES_FOR_LEAVERS)),
             };
             owed.nodes.insert(node.id, debt);
         }
         for node in &layout.nodes {
-            owed.nodes.insert(node.id, Debt { left: None });
+            owed.nodes.insert(node.id, PendingOffer { left: None });
         }
         drop(owed);
         self.wake.notify_one();
@@ -117,7 +117,7 @@ impl Push {
         }
     }
 
-    async fn offer_to(&self, node: NodeId, debt: Debt, layout: &Arc<Layout>) {
+    async fn offer_to(&self, node: NodeId, debt: PendingOffer, layout: &Arc<Layout>) {
         if let Some((address, _)) = &debt.left {
             (self.introduce)(node, address);
         }
@@ -154,7 +154,7 @@ impl Push {
                     }
                     Some((address, tries)) => {
                         let left = Some((address, tries - 1));
-                        owed.nodes.insert(node, Debt { left });
+                        owed.nodes.insert(node, PendingOffer { left });
                     }
                     None => {}
                 }

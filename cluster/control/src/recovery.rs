@@ -5,9 +5,9 @@
 //! here, even if it accepted the same one before the cluster moved on. So of two operators who share just one survivor, at most
 //! one wins. Left out: who makes recoveries (see `recover`).
 
+use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::layout_store::LayoutStore;
-use crate::sealed;
 use parking_lot::Mutex;
 use ringfort_ring::control::place;
 use ringfort_ring::id::Era;
@@ -31,7 +31,7 @@ pub struct RecoveryStore {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 struct State {
-    taken: Option<Taken>,
+    taken: Option<AcceptedRecovery>,
     accounts: Vec<RecoveryAccount>,
 }
 
@@ -40,7 +40,7 @@ ringfort_pins::pin!("file-recovery", types: [State]);
 
 /// An accepted recovery.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Taken {
+pub struct AcceptedRecovery {
     /// The first layout of its era.
     pub layout: Layout,
     /// Era and version of the layout that it was made from: what was chosen after it is not in the recovery.
@@ -62,7 +62,7 @@ impl RecoveryStore {
     /// I/O errors; a damaged file, because it may hold what must not be forgotten.
     pub fn open(folder: &Path, layouts: Arc<LayoutStore>) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
-        let state = sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes))?;
+        let state = checksummed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes))?;
         Ok(Self {
             path,
             layouts,
@@ -72,7 +72,7 @@ impl RecoveryStore {
 
     /// The recovery that was accepted and is not in effect here yet. May wait for a write to the disk.
     #[must_use]
-    pub fn taken(&self) -> Option<Taken> {
+    pub fn taken(&self) -> Option<AcceptedRecovery> {
         let taken = self.state.lock().taken.clone()?;
         let current = self.layouts.current();
         let is_over = current.is_some_and(|layout| layout.era >= taken.layout.era);
@@ -103,7 +103,7 @@ impl RecoveryStore {
         let taken = state.taken.as_ref().map(|taken| &taken.layout);
         if !is_known && taken != Some(&request.layout) {
             let mut next = state.clone();
-            next.taken = Some(Taken {
+            next.taken = Some(AcceptedRecovery {
                 layout: request.layout.clone(),
                 base: request.base,
             });
@@ -159,8 +159,8 @@ impl RecoveryStore {
 
     fn write(&self, state: &State) -> Result<(), FileError> {
         let body = postcard::to_allocvec(state).expect("the state is plain data");
-        let sealed = file::seal(Kind::Recovery, FORMAT_VERSION, &body);
-        sealed::write(&self.path, &sealed, Secrecy::Plain)
+        let framed = file::frame(Kind::Recovery, FORMAT_VERSION, &body);
+        checksummed::write(&self.path, &framed, Secrecy::Plain)
     }
 }
 
@@ -168,7 +168,7 @@ impl RecoveryStore {
 fn judge(
     request: &TakeRecoveryRequest,
     current: Option<&Layout>,
-    taken: Option<&Taken>,
+    taken: Option<&AcceptedRecovery>,
 ) -> Result<(), String> {
     let layout = &request.layout;
     // If this node accepted it before, it knows which layout it was made from.
@@ -217,7 +217,7 @@ fn judge(
 
 fn decode(path: &Path, bytes: &[u8]) -> Result<State, FileError> {
     let (version, body) =
-        file::unseal(Kind::Recovery, bytes).map_err(|why| file::damaged(path, why))?;
+        file::unframe(Kind::Recovery, bytes).map_err(|why| file::damaged(path, why))?;
     let state = match version {
         FORMAT_VERSION => postcard::from_bytes(body),
         _ => {
@@ -280,7 +280,7 @@ mod tests {
         assert!(take(&case, &first).is_ok());
         let why = take(&case, &other).unwrap_err();
         assert!(why.contains("another recovery of era 1"), "{why}");
-        let taken = Taken {
+        let taken = AcceptedRecovery {
             layout: first.layout.clone(),
             base: first.base,
         };

@@ -215,10 +215,13 @@ impl Coordinator {
         outgoing: &OutgoingChunk,
         owner: &ChunkOwner,
     ) -> Result<(), StoreFailure> {
-        let (chunk, data, targets) = (outgoing.chunk, &outgoing.data, place.targets());
+        let (chunk, data, recipients) = (outgoing.chunk, &outgoing.data, place.recipients());
         let mut tally = Tally::new(place.rule.clone());
-        let asked = self.worth_asking(place, &targets, data.len());
-        for (replica, _) in targets.iter().filter(|target| !asked.contains(target)) {
+        let asked = self.worth_asking(place, &recipients, data.len());
+        for (replica, _) in recipients
+            .iter()
+            .filter(|recipient| !asked.contains(recipient))
+        {
             self.inner.hints.chunk_missed(*replica, chunk, owner);
             tally.record(*replica, false);
         }
@@ -237,22 +240,22 @@ impl Coordinator {
                     return Ok(());
                 }
                 // The remaining answers tell whether a majority is full.
-                Verdict::Impossible if (1..=targets.len() / 2).contains(&failure.full.len()) => {
+                Verdict::Impossible if (1..=recipients.len() / 2).contains(&failure.full.len()) => {
                     until = until.min(Instant::now() + STRAGGLER);
                 }
                 Verdict::Impossible => break,
                 Verdict::Pending => {}
             }
         }
-        failure.is_full = failure.full.len() > targets.len() / 2;
+        failure.is_full = failure.full.len() > recipients.len() / 2;
         Err(failure)
     }
 
-    /// Sends a chunk to each target. Those that do not store it get a hint.
+    /// Sends a chunk to each recipient. Those that do not store it get a hint.
     fn send_copies(
         &self,
         place: &Place,
-        targets: &[(Replica, NodeId)],
+        recipients: &[(Replica, NodeId)],
         chunk: ChunkRef,
         data: &Bytes,
         is_sealed: bool,
@@ -276,10 +279,10 @@ impl Coordinator {
         };
         if is_sealed {
             let sealed = |to| (StoreSealedChunkRequest(request(to)), data.clone());
-            self.fan_out_watched(Lane::Chunks, targets, sealed, watch)
+            self.fan_out_watched(Lane::Chunks, recipients, sealed, watch)
         } else {
             let plain = |to| (request(to), data.clone());
-            self.fan_out_watched(Lane::Chunks, targets, plain, watch)
+            self.fan_out_watched(Lane::Chunks, recipients, plain, watch)
         }
     }
 
@@ -288,13 +291,13 @@ impl Coordinator {
     fn worth_asking(
         &self,
         place: &Place,
-        targets: &[(Replica, NodeId)],
+        recipients: &[(Replica, NodeId)],
         len: usize,
     ) -> Vec<(Replica, NodeId)> {
         if self.inner.straggling.available_permits() >= len {
-            return targets.to_vec();
+            return recipients.to_vec();
         }
-        let asked: Vec<_> = targets
+        let asked: Vec<_> = recipients
             .iter()
             .filter(|(replica, node)| !self.inner.health.is_asked_last(*replica, *node))
             .copied()
@@ -302,7 +305,11 @@ impl Coordinator {
         let are_enough = place
             .rule
             .holds(|replica| asked.iter().any(|(asked, _)| *asked == replica));
-        if are_enough { asked } else { targets.to_vec() }
+        if are_enough {
+            asked
+        } else {
+            recipients.to_vec()
+        }
     }
 
     /// Lets the transfers of a stored chunk to slow replicas finish if memory allows. Otherwise those replicas get a hint.
@@ -349,7 +356,7 @@ impl Coordinator {
             let Some(place) = view.place_chunk(chunk.id) else {
                 continue;
             };
-            for (replica, node) in place.targets() {
+            for (replica, node) in place.recipients() {
                 let entry = (replica, place.partition, chunk.id);
                 by_node.entry(node).or_default().push(entry);
             }

@@ -129,10 +129,10 @@ impl Coordinator {
         place: &Place,
         mut deadline: Instant,
     ) -> Option<ClockBounds> {
-        let (targets, mut asked) = (place.targets(), None);
+        let (recipients, mut asked) = (place.recipients(), None);
         let mut pings = FuturesUnordered::new();
         loop {
-            let (clocks, is_complete) = self.sampled_clocks(&targets, asked);
+            let (clocks, is_complete) = self.sampled_clocks(&recipients, asked);
             let bounds = ClockBounds::of_majority(&place.rule, &clocks);
             match bounds {
                 Some(bounds) if bounds.is_tight() || is_complete => return Some(bounds),
@@ -142,7 +142,7 @@ impl Coordinator {
             }
             if asked.is_none() {
                 asked = Some(Instant::now());
-                for (_, node) in &targets {
+                for (_, node) in &recipients {
                     pings.push(self.ping(*node));
                 }
             }
@@ -155,7 +155,7 @@ impl Coordinator {
     /// The clocks whose samples are current or were taken since `asked`, and whether all other nodes are known to be silent.
     fn sampled_clocks(
         &self,
-        targets: &[(Replica, NodeId)],
+        recipients: &[(Replica, NodeId)],
         asked: Option<Instant>,
     ) -> (Vec<(Replica, ClockBounds)>, bool) {
         let (now, own_ms) = (Instant::now(), self.environment().now_ms());
@@ -163,7 +163,7 @@ impl Coordinator {
             |it: &&Sample| it.is_current(now, own_ms) || asked.is_some_and(|at| it.sent >= at);
         let samples = self.inner.clocks.0.read();
         let (mut clocks, mut is_complete) = (Vec::new(), true);
-        for (replica, node) in targets {
+        for (replica, node) in recipients {
             match samples.get(node).filter(is_usable) {
                 Some(sample) => clocks.push((*replica, sample.bounds(now))),
                 None => is_complete &= self.inner.health.is_suspect(*node),

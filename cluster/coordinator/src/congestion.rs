@@ -79,8 +79,8 @@ impl Coordinator {
         let Some(place) = self.view().and_then(|view| view.place_row(bucket, row)) else {
             return false;
         };
-        let mut targets = place.targets().into_iter();
-        targets.any(|(_, node)| self.inner.links.is_congested(node))
+        let mut recipients = place.recipients().into_iter();
+        recipients.any(|(_, node)| self.inner.links.is_congested(node))
             && self.inner.health.has_quorum(&place)
     }
 }

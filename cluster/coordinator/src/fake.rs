@@ -82,7 +82,7 @@ impl FakeCluster {
         Self::in_time(Environment::os(), options)
     }
 
-    /// The same, where all go by one clock.
+    /// Like `new`, but all processes share one clock.
     pub(super) fn in_time(
         environment: Environment,
         options: CoordinatorOptions,

@@ -30,11 +30,11 @@ pub(super) struct Answers<R> {
     transfers: Vec<AbortHandle>,
     /// Calls whose answers have not been taken.
     awaited: usize,
-    reserve: Option<Reserve>,
+    reserve: Option<SpareReplicas>,
 }
 
 /// Replicas that have not been asked yet.
-struct Reserve {
+struct SpareReplicas {
     due: Instant,
     /// The replicas that were asked first and have answered.
     heard: Vec<Replica>,
@@ -169,98 +169,102 @@ impl Coordinator {
 
     /// The replicas of a place, and how many of them to ask at once: all, or a majority if this coordinator is busy.
     pub(super) fn choose(&self, place: &Place, needs_all: bool) -> (Vec<(Replica, NodeId)>, usize) {
-        let (mut targets, load) = (place.targets(), &self.inner.load);
-        let (round, all) = (load.rounds.fetch_add(1, Ordering::Relaxed), targets.len());
+        let (mut recipients, load) = (place.recipients(), &self.inner.load);
+        let (round, all) = (
+            load.rounds.fetch_add(1, Ordering::Relaxed),
+            recipients.len(),
+        );
         let mut count = all;
         if !needs_all && load.operations() >= self.inner.options.busy_from && !place.rule.is_joint()
         {
             count = place.rule.size().min(all);
             // The same order in every partition.
-            targets.sort_unstable_by_key(|(_, node)| *node);
-            targets.rotate_left(round / ROUNDS_PER_TURN % all.max(1));
+            recipients.sort_unstable_by_key(|(_, node)| *node);
+            recipients.rotate_left(round / ROUNDS_PER_TURN % all.max(1));
         }
-        targets.sort_by_key(|target| {
-            let distance = self.distance(*target);
+        recipients.sort_by_key(|recipient| {
+            let distance = self.distance(*recipient);
             (
                 distance == Distance::SlowOrSilent,
-                self.inner.health.is_late(target.0.disk),
+                self.inner.health.is_late(recipient.0.disk),
                 distance,
             )
         });
-        (targets, count)
+        (recipients, count)
     }
 
-    /// Sends a request without a payload to the first `count` targets, and keeps the others in reserve.
+    /// Sends a request without a payload to the first `count` recipients, and keeps the others in reserve.
     pub(super) fn fan_out_first<C: Call>(
         &self,
-        (targets, count): (Vec<(Replica, NodeId)>, usize),
+        (recipients, count): (Vec<(Replica, NodeId)>, usize),
         request: impl Fn(Replica) -> C + Send + Sync + 'static,
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
         let (coordinator, inner) = (self.clone(), Arc::clone(&self.inner));
-        let ask = move |targets: &[(Replica, NodeId)], held: Option<Arc<oneshot::Sender<()>>>| {
+        let ask = move |recipients: &[(Replica, NodeId)],
+                        held: Option<Arc<oneshot::Sender<()>>>| {
             let request = |replica| (request(replica), Bytes::new());
             // Each call drops its clone after it has delivered its answer.
             let hold = move |_, _: &_| {
                 let _held = &held;
             };
-            coordinator.start_calls(Lane::Metadata, targets, request, hold, &sender);
-            targets.len()
+            coordinator.start_calls(Lane::Metadata, recipients, request, hold, &sender);
+            recipients.len()
         };
-        let (held, first_calls) = (count < targets.len()).then(oneshot::channel).unzip();
-        let mut answers = Answers::new(receiver, ask(&targets[..count], held.map(Arc::new)));
-        answers.reserve = first_calls.map(|first_calls| Reserve {
+        let (held, first_calls) = (count < recipients.len()).then(oneshot::channel).unzip();
+        let mut answers = Answers::new(receiver, ask(&recipients[..count], held.map(Arc::new)));
+        answers.reserve = first_calls.map(|first_calls| SpareReplicas {
             due: Instant::now() + RESERVE_AFTER,
             heard: Vec::new(),
             first_calls,
             ask: Box::new(move |heard| {
                 // If nobody has answered, this process may be the slow one.
-                let late = targets[..count]
+                let late = recipients[..count]
                     .iter()
                     .filter(|(replica, _)| !heard.is_empty() && !heard.contains(replica));
                 late.for_each(|(replica, _)| inner.health.note_late(replica.disk));
-                ask(&targets[count..], None)
+                ask(&recipients[count..], None)
             }),
         });
         answers
     }
 
-    /// Sends `request(replica)` to every target.
+    /// Sends `request(replica)` to every recipient.
     pub(super) fn fan_out<C: Call>(
         &self,
         lane: Lane,
-        targets: &[(Replica, NodeId)],
+        recipients: &[(Replica, NodeId)],
         request: impl FnMut(Replica) -> (C, Bytes),
     ) -> Answers<C::Reply> {
-        self.fan_out_watched(lane, targets, request, |_, _| {})
+        self.fan_out_watched(lane, recipients, request, |_, _| {})
     }
 
     /// As [`Coordinator::fan_out`]; `watch` sees every answer, even those that arrive after the caller has stopped waiting.
     pub(super) fn fan_out_watched<C: Call>(
         &self,
         lane: Lane,
-        targets: &[(Replica, NodeId)],
+        recipients: &[(Replica, NodeId)],
         request: impl FnMut(Replica) -> (C, Bytes),
         watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
     ) -> Answers<C::Reply> {
         let (sender, receiver) = mpsc::unbounded_channel();
         Answers {
-            transfers: self.start_calls(lane, targets, request, watch, &sender),
-            ..Answers::new(receiver, targets.len())
+            transfers: self.start_calls(lane, recipients, request, watch, &sender),
+            ..Answers::new(receiver, recipients.len())
         }
     }
 
-    /// Starts a call to each target. Returns the handles that cancel transfers of chunks.
+    /// Starts a call to each recipient. Returns the handles that cancel transfers of chunks.
     fn start_calls<C: Call>(
         &self,
         lane: Lane,
-        targets: &[(Replica, NodeId)],
+        recipients: &[(Replica, NodeId)],
         mut request: impl FnMut(Replica) -> (C, Bytes),
         watch: impl Fn(Replica, &Result<(C::Reply, Bytes), CallError>) + Clone + Send + 'static,
         answers: &mpsc::UnboundedSender<Box<Answer<C::Reply>>>,
     ) -> Vec<AbortHandle> {
         let mut transfers = Vec::new();
-        for &(replica, node) in targets {
+        for &(replica, node) in recipients {
             let (answers, watch) = (answers.clone(), watch.clone());
             let done = move |reply| {
                 watch(replica, &reply);

@@ -243,18 +243,18 @@ impl Coordinator {
                     .is_some()
             })
         };
-        let mut targets = place.targets();
-        targets.sort_by_cached_key(|target| {
+        let mut recipients = place.recipients();
+        recipients.sort_by_cached_key(|recipient| {
             (
-                !should_have(&target.0),
-                self.distance(*target),
-                read_rank(chunk.id.0, target.0.disk),
+                !should_have(&recipient.0),
+                self.distance(*recipient),
+                read_rank(chunk.id.0, recipient.0.disk),
             )
         });
-        let ask = |target| self.fetch_from(place, target, read, &without);
+        let ask = |recipient| self.fetch_from(place, recipient, read, &without);
         let is_congested = |(_, node)| self.inner.transport.is_congested(node, Lane::Chunks);
         let hedge = &self.inner.flows.of(chunk).hedge;
-        let parts = hedge.first_of(targets, ask, is_congested).await?;
+        let parts = hedge.first_of(recipients, ask, is_congested).await?;
         self.hint_lacking(read, without.into_inner().into_iter().filter(should_have));
         Ok(parts)
     }

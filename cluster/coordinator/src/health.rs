@@ -46,14 +46,14 @@ pub(super) struct Health {
     /// Disks that could not list their rows, and when.
     unlisted: Mutex<HashMap<DiskId, Instant>>,
     readiness: Mutex<Option<Readiness>>,
-    counted: Mutex<Option<Counted>>,
+    counted: Mutex<Option<CachedCounts>>,
     gate: Mutex<TrafficGate>,
     /// Each node's last answer to a ping.
     pings: Mutex<HashMap<NodeId, PingReply>>,
 }
 
 /// The last partition counts, and the inputs they were computed from.
-struct Counted {
+struct CachedCounts {
     view: Arc<ClusterView>,
     serving: HashSet<DiskId>,
     counts: PartitionCounts,
@@ -151,7 +151,7 @@ impl Health {
             return known.counts;
         }
         let counts = count_partitions(&view.layout, serving);
-        *counted = Some(Counted {
+        *counted = Some(CachedCounts {
             view: Arc::clone(view),
             serving: serving.clone(),
             counts,
@@ -168,7 +168,7 @@ impl Health {
 
     /// Whether a replica is in, was serving at the last round of pings, and has not failed since.
     pub(super) fn is_serving(&self, view: &ClusterView, replica: Replica) -> bool {
-        let serves = |known: &Counted| known.serving.contains(&replica.disk);
+        let serves = |known: &CachedCounts| known.serving.contains(&replica.disk);
         !view.is_given_up(replica)
             && self.counted.lock().as_ref().is_none_or(serves)
             && view.node(replica).is_some_and(|it| !self.is_suspect(it))

@@ -26,11 +26,11 @@ const BATCH: usize = 500;
 
 #[derive(Default)]
 pub(super) struct Hints {
-    missed: Mutex<HashMap<DiskId, Missed>>,
+    missed: Mutex<HashMap<DiskId, MissedWrites>>,
 }
 
 #[derive(Default)]
-struct Missed {
+struct MissedWrites {
     rows: BTreeMap<RowKey, BucketRef>,
     chunks: BTreeMap<ChunkId, (ChunkRef, ChunkOwner, Replica)>,
     /// Chunks whose deletion it missed.
@@ -205,7 +205,7 @@ impl Coordinator {
             }
             let mended = stream::iter(rows)
                 .map(|(row, bucket)| async move {
-                    let mended = self.mend_row(bucket, &row).await;
+                    let mended = self.repair_row(bucket, &row).await;
                     (row, bucket, mended)
                 })
                 .buffer_unordered(ROWS_AT_ONCE)

@@ -12,7 +12,7 @@ pub(super) struct KeyQueue {
 }
 
 /// One write's turn. Dropping it starts the next.
-pub(super) struct Turn {
+pub(super) struct KeyPermit {
     key: RowKey,
     guard: Option<OwnedMutexGuard<()>>,
     turns: Arc<Mutex<HashMap<RowKey, Arc<AsyncMutex<()>>>>>,
@@ -20,10 +20,10 @@ pub(super) struct Turn {
 
 impl KeyQueue {
     /// Waits for the key's turn, first come, first served.
-    pub(super) async fn turn(&self, key: &RowKey) -> Turn {
+    pub(super) async fn turn(&self, key: &RowKey) -> KeyPermit {
         let lock = self.turns.lock().entry(key.clone()).or_default().clone();
         // Built first, so that a caller that is cancelled while waiting still cleans up.
-        let mut turn = Turn {
+        let mut turn = KeyPermit {
             key: key.clone(),
             guard: None,
             turns: self.turns.clone(),
@@ -33,7 +33,7 @@ impl KeyQueue {
     }
 }
 
-impl Drop for Turn {
+impl Drop for KeyPermit {
     fn drop(&mut self) {
         self.guard = None;
         let mut turns = self.turns.lock();

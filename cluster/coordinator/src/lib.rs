@@ -66,7 +66,7 @@ pub use types::*;
 pub use versions::{
     Edited, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows, is_untidy,
 };
-pub use window::Turn;
+pub use window::WindowPermit;
 
 use bytes::Bytes;
 use congestion::Links;
@@ -307,7 +307,7 @@ impl Coordinator {
 
     /// Waits until the nodes have capacity for another entry of a batch. Call it before the entry's [operation](Self::operation)
     /// begins.
-    pub async fn batch_turn(&self) -> Turn {
+    pub async fn batch_turn(&self) -> WindowPermit {
         self.inner.batching.enter(1).await
     }
 

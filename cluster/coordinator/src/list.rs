@@ -20,7 +20,7 @@ use super::{BucketRef, Coordinator, ListPage, ListQuery, Listed, ReadError};
 pub(super) use ask::{claims_by_disk, places_of};
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, StreamExt};
-use merge::{Candidate, Found, NodePage, resume};
+use merge::{Candidate, LiveRow, NodePage, resume};
 use page_size::PageSize;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Shard;
@@ -165,7 +165,7 @@ impl Coordinator {
         pages: &[NodePage],
         view: &Arc<ClusterView>,
         name: String,
-        rows: Vec<(Replica, Ballot, Option<Found>)>,
+        rows: Vec<(Replica, Ballot, Option<LiveRow>)>,
     ) -> Result<Option<Listed>, ReadError> {
         let Some((key, shard, place)) = locate(bucket, view, &name) else {
             return Ok(None);
@@ -242,10 +242,10 @@ impl Coordinator {
         bucket: BucketRef,
         what: ListWhat,
         key: ObjectKey,
-    ) -> Result<Option<Found>, ReadError> {
+    ) -> Result<Option<LiveRow>, ReadError> {
         let row = RowKey::object(bucket.id, key);
         let read = self.read::<KeyState>(bucket, &row, false).await?;
-        Ok(read.state.map(|state| Found {
+        Ok(read.state.map(|state| LiveRow {
             object: state.head.as_deref().map(ObjectSummary::from),
             uploads: match what {
                 ListWhat::Objects | ListWhat::Versions => Vec::new(),
@@ -280,7 +280,7 @@ fn known(query: &ListQuery, name: String, candidate: Candidate) -> Option<Listed
 }
 
 /// A row as the page shows it: by its name, or by the common prefix that it is folded into.
-fn listed(query: &ListQuery, name: String, found: Option<Found>) -> Option<Listed> {
+fn listed(query: &ListQuery, name: String, found: Option<LiveRow>) -> Option<Listed> {
     let folded = common_prefix(&name, &query.prefix, query.delimiter.as_deref());
     let folded = folded.map(str::to_owned);
     let listed = shown(query.what, name, found?)?;
@@ -296,8 +296,8 @@ fn agreed(
     pages: &[NodePage],
     shard: Shard,
     place: Place,
-    rows: Vec<(Replica, Ballot, Option<Found>)>,
-) -> Option<Option<Found>> {
+    rows: Vec<(Replica, Ballot, Option<LiveRow>)>,
+) -> Option<Option<LiveRow>> {
     let mut reader = Reader::new(place.rule);
     for replica in pages.iter().filter_map(|page| page.replicas.get(&shard)) {
         let ballot = rows
@@ -335,7 +335,7 @@ fn locate(
     Some((key, shard, place))
 }
 
-fn shown(what: ListWhat, key: String, found: Found) -> Option<Listed> {
+fn shown(what: ListWhat, key: String, found: LiveRow) -> Option<Listed> {
     match what {
         ListWhat::Objects => {
             let summary = found.object?;

@@ -124,8 +124,8 @@ impl Coordinator {
                 .ok_or_else(|| {
                     ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
                 })?;
-            let targets = place.targets();
-            let mut answers = self.fan_out(Lane::Metadata, &targets, |to| {
+            let recipients = place.recipients();
+            let mut answers = self.fan_out(Lane::Metadata, &recipients, |to| {
                 let request = ReadPartsRequest {
                     to,
                     partition: place.partition,

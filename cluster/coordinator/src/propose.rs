@@ -23,7 +23,7 @@ use super::{
 };
 use bytes::Bytes;
 use lookup::Lookups;
-use outcome::{Reached, Sent, Setback};
+use outcome::{AttemptError, Reachability, SentValue};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::quorum::Replica;
@@ -34,7 +34,7 @@ use ringfort_types::id::{BucketId, RowKey};
 use ringfort_wire::message::PrepareReply;
 use ringfort_wire::task::boxed;
 use rows::RowsFirst;
-use split::Split;
+use split::VoteSplit;
 use std::time::Duration;
 use tokio::time::Instant;
 use unresolved::UnresolvedAccepts;
@@ -117,11 +117,11 @@ impl Coordinator {
         let _busy = self.inner.load.enter();
         let mut round = Round::begin(self, bucket, row, operation, deadline)?;
         let outcome = loop {
-            let setback = match round.attempt(decide).await {
+            let failure = match round.attempt(decide).await {
                 Ok(done) => break done,
-                Err(setback) => setback,
+                Err(failure) => failure,
             };
-            if let Some(error) = round.after(setback).await {
+            if let Some(error) = round.after(failure).await {
                 break Err(error);
             }
         };
@@ -177,7 +177,7 @@ struct Round<'a, S> {
     bound: Option<Timestamp>,
     pending: PendingOutcome<S>,
     /// What the Accepts of earlier attempts may have written and replaced. Their outcome is learnt later.
-    sent: Vec<Sent<S>>,
+    sent: Vec<SentValue<S>>,
     shown: Option<PromisedValue>,
     /// The time of this attempt, by the replicas' clocks.
     clocks: ClockBounds,
@@ -275,29 +275,29 @@ impl<'a, S: RegisterState> Round<'a, S> {
         }
     }
 
-    fn split(&self) -> Split {
+    fn split(&self) -> VoteSplit {
         let (ballot, majority) = (self.proposer.ballot(), self.place.rule.size());
-        Split::new(ballot, majority, self.retries, Instant::now())
+        VoteSplit::new(ballot, majority, self.retries, Instant::now())
     }
 
     async fn attempt(
         &mut self,
         decide: &mut Decide<'_, S>,
-    ) -> Result<Result<Proposed<S, ()>, WriteError>, Setback> {
+    ) -> Result<Result<Proposed<S, ()>, WriteError>, AttemptError> {
         self.note_sent();
         self.refresh_place();
         let ballot = self.coordinator.environment().ballot_past(self.past);
         self.proposer.start_in(self.place.rule.clone(), ballot);
-        let mut reached = Reached::default();
+        let mut reached = Reachability::default();
         self.full.clear();
         match self.prepare(&mut reached).await {
             Step::Decide => {}
             step => {
-                let setback = self.setback(step, &reached);
-                if setback.is_by_rival() {
+                let failure = self.attempt_error(step, &reached);
+                if failure.is_by_rival() {
                     self.withdraw();
                 }
-                return Err(setback);
+                return Err(failure);
             }
         }
         self.hear_of_lower_floors().await;
@@ -347,15 +347,15 @@ impl<'a, S: RegisterState> Round<'a, S> {
         match step {
             // The value found is chosen now, and the next attempt builds on it.
             Step::Done(Outcome::Settled(past)) if settles_first => {
-                Err(self.setback(Step::Retry { past, why: None }, &reached))
+                Err(self.attempt_error(Step::Retry { past, why: None }, &reached))
             }
             Step::Done(outcome) => Ok(self.finish(outcome)),
-            step => Err(self.setback(step, &reached)),
+            step => Err(self.attempt_error(step, &reached)),
         }
     }
 
     /// Finds out the replicas' time, if the operation may date or expire an object. Without it, the attempt ends.
-    async fn read_clocks(&mut self, reached: &Reached) -> Result<(), Setback> {
+    async fn read_clocks(&mut self, reached: &Reachability) -> Result<(), AttemptError> {
         if self.identity.is_some() || self.row.bucket == BucketId::SYSTEM {
             return Ok(());
         }
@@ -363,7 +363,7 @@ impl<'a, S: RegisterState> Round<'a, S> {
         let Some(clocks) = self.coordinator.clock_bounds(&self.place, deadline).await else {
             self.withdraw();
             let step = self.proposer.abandon();
-            return Err(self.setback(step, reached));
+            return Err(self.attempt_error(step, reached));
         };
         self.clocks = clocks;
         Ok(())

@@ -36,13 +36,13 @@ enum BodyFrom {
 
 /// The result of one read round.
 enum Round {
-    Agreed(Agreed),
+    Agreed(AgreedValue),
     Split,
     Impossible(String),
     Refused(Refusal),
 }
 
-struct Agreed {
+struct AgreedValue {
     ballot: Ballot,
     state: Option<Bytes>,
     body: Option<Bytes>,
@@ -155,12 +155,12 @@ impl Coordinator {
         body_from: BodyFrom,
         is_retry: bool,
     ) -> Round {
-        let (targets, count) = self.choose(place, is_retry);
+        let (recipients, count) = self.choose(place, is_retry);
         // Ties for the nearest replica are broken at random.
         let start = usize::try_from(self.environment().random_below(count as u64)).unwrap_or(0);
-        let asked = targets[..count].iter().cycle().skip(start).take(count);
+        let asked = recipients[..count].iter().cycle().skip(start).take(count);
         let preferred = asked
-            .min_by_key(|target| self.distance(**target))
+            .min_by_key(|recipient| self.distance(**recipient))
             .map(|(replica, _)| *replica);
         let sends_body = move |replica| match body_from {
             BodyFrom::Nobody => false,
@@ -168,7 +168,7 @@ impl Coordinator {
             BodyFrom::All => true,
         };
         let (partition, epoch, key) = (place.partition, place.epoch, row.clone());
-        let mut answers = self.fan_out_first((targets, count), move |to| ReadRequest {
+        let mut answers = self.fan_out_first((recipients, count), move |to| ReadRequest {
             to,
             partition,
             epoch,
@@ -270,7 +270,7 @@ impl Coordinator {
             .into_iter()
             .find(|(_, accepted, ..)| *accepted == ballot)
             .and_then(|(_, _, state, _)| state);
-        Round::Agreed(Agreed {
+        Round::Agreed(AgreedValue {
             ballot,
             state,
             body,
@@ -280,7 +280,7 @@ impl Coordinator {
 
     /// Whether the link to `asked` is congested, and no replica that answers has a clear one.
     fn has_only_congested_links(&self, place: &Place, asked: Option<Replica>) -> bool {
-        place.targets().into_iter().all(|(replica, node)| {
+        place.recipients().into_iter().all(|(replica, node)| {
             self.inner.transport.is_congested(node, Lane::Metadata)
                 || (Some(replica) != asked && self.inner.health.is_suspect(node))
         })
@@ -292,7 +292,7 @@ impl Coordinator {
         bucket: BucketRef,
         row: &RowKey,
         place: &Place,
-        agreed: Agreed,
+        agreed: AgreedValue,
         wants_body: bool,
     ) -> Result<Option<ReadRow<S>>, ReadError> {
         let mut state = agreed

@@ -5,7 +5,7 @@
 
 use super::fanout::{Answer, Answers};
 use super::view::Place;
-use super::{BucketRef, Coordinator, Mended, ReadError, RegisterState, WriteError};
+use super::{BucketRef, Coordinator, ReadError, RegisterState, RepairOutcome, WriteError};
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::{Clock, Timestamp};
@@ -105,7 +105,7 @@ impl Survey {
 
 /// How the replay of an Accept went.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-enum Replayed {
+enum ReplayOutcome {
     /// Every replica that answers has it, or a newer write has replaced it.
     Taken,
     /// A replica refuses it under the register's rules and needs a ballot above this one, or the holder cannot supply it.
@@ -201,7 +201,7 @@ impl Coordinator {
     /// Asks all replicas for their ballot of a row. `None` if the cluster has not formed.
     async fn survey(&self, bucket: BucketRef, row: &RowKey) -> Option<(Place, Survey)> {
         let place = self.view()?.place_row(bucket, row)?;
-        let mut answers = self.fan_out(Lane::Repair, &place.targets(), |to| {
+        let mut answers = self.fan_out(Lane::Repair, &place.recipients(), |to| {
             let request = ReadRequest {
                 to,
                 partition: place.partition,
@@ -243,13 +243,17 @@ impl Coordinator {
     /// # Errors
     /// If the replicas do not answer: try again later.
     #[boxed]
-    pub async fn mend_row(&self, bucket: BucketRef, row: &RowKey) -> Result<Mended, ReadError> {
+    pub async fn repair_row(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+    ) -> Result<RepairOutcome, ReadError> {
         let lacking = || ReadError::NotEnoughReplicas("no majority answered".to_owned());
         let mut bucket = bucket;
         let (mut place, mut survey) = self.survey(bucket, row).await.ok_or_else(lacking)?;
         if let Some(newer) = survey.newer_generation {
             if bucket.partition.is_none() {
-                return Ok(Mended::Whole);
+                return Ok(RepairOutcome::Whole);
             }
             // This is a node's own job. It does not track buckets, and serves no request that was checked against an older
             // generation.
@@ -264,14 +268,14 @@ impl Coordinator {
             // that promises may not include the minority's value.
             Reading::Agreed(agreed) if survey.highest > agreed => {
                 self.rewrite(bucket, row, true).await?;
-                Ok(Mended::Whole)
+                Ok(RepairOutcome::Whole)
             }
             Reading::Agreed(agreed) => {
                 Ok(self.mend(bucket, row, &place, agreed, &survey.reader).await)
             }
             Reading::Split => {
                 self.rewrite(bucket, row, false).await?;
-                Ok(Mended::Whole)
+                Ok(RepairOutcome::Whole)
             }
             Reading::Wait | Reading::Impossible => Err(lacking()),
         }
@@ -314,16 +318,16 @@ impl Coordinator {
         place: &Place,
         agreed: Ballot,
         reader: &Reader,
-    ) -> Mended {
+    ) -> RepairOutcome {
         let behind = reader.behind(agreed);
         let Some(holder) = reader.holder(agreed).filter(|_| !behind.is_empty()) else {
-            return Mended::Whole;
+            return RepairOutcome::Whole;
         };
         let replayed = self.replay(bucket, row, place, agreed, holder, &behind);
         let past = match replayed.await {
-            Replayed::Taken => return Mended::Whole,
-            Replayed::NoRoom => return Mended::NoRoom,
-            Replayed::Refused(past) => past,
+            ReplayOutcome::Taken => return RepairOutcome::Whole,
+            ReplayOutcome::NoRoom => return RepairOutcome::NoRoom,
+            ReplayOutcome::Refused(past) => past,
         };
         let now = Timestamp::from_ms(self.environment().now_ms());
         if past.time <= now.plus_ms(Clock::REACH_MS) {
@@ -331,7 +335,7 @@ impl Coordinator {
             tokio::time::sleep(NEWER_WRITE).await;
         }
         let Some((_, survey)) = self.survey(bucket, row).await else {
-            return Mended::Whole;
+            return RepairOutcome::Whole;
         };
         let is_still_behind =
             survey.is_settled_at() == Some(agreed) && !survey.reader.behind(agreed).is_empty();
@@ -341,7 +345,7 @@ impl Coordinator {
         {
             debug!(%error, "cannot repair a replica that is behind yet; the next read tries again");
         }
-        Mended::Whole
+        RepairOutcome::Whole
     }
 
     async fn rewrite(
@@ -381,9 +385,9 @@ impl Coordinator {
         ballot: Ballot,
         holder: Replica,
         behind: &[Replica],
-    ) -> Replayed {
+    ) -> ReplayOutcome {
         let Some(node) = place.view.node(holder) else {
-            return Replayed::Refused(Ballot::ZERO);
+            return ReplayOutcome::Refused(Ballot::ZERO);
         };
         let health = &self.inner.health;
         // The system's own registers are small and few.
@@ -402,22 +406,22 @@ impl Coordinator {
             .call(node, Lane::Repair, request, bytes::Bytes::new())
             .await
         else {
-            return Replayed::Refused(Ballot::ZERO);
+            return ReplayOutcome::Refused(Ballot::ZERO);
         };
         let Some(state) = state.filter(|_| accepted == ballot) else {
             // The row has changed since, and that write went to all replicas.
-            return Replayed::Taken;
+            return ReplayOutcome::Taken;
         };
         let Some(body_len) = inline_len(row, &state) else {
-            return Replayed::Refused(Ballot::ZERO);
+            return ReplayOutcome::Refused(Ballot::ZERO);
         };
         let takes_room = AcceptRequest::takes_room(row, state.len(), body_len);
         if takes_room && !wants_body {
-            return Replayed::NoRoom;
+            return ReplayOutcome::NoRoom;
         }
         if body.len() != body_len {
             // The holder cannot read its own body: an identity round takes it from another.
-            return Replayed::Refused(Ballot::ZERO);
+            return ReplayOutcome::Refused(Ballot::ZERO);
         }
         let claim = Claim {
             epoch: place.epoch,
@@ -425,13 +429,13 @@ impl Coordinator {
             ballot,
             born: None,
         };
-        let mut replayed = Replayed::Taken;
+        let mut replayed = ReplayOutcome::Taken;
         for replica in behind {
             let Some(node) = place.view.node(*replica) else {
                 continue;
             };
             if takes_room && is_full(replica) {
-                replayed = replayed.or(Replayed::NoRoom);
+                replayed = replayed.or(ReplayOutcome::NoRoom);
                 continue;
             }
             let request = AcceptRequest {
@@ -446,13 +450,15 @@ impl Coordinator {
                 Ok((AcceptReply::Refused(refusal), _)) => {
                     let past = refusal.past.max(refusal.floor);
                     replayed = match replayed {
-                        Replayed::Refused(other) => Replayed::Refused(past.max(other)),
-                        Replayed::Taken | Replayed::NoRoom => Replayed::Refused(past),
+                        ReplayOutcome::Refused(other) => ReplayOutcome::Refused(past.max(other)),
+                        ReplayOutcome::Taken | ReplayOutcome::NoRoom => {
+                            ReplayOutcome::Refused(past)
+                        }
                     };
                 }
                 Err(CallError::Refused(why)) if why.code == NodeErrorCode::Full => {
                     health.note_full(replica.disk);
-                    replayed = replayed.or(Replayed::NoRoom);
+                    replayed = replayed.or(ReplayOutcome::NoRoom);
                 }
                 // Unreachable: left to the next reader.
                 Err(_) => {}
@@ -462,7 +468,7 @@ impl Coordinator {
     }
 }
 
-impl Replayed {
+impl ReplayOutcome {
     /// Combines this with the outcome of another replica.
     fn or(self, other: Self) -> Self {
         match self {

@@ -1,7 +1,7 @@
 //! How long an operation retries when its replicas are silent or refuse.
 //!
 //! Replicas that answer are asked until the operation's time is up. A majority that cannot be reached is tried again for
-//! [`NO_QUORUM_TIMEOUT`]: a restarted node is up before its connection is restored, and another may have gone down just
+//! [`NO_QUORUM_TIMEOUT`]: a restarted node is up before its connection is back, and another may have gone down just
 //! then. After that, an error helps the client more than waiting.
 
 use super::Coordinator;

@@ -144,7 +144,7 @@ impl Coordinator {
         self.swap_body_and(bucket, key, swap, &|_| true).await
     }
 
-    /// The same, and `then` completes the edit. If it returns `false`, that attempt writes nothing and is `Outdated`.
+    /// Like [`Self::swap_body`], and `then` completes the edit. If it returns `false`, that attempt writes nothing and is `Outdated`.
     ///
     /// # Errors
     /// As [`Coordinator::swap_body`].

@@ -43,10 +43,10 @@ pub fn chunk_prefix(chunk: &ChunkRef) -> Bytes {
 pub struct IncomingChunk {
     /// Its prefix, and once that is whole, its stored bytes.
     received: Vec<u8>,
-    announced: Option<Announced>,
+    announced: Option<AnnouncedChunk>,
 }
 
-struct Announced {
+struct AnnouncedChunk {
     digest: [u8; DIGEST_BYTES],
     len: usize,
     plain_len: u32,
@@ -102,7 +102,7 @@ impl BodyWriter {
     }
 
     /// Waits for the memory of the chunk that a prefix announces. `None` if that is no sealed chunk.
-    async fn await_room(&mut self, prefix: &[u8]) -> Result<Option<Announced>, WriteError> {
+    async fn await_room(&mut self, prefix: &[u8]) -> Result<Option<AnnouncedChunk>, WriteError> {
         let (Some(&len), Some(&digest)) = (prefix.first_chunk(), prefix.last_chunk()) else {
             return Ok(None);
         };
@@ -111,7 +111,7 @@ impl BodyWriter {
         let Some(seal) = seal.filter(|_| (1..=ChunkRef::MAX_BYTES).contains(&len)) else {
             return Ok(None);
         };
-        Ok(Some(Announced {
+        Ok(Some(AnnouncedChunk {
             digest,
             len: len as usize,
             plain_len: seal.plain_len,

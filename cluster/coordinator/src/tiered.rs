@@ -8,7 +8,7 @@ use ringfort_types::manifest::ChunkRef;
 use std::time::Duration;
 use tokio::sync::{Mutex, mpsc};
 
-/// Any more are left to the tier's sweep.
+/// Any more are left to the tier's scan.
 const SUSPECTS_MAX: usize = 100_000;
 /// A frame, and the buffer of its connection.
 const DOWNLOAD_BYTES: usize = 192 << 10;
@@ -45,7 +45,9 @@ impl Coordinator {
     /// Asks this process's tier job to check whether a body is still needed.
     pub fn suspect_tiered(&self, body: SuspectBody) {
         if self.inner.suspects.sender.try_send(body).is_err() {
-            tracing::debug!("too many tiered bodies wait for deletion; the sweep finds the rest");
+            tracing::debug!(
+                "too many tiered bodies wait for deletion; the tier's scan finds the rest"
+            );
         }
     }
 

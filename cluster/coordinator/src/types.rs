@@ -52,7 +52,7 @@ impl BucketRef {
 
 /// The state of a row after repair.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Mended {
+pub enum RepairOutcome {
     /// Every replica that answers has it.
     Whole,
     /// A lagging replica's disk has no room for it.

@@ -19,7 +19,7 @@ use tokio::time::{Instant, timeout_at};
 const STRAGGLER: Duration = Duration::from_millis(250);
 
 /// What each disk reported. A missing entry means that the disk holds nothing of that bucket in that partition.
-type Said = HashMap<DiskId, HashMap<(BucketId, PartitionId), Usage>>;
+type UsageReports = HashMap<DiskId, HashMap<(BucketId, PartitionId), Usage>>;
 
 impl Coordinator {
     /// How much each bucket holds, or `None` if no replica knows yet. A node spends a few seconds counting after it starts, and
@@ -49,7 +49,7 @@ impl Coordinator {
         usage
     }
 
-    async fn ask_usage(&self, buckets: &[BucketRef]) -> Said {
+    async fn ask_usage(&self, buckets: &[BucketRef]) -> UsageReports {
         let request = UsageRequest {
             buckets: buckets.iter().map(|bucket| bucket.id).collect(),
         };
@@ -60,7 +60,7 @@ impl Coordinator {
             .collect();
         let (count, mut answered) = (asked.len(), 0);
         let mut deadline = round_deadline();
-        let mut said = Said::new();
+        let mut said = UsageReports::new();
         while let Ok(Some(reply)) = timeout_at(deadline, asked.next()).await {
             let disks = reply.map(|(reply, _)| reply.disks).unwrap_or_default();
             answered += usize::from(!disks.is_empty());
@@ -79,7 +79,7 @@ impl Coordinator {
 
 /// A bucket's usage in one partition: the median of what the replicas report. A replica that lags or missed deletions cannot skew
 /// it, and whatever is on a majority is counted.
-fn of_partition(bucket: BucketId, place: &Place, said: &Said) -> Option<Usage> {
+fn of_partition(bucket: BucketId, place: &Place, said: &UsageReports) -> Option<Usage> {
     let layout = &place.view.layout;
     // New members have not copied everything yet.
     let holders = layout.old_members(place.partition);

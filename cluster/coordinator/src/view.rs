@@ -35,7 +35,7 @@ impl Place {
     }
 
     /// The members and their nodes. A member whose node is unknown (impossible in a checked layout) is left out.
-    pub(super) fn targets(&self) -> Vec<(Replica, NodeId)> {
+    pub(super) fn recipients(&self) -> Vec<(Replica, NodeId)> {
         self.rule
             .members()
             .into_iter()

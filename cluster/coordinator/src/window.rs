@@ -9,9 +9,9 @@ use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, timeout_at};
 
 /// The size settles where a turn takes this long on average: a tenth of a call's timeout.
-const TARGET: Duration = Duration::from_millis(500);
+const LATENCY_GOAL: Duration = Duration::from_millis(500);
 /// Below its initial size, it settles where a turn takes this long. Slow disks need work in parallel, but it must not time out.
-const TARGET_WHEN_SMALL: Duration = Duration::from_secs(2);
+const LATENCY_GOAL_WHEN_SMALL: Duration = Duration::from_secs(2);
 /// A window shrinks to this share of its initial size at most: one chunk.
 const SHARE_MIN: f64 = 0.125;
 /// A full window doubles after this long without a success, unless data is moving. Calls to stalled disks must not keep the others
@@ -30,7 +30,7 @@ pub(super) struct Window {
 }
 
 /// Room in a window, until it is ended or dropped.
-pub struct Turn {
+pub struct WindowPermit {
     window: Arc<Window>,
     weight: f64,
     began: Instant,
@@ -78,11 +78,11 @@ impl State {
 
     fn note_success(&mut self, weight: f64, took: Duration, now: Instant) {
         self.stalls_at = now + STALL;
-        let towards = |target| self.size + weight * (1.0 - took.div_duration_f64(target));
-        let floor =
-            towards(TARGET_WHEN_SMALL).clamp(self.size_initial * SHARE_MIN, self.size_initial);
+        let towards = |goal| self.size + weight * (1.0 - took.div_duration_f64(goal));
+        let floor = towards(LATENCY_GOAL_WHEN_SMALL)
+            .clamp(self.size_initial * SHARE_MIN, self.size_initial);
         // Quick turns in a window that is mostly empty say nothing about a larger one.
-        self.size = towards(TARGET)
+        self.size = towards(LATENCY_GOAL)
             .min(self.size.max(2.0 * self.in_flight))
             .max(floor);
     }
@@ -124,7 +124,7 @@ impl Window {
     }
 
     /// Waits for room. Cancel-safe.
-    pub(super) async fn enter(self: &Arc<Self>, weight: u32) -> Turn {
+    pub(super) async fn enter(self: &Arc<Self>, weight: u32) -> WindowPermit {
         if let Ok(_first) = self.line.try_lock()
             && let Ok(turn) = self.admit(weight)
         {
@@ -136,7 +136,7 @@ impl Window {
             tokio::select! {
                 biased;
                 () = sender.closed() => {}
-                turn = window.stand_in_line(weight) => drop(sender.send(turn)),
+                turn = window.wait_in_queue(weight) => drop(sender.send(turn)),
             }
         });
         match admitted.await {
@@ -146,7 +146,7 @@ impl Window {
         }
     }
 
-    async fn stand_in_line(self: &Arc<Self>, weight: u32) -> Turn {
+    async fn wait_in_queue(self: &Arc<Self>, weight: u32) -> WindowPermit {
         let _first = self.line.lock().await;
         loop {
             match self.admit(weight) {
@@ -156,12 +156,12 @@ impl Window {
         }
     }
 
-    fn admit(self: &Arc<Self>, weight: u32) -> Result<Turn, Instant> {
+    fn admit(self: &Arc<Self>, weight: u32) -> Result<WindowPermit, Instant> {
         let (weight, began) = (weight.into(), Instant::now());
         self.state
             .lock()
             .admit(weight, began, &self.is_link_congested)?;
-        Ok(Turn {
+        Ok(WindowPermit {
             window: Arc::clone(self),
             weight,
             began,
@@ -169,7 +169,7 @@ impl Window {
     }
 }
 
-impl Turn {
+impl WindowPermit {
     /// Ends work that timed out at the nodes, which may have been given too much.
     pub(super) fn time_out(self) {
         self.window
@@ -188,7 +188,7 @@ impl Turn {
     }
 }
 
-impl Drop for Turn {
+impl Drop for WindowPermit {
     fn drop(&mut self) {
         self.window.state.lock().in_flight -= self.weight;
         self.window.freed.notify_one();
@@ -284,8 +284,8 @@ mod tests {
         for chunks in [8, 4, 2, 1, 1] {
             assert_eq!(room(&window), chunks);
             let turns = join_all((0..chunks).map(|_| window.enter(CHUNK_BYTES))).await;
-            sleep(TARGET).await;
-            turns.into_iter().for_each(Turn::time_out);
+            sleep(LATENCY_GOAL).await;
+            turns.into_iter().for_each(WindowPermit::time_out);
         }
     }
 }

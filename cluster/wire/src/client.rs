@@ -49,9 +49,9 @@ pub struct ClientOptions {
     pub reconnect: Reconnect,
     /// Metadata: connections to each node, and calls in progress on each; more wait.
     pub metadata: PoolOptions,
-    /// The same for chunks.
+    /// The connections and calls for chunks.
     pub chunks: PoolOptions,
-    /// The same for repair.
+    /// The connections and calls for repair.
     pub repair: PoolOptions,
     /// Whether connections for chunks leave TLS once both ends have proved who they are.
     pub has_unencrypted_chunks: bool,
@@ -101,12 +101,12 @@ pub struct TcpTransport {
     options: ClientOptions,
     environment: Environment,
     era: Arc<CurrentEra>,
-    book: RwLock<Book>,
+    book: RwLock<AddressBook>,
     calls: Arc<metrics::Requests>,
 }
 
 #[derive(Default)]
-struct Book {
+struct AddressBook {
     /// Era and version of the newest layout seen.
     newest: Option<(Era, u64)>,
     nodes: HashMap<NodeId, Node>,
@@ -212,7 +212,7 @@ impl TcpTransport {
         })
     }
 
-    fn enter(&self, book: &mut Book, id: NodeId, address: &str, is_from_layout: bool) {
+    fn enter(&self, book: &mut AddressBook, id: NodeId, address: &str, is_from_layout: bool) {
         if let Some(node) = book.nodes.get_mut(&id)
             && *node.address == *address
         {

@@ -9,8 +9,8 @@
 //! ```
 //!
 //! Numbers are little-endian. *Header crc* is the CRC-32C of the 36 bytes before it; *data crc* that of the body and the payload
-//! together, or of the body alone ([`Sums`]). Both are in the header, so a payload can be sent without a copy or a trailer. A
-//! length is trusted only after the header's checksum and the limits ([`body_max`], [`PAYLOAD_MAX_BYTES`]) were checked.
+//! together, or of the body alone ([`PayloadChecksums`]). Both are in the header, so a payload can be sent without a copy or a
+//! trailer. A length is trusted only after the header's checksum and the limits ([`body_max`], [`PAYLOAD_MAX_BYTES`]) were checked.
 //!
 //! What a body means is left to `message/` and `hello.rs`.
 
@@ -49,7 +49,7 @@ pub const PAYLOAD_MAX_BYTES: u32 = 8 * 1024 * 1024;
 
 /// Which payloads have a checksum, on top of what TLS does for all bytes in transit.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sums {
+pub enum PayloadChecksums {
     /// All. The first release requires this.
     All,
     /// All but chunks longer than [`SUMMED_MAX_BYTES`], which have digests of their own.
@@ -220,7 +220,7 @@ impl Frame {
     /// # Errors
     /// `BodyTooLong` or `PayloadTooLong`.
     pub fn new(label: Label, body: &[u8], payload: Bytes) -> Result<Self, FrameError> {
-        Self::summed(label, body, payload, Sums::All)
+        Self::summed(label, body, payload, PayloadChecksums::All)
     }
 
     /// Builds a frame with the checksums that the other end expects.
@@ -231,14 +231,20 @@ impl Frame {
         label: Label,
         body: &[u8],
         payload: Bytes,
-        sums: Sums,
+        sums: PayloadChecksums,
     ) -> Result<Self, FrameError> {
         Self::build(label, body, payload, None, sums)
     }
 
     /// Builds a frame whose sealed payload is in a file. Only a connection with a bypass can send it.
     pub(crate) fn of_file(label: Label, body: &[u8], file: FileRange) -> Result<Self, FrameError> {
-        Self::build(label, body, Bytes::new(), Some(Box::new(file)), Sums::Short)
+        Self::build(
+            label,
+            body,
+            Bytes::new(),
+            Some(Box::new(file)),
+            PayloadChecksums::Short,
+        )
     }
 
     /// The bytes that it takes on a connection.
@@ -255,7 +261,7 @@ impl Frame {
         body: &[u8],
         payload: Bytes,
         file: Option<Box<FileRange>>,
-        sums: Sums,
+        sums: PayloadChecksums,
     ) -> Result<Self, FrameError> {
         let payload_len = file.as_ref().map_or(payload.len(), |file| file.remaining());
         let body_len =
@@ -338,7 +344,12 @@ impl Header {
     ///
     /// # Errors
     /// `DataChecksum`.
-    pub fn check(&self, body: &[u8], payload: &[u8], sums: Sums) -> Result<(), FrameError> {
+    pub fn check(
+        &self,
+        body: &[u8],
+        payload: &[u8],
+        sums: PayloadChecksums,
+    ) -> Result<(), FrameError> {
         if data_crc(self.kind, body, payload, sums) == self.data_crc {
             Ok(())
         } else {
@@ -363,13 +374,16 @@ fn carries_ciphertext(frame_type: FrameType, kind: u16) -> bool {
     )
 }
 
-fn data_crc(kind: u16, body: &[u8], payload: &[u8], sums: Sums) -> u32 {
+fn data_crc(kind: u16, body: &[u8], payload: &[u8], sums: PayloadChecksums) -> u32 {
     let of_body = crc::append(0, body);
     // Damage to a sealed payload should reach the check of its MAC or tags, not end the connection.
     if OF_SEALED_CHUNKS.contains(&kind) {
         return of_body;
     }
-    if sums == Sums::Short && OF_CHUNKS.contains(&kind) && payload.len() > SUMMED_MAX_BYTES {
+    if sums == PayloadChecksums::Short
+        && OF_CHUNKS.contains(&kind)
+        && payload.len() > SUMMED_MAX_BYTES
+    {
         return of_body;
     }
     crc::append(of_body, payload)

@@ -7,7 +7,7 @@ fn header_of(frame: &Frame) -> [u8; HEADER_BYTES] {
     frame.head[..HEADER_BYTES].try_into().unwrap()
 }
 
-fn resealed(mut header: [u8; HEADER_BYTES]) -> [u8; HEADER_BYTES] {
+fn with_new_checksum(mut header: [u8; HEADER_BYTES]) -> [u8; HEADER_BYTES] {
     let crc = crc32c::crc32c(&header[..HEADER_CRC_AT]);
     header[HEADER_CRC_AT..].copy_from_slice(&crc.to_le_bytes());
     header
@@ -51,14 +51,23 @@ fn only_long_chunks_go_without_a_checksum_and_only_where_both_ends_know() {
     let damaged = |len, of_sender, of_receiver| damaged_of(10, len, of_sender, of_receiver);
     let (short, long) = (SUMMED_MAX_BYTES, SUMMED_MAX_BYTES + 1);
     assert_eq!(
-        damaged(short, Sums::Short, Sums::Short),
+        damaged(short, PayloadChecksums::Short, PayloadChecksums::Short),
         (true, false, false)
     );
-    assert_eq!(damaged(long, Sums::All, Sums::All), (true, false, false));
-    assert_eq!(damaged(long, Sums::Short, Sums::Short), (true, true, false));
-    assert_eq!(damaged(long, Sums::Short, Sums::All), (false, false, false));
+    assert_eq!(
+        damaged(long, PayloadChecksums::All, PayloadChecksums::All),
+        (true, false, false)
+    );
+    assert_eq!(
+        damaged(long, PayloadChecksums::Short, PayloadChecksums::Short),
+        (true, true, false)
+    );
+    assert_eq!(
+        damaged(long, PayloadChecksums::Short, PayloadChecksums::All),
+        (false, false, false)
+    );
     // Rows that repair fetches come with many small bodies.
-    let of_rows = damaged_of(35, long, Sums::Short, Sums::Short);
+    let of_rows = damaged_of(35, long, PayloadChecksums::Short, PayloadChecksums::Short);
     assert_eq!(of_rows, (true, false, false));
 }
 
@@ -100,7 +109,7 @@ fn a_length_above_the_limit_is_refused_on_both_sides() {
         let mut bad = good;
         bad[at..at + 4].copy_from_slice(&[0xff; 4]);
         assert_eq!(Header::decode(&bad), Err(FrameError::HeaderChecksum));
-        assert_eq!(Header::decode(&resealed(bad)), Err(error));
+        assert_eq!(Header::decode(&with_new_checksum(bad)), Err(error));
     }
 }
 
@@ -112,7 +121,10 @@ fn an_unknown_version_or_type_is_named() {
     assert_eq!(Header::decode(&newer), Err(FrameError::Version(2)));
     let mut other = good;
     other[TYPE_AT] = 99;
-    assert_eq!(Header::decode(&resealed(other)), Err(FrameError::Type(99)));
+    assert_eq!(
+        Header::decode(&with_new_checksum(other)),
+        Err(FrameError::Type(99))
+    );
     let mut foreign = good;
     foreign[..3].copy_from_slice(b"GET");
     assert_eq!(Header::decode(&foreign), Err(FrameError::Magic));
@@ -136,7 +148,7 @@ proptest! {
         prop_assert_eq!(header.body_len as usize, body.len());
         prop_assert_eq!(header.payload_len as usize, payload.len());
         prop_assert_eq!(&frame.head[HEADER_BYTES..], &body[..]);
-        prop_assert_eq!(header.check(&body, &payload, Sums::All), Ok(()));
+        prop_assert_eq!(header.check(&body, &payload, PayloadChecksums::All), Ok(()));
     }
 
     #[test]
@@ -146,20 +158,20 @@ proptest! {
         bytes[bit / 8] ^= 1 << (bit % 8);
         let noticed = match Header::decode(bytes[..HEADER_BYTES].try_into().unwrap()) {
             Err(_) => true,
-            Ok(header) => header.check(&bytes[HEADER_BYTES..HEADER_BYTES + 5], &bytes[HEADER_BYTES + 5..], Sums::Short).is_err(),
+            Ok(header) => header.check(&bytes[HEADER_BYTES..HEADER_BYTES + 5], &bytes[HEADER_BYTES + 5..], PayloadChecksums::Short).is_err(),
         };
         prop_assert!(noticed);
     }
 
     #[test]
-    fn arbitrary_bytes_never_panic(bytes: [u8; 32], tail: [u8; 8], seal: bool) {
+    fn arbitrary_bytes_never_panic(bytes: [u8; 32], tail: [u8; 8], has_checksum: bool) {
         let mut header = [0; HEADER_BYTES];
         header[..32].copy_from_slice(&bytes);
         header[32..].copy_from_slice(&tail);
-        if seal {
+        if has_checksum {
             header[..3].copy_from_slice(&MAGIC);
             header[VERSION_AT] = VERSION;
-            header = resealed(header);
+            header = with_new_checksum(header);
         }
         if let Ok(header) = Header::decode(&header) {
             prop_assert!(header.body_len <= LAYOUT_BODY_MAX_BYTES && header.payload_len <= PAYLOAD_MAX_BYTES);

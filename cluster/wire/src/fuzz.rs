@@ -3,7 +3,7 @@
 
 use crate::authority::{Authority, request_key_digest};
 use crate::frame::{
-    Frame, FrameType, HEADER_BYTES, Header, Label, PAYLOAD_MAX_BYTES, Sums, body_max,
+    Frame, FrameType, HEADER_BYTES, Header, Label, PAYLOAD_MAX_BYTES, PayloadChecksums, body_max,
 };
 use crate::glance::object_summary;
 use crate::hello::{Hello, Welcome, judge};
@@ -40,7 +40,7 @@ fn fuzz_frames() {
         assert!(
             header.body_len <= body_max(header.kind) && header.payload_len <= PAYLOAD_MAX_BYTES
         );
-        header.check(body, &[], Sums::All).map_err(Some)
+        header.check(body, &[], PayloadChecksums::All).map_err(Some)
     });
 }
 

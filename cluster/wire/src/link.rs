@@ -13,7 +13,7 @@ pub(crate) use progress::Progress;
 use crate::buffers::Buffer;
 use crate::environment::{OsClock, WallClock as _};
 use crate::file_range::FileRange;
-use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, Sums};
+use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, PayloadChecksums};
 use crate::hello::CurrentEra;
 use crate::socket::{BYPASS_MARKER, Bypass};
 use bytes::{Buf, Bytes, BytesMut};
@@ -97,7 +97,7 @@ pub(crate) struct FrameReader<R> {
     /// Where sealed payloads arrive, if not on `stream`.
     bypass: Option<Box<dyn Bypass>>,
     silence_max: Duration,
-    sums: Sums,
+    sums: PayloadChecksums,
     progress: Arc<Progress>,
 }
 
@@ -107,7 +107,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             stream: BufReader::with_capacity(READ_BUFFER_BYTES, stream),
             bypass: None,
             silence_max,
-            sums: Sums::All,
+            sums: PayloadChecksums::All,
             progress: Arc::default(),
         }
     }
@@ -118,7 +118,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
             stream: BufReader::with_capacity(1, stream),
             bypass: None,
             silence_max,
-            sums: Sums::All,
+            sums: PayloadChecksums::All,
             progress: Arc::default(),
         }
     }
@@ -129,7 +129,7 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     /// From now on the other end sends these checksums.
-    pub(crate) fn expect(&mut self, sums: Sums) {
+    pub(crate) fn expect(&mut self, sums: PayloadChecksums) {
         self.sums = sums;
     }
 

@@ -4,7 +4,7 @@
 //! announces nothing, and supports only level 0.
 
 use crate::error::{CallError, NodeError, NodeErrorCode};
-use crate::frame::Sums;
+use crate::frame::PayloadChecksums;
 use crate::message::{ReleasesReply, Role};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{Layout, NodeEntry, NodeStanding};
@@ -73,11 +73,11 @@ impl Release {
 
     /// Which checksums the frames to and from that release carry: all releases that support level 1 omit the same ones. Without
     /// TLS none is omitted, because nothing else would protect a partial chunk.
-    pub(crate) fn sums(&self, is_unencrypted: bool) -> Sums {
+    pub(crate) fn sums(&self, is_unencrypted: bool) -> PayloadChecksums {
         if self.can_do(Level(1)) && !is_unencrypted {
-            Sums::Short
+            PayloadChecksums::Short
         } else {
-            Sums::All
+            PayloadChecksums::All
         }
     }
 

@@ -125,22 +125,22 @@ enum Caller {
 }
 
 /// Reports a member's connection to the service for as long as it is open.
-struct Present<'a>(&'a Shared, ConnectedMember);
+struct PresenceGuard<'a>(&'a Shared, ConnectedMember);
 
-impl<'a> Present<'a> {
+impl<'a> PresenceGuard<'a> {
     fn new(shared: &'a Shared, member: ConnectedMember) -> Self {
         shared.service.note_connection(&member, true);
         Self(shared, member)
     }
 }
 
-impl Drop for Present<'_> {
+impl Drop for PresenceGuard<'_> {
     fn drop(&mut self) {
         self.0.service.note_connection(&self.1, false);
     }
 }
 
-struct Greeted {
+struct GreetedConnection {
     caller: Caller,
     reader: FrameReader<ReadHalf<Stream>>,
     write: WriteHalf<Stream>,
@@ -167,7 +167,7 @@ async fn connection(socket: TcpStream, shared: &Arc<Shared>, unproved: OwnedSema
         }
     };
     drop(unproved);
-    let Greeted {
+    let GreetedConnection {
         caller,
         reader,
         write,
@@ -176,7 +176,7 @@ async fn connection(socket: TcpStream, shared: &Arc<Shared>, unproved: OwnedSema
     match caller {
         Caller::Member(member, accepted) => {
             let (name, lane) = (member.name, accepted.lane);
-            let _present = Present::new(shared, member);
+            let _present = PresenceGuard::new(shared, member);
             if let Err(error) = member::serve(shared, name, accepted, reader, write, bypass).await {
                 metrics::cut("broken");
                 tracing::debug!(peer = %name, lane = lane.name(), %error, "a connection ended");
@@ -196,7 +196,7 @@ async fn connection(socket: TcpStream, shared: &Arc<Shared>, unproved: OwnedSema
 }
 
 /// The handshake, the hello, and the answer to it. Cancelling drops the socket.
-async fn greet(socket: TcpStream, shared: &Shared) -> Result<Greeted, LinkError> {
+async fn greet(socket: TcpStream, shared: &Shared) -> Result<GreetedConnection, LinkError> {
     socket.set_nodelay(true)?;
     let from = socket.peer_addr()?.ip();
     let address = from.to_string();
@@ -241,7 +241,7 @@ async fn greet(socket: TcpStream, shared: &Shared) -> Result<Greeted, LinkError>
         }
         None => Caller::Stranger,
     };
-    Ok(Greeted {
+    Ok(GreetedConnection {
         caller,
         reader,
         write,

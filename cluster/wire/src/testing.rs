@@ -36,7 +36,7 @@ pub(crate) fn patient_client() -> ClientOptions {
     }
 }
 
-/// The same for a server.
+/// Server options that give up on no slow client.
 pub(crate) fn patient_server() -> ServerOptions {
     ServerOptions {
         handshake_max: LONG,

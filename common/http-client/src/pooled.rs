@@ -29,7 +29,7 @@ use tokio::time::{Instant, timeout};
 const IDLE_MAX: Duration = Duration::from_secs(4);
 /// A pool is replaced after this long, so that changes to the machine's authorities take effect.
 const POOL_LIFETIME: Duration = Duration::from_secs(60);
-/// The same once a server was not trusted. Reading the authorities is too slow to do for each request.
+/// A pool's lifetime once a server was not trusted. Reading the authorities is too slow to do for each request.
 const POOL_LIFETIME_UNTRUSTED: Duration = Duration::from_secs(1);
 /// Each entry of an S3 object's metadata is a header.
 const HEADERS_MAX: usize = 2048;

@@ -72,7 +72,7 @@ impl Context {
         self.values.remove(&folded(key));
     }
 
-    /// The same with one more value.
+    /// This context with one more value.
     #[must_use]
     pub fn with(mut self, key: &str, value: impl Into<String>) -> Self {
         self.add(key, value);

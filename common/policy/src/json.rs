@@ -15,7 +15,7 @@ pub struct PolicyError {
     pub message: String,
 }
 
-/// The same, located by byte offset.
+/// A fault in a document, located by byte offset.
 #[derive(Debug)]
 pub(crate) struct Wrong {
     pub(crate) at: usize,

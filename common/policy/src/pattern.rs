@@ -114,7 +114,7 @@ impl Template {
         Some(Cow::Owned(resolved))
     }
 
-    /// The same as plain text, wildcards as they were written.
+    /// The resolved pattern as plain text, with wildcards as they were written.
     pub(crate) fn text(&self, context: &Context) -> Option<String> {
         let resolved = self.resolve(context)?;
         Some(resolved.iter().filter_map(Part::as_char).collect())

@@ -20,7 +20,7 @@ use tokio_rustls::client::TlsStream;
 pub struct Trust(TlsConnector);
 
 impl Trust {
-    /// Those that show a certificate of one of these authorities, or one of these certificates itself.
+    /// Trusts servers that show a certificate of one of these authorities, or one of these certificates itself.
     ///
     /// # Errors
     /// Nothing in the file can be trusted.
@@ -28,7 +28,7 @@ impl Trust {
         Self::of(pem::certificates(pem)?, false)
     }
 
-    /// Those that show one of these very certificates, whatever its names and dates: for a server whose own files these are.
+    /// Trusts servers that show one of these very certificates, whatever its names and dates: for a server whose own files these are.
     ///
     /// # Errors
     /// Nothing in the file can be trusted.
@@ -36,7 +36,7 @@ impl Trust {
         Self::of(pem::certificates(pem)?, true)
     }
 
-    /// Those that the machine believes, and those of the certificates given.
+    /// Trusts the machine's authorities, and the given certificates.
     ///
     /// # Errors
     /// There is nothing to trust, neither on the machine nor in the file.

@@ -12,11 +12,11 @@ use ringfort_ring::id::Incarnation;
 use ringfort_ring::register::operations::OperationRecord;
 use serde::{Deserialize, Serialize};
 
-const TARGET: Extension<Ballot> = Extension::new(ExtensionTag::ALIAS_TARGET);
+const ALIASED_VERSION: Extension<Ballot> = Extension::new(ExtensionTag::ALIASED_VERSION);
 const REMOVED: Extension<Vec<Alias>> = Extension::new(ExtensionTag::REMOVED_ALIASES);
 
 #[cfg(test)]
-ringfort_pins::pin!("register-aliases", extensions: [TARGET, REMOVED]);
+ringfort_pins::pin!("register-aliases", extensions: [ALIASED_VERSION, REMOVED]);
 
 /// The id of the operation record in which an alias's tombstone names its version.
 const TOMBSTONE_RECORD: [u8; 16] = [0; 16];
@@ -50,7 +50,7 @@ impl Alias {
     #[must_use]
     pub fn state(&self) -> KeyState {
         let mut state = KeyState::default();
-        state.extensions.set(TARGET, Some(&self.version));
+        state.extensions.set(ALIASED_VERSION, Some(&self.version));
         state
     }
 
@@ -93,13 +93,13 @@ impl KeyState {
 
     /// For the row of an alias: its version, unless the row is a tombstone.
     #[must_use]
-    pub fn alias_target(&self) -> Option<Ballot> {
-        self.extensions.get(TARGET).ok().flatten()
+    pub fn aliased_version(&self) -> Option<Ballot> {
+        self.extensions.get(ALIASED_VERSION).ok().flatten()
     }
 
     /// For the tombstone of an alias: the version that it led to.
     #[must_use]
-    pub fn former_alias_target(&self) -> Option<Ballot> {
+    pub fn formerly_aliased_version(&self) -> Option<Ballot> {
         Some(self.operations.find(TOMBSTONE_RECORD)?.ballot)
     }
 
@@ -136,7 +136,10 @@ mod tests {
         );
         assert!(!alias.state().is_collectable(u64::MAX));
         assert!(alias.tombstone().is_collectable(0));
-        assert_eq!(alias.tombstone().alias_target(), None);
-        assert_eq!(alias.tombstone().former_alias_target(), Some(alias.version));
+        assert_eq!(alias.tombstone().aliased_version(), None);
+        assert_eq!(
+            alias.tombstone().formerly_aliased_version(),
+            Some(alias.version)
+        );
     }
 }

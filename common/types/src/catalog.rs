@@ -7,7 +7,7 @@ use ringfort_ring::id::{Era, Generation};
 /// The prefix of the keys of bucket registers in the system bucket.
 pub const BUCKET_PREFIX: &str = "bucket/";
 
-/// The same for the registers of feeds. Each begins like the record of its bucket.
+/// The prefix of the keys of feed registers. Each register begins like the record of its bucket.
 pub const FEED_PREFIX: &str = "feed/";
 
 /// How many generations a bucket's rules may go through in one era.

@@ -84,7 +84,7 @@ pub enum Cause {
     Lifecycle,
     /// Replication from another store.
     Replication,
-    /// An operator's command, such as a restore to a point in time.
+    /// An operator's command, such as a rewind of a bucket.
     #[default]
     Operator,
 }

@@ -84,7 +84,7 @@ extension_tags! {
     /// The id that a version had in another store.
     ORIGINAL_ID = 3 / 130;
     /// The version that an alias leads to.
-    ALIAS_TARGET = 3 / 131;
+    ALIASED_VERSION = 3 / 131;
     /// The aliases of a key's removed versions.
     REMOVED_ALIASES = 3 / 132;
     /// Whether a bucket is being imported, or was.
@@ -93,7 +93,7 @@ extension_tags! {
     REPLICATION = 3 / 200;
     /// Present once a bucket may hold replicas.
     BUCKET_REPLICAS = 3 / 201;
-    /// Whether an object is a replica, and which targets have it.
+    /// Whether an object is a replica, and which destinations have it.
     REPLICATION_STATE = 3 / 202;
     /// How a client named the KMS key of an object or an upload.
     KMS_LABEL = 3 / 70;

@@ -88,7 +88,7 @@ impl ObjectHead {
         self.extensions.get(TIERED_BODY).ok().flatten()
     }
 
-    /// The same, unless the cluster has a restored copy.
+    /// Its body in a tier, unless the cluster has a restored copy.
     #[must_use]
     pub fn only_tiered(&self) -> Option<TieredBody> {
         self.tiered()
@@ -113,7 +113,7 @@ impl ObjectHead {
         self.extensions.get(TIER_RESTORE).ok().flatten()
     }
 
-    /// The same as clients see it. In a class without a tier, no job removes a state that has expired.
+    /// The state of its restore as clients see it. In a class without a tier, no job removes a state that has expired.
     #[must_use]
     pub fn visible_restore(&self, now_ms: u64) -> Option<TierRestore> {
         self.tier_restore().filter(|restore| match restore {

@@ -204,7 +204,7 @@ impl RateLimits {
             return None;
         }
         if flows.len() >= REMEMBERED && !flows.contains_key(holder) {
-            // Those with something under way are needed.
+            // Flows with requests under way are needed.
             flows.retain(|_, flow| Arc::strong_count(flow) > 1);
         }
         self.is_used.store(true, Ordering::Relaxed);

@@ -109,7 +109,7 @@ impl Sources {
         Ok(record)
     }
 
-    /// The same, but only from the key file or Vault.
+    /// Like `discover`, but only from the key file or Vault.
     pub(crate) async fn discover_external(
         &self,
         name: &KeyName,

@@ -15,7 +15,7 @@ use ringfort_s3::lifecycle::Lifecycle;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_s3::settings::{BucketSettings, Setting};
-use ringfort_s3::tags::TagTarget;
+use ringfort_s3::tags::TaggedResource;
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml;
 use ringfort_types::access_list::AccessList;
@@ -162,7 +162,7 @@ impl BucketPlan {
             lock: lock.unwrap_or_default(),
             tags: source
                 .read("tagging", |document| {
-                    xml::tagging::read_tagging(document, TagTarget::Bucket)
+                    xml::tagging::read_tagging(document, TaggedResource::Bucket)
                 })
                 .unwrap_or_default(),
             settings,

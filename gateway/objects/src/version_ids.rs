@@ -46,7 +46,7 @@ impl ObjectHandle<'_> {
         let read = Box::pin(coordinator.read::<KeyState>(bucket, &row, false)).await?;
         Ok(read
             .state
-            .and_then(|alias| alias.alias_target().or(alias.former_alias_target())))
+            .and_then(|alias| alias.aliased_version().or(alias.formerly_aliased_version())))
     }
 
     /// Whether a version of this bucket could have the id.

@@ -120,7 +120,7 @@ const fn hex_digit(byte: u8) -> Option<u8> {
     }
 }
 
-/// Decodes a piece of the request target to text; `InvalidURI` on a bad percent or bytes that are not UTF-8.
+/// Decodes a piece of the request URI to text; `InvalidURI` on a bad percent or bytes that are not UTF-8.
 pub fn decode_text(raw: &str) -> Result<String, S3Error> {
     if !raw.contains('%') {
         return Ok(raw.to_owned());

@@ -17,7 +17,7 @@ use super::ownership::{OBJECT_OWNERSHIP, ObjectOwnership};
 use super::paging::ListSelection;
 use super::route::RoutedRequest;
 use super::storage_class::{self, STANDARD, STORAGE_CLASS};
-use super::tags::{self, TAGGING, TagTarget};
+use super::tags::{self, TAGGING, TaggedResource};
 use super::xml::object_lock::{read_legal_hold, read_retention};
 use super::xml::read_create_bucket::read_create_bucket;
 use super::xml::tagging::{read_resource_tags, read_tagging};
@@ -164,7 +164,9 @@ impl Parameters {
                 let bucket = read_create_bucket(document)?;
                 (self.location, self.bucket_tags) = (bucket.location, bucket.tags);
             }
-            Operation::PutObjectTagging => self.tags = read_tagging(document, TagTarget::Object)?,
+            Operation::PutObjectTagging => {
+                self.tags = read_tagging(document, TaggedResource::Object)?
+            }
             Operation::PutObjectRetention => self.lock.retention = read_retention(document)?,
             Operation::PutObjectLegalHold => {
                 self.lock.legal_hold = Some(read_legal_hold(document)?)

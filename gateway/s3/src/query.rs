@@ -3,9 +3,9 @@
 use super::error::{ErrorCode, S3Error};
 use super::names;
 
-/// The request target (path and query) in bytes, as it was sent. Room for a key of 1,024 bytes in its longest encoding
+/// The request URI (path and query) in bytes, as it was sent. Room for a key of 1,024 bytes in its longest encoding
 /// and a presigned signature with a session token.
-pub const TARGET_BYTES_MAX: usize = 16 * 1024;
+pub const URI_BYTES_MAX: usize = 16 * 1024;
 
 /// Parameters in one query.
 pub const PARAMETERS_MAX: usize = 128;
@@ -25,7 +25,7 @@ pub struct Query {
 impl Query {
     /// Reads the raw query. In it, `+` is a space, as in S3; a plus is sent as `%2B`.
     pub fn parse(raw: &str) -> Result<Self, S3Error> {
-        if raw.len() > TARGET_BYTES_MAX {
+        if raw.len() > URI_BYTES_MAX {
             return Err(ErrorCode::URITooLong.into());
         }
         let mut parameters: Vec<(String, String)> = Vec::new();

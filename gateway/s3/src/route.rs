@@ -1,4 +1,4 @@
-//! Maps method, target and Host to an operation. Pure; runs before authentication.
+//! Maps method, URI and Host to an operation. Pure; runs before authentication.
 //!
 //! Promises: a sub-resource that Ringfort does not know how to serve never falls through to the base operation
 //! (`DELETE /bucket?website` deletes no bucket); an ambiguous request is refused. Permissions and the existence of buckets and
@@ -11,7 +11,7 @@ use super::error::{ErrorCode, S3Error};
 use super::host::{UnknownHost, bucket_label, is_upload, lists_objects};
 use super::names::{self, BucketName, VersionId};
 use super::operation::Operation;
-use super::query::{Query, TARGET_BYTES_MAX};
+use super::query::{Query, URI_BYTES_MAX};
 use super::replication::{REPLICA_PARAMETER, ReplicaOperation};
 use super::settings::Setting;
 use super::sub_resource::{has_unknown_sub_resource, not_served, sub_resource};
@@ -37,7 +37,7 @@ pub struct RoutedRequest {
 
 /// Finds the operation.
 ///
-/// `raw_path` and `raw_query` are the target as sent; `host` is the Host header (or the target's authority);
+/// `raw_path` and `raw_query` are the URI as sent; `host` is the Host header (or the URI's authority);
 /// `base_domains` are the names under which buckets appear as host labels.
 pub fn route(
     method: &Method,
@@ -48,7 +48,7 @@ pub fn route(
     base_domains: &[String],
 ) -> Result<RoutedRequest, S3Error> {
     let raw_query = raw_query.unwrap_or("");
-    if raw_path.len() + raw_query.len() > TARGET_BYTES_MAX {
+    if raw_path.len() + raw_query.len() > URI_BYTES_MAX {
         return Err(ErrorCode::URITooLong.into());
     }
     let query = Query::parse(raw_query)?;

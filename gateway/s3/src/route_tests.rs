@@ -7,13 +7,13 @@ use crate::sub_resource::{NOT_SERVED, SERVED};
 
 fn routed(
     method: &str,
-    target: &str,
+    uri: &str,
     host: &str,
     headers: &[(&'static str, &str)],
 ) -> Result<RoutedRequest, S3Error> {
-    let (path, query) = target
+    let (path, query) = uri
         .split_once('?')
-        .map_or((target, None), |(p, q)| (p, Some(q)));
+        .map_or((uri, None), |(p, q)| (p, Some(q)));
     let mut map = HeaderMap::new();
     for (name, value) in headers {
         map.append(*name, value.parse().unwrap());
@@ -33,14 +33,14 @@ fn routed(
     )
 }
 
-fn op(method: &str, target: &str) -> Result<Operation, ErrorCode> {
-    routed(method, target, "10.0.0.1:9000", &[])
+fn op(method: &str, uri: &str) -> Result<Operation, ErrorCode> {
+    routed(method, uri, "10.0.0.1:9000", &[])
         .map(|r| r.operation)
         .map_err(|e| e.code)
 }
 
-fn at(host: &str, target: &str) -> Result<(Option<String>, Option<String>), ErrorCode> {
-    routed("GET", target, host, &[])
+fn at(host: &str, uri: &str) -> Result<(Option<String>, Option<String>), ErrorCode> {
+    routed("GET", uri, host, &[])
         .map(|r| {
             (
                 r.bucket.map(|b| b.to_string()),
@@ -58,7 +58,7 @@ fn is(bucket: &str, key: &str) -> Result<(Option<String>, Option<String>), Error
 #[test]
 fn every_operation_has_its_request() {
     use Operation::*;
-    for (method, target, operation) in [
+    for (method, uri, operation) in [
         ("GET", "/", ListBuckets),
         ("GET", "/?x-id=ListBuckets&max-buckets=5", ListBuckets),
         ("PUT", "/bkt", CreateBucket),
@@ -118,7 +118,7 @@ fn every_operation_has_its_request() {
         ("GET", "/bkt/k?partNumber=&response-expires=", GetObject),
         ("GET", "/bkt/k?part&uploadId=u&partNumber=1", GetPart),
     ] {
-        assert_eq!(op(method, target), Ok(operation), "{method} {target}");
+        assert_eq!(op(method, uri), Ok(operation), "{method} {uri}");
     }
     let copy = [("x-amz-copy-source", "bkt/a")];
     assert_eq!(
@@ -139,7 +139,7 @@ fn row_179_a_sub_resource_that_is_not_served_never_means_the_base_operation() {
         for method in ["GET", "HEAD", "PUT", "POST", "DELETE"] {
             for path in ["/", "/bkt", "/bkt/", "/bkt/key"] {
                 for suffix in ["", "=", "=x", "&versionId=zz"] {
-                    let target = format!("{path}?{name}{suffix}");
+                    let uri = format!("{path}?{name}{suffix}");
                     let of = if path == "/bkt/key" {
                         SettingScope::Object
                     } else {
@@ -155,10 +155,10 @@ fn row_179_a_sub_resource_that_is_not_served_never_means_the_base_operation() {
                     {
                         continue;
                     }
-                    let operation = op(method, &target).unwrap();
+                    let operation = op(method, &uri).unwrap();
                     assert!(
                         matches!(operation, Operation::Unsupported { .. }),
-                        "{method} {target}"
+                        "{method} {uri}"
                     );
                     assert_eq!(operation.require_supported().unwrap_err().status(), 501);
                 }
@@ -219,7 +219,7 @@ fn row_179_a_served_sub_resource_with_another_method_never_means_the_base_operat
 
 #[test]
 fn a_setting_that_nothing_has_is_read_as_absent_removed_with_success_and_never_changed() {
-    for (target, get, put, delete) in [
+    for (uri, get, put, delete) in [
         (
             "/bkt?requestPayment",
             "GetBucketRequestPayment",
@@ -240,18 +240,18 @@ fn a_setting_that_nothing_has_is_read_as_absent_removed_with_success_and_never_c
             ("HEAD", ""),
             ("POST", ""),
         ] {
-            let operation = op(method, target).unwrap();
+            let operation = op(method, uri).unwrap();
             match operation.require_supported() {
-                Ok(()) => assert_eq!(operation.name(), name, "{method} {target}"),
-                Err(error) => assert_eq!((error.status(), name), (501, ""), "{method} {target}"),
+                Ok(()) => assert_eq!(operation.name(), name, "{method} {uri}"),
+                Err(error) => assert_eq!((error.status(), name), (501, ""), "{method} {uri}"),
             }
         }
     }
     // A bucket's setting asked of an object, or of the service, is nothing that S3 knows.
-    for target in ["/bkt/k?inventory", "/?inventory", "/bkt?annotation"] {
+    for uri in ["/bkt/k?inventory", "/?inventory", "/bkt?annotation"] {
         assert!(
-            matches!(op("GET", target), Ok(Operation::Unsupported { .. })),
-            "{target}"
+            matches!(op("GET", uri), Ok(Operation::Unsupported { .. })),
+            "{uri}"
         );
     }
     for method in ["PUT", "POST", "DELETE", "HEAD"] {
@@ -292,14 +292,14 @@ fn buckets_and_objects_have_tags_each_with_a_read_a_write_and_a_removal() {
             Err(ErrorCode::InvalidArgument)
         );
     }
-    for target in ["/bkt?tagging", "/bkt/k?tagging", "/?tagging"] {
-        assert_eq!(op("POST", target), Err(ErrorCode::MethodNotAllowed));
+    for uri in ["/bkt?tagging", "/bkt/k?tagging", "/?tagging"] {
+        assert_eq!(op("POST", uri), Err(ErrorCode::MethodNotAllowed));
     }
 }
 
 #[test]
 fn row_180_two_sub_resources_are_refused() {
-    for target in [
+    for uri in [
         "/bkt?acl&policy",
         "/bkt?tagging&website",
         "/bkt/k?uploads&uploadId=x",
@@ -307,8 +307,8 @@ fn row_180_two_sub_resources_are_refused() {
         "/bkt/k?acl&torrent",
     ] {
         for method in ["GET", "PUT", "POST", "DELETE"] {
-            let error = routed(method, target, "h", &[]).unwrap_err();
-            assert_eq!(error.code, ErrorCode::InvalidArgument, "{method} {target}");
+            let error = routed(method, uri, "h", &[]).unwrap_err();
+            assert_eq!(error.code, ErrorCode::InvalidArgument, "{method} {uri}");
             assert!(
                 error
                     .message
@@ -337,11 +337,11 @@ fn row_180_two_sub_resources_are_refused() {
 fn row_181_a_copy_source_is_only_for_copies() {
     let copy = [("x-amz-copy-source", "bkt/a")];
     for method in ["GET", "HEAD", "POST", "DELETE"] {
-        for target in ["/", "/bkt", "/bkt/k", "/bkt/k?uploads", "/bkt?delete"] {
+        for uri in ["/", "/bkt", "/bkt/k", "/bkt/k?uploads", "/bkt?delete"] {
             assert_eq!(
-                routed(method, target, "h", &copy).unwrap_err().code,
+                routed(method, uri, "h", &copy).unwrap_err().code,
                 ErrorCode::InvalidArgument,
-                "{method} {target}"
+                "{method} {uri}"
             );
         }
     }
@@ -400,11 +400,11 @@ fn row_76_any_host_is_served_by_path() {
 /// empty object in `photos` became a bucket of the key's name.
 #[test]
 fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
-    let message = |method: &str, target: &str, host: &str, headers: &[(&'static str, &str)]| {
-        routed(method, target, host, headers).map_err(|error| error.message.into_owned())
+    let message = |method: &str, uri: &str, host: &str, headers: &[(&'static str, &str)]| {
+        routed(method, uri, host, headers).map_err(|error| error.message.into_owned())
     };
     let checksum = [("x-amz-checksum-crc32", "AAAAAA==")];
-    for (method, target, headers) in [
+    for (method, uri, headers) in [
         ("PUT", "/", &[][..]),
         ("HEAD", "/", &[]),
         ("GET", "/?list-type=2", &[]),
@@ -417,17 +417,17 @@ fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
         ("PUT", "/A_File.txt", &[]),
         ("PUT", "/key", &[("x-amz-meta-a", "b")]),
     ] {
-        let error = message(method, target, "photos.store.lan", headers).unwrap_err();
+        let error = message(method, uri, "photos.store.lan", headers).unwrap_err();
         assert!(
             error.contains("--base-domain store.lan"),
-            "{method} {target}: {error}"
+            "{method} {uri}: {error}"
         );
         // Whoever names the bucket in the path goes on as ever.
-        let other = message(method, target, "10.0.0.1:9000", headers);
+        let other = message(method, uri, "10.0.0.1:9000", headers);
         assert!(!other.is_err_and(|error| error.contains("--base-domain")));
     }
     for host in ["photos.store.lan", "s3.store.lan:9000", "localhost", "lb"] {
-        for (method, target) in [
+        for (method, uri) in [
             ("GET", "/"),
             ("GET", "/?prefix=a&max-buckets=5"),
             ("PUT", "/bkt"),
@@ -436,10 +436,10 @@ fn a_request_that_makes_no_sense_in_path_style_is_told_of_the_base_domain() {
             ("GET", "/bkt?list-type=2&x-id=ListObjectsV2"),
             ("PUT", "/bkt/k?x-id=PutObject"),
         ] {
-            let operation = routed(method, target, host, &[]).unwrap().operation;
+            let operation = routed(method, uri, host, &[]).unwrap().operation;
             assert!(
                 operation.require_supported().is_ok(),
-                "{host} {method} {target}"
+                "{host} {method} {uri}"
             );
         }
         // An operation that S3 got later is none of a bucket in the Host.
@@ -494,7 +494,7 @@ fn row_80_the_path_is_split_once_and_never_normalised() {
 }
 
 #[test]
-fn bad_targets_are_refused() {
+fn bad_uris_are_refused() {
     assert_eq!(at("h", "*"), Err(ErrorCode::InvalidURI));
     assert_eq!(at("h", ""), Err(ErrorCode::InvalidURI));
     assert_eq!(at("h", "/bkt/a%ZZ"), Err(ErrorCode::InvalidURI));
@@ -513,11 +513,11 @@ fn bad_targets_are_refused() {
 #[test]
 fn other_methods_are_not_allowed() {
     for method in ["PATCH", "TRACE", "CONNECT", "PROPFIND", "OPTIONS", "get"] {
-        for target in ["/", "/bkt", "/bkt/k", "/bkt?policy"] {
+        for uri in ["/", "/bkt", "/bkt/k", "/bkt?policy"] {
             assert_eq!(
-                op(method, target),
+                op(method, uri),
                 Err(ErrorCode::MethodNotAllowed),
-                "{method} {target}"
+                "{method} {uri}"
             );
         }
     }
@@ -533,9 +533,9 @@ fn a_version_is_taken_only_where_it_means_something() {
             .version,
         Some(VersionId::Null)
     );
-    for target in ["/bkt/k?versionId=z%20z", "/bkt/k?versionId="] {
-        assert_eq!(op("GET", target), Err(ErrorCode::InvalidArgument));
-        assert_eq!(op("DELETE", target), Err(ErrorCode::InvalidArgument));
+    for uri in ["/bkt/k?versionId=z%20z", "/bkt/k?versionId="] {
+        assert_eq!(op("GET", uri), Err(ErrorCode::InvalidArgument));
+        assert_eq!(op("DELETE", uri), Err(ErrorCode::InvalidArgument));
     }
     assert_eq!(
         op("PUT", "/bkt/k?versionId=null"),
@@ -553,7 +553,7 @@ fn a_version_is_taken_only_where_it_means_something() {
 
 #[test]
 fn an_operation_that_a_client_means_is_never_taken_for_another() {
-    for (method, target) in [
+    for (method, uri) in [
         ("PUT", "/bkt/k?annotation&annotationName=note"),
         ("PUT", "/bkt?metadataAnnotationTable"),
         ("PUT", "/bkt/k?not-there-yet&x-id=PutObjectSomething"),
@@ -569,10 +569,10 @@ fn an_operation_that_a_client_means_is_never_taken_for_another() {
         ("HEAD", "/bkt/k?not-there-yet"),
         ("GET", "/bkt?x-id=GetBucketSomething"),
     ] {
-        let found = op(method, target);
+        let found = op(method, uri);
         assert!(
             matches!(found, Ok(Operation::Unsupported { .. })),
-            "{method} {target}: {found:?}"
+            "{method} {uri}: {found:?}"
         );
     }
     let copy = [("x-amz-copy-source", "/bkt/other")];

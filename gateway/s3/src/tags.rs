@@ -16,7 +16,7 @@ const VALUE_MAX: usize = 256;
 
 /// What the tags belong to.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum TagTarget {
+pub enum TaggedResource {
     /// At most 10.
     Object,
     /// At most 50.
@@ -27,14 +27,14 @@ pub enum TagTarget {
 ///
 /// # Errors
 /// `BadRequest` if there are too many, `InvalidTag` if one is invalid or a key is repeated.
-pub fn to_set(tagged: TagTarget, mut tags: Tags) -> Result<Tags, S3Error> {
+pub fn to_set(tagged: TaggedResource, mut tags: Tags) -> Result<Tags, S3Error> {
     let (count_max, too_many, reserved) = match tagged {
-        TagTarget::Object => (
+        TaggedResource::Object => (
             10,
             "Object tags cannot be greater than 10",
             "Your TagKey cannot be prefixed with aws:",
         ),
-        TagTarget::Bucket => (
+        TaggedResource::Bucket => (
             50,
             "Bucket tag count cannot be greater than 50",
             "System tags cannot be added/updated by requester",
@@ -111,7 +111,7 @@ pub fn from_headers(headers: &HeaderMap) -> Result<Tags, S3Error> {
         }
         tags.push((key, value));
     }
-    to_set(TagTarget::Object, tags)
+    to_set(TaggedResource::Object, tags)
 }
 
 fn decode(text: &str) -> Option<String> {
@@ -156,7 +156,7 @@ mod tests {
     #[test]
     fn a_set_is_sorted_and_has_each_key_once() {
         let set = |pairs: &[(&str, &str)]| {
-            to_set(TagTarget::Object, tags(pairs)).map_err(|error| error.code)
+            to_set(TaggedResource::Object, tags(pairs)).map_err(|error| error.code)
         };
         assert_eq!(
             set(&[("b", ""), ("a", "2")]),
@@ -173,7 +173,7 @@ mod tests {
     #[test]
     fn a_tag_has_s3s_limits() {
         let check = |key: &str, value: &str| {
-            let set = to_set(TagTarget::Object, tags(&[(key, value)]));
+            let set = to_set(TaggedResource::Object, tags(&[(key, value)]));
             set.map(drop).map_err(|error| error.code)
         };
         let long = |c: &str, count| c.repeat(count);
@@ -207,7 +207,7 @@ mod tests {
 
     #[test]
     fn an_object_has_ten_tags_and_a_bucket_fifty() {
-        for (tagged, max) in [(TagTarget::Object, 10), (TagTarget::Bucket, 50)] {
+        for (tagged, max) in [(TaggedResource::Object, 10), (TaggedResource::Bucket, 50)] {
             let many = |count: usize| -> Tags {
                 (0..count)
                     .map(|n| (format!("k{n}"), String::new()))

@@ -1,4 +1,4 @@
-//! Continuation tokens: where a listing resumes, sealed so that only this cluster can have written them.
+//! Continuation tokens: where a listing resumes, signed so that only this cluster can have written them.
 //!
 //! A token is bound to the bucket (or other scope) it was made for. It hides nothing: the payload is authenticated, not
 //! encrypted. It names the last key that was examined, which may be a deleted one.
@@ -18,7 +18,7 @@ const VERSION: u8 = 1;
 const TAG_BYTES: usize = 16;
 const DOMAIN: &[u8] = b"ringfort list token 1";
 
-/// The longest payload that is sealed: two keys and some numbers.
+/// The longest payload that is signed: two keys and some numbers.
 pub const PAYLOAD_BYTES_MAX: usize = 4 * 1024;
 const TOKEN_BYTES_MAX: usize = (1 + TAG_BYTES + PAYLOAD_BYTES_MAX).div_ceil(3) * 4;
 
@@ -33,7 +33,7 @@ fn mac(key: &[u8], scope: &str, payload: &[u8]) -> Hmac<Sha256> {
 
 /// Makes the token for a payload of at most [`PAYLOAD_BYTES_MAX`] bytes.
 #[must_use]
-pub fn seal(key: &[u8], scope: &str, payload: &[u8]) -> String {
+pub fn sign(key: &[u8], scope: &str, payload: &[u8]) -> String {
     debug_assert!(
         payload.len() <= PAYLOAD_BYTES_MAX,
         "a longer token would not be read back"
@@ -46,7 +46,7 @@ pub fn seal(key: &[u8], scope: &str, payload: &[u8]) -> String {
     URL_SAFE_NO_PAD.encode(bytes)
 }
 
-/// The payload of a token made by [`seal`] with the same key and scope; `InvalidArgument` for anything else.
+/// The payload of a token made by [`sign`] with the same key and scope; `InvalidArgument` for anything else.
 pub fn open(key: &[u8], scope: &str, token: &str) -> Result<Vec<u8>, S3Error> {
     payload_of(key, scope, token).ok_or_else(|| {
         let shown = if token.len() <= TOKEN_BYTES_MAX {
@@ -85,14 +85,14 @@ mod tests {
     #[test]
     fn the_bytes_are_pinned() {
         let mut pins = ringfort_pins::Pins::default();
-        let token = seal(b"key", "bucket", b"payload");
+        let token = sign(b"key", "bucket", b"payload");
         pins.add_bytes("token", "payload, for bucket", token.as_bytes());
         pins.check("list-token");
     }
 
     #[test]
     fn a_token_reads_back() {
-        let token = seal(b"key", "bucket", b"payload");
+        let token = sign(b"key", "bucket", b"payload");
         assert_eq!(open(b"key", "bucket", &token).unwrap(), b"payload");
         assert!(
             token
@@ -100,16 +100,16 @@ mod tests {
                 .all(|b| b.is_ascii_alphanumeric() || b == b'-' || b == b'_')
         );
         let long = vec![7; PAYLOAD_BYTES_MAX];
-        assert_eq!(open(b"key", "b", &seal(b"key", "b", &long)).unwrap(), long);
-        assert_eq!(open(b"key", "b", &seal(b"key", "b", b"")).unwrap(), b"");
+        assert_eq!(open(b"key", "b", &sign(b"key", "b", &long)).unwrap(), long);
+        assert_eq!(open(b"key", "b", &sign(b"key", "b", b"")).unwrap(), b"");
     }
 
     #[test]
     fn row_93_a_token_that_was_not_made_here_is_refused() {
-        let good = seal(b"key", "bucket", b"payload");
-        let other_bucket = seal(b"key", "tekcub", b"payload");
-        let other_key = seal(b"yek", "bucket", b"payload");
-        let shifted = seal(b"key", "bucketp", b"ayload");
+        let good = sign(b"key", "bucket", b"payload");
+        let other_bucket = sign(b"key", "tekcub", b"payload");
+        let other_key = sign(b"yek", "bucket", b"payload");
+        let shifted = sign(b"key", "bucketp", b"ayload");
         let megabyte = "A".repeat(1 << 20);
         let cut = &good[..good.len() - 1];
         for token in [
@@ -134,7 +134,7 @@ mod tests {
     #[test]
     fn every_changed_bit_is_seen() {
         let bytes = URL_SAFE_NO_PAD
-            .decode(seal(b"key", "bucket", b"p"))
+            .decode(sign(b"key", "bucket", b"p"))
             .unwrap();
         for bit in 0..bytes.len() * 8 {
             let mut changed = bytes.clone();

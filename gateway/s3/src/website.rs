@@ -158,7 +158,7 @@ fn redirect(
         rule.error_status == status && visit.key.starts_with(prefix)
     })?;
     let prefix = rule.key_prefix.as_deref().unwrap_or_default();
-    let target = match &rule.key {
+    let new_path = match &rule.key {
         KeyReplacement::Same => encoded_key(visit.key),
         KeyReplacement::Prefix(new) => url_text(new) + &encoded_key(&visit.key[prefix.len()..]),
         KeyReplacement::Whole(key) => url_text(key),
@@ -167,7 +167,7 @@ fn redirect(
     Some(visit.sent_to(
         rule.host.as_deref(),
         rule.protocol.as_deref(),
-        &target,
+        &new_path,
         status,
     ))
 }
@@ -188,19 +188,19 @@ fn url_text(text: &str) -> String {
 }
 
 impl WebsiteRequest<'_> {
-    /// `target` is encoded, and follows the host's slash.
+    /// `new_path` is encoded, and follows the host's slash.
     fn sent_to(
         &self,
         host: Option<&str>,
         protocol: Option<&str>,
-        target: &str,
+        new_path: &str,
         status: u16,
     ) -> Redirect {
         let protocol = protocol.unwrap_or(self.protocol);
         let host = url_text(host.unwrap_or(self.host).trim_end_matches('/'));
         Redirect {
             status,
-            location: self.with_query(format!("{protocol}://{host}/{target}")),
+            location: self.with_query(format!("{protocol}://{host}/{new_path}")),
         }
     }
 
@@ -295,7 +295,7 @@ mod tests {
 
     #[test]
     fn the_owner_writes_url_syntax_and_the_visitor_does_not() {
-        for (prefix, target) in [
+        for (prefix, new_path) in [
             ("new/", "new/a%23%26b?q=1"),
             ("#!/", "?q=1#!/a%23%26b"),
             ("#/?p=", "?q=1#/?p=a%23%26b"),
@@ -312,7 +312,7 @@ mod tests {
             });
             assert_eq!(
                 next,
-                WebsiteAction::Redirect(to(301, &format!("http://a.test:80/{target}")))
+                WebsiteAction::Redirect(to(301, &format!("http://a.test:80/{new_path}")))
             );
         }
     }

@@ -9,9 +9,9 @@
 //! (N, drained disks, the failure domains); then balance. Among repairs, rows with the fewest members to spare come first.
 //! A move starts only if its partition fits on the new disk, and one that cannot advance goes back to its old members.
 
+use super::desired::{Restrictions, desired_rows_under, is_out};
 use super::room::{Fit, Obstacles, Room, added_disks};
 use super::settle::joined_moves;
-use super::target::{Restrictions, is_out, target_under};
 use super::{Move, is_receiving, partition};
 use crate::id::{Epoch, NodeId, PartitionId};
 use crate::layout::{Layout, Member, Members, Row};
@@ -60,7 +60,7 @@ pub fn advance_around(
     obstacles: &Obstacles,
 ) -> Option<(Layout, Vec<Move>)> {
     let stepper = Stepper::new(layout, limits, obstacles);
-    let wanted = target_under(layout, &stepper);
+    let wanted = desired_rows_under(layout, &stepper);
     let mut steps: Vec<(Class, usize, Members)> = Vec::new();
     let mut under_way = 0;
     for (number, (row, wanted)) in layout.rows.iter().zip(&wanted).enumerate() {
@@ -73,7 +73,7 @@ pub fn advance_around(
                 let repaired = repaired.filter(|_| !stepper.is_retrying(number, old, new));
                 // A new member is lost, and no disk can replace it: the row stays as it is for now.
                 let is_stuck = (repaired.is_none() && stepper.is_coming_lost(number, old, new))
-                    || obstacles.setbacks.is_stuck(partition(number), row);
+                    || obstacles.failed_moves.is_stuck(partition(number), row);
                 let waits = stepper.waits(old, new) || stepper.is_class_silent(number, old);
                 under_way += usize::from(!is_stuck && !waits && stepper.takes_place(number));
                 steps.extend(repaired.map(|members| (Class::Redirect, number, members)));
@@ -129,7 +129,7 @@ pub fn give_way(layout: &Layout, limits: &Limits<'_>, obstacles: &Obstacles) -> 
             continue;
         };
         let has_newcomer = new.iter().any(|member| !old.contains(member));
-        let is_stuck = has_newcomer && obstacles.setbacks.is_stuck(partition(number), row);
+        let is_stuck = has_newcomer && obstacles.failed_moves.is_stuck(partition(number), row);
         if is_stuck && stepper.has_sources(number, old) {
             let next = next.get_or_insert_with(|| layout.clone());
             next.version = stepper.version.0;
@@ -246,7 +246,7 @@ impl<'a> Stepper<'a> {
 
     /// Whether a recent copy of the row to this member's disk stalled.
     fn has_stalled(&self, row: usize, member: &Member) -> bool {
-        let stalled = &self.obstacles.setbacks.stalled;
+        let stalled = &self.obstacles.failed_moves.stalled;
         let disk = self.layout.disks.get(usize::from(member.disk));
         disk.is_some_and(|disk| stalled.contains(&(partition(row), disk.id)))
     }
@@ -260,7 +260,7 @@ impl<'a> Stepper<'a> {
 
     /// Whether a row's move counts against the limit. After a stall it does not: the next attempt may stall too.
     fn takes_place(&self, row: usize) -> bool {
-        !self.obstacles.setbacks.has_stalled(partition(row))
+        !self.obstacles.failed_moves.has_stalled(partition(row))
     }
 
     /// Whether enough members of a set are usable and answer, so that a new member can copy from them.

@@ -1,16 +1,16 @@
-//! Balance: members move from disks above their target to disks below it.
+//! Balance: members move from disks above their share to disks below it.
 //!
 //! Direct moves come first, because they move the least. If the failure domains prevent them (no row of the full disk may go to
 //! the empty one), a chain is used: one row goes from the full disk to a third, another from there to the empty one. A chain
 //! costs several moves instead of one, so it is used only beyond a tolerance.
 
+use super::desired::Plan;
 use super::room::Fit;
-use super::target::Plan;
 use alloc::collections::{BTreeSet, VecDeque};
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// How far a disk may be from its target, in percent, before a chain of moves is worth it.
+/// How far a disk may be from its share, in percent, before a chain of moves is worth it.
 const TOLERANCE_PERCENT: usize = 2;
 
 /// One move of a chain: the member at a row's slot goes to a disk.
@@ -22,7 +22,7 @@ struct Step {
 }
 
 impl Plan<'_> {
-    /// Moves members until each disk has its target, as far as one move per row and the tolerance allow.
+    /// Moves members until each disk has its share, as far as one move per row and the tolerance allow.
     pub(super) fn balance(&mut self, order: &[usize]) {
         let mut slots = Vec::new();
         // Members that must be created anyway cost nothing extra, so they come first.
@@ -32,7 +32,7 @@ impl Plan<'_> {
                 let members = &draft.members;
                 slots.extend((0..members.len()).filter(|slot| {
                     let disk = members[*slot];
-                    draft.is_fresh[*slot] == is_fresh && self.loads[disk] > self.targets[disk]
+                    draft.is_fresh[*slot] == is_fresh && self.loads[disk] > self.shares[disk]
                 }));
                 // The member that has the least in common with the others leaves first.
                 slots.sort_by_cached_key(|slot| self.partners.shared(members[*slot], members));
@@ -48,7 +48,7 @@ impl Plan<'_> {
 
     fn move_directly(&mut self, row: usize, slot: usize) {
         let fitting = |disk: &usize| self.suits(row, Some(slot), *disk, Fit::Good);
-        let emptiest = self.takers.below_target().find(fitting);
+        let emptiest = self.takers.below_share().find(fitting);
         if let Some(emptiest) = emptiest {
             let to = self.partner_for(row, Some(slot)).unwrap_or(emptiest);
             self.replace(row, slot, to);
@@ -56,13 +56,13 @@ impl Plan<'_> {
     }
 
     fn is_far_above(&self, disk: usize) -> bool {
-        let slack = self.targets[disk] * TOLERANCE_PERCENT / 100;
-        self.loads[disk] > self.targets[disk] + slack.max(1)
+        let slack = self.shares[disk] * TOLERANCE_PERCENT / 100;
+        self.loads[disk] > self.shares[disk] + slack.max(1)
     }
 
     fn is_far_below(&self, disk: usize) -> bool {
-        let slack = self.targets[disk] * TOLERANCE_PERCENT / 100;
-        self.loads[disk] + slack.max(1) < self.targets[disk]
+        let slack = self.shares[disk] * TOLERANCE_PERCENT / 100;
+        self.loads[disk] + slack.max(1) < self.shares[disk]
     }
 
     /// Uses chains for members that cannot move directly.
@@ -84,11 +84,11 @@ impl Plan<'_> {
             }
         }
         // Disks from which no chain exists, because a failed search already covered everything reachable from them. The first
-        // list is for chains to a disk far below its target, the second for chains to any disk below it.
+        // list is for chains to a disk far below its share, the second for chains to any disk below it.
         let nothing = vec![false; self.candidates.len()];
         let mut is_dead = [nothing.clone(), nothing];
         for source in all.clone() {
-            while self.loads[source] > self.targets[source] {
+            while self.loads[source] > self.shares[source] {
                 let dead = &mut is_dead[usize::from(self.is_far_above(source))];
                 if dead[source] {
                     break;
@@ -104,7 +104,7 @@ impl Plan<'_> {
         }
     }
 
-    /// The shortest chain of moves from a disk above its target to one below, each in a different row.
+    /// The shortest chain of moves from a disk above its share to one below, each in a different row.
     fn find_chain(
         &self,
         source: usize,
@@ -112,7 +112,7 @@ impl Plan<'_> {
         is_dead: &mut [bool],
     ) -> Option<Vec<Step>> {
         let is_sink = |disk: usize| {
-            let is_below = self.loads[disk] < self.targets[disk];
+            let is_below = self.loads[disk] < self.shares[disk];
             is_below && (self.is_far_above(source) || self.is_far_below(disk))
         };
         let mut unseen: BTreeSet<usize> = (0..self.candidates.len())

@@ -1,11 +1,11 @@
-//! The first layout: every target is met exactly.
+//! The first layout: every share is met exactly.
 //!
 //! McNaughton's wrap-around rule (1959): all copies are dealt out to the rows in turn, disk after disk, node after node, zone
 //! after zone, so that copies of one disk (node, zone) fall on rows as far apart as possible. Swaps then vary which disks share
 //! rows, because repair reads from all of a disk's partners.
 
+use super::apportion::apportion;
 use super::partners::rows_per_set;
-use super::targets::targets;
 use super::{Candidate, Caps, constraints, fits};
 use crate::id::{Epoch, NodeId};
 use crate::layout::{DiskEntry, Layout, LayoutError, Member, Members, NodeEntry, Row};
@@ -14,7 +14,7 @@ use crate::topology::Topology;
 use alloc::vec;
 use alloc::vec::Vec;
 
-/// The first layout of a topology, version 1: targets met exactly.
+/// The first layout of a topology, version 1: shares met exactly.
 ///
 /// Copies of a partition go to distinct zones where there are at least N, to distinct nodes where there are at least
 /// N, else to distinct disks; with fewer zones or nodes than N they are spread over them as evenly as their disks
@@ -56,10 +56,10 @@ pub(crate) fn first_rows(section: &Section<'_>, count: u32, epoch: Epoch) -> Opt
     if candidates.len() < replicas {
         return None;
     }
-    let targets = targets(&candidates, caps, replicas, rows, &[]);
+    let shares = apportion(&candidates, caps, replicas, rows, &[]);
 
     let mut table: Vec<Vec<usize>> = vec![Vec::new(); rows];
-    let copies = targets
+    let copies = shares
         .iter()
         .enumerate()
         .flat_map(|(disk, count)| core::iter::repeat_n(disk, *count));

@@ -3,8 +3,8 @@
 //! Two disks are *partners* if they share a partition. With few partners, two dead disks rarely share one; with too few, a rebuild
 //! has few disks to read from. This only chooses among moves that balance or repair needs anyway, and never causes one.
 
+use super::desired::{Draft, Plan};
 use super::room::Fit;
-use super::target::{Draft, Plan};
 use alloc::collections::BTreeMap;
 use alloc::vec;
 use alloc::vec::Vec;
@@ -68,7 +68,7 @@ impl Plan<'_> {
     /// moves dissolve them.
     pub(super) fn group_rows(&mut self) -> Vec<usize> {
         let width = self.rows.first().map_or(0, |row| row.wanted);
-        let is_balanced = self.takers.below_target().next().is_none();
+        let is_balanced = self.takers.below_share().next().is_none();
         if is_balanced || !is_limited(self.candidates.len(), width) {
             return (0..self.rows.len()).collect();
         }
@@ -90,7 +90,7 @@ impl Plan<'_> {
         groups.concat()
     }
 
-    /// The disk below its target that is a partner of the most members of a row, and may replace the one at `slot` or be added.
+    /// The disk below its share that is a partner of the most members of a row, and may replace the one at `slot` or be added.
     pub(super) fn partner_for(&self, row: usize, slot: Option<usize>) -> Option<usize> {
         let members = &self.rows[row].members;
         // `None`: it already shares a whole set's worth of rows with one of them.
@@ -100,10 +100,10 @@ impl Plan<'_> {
             .enumerate()
             .filter(|(at, _)| Some(*at) != slot);
         for (_, &member) in staying {
-            let held = self.loads[member].max(self.targets[member]);
+            let held = self.loads[member].max(self.shares[member]);
             for (&disk, &shared) in self.partners.0.get(member)? {
-                if self.loads[disk] < self.targets[disk] && self.takers.takes(disk) {
-                    let has_room = shared * SETS_PER_DISK < held.max(self.targets[disk]);
+                if self.loads[disk] < self.shares[disk] && self.takers.takes(disk) {
+                    let has_room = shared * SETS_PER_DISK < held.max(self.shares[disk]);
                     let count = counts.entry(disk).or_insert(Some(0));
                     *count = count.filter(|_| has_room).map(|count| count + 1);
                 }
@@ -112,7 +112,7 @@ impl Plan<'_> {
         counts
             .into_iter()
             .filter(|(disk, count)| count.is_some() && self.suits(row, slot, *disk, Fit::Good))
-            .min_by_key(|(disk, count)| Reverse((*count, self.targets[*disk] - self.loads[*disk])))
+            .min_by_key(|(disk, count)| Reverse((*count, self.shares[*disk] - self.loads[*disk])))
             .map(|(disk, _)| disk)
     }
 }

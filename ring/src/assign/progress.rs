@@ -21,18 +21,18 @@ const DOUBLINGS_MAX: u32 = 6;
 const FORGOTTEN_AFTER_MS: u64 = 24 * 3_600_000;
 
 /// A partition, and a disk that copies it.
-type Target = (PartitionId, DiskId);
+type Placement = (PartitionId, DiskId);
 
 /// The moves that do not advance, and the disks to keep their partitions away from.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub struct Setbacks {
+pub struct FailedMoves {
     /// Each with the epoch of its row.
     stuck: BTreeSet<(PartitionId, Epoch)>,
-    pub(super) barred: BTreeSet<Target>,
-    pub(super) stalled: BTreeSet<Target>,
+    pub(super) barred: BTreeSet<Placement>,
+    pub(super) stalled: BTreeSet<Placement>,
 }
 
-impl Setbacks {
+impl FailedMoves {
     pub(super) fn is_stuck(&self, partition: PartitionId, row: &Row) -> bool {
         self.stuck.contains(&(partition, row.epoch))
     }
@@ -56,8 +56,8 @@ pub struct CopyReports<'a> {
 /// The state machine.
 #[derive(Clone, Debug, Default)]
 pub struct MoveProgress {
-    transfers: BTreeMap<Target, Transfer>,
-    failures: BTreeMap<Target, Failure>,
+    transfers: BTreeMap<Placement, Transfer>,
+    failures: BTreeMap<Placement, Failure>,
     counters: BTreeMap<NodeId, u64>,
 }
 
@@ -82,61 +82,61 @@ struct Failure {
 }
 
 impl MoveProgress {
-    /// Takes the latest reports, and returns the setbacks that follow. It ignores those in `obstacles`.
+    /// Takes the latest reports, and returns the failed moves that follow. It ignores those in `obstacles`.
     pub fn observe(
         &mut self,
         now_ms: u64,
         layout: &Layout,
         reports: CopyReports<'_>,
         obstacles: &Obstacles,
-    ) -> Setbacks {
+    ) -> FailedMoves {
         let before = core::mem::take(&mut self.transfers);
         let finished = self.note_finished(layout, &before, reports);
-        let mut setbacks = Setbacks::default();
+        let mut failed_moves = FailedMoves::default();
         for (id, row, disk) in unfinished(layout, reports) {
-            let target = (id, disk);
+            let placement = (id, disk);
             let node = layout.node_of(disk).map(|node| node.id);
             let counter = node.and_then(|node| reports.counters.get(&node));
             let is_active = finished.contains(&disk)
                 || (counter.is_some() && counter != node.and_then(|it| self.counters.get(&it)));
-            let known = before.get(&target).filter(|it| it.epoch == row.epoch);
+            let known = before.get(&placement).filter(|it| it.epoch == row.epoch);
             let mut transfer = known.copied().unwrap_or_else(|| Transfer {
                 epoch: row.epoch,
                 active_ms: now_ms,
                 roomy_ms: now_ms,
-                failures: self.failures.get(&target).map_or(0, |it| it.earlier + 1),
+                failures: self.failures.get(&placement).map_or(0, |it| it.earlier + 1),
             });
             if is_active {
                 transfer.active_ms = now_ms;
             }
-            if !lacks_room(layout, obstacles, target, row) {
+            if !lacks_room(layout, obstacles, placement, row) {
                 transfer.roomy_ms = now_ms;
             }
             let is_exhausted = now_ms.saturating_sub(transfer.roomy_ms) >= EXHAUSTED_FOR_MS;
             let idle_ms = now_ms.saturating_sub(transfer.active_ms);
             if is_exhausted || idle_ms >= doubled(IDLE_FOR_MS, transfer.failures) {
-                setbacks.stuck.insert((id, row.epoch));
+                failed_moves.stuck.insert((id, row.epoch));
                 let failure = Failure {
                     at_ms: now_ms,
                     earlier: transfer.failures,
                     // Full disks and silent nodes are avoided anyway, and only while they are so.
                     is_unexplained: !is_exhausted && counter.is_some(),
                 };
-                self.failures.insert(target, failure);
+                self.failures.insert(placement, failure);
             }
-            self.transfers.insert(target, transfer);
+            self.transfers.insert(placement, transfer);
         }
         self.counters.extend(reports.counters);
         self.counters.retain(|id, _| layout.node(*id).is_some());
-        self.recall_failures(now_ms, &mut setbacks);
-        setbacks
+        self.add_failures(now_ms, &mut failed_moves);
+        failed_moves
     }
 
     /// Forgets the failures of copies that have succeeded, and returns their disks.
     fn note_finished(
         &mut self,
         layout: &Layout,
-        before: &BTreeMap<Target, Transfer>,
+        before: &BTreeMap<Placement, Transfer>,
         reports: CopyReports<'_>,
     ) -> BTreeSet<DiskId> {
         let mut finished = BTreeSet::new();
@@ -155,14 +155,14 @@ impl MoveProgress {
         finished
     }
 
-    fn recall_failures(&mut self, now_ms: u64, setbacks: &mut Setbacks) {
-        self.failures.retain(|target, failure| {
+    fn add_failures(&mut self, now_ms: u64, failed_moves: &mut FailedMoves) {
+        self.failures.retain(|placement, failure| {
             let age_ms = now_ms.saturating_sub(failure.at_ms);
             if age_ms < doubled(BARRED_FOR_MS, failure.earlier) {
-                setbacks.barred.insert(*target);
+                failed_moves.barred.insert(*placement);
             }
             if failure.is_unexplained && age_ms < doubled(STALLED_FOR_MS, failure.earlier) {
-                setbacks.stalled.insert(*target);
+                failed_moves.stalled.insert(*placement);
             }
             age_ms < FORGOTTEN_AFTER_MS
         });
@@ -192,7 +192,7 @@ fn unfinished<'a>(
 }
 
 /// Whether a disk that is new to a row has no room for it.
-fn lacks_room(layout: &Layout, obstacles: &Obstacles, (id, disk): Target, row: &Row) -> bool {
+fn lacks_room(layout: &Layout, obstacles: &Obstacles, (id, disk): Placement, row: &Row) -> bool {
     let mut added = added_disks(row.deciders(), row.wanted());
     let space = obstacles.space.of(disk);
     added.any(|it| disk_id(layout, it) == Some(disk))

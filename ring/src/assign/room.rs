@@ -1,7 +1,7 @@
 //! What stands in the way of moves, and which disks can therefore take a partition (DESIGN 3.8).
 
 use super::partition;
-use super::progress::Setbacks;
+use super::progress::FailedMoves;
 use crate::id::{DiskId, PartitionId};
 use crate::layout::{Layout, Member};
 use crate::space::Space;
@@ -16,7 +16,7 @@ pub struct Obstacles {
     /// Disks that have been absent for too long, but are not out. Their replicas are rebuilt elsewhere; their fragments wait.
     pub overdue: BTreeSet<DiskId>,
     /// Moves that do not advance, or did not.
-    pub setbacks: Setbacks,
+    pub failed_moves: FailedMoves,
 }
 
 impl Obstacles {
@@ -75,7 +75,7 @@ impl<'a> Room<'a> {
             repair_bytes: room(true),
         };
         for (number, row) in layout.rows.iter().enumerate() {
-            if row.is_joint() && !obstacles.setbacks.is_stuck(partition(number), row) {
+            if row.is_joint() && !obstacles.failed_moves.is_stuck(partition(number), row) {
                 for disk in added_disks(row.deciders(), row.wanted()) {
                     room.commit(number, disk);
                 }
@@ -93,10 +93,12 @@ impl<'a> Room<'a> {
     pub(super) fn fit(&self, row: usize, disk: u16) -> Option<Fit> {
         let (id, at) = (partition(row), usize::from(disk));
         let Obstacles {
-            space, setbacks, ..
+            space,
+            failed_moves,
+            ..
         } = self.obstacles;
         let pair = (id, self.layout.disks[at].id);
-        let fit = if setbacks.barred.contains(&pair) {
+        let fit = if failed_moves.barred.contains(&pair) {
             return None;
         } else if space.needed_bytes(id) < self.spare_bytes[at] {
             Fit::Good
@@ -107,7 +109,7 @@ impl<'a> Room<'a> {
         } else {
             return None;
         };
-        Some(if setbacks.stalled.contains(&pair) {
+        Some(if failed_moves.stalled.contains(&pair) {
             Fit::Doubtful
         } else {
             fit

@@ -78,7 +78,7 @@ fn after_a_minute(layout: &Layout, mut obstacles: Obstacles) -> Obstacles {
     };
     let mut progress = MoveProgress::default();
     for now_ms in [0, 60_000] {
-        obstacles.setbacks = progress.observe(now_ms, layout, reports, &obstacles);
+        obstacles.failed_moves = progress.observe(now_ms, layout, reports, &obstacles);
     }
     obstacles
 }

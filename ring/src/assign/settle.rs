@@ -4,7 +4,7 @@
 //! new members to report that they have all of it; going back requires nothing, because the old ones never stopped deciding.
 
 use super::Move;
-use super::target::is_out;
+use super::desired::is_out;
 use crate::id::{DiskId, Epoch, PartitionId};
 use crate::layout::{Layout, Member, Members, Row};
 use alloc::vec::Vec;

@@ -191,7 +191,7 @@ mod tests {
 
     fn record() -> QueuedRecord {
         QueuedRecord {
-            entry: Entry::Seal,
+            entry: Entry::EndMarker,
             first: Bytes::from_static(b"state"),
             second: Bytes::new(),
             origin: RecordSource::Submitted,

@@ -83,13 +83,13 @@ fn garbage_of(segment: &SegmentState) -> Garbage {
 /// The oldest segment, if too much of the log is removals that must outlive it or its successors. Each segment is compacted once,
 /// until the accumulated removals are gone.
 fn oldest_for_removals(state: &State, options: &EngineOptions) -> Option<u64> {
-    let sealed = || state.segments.values().filter(|segment| segment.is_sealed);
-    let removals: u64 = sealed().map(|segment| segment.removal_bytes).sum();
-    let written: u64 = sealed().map(|segment| segment.end).sum();
+    let closed = || state.segments.values().filter(|segment| segment.is_closed);
+    let removals: u64 = closed().map(|segment| segment.removal_bytes).sum();
+    let written: u64 = closed().map(|segment| segment.end).sum();
     // Less than a segment's worth of removals does not justify it, however small the log.
     let most = (written / 100 * REMOVALS_PERCENT).max(options.segment_bytes);
     let (number, oldest) = state.segments.first_key_value()?;
-    let is_free = oldest.is_sealed && !oldest.is_damaged;
+    let is_free = oldest.is_closed && !oldest.is_damaged;
     (removals > most && is_free).then_some(*number)
 }
 
@@ -146,7 +146,7 @@ impl Compactor {
             self.checkpointer.run_one()?;
         }
         if self.checkpointer.reached().segment <= at.segment {
-            // The writer has only just sealed it, and has not moved on yet.
+            // The writer has only just closed it, and has not moved on yet.
             return Ok(report);
         }
         let next = match at.work {
@@ -198,7 +198,7 @@ impl Compactor {
         let most = state
             .segments
             .iter()
-            .filter(|(_, segment)| segment.is_sealed && !segment.is_damaged && fits(segment))
+            .filter(|(_, segment)| segment.is_closed && !segment.is_damaged && fits(segment))
             .map(|(number, segment)| (*number, (segment.is_to_be_left, garbage_of(segment))))
             .filter(|(_, (is_to_be_left, garbage))| {
                 *is_to_be_left || threshold.is_exceeded_by(*garbage)
@@ -235,7 +235,7 @@ impl Compactor {
             let record = match found {
                 ScanItem::Record(record) => record,
                 ScanItem::End {
-                    is_sealed: true, ..
+                    is_closed: true, ..
                 } => continue,
                 ScanItem::Bad { .. } | ScanItem::End { .. } => {
                     self.suspect(segment.number);
@@ -318,7 +318,7 @@ impl Compactor {
                     .filter(|(number, _)| **number != record.location.position.segment);
                 others.any(|(_, other)| other.file.first_sequence <= record.head.sequence)
             }
-            Entry::Seal => false,
+            Entry::EndMarker => false,
         })
     }
 

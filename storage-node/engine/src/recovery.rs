@@ -5,7 +5,7 @@
 //! 2. Every record above the checkpoint is read and checked. Bad bytes below the known-synced position are *rot*; above it they
 //!    are a *tear*, and the log is cut there. (Only one commit is in flight at a time, so a record after bad bytes that does not
 //!    prove them synced belongs to the same commit, and was not acknowledged either.)
-//! 3. The old segments are cut and sealed. What remains above the known-synced position is appended to a fresh segment and synced
+//! 3. The old segments are cut and closed. What remains above the known-synced position is appended to a fresh segment and synced
 //!    before it enters the index: it may have been only in the page cache. If the disk has no space for that, it is rewritten in
 //!    place (`tail.rs`).
 //! 4. Rotten records are identified by their own fields or by the index. If one cannot be, the disk's identity is lost.
@@ -31,7 +31,7 @@ use super::segment::file::{HEADER_LEN, SegmentFile, segment_name, segment_number
 use super::segment::location::Position;
 use super::segment::record_format::{COMMIT_ALIGN, Entry, FactKey, record_len};
 use super::segment::scan::{Record, ScanItem};
-use super::segment::writer::{Writer, write_seal};
+use super::segment::writer::{Writer, write_end_marker};
 use super::segments::Segments;
 use super::store::{ApplyOutcome, DOUBT_NAME, DurableRecord, Facts, SegmentState, State, Store};
 use super::types::{EngineError, EngineOptions, PartitionFacts, RecoveryReport};
@@ -255,7 +255,7 @@ impl Recovery {
                     end: entry.end,
                     live_bytes: entry.live_bytes,
                     removal_bytes: entry.removal_bytes,
-                    is_sealed: is_below,
+                    is_closed: is_below,
                     is_damaged: false,
                     is_to_be_left: false,
                 };
@@ -270,7 +270,7 @@ impl Recovery {
                     end: HEADER_LEN,
                     live_bytes: 0,
                     removal_bytes: 0,
-                    is_sealed: number < state.applied.segment,
+                    is_closed: number < state.applied.segment,
                     is_damaged: false,
                     is_to_be_left: false,
                     file: Arc::new(open_segment(number)?),
@@ -377,7 +377,7 @@ impl Recovery {
         Ok(writer)
     }
 
-    /// Durably truncates and seals the segments that a crash left open, before anything new is appended.
+    /// Durably truncates and closes the segments that a crash left open, before anything new is appended.
     fn close_segments(
         &self,
         segments: &[Arc<SegmentFile>],
@@ -389,15 +389,15 @@ impl Recovery {
         let synced = self.store.disk.sync_directory();
         synced.map_err(io_failure("sync the data folder"))?;
         for segment in segments {
-            let (mut end, mut is_sealed) = survey
+            let (mut end, mut is_closed) = survey
                 .ends
                 .get(&segment.number)
                 .copied()
                 .unwrap_or((HEADER_LEN, false));
-            if is_sealed && segment.number >= survey.known.segment {
-                // Nothing proves that this seal was synced: a killed process may have left it only in the page cache. Later
+            if is_closed && segment.number >= survey.known.segment {
+                // Nothing proves that this end marker was synced: a killed process may have left it only in the page cache. Later
                 // appends rely on it, so rewrite it.
-                (end, is_sealed) = (end - record_len(0, 0), false);
+                (end, is_closed) = (end - record_len(0, 0), false);
             }
             if let Some(cut) = cut.filter(|cut| cut.segment <= segment.number) {
                 let kept = if cut.segment == segment.number {
@@ -405,26 +405,26 @@ impl Recovery {
                 } else {
                     HEADER_LEN
                 };
-                if kept < end || !is_sealed {
-                    (end, is_sealed) = (kept.min(end), false);
+                if kept < end || !is_closed {
+                    (end, is_closed) = (kept.min(end), false);
                 }
             }
-            if !is_sealed {
+            if !is_closed {
                 let offset = end.next_multiple_of(COMMIT_ALIGN);
                 let sequence = self.store.state.read().next_sequence;
-                let seal = || {
+                let close_segment = || {
                     let segment = segment.to_write(&*self.store.disk)?;
-                    // Sync the truncation first: a seal must never be on disk after torn bytes.
+                    // Sync the truncation first: an end marker must never be on disk after torn bytes.
                     segment.file.set_len(end)?;
                     segment.file.sync()?;
-                    write_seal(&segment, offset, sequence, survey.known)
+                    write_end_marker(&segment, offset, sequence, survey.known)
                 };
-                end = seal().map_err(io_failure("seal a segment"))?;
+                end = close_segment().map_err(io_failure("close a segment"))?;
             }
             let mut state = self.store.state.write();
             state.segments.change(segment.number, |state| {
                 state.end = end;
-                state.is_sealed = true;
+                state.is_closed = true;
             });
         }
         Ok(())

@@ -248,9 +248,9 @@ impl Inner {
                     }
                 }
                 ScanItem::Bad { from, to } => piece.bad_places.push(bad(from, to)),
-                ScanItem::End { at, is_sealed } => {
-                    // The seal is missing, or the file is shorter than what was written.
-                    let is_whole = at == segment.end && is_sealed == segment.is_sealed;
+                ScanItem::End { at, is_closed } => {
+                    // The end marker is missing, or the file is shorter than what was written.
+                    let is_whole = at == segment.end && is_closed == segment.is_closed;
                     let is_told = piece.bad_places.iter().any(|place| place.from >= at);
                     if !is_whole && !is_told {
                         piece.bad_places.push(bad(at, segment.end.max(at + 1)));
@@ -285,7 +285,9 @@ impl Inner {
             },
             Entry::Chunk { id, .. } => CorruptRecord::Chunk { id: *id },
             Entry::Fact { .. } => CorruptRecord::Fact,
-            Entry::DropRow { .. } | Entry::DeleteChunk { .. } | Entry::Seal => return Ok(None),
+            Entry::DropRow { .. } | Entry::DeleteChunk { .. } | Entry::EndMarker => {
+                return Ok(None);
+            }
         };
         let fact = match &record.entry {
             Entry::Fact { key, .. } => Some(*key),

@@ -50,7 +50,7 @@ pub struct SegmentState {
     pub live_bytes: u64,
     /// The part of `live_bytes` that is removals. They stay live while an older segment may hold what they removed.
     pub(crate) removal_bytes: u64,
-    pub(crate) is_sealed: bool,
+    pub(crate) is_closed: bool,
     /// It holds an unreadable record, so it is kept.
     pub(crate) is_damaged: bool,
     /// Some of its bytes no longer parse as records, so its live data must be moved out, however much there is.
@@ -307,7 +307,7 @@ impl Store {
                 break;
             }
             let index = Arc::clone(&self.index);
-            let Ok(revived) = self.watchdog.offload(move || index.revive()) else {
+            let Ok(revived) = self.watchdog.offload(move || index.reopen_if_failed()) else {
                 break;
             };
             result = revived.and_then(|()| read());
@@ -470,7 +470,7 @@ impl Store {
                 }
             }
             Entry::Fact { key, value } => self.apply_fact(*key, *value, location),
-            Entry::Seal => {}
+            Entry::EndMarker => {}
         }
         let mut state = self.state.write();
         state.next_sequence = state.next_sequence.max(record.sequence + 1);

@@ -16,7 +16,7 @@ const RUNS_MAX: usize = 10_000;
 pub(super) struct TombstoneRuns(BTreeMap<Vec<u8>, Vec<u8>>);
 
 /// The run that a scan is in.
-struct Run {
+struct TombstoneRun {
     first: Vec<u8>,
     last: Vec<u8>,
     rows: usize,
@@ -30,7 +30,7 @@ impl TombstoneRuns {
         mut read: impl FnMut(Bound<Vec<u8>>, usize) -> Result<Vec<(Vec<u8>, R)>, E>,
         has_object: impl Fn(&R) -> bool,
     ) -> Result<Vec<(Vec<u8>, R)>, E> {
-        let (mut found, mut run) = (Vec::new(), None::<Run>);
+        let (mut found, mut run) = (Vec::new(), None::<TombstoneRun>);
         let mut next = Some(Bound::Included(first));
         while let Some(from) = next {
             let rows = read(from, BATCH)?;
@@ -43,7 +43,7 @@ impl TombstoneRuns {
                     found.push((key, row));
                     continue;
                 }
-                let run = run.get_or_insert_with(|| Run {
+                let run = run.get_or_insert_with(|| TombstoneRun {
                     first: key.clone(),
                     last: Vec::new(),
                     rows: 0,
@@ -66,7 +66,7 @@ impl TombstoneRuns {
         self.take_overlapping(key, key);
     }
 
-    fn remember(&mut self, run: Option<Run>) {
+    fn remember(&mut self, run: Option<TombstoneRun>) {
         let Some(run) = run.filter(|run| run.rows >= BATCH) else {
             return;
         };

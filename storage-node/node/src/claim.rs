@@ -60,7 +60,7 @@ pub(crate) async fn claim_disk(
             }
             Ok((_, ClaimAnswer::Unknown)) => tokio::time::sleep(PAUSE).await,
             Ok((_, ClaimAnswer::OldCopy { may_begin_anew, .. })) if !may_begin_anew => {
-                stand_aside(disk);
+                refuse_old_copy(disk);
                 tokio::time::sleep(LONG_PAUSE).await;
             }
             Ok((
@@ -174,8 +174,8 @@ async fn reset_old_copy(
     }
 }
 
-/// Refuses to use an old copy whose partitions the other disks cannot restore.
-fn stand_aside(disk: &DiskReplica) {
+/// Refuses to use an old copy whose partitions the other disks cannot rebuild.
+fn refuse_old_copy(disk: &DiskReplica) {
     const WHY: &str = "this is an old copy of a disk that has run since the copy was made, and too few others hold \
                        its partitions to restore them: bring back its newer copy, or the other disks";
     if disk.is_over().is_none() {

@@ -7,7 +7,7 @@ mod monitor;
 mod rounds;
 
 use crate::repair::{
-    Board, GarbagePace, GarbageTotals, JoinPace, JoinTotals, ScrubPace, SweepBoard, SweepPace,
+    GarbagePace, GarbageTotals, JoinPace, JoinTotals, ScrubBoard, ScrubPace, SweepBoard, SweepPace,
     SweepTotals, kept_on,
 };
 use crate::replica::DiskReplica;
@@ -116,7 +116,7 @@ struct Inner {
     joins: Arc<Mutex<JoinTotals>>,
     /// The coordinator for its repairs, set once the node runs.
     coordinator: OnceLock<Arc<Coordinator>>,
-    scrubs: Arc<Mutex<Board>>,
+    scrubs: Arc<Mutex<ScrubBoard>>,
     scrub_ordered: Notify,
     traffic: Mutex<TrafficHistory>,
     garbage: Mutex<GarbageTotals>,
@@ -161,11 +161,11 @@ impl Node {
             return Err(NodeStartError::NoDisk);
         }
         let every_ms = u64::try_from(config.scrub.every.as_millis()).unwrap_or(u64::MAX);
-        let scrubs = Arc::<Mutex<Board>>::default();
+        let scrubs = Arc::<Mutex<ScrubBoard>>::default();
         let board = Arc::clone(&scrubs);
         let on_open: OnOpen = Arc::new(move |disk| {
             let kept = kept_on(disk.engine());
-            board.lock().take_up(disk.id(), kept, every_ms);
+            board.lock().load_saved(disk.id(), kept, every_ms);
         });
         let disks = Disks::open(open, &config, &environment, on_open, layout.clone())?;
         Ok(Arc::new(Self {

@@ -3,9 +3,9 @@
 use super::checks::check_joiner;
 use super::{AuthorityError, Member, new_node, refused};
 use crate::admission::end_ms;
+use crate::checksummed;
 use crate::entries;
 use crate::file::{self, FileError, Kind, Secrecy};
-use crate::sealed;
 use crate::token::JoinToken;
 use ringfort_ring::code::Code;
 use ringfort_ring::id::{ClusterId, NodeId};
@@ -19,7 +19,7 @@ use std::path::Path;
 use std::time::Duration;
 
 const FORMAT_VERSION: u8 = 1;
-/// The same, followed by a code.
+/// The format in which a code follows the state.
 const FORMAT_VERSION_CODED: u8 = 2;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -200,17 +200,17 @@ impl State {
             None => (FORMAT_VERSION, postcard::to_allocvec(self)),
             Some(code) => (FORMAT_VERSION_CODED, postcard::to_allocvec(&(self, code))),
         };
-        let sealed = file::seal(
+        let framed = file::frame(
             Kind::Authority,
             version,
             &body.expect("the state is plain data"),
         );
-        sealed::write(path, &sealed, Secrecy::Secret)
+        checksummed::write(path, &framed, Secrecy::Secret)
     }
 
     pub(super) fn decode(path: &Path, bytes: &[u8]) -> Result<Self, FileError> {
         let (version, body) =
-            file::unseal(Kind::Authority, bytes).map_err(|why| file::damaged(path, why))?;
+            file::unframe(Kind::Authority, bytes).map_err(|why| file::damaged(path, why))?;
         let state = match version {
             FORMAT_VERSION => postcard::from_bytes(body),
             FORMAT_VERSION_CODED => postcard::from_bytes(body).map(|(state, code)| Self {

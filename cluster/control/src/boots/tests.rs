@@ -30,7 +30,7 @@ fn claim(own: u128, known: &[u128]) -> DiskClaim {
     }
 }
 
-fn judged(layout: &Layout, claims: &[DiskClaim]) -> Judged {
+fn judged(layout: &Layout, claims: &[DiskClaim]) -> ClaimVerdicts {
     let claims: Vec<_> = claims.iter().map(|claim| (NODE, claim.clone())).collect();
     judge(layout, &BTreeMap::new(), &claims)
 }

@@ -1,7 +1,7 @@
 //! What the nodes said in one tick, and what that tells a step.
 
-use super::step::Facts;
-use super::truth::ReplicaAt;
+use super::health::ReplicaAt;
+use super::step::StepInputs;
 use ringfort_ring::assign::Obstacles;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, NodeId};
@@ -89,7 +89,7 @@ impl Reports {
         liveness: &Liveness,
         mut verdicts: Vec<Verdict>,
         joint_max: usize,
-    ) -> Facts {
+    ) -> StepInputs {
         verdicts.retain(|verdict| {
             matches!(
                 verdict,
@@ -113,7 +113,7 @@ impl Reports {
                 (*partition, replica)
             })
         });
-        Facts {
+        StepInputs {
             version: layout.version,
             verdicts,
             synced: self.synced(),
@@ -124,7 +124,7 @@ impl Reports {
                 ..Obstacles::default()
             },
             joint_max,
-            ..Facts::default()
+            ..StepInputs::default()
         }
     }
 }

@@ -16,7 +16,7 @@ use std::collections::BTreeSet;
 
 /// What is known when a step is taken.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
-pub(super) struct Facts {
+pub(super) struct StepInputs {
     /// The layout that the verdicts were given for.
     pub(super) version: u64,
     pub(super) verdicts: Vec<Verdict>,
@@ -41,7 +41,7 @@ pub(super) struct Step {
 }
 
 /// The next version; `None`: all is as it should be, or nothing can be done now.
-pub(super) fn next_step(layout: &Layout, facts: &Facts) -> Option<Step> {
+pub(super) fn next_step(layout: &Layout, facts: &StepInputs) -> Option<Step> {
     let some = |layout, what: &str| Step {
         layout,
         what: what.to_owned(),
@@ -97,7 +97,7 @@ pub(super) fn next_step(layout: &Layout, facts: &Facts) -> Option<Step> {
 }
 
 /// Nodes and disks that are out, or in again. Verdicts hold for the version that they were given for.
-fn standing(layout: &Layout, facts: &Facts) -> Option<Step> {
+fn standing(layout: &Layout, facts: &StepInputs) -> Option<Step> {
     if layout.version != facts.version {
         return None;
     }
@@ -131,7 +131,7 @@ fn standing(layout: &Layout, facts: &Facts) -> Option<Step> {
 }
 
 /// Whether the other disks can continue without this one, as far as is known.
-fn can_lose(layout: &Layout, facts: &Facts, disk: DiskId) -> bool {
+fn can_lose(layout: &Layout, facts: &StepInputs, disk: DiskId) -> bool {
     let lost: BTreeSet<&(PartitionId, Replica)> = facts.lost.iter().collect();
     layout.can_lose_beside(disk, |partition, replica| {
         lost.contains(&(partition, replica))
@@ -145,7 +145,7 @@ fn name(layout: &Layout, node: NodeId) -> String {
 
 /// Whether every member that must copy a partition has done so in the row's current epoch, and still takes part: the old
 /// members drop their data when the move ends.
-fn has_synced(layout: &Layout, facts: &Facts, partition: PartitionId) -> bool {
+fn has_synced(layout: &Layout, facts: &StepInputs, partition: PartitionId) -> bool {
     let Some(row) = layout.row(partition) else {
         return false;
     };
@@ -169,7 +169,7 @@ fn has_synced(layout: &Layout, facts: &Facts, partition: PartitionId) -> bool {
 
 /// The control set with the first member that is out replaced by a node that is in and answers, of a zone that has no
 /// member yet if there is one.
-fn replace_control(layout: &Layout, facts: &Facts) -> Option<Layout> {
+fn replace_control(layout: &Layout, facts: &StepInputs) -> Option<Layout> {
     let (control, _) = layout.control_ids();
     let entry = |id: NodeId| layout.nodes.iter().find(|node| node.id == id);
     let is_out = |id: &NodeId| entry(*id).is_none_or(|node| node.standing == NodeStanding::Out);

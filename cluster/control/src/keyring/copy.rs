@@ -1,9 +1,9 @@
-//! The file `keyring` in one folder: a sealed file with the cluster's id and the entries, as postcard.
+//! The file `keyring` in one folder: a checksummed file with the cluster's id and the entries, as postcard.
 
 use super::Entries;
+use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::mirror::Target;
-use crate::sealed;
 use ringfort_ring::id::ClusterId;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::message::KeyringEntry;
@@ -21,34 +21,37 @@ ringfort_pins::pin!("file-keyring", types: [Content]);
 
 pub(super) struct KeyringFile {
     /// Locked during a merge, so a hung disk takes only one thread.
-    target: Arc<Mutex<Target>>,
+    mirror_folder: Arc<Mutex<Target>>,
     cluster: ClusterId,
 }
 
 impl KeyringFile {
-    pub(super) fn new(target: Target, cluster: ClusterId) -> Self {
+    pub(super) fn new(mirror_folder: Target, cluster: ClusterId) -> Self {
         Self {
-            target: Arc::new(Mutex::new(target)),
+            mirror_folder: Arc::new(Mutex::new(mirror_folder)),
             cluster,
         }
     }
 
     /// Leaves the union of the file and `entries` in both. Once it has started, it completes even if the caller leaves.
     pub(super) async fn merge(&self, entries: Entries) -> Result<(), String> {
-        let (target, cluster) = (Arc::clone(&self.target).lock_owned().await, self.cluster);
-        let merging = spawn_blocking(move || merge(&target, cluster, &entries));
+        let (mirror_folder, cluster) = (
+            Arc::clone(&self.mirror_folder).lock_owned().await,
+            self.cluster,
+        );
+        let merging = spawn_blocking(move || merge(&mirror_folder, cluster, &entries));
         merging.await.map_err(|error| error.to_string())?
     }
 }
 
-fn merge(target: &Target, cluster: ClusterId, entries: &Entries) -> Result<(), String> {
-    let path = target.folder.join(FILE_NAME);
-    if !target.marker.exists() {
+fn merge(mirror_folder: &Target, cluster: ClusterId, entries: &Entries) -> Result<(), String> {
+    let path = mirror_folder.folder.join(FILE_NAME);
+    if !mirror_folder.marker.exists() {
         return Err(format!("the disk of {} is missing", path.display()));
     }
     let mut intact = Vec::new();
     // Both copies are read before anything is written, so a read-only or full disk still yields its keys.
-    let second = file::beside(&path, sealed::SECOND);
+    let second = file::beside(&path, checksummed::SECOND);
     let found = [&path, &second].map(|copy| (copy, read(copy)));
     for (_, content) in &found {
         if let Ok(Some((owner, held))) = content {
@@ -72,9 +75,9 @@ fn merge(target: &Target, cluster: ClusterId, entries: &Entries) -> Result<(), S
     }
     let body = postcard::to_allocvec(&(cluster, all))
         .expect("serialising plain data to a vector does not fail");
-    let bytes = file::seal(Kind::Keyring, FORMAT_VERSION, &body);
-    file::create_folder(&target.folder)
-        .and_then(|()| sealed::write(&path, &bytes, Secrecy::Secret))
+    let bytes = file::frame(Kind::Keyring, FORMAT_VERSION, &body);
+    file::create_folder(&mirror_folder.folder)
+        .and_then(|()| checksummed::write(&path, &bytes, Secrecy::Secret))
         .map_err(|error| error.to_string())
 }
 
@@ -83,7 +86,7 @@ fn read(path: &Path) -> Result<Option<Content>, FileError> {
         return Ok(None);
     };
     let damaged = |why: &str| file::damaged(path, why);
-    let (version, body) = file::unseal(Kind::Keyring, &bytes).map_err(damaged)?;
+    let (version, body) = file::unframe(Kind::Keyring, &bytes).map_err(damaged)?;
     if version != FORMAT_VERSION {
         return Err(damaged("its format version is unknown"));
     }

@@ -5,11 +5,15 @@ use std::fs;
 use tempfile::{TempDir, tempdir};
 
 fn open(folders: &[&TempDir], cluster: u128) -> Keyring {
-    let targets = folders.iter().map(|folder| Target {
+    let mirror_folders = folders.iter().map(|folder| Target {
         folder: folder.path().to_owned(),
         marker: folder.path().to_owned(),
     });
-    Keyring::in_folders(targets.collect(), ClusterId::from_u128(cluster), false)
+    Keyring::in_folders(
+        mirror_folders.collect(),
+        ClusterId::from_u128(cluster),
+        false,
+    )
 }
 
 fn rivals(numbers: &[u8]) -> Vec<KeyringEntry> {

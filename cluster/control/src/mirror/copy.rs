@@ -1,8 +1,8 @@
 //! One folder's copy of the layout, and the file `term` that dates it.
 
+use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::layout_store::{self, look_at_layout};
-use crate::sealed;
 use ringfort_ring::control::place;
 use ringfort_ring::id::Era;
 use ringfort_ring::layout::Layout;
@@ -39,7 +39,7 @@ ringfort_pins::pin!("file-term", types: [Term]);
 impl Term {
     fn read(folder: &Path) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
-        let decode = |bytes: &[u8]| match file::unseal(Kind::Term, bytes) {
+        let decode = |bytes: &[u8]| match file::unframe(Kind::Term, bytes) {
             Ok((FORMAT_VERSION, body)) => {
                 postcard::from_bytes(body).map_err(|why| file::damaged(&path, why.to_string()))
             }
@@ -49,7 +49,7 @@ impl Term {
             )),
             Err(why) => Err(file::damaged(&path, why)),
         };
-        Ok(sealed::look(&path, decode)?.unwrap_or_default())
+        Ok(checksummed::look(&path, decode)?.unwrap_or_default())
     }
 
     pub(super) fn write(self, folder: &Path) -> Result<(), FileError> {
@@ -57,8 +57,8 @@ impl Term {
             return Ok(());
         }
         let body = postcard::to_allocvec(&self).expect("a term is plain data");
-        let sealed = file::seal(Kind::Term, FORMAT_VERSION, &body);
-        sealed::write(&folder.join(FILE_NAME), &sealed, Secrecy::Plain)
+        let framed = file::frame(Kind::Term, FORMAT_VERSION, &body);
+        checksummed::write(&folder.join(FILE_NAME), &framed, Secrecy::Plain)
     }
 }
 

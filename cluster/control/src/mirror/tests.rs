@@ -16,7 +16,7 @@ impl Disks {
         disks
     }
 
-    fn target(&self, name: char) -> Target {
+    fn mirror_folder(&self, name: char) -> Target {
         let folder = self.0.path().join(name.to_string());
         Target {
             marker: folder.with_extension("mounted"),
@@ -26,7 +26,7 @@ impl Disks {
 
     fn mount(&self, names: &str) {
         for name in "abc".chars() {
-            let marker = self.target(name).marker;
+            let marker = self.mirror_folder(name).marker;
             if names.contains(name) {
                 std::fs::write(marker, "").unwrap();
             } else {
@@ -36,7 +36,7 @@ impl Disks {
     }
 
     fn newest(&self, names: &str) -> LayoutCopy {
-        let read = |name| LayoutCopy::read(&self.target(name).folder).unwrap();
+        let read = |name| LayoutCopy::read(&self.mirror_folder(name).folder).unwrap();
         let copies: Vec<_> = names.chars().filter_map(read).collect();
         LayoutCopy::newest(copies.iter()).unwrap_or_else(|| LayoutCopy::first(layout(1)))
     }
@@ -47,9 +47,9 @@ impl Disks {
 
     fn start_from(&self, names: &str, base: LayoutCopy) -> Result<Mirror, FileError> {
         self.mount(names);
-        let targets = "abc".chars().map(|name| self.target(name)).collect();
-        let home = self.target(names.chars().next().unwrap()).folder;
-        let mirror = Mirror::begin(targets, &home, NodeId::from_u128(1), base)?;
+        let mirror_folders = "abc".chars().map(|name| self.mirror_folder(name)).collect();
+        let home = self.mirror_folder(names.chars().next().unwrap()).folder;
+        let mirror = Mirror::begin(mirror_folders, &home, NodeId::from_u128(1), base)?;
         let is_busy = |it: &mut State| it.outcomes.iter().any(|(tried, _)| *tried < it.round);
         mirror
             .shared

@@ -1,7 +1,7 @@
 //! Asks the remaining nodes what a recovery would do and what stands in its way.
 
 use super::{Outlook, Recoverer, Wanted, is_done, name};
-use crate::recovery::Taken;
+use crate::recovery::AcceptedRecovery;
 use futures_util::future::BoxFuture;
 use ringfort_ring::control::place;
 use ringfort_ring::id::{DiskId, Era, NodeId};
@@ -35,7 +35,7 @@ impl Recoverer {
         let loss = Loss {
             nodes: wanted.nodes.clone(),
             disks: wanted.disks.clone(),
-            unwell: self.unwell(&survey, wanted).await,
+            unwell: self.ended_replicas(&survey, wanted).await,
         };
         let left: Vec<NodeId> = base
             .nodes
@@ -68,7 +68,7 @@ impl Recoverer {
             .find(|taken| !wanted.abandons && is_of(&base, &taken.layout, wanted));
         for taken in &begun {
             if Some(taken) != resumed {
-                obstacles.extend(in_the_way(&base, &taken.layout, wanted, &survey));
+                obstacles.extend(obstacle(&base, &taken.layout, wanted, &survey));
             } else if taken.base != place(&base) {
                 obstacles.push(format!(
                     "the recovery of era {} was started before version {} of the layout, but the cluster has continued \
@@ -169,7 +169,7 @@ impl Recoverer {
     }
 
     /// The replicas whose identity has ended, according to the remaining nodes.
-    async fn unwell(
+    async fn ended_replicas(
         &self,
         survey: &Survey,
         wanted: &Wanted,
@@ -218,14 +218,18 @@ fn deciders(standings: &Standings) -> Deciders {
 }
 
 /// The recoveries that some node has accepted and that are not in effect.
-fn begun_recoveries(base: &Layout, survey: &Survey, standings: &Standings) -> Vec<Taken> {
-    let mut begun: Vec<Taken> = Vec::new();
+fn begun_recoveries(
+    base: &Layout,
+    survey: &Survey,
+    standings: &Standings,
+) -> Vec<AcceptedRecovery> {
+    let mut begun: Vec<AcceptedRecovery> = Vec::new();
     for (node, reply) in survey {
         let taken = reply.taken.as_ref().filter(|taken| taken.era > base.era);
         let Some(layout) = taken else { continue };
         if begun.iter().all(|known| known.layout != *layout) {
             let standing = standings.get(node).and_then(|standing| standing.taken);
-            begun.push(Taken {
+            begun.push(AcceptedRecovery {
                 layout: layout.clone(),
                 // If that is not reported, it may be stale.
                 base: standing.map_or((Era(0), 0), |(_, base)| base),
@@ -263,7 +267,7 @@ fn is_of(base: &Layout, taken: &Layout, wanted: &Wanted) -> bool {
 /// Why a started recovery blocks another. It is certainly over only if a node that it needs has not accepted it and is about to
 /// accept another, or if all nodes that it needs answer and it is in effect at none: they are about to accept another, and it
 /// takes effect nowhere else.
-fn in_the_way(base: &Layout, taken: &Layout, wanted: &Wanted, survey: &Survey) -> Option<String> {
+fn obstacle(base: &Layout, taken: &Layout, wanted: &Wanted, survey: &Survey) -> Option<String> {
     let era = taken.era.0;
     if !wanted.abandons {
         return Some(format!(

@@ -26,7 +26,7 @@ pub(crate) fn open_parts(
     (start == range.end).then_some(plain)
 }
 
-/// The same bytes, in runs of whole frames.
+/// The bytes of `parts`, in runs of whole frames.
 fn cut_between_frames(parts: Vec<Bytes>) -> Vec<Bytes> {
     let (mut runs, mut spanning) = (Vec::new(), BytesMut::new());
     let mut parts = parts.into_iter().peekable();

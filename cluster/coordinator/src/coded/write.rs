@@ -159,8 +159,8 @@ impl Coordinator {
 
     /// Whether chunks are slow to cross the link to any member.
     pub(super) fn is_congested(&self, place: &Place) -> bool {
-        let mut targets = place.targets().into_iter();
-        targets.any(|(_, node)| self.inner.transport.is_congested(node, Lane::Chunks))
+        let mut recipients = place.recipients().into_iter();
+        recipients.any(|(_, node)| self.inner.transport.is_congested(node, Lane::Chunks))
     }
 }
 

@@ -4,7 +4,7 @@
 use super::super::retry_budget::RetryBudget;
 use super::super::view::{ClusterView, Place};
 use super::super::{BucketRef, Coordinator, ListQuery, ReadError};
-use super::merge::{Merged, NodePage, bound_behind, merge};
+use super::merge::{MergedPage, NodePage, bound_behind, merge};
 use super::{EXAMINE_LIMIT, PageSize};
 use crate::congestion::round_deadline;
 use bytes::Bytes;
@@ -33,7 +33,7 @@ impl Coordinator {
         query: &ListQuery,
         after: &After,
         size: PageSize,
-    ) -> Result<(Merged, Arc<Vec<NodePage>>, Arc<ClusterView>), ReadError> {
+    ) -> Result<(MergedPage, Arc<Vec<NodePage>>, Arc<ClusterView>), ReadError> {
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         let mut list = request(bucket, query, after);
         // Requests that list the catalog or one key's versions on their way must not wait behind clients' listings.
@@ -62,15 +62,15 @@ impl Coordinator {
                     continue;
                 }
                 Ok((merged, pages)) => return Ok((merged, Arc::new(pages), view)),
-                Err(Trouble::Refused(refusal)) if refusal.reason == Reason::Generation => {
+                Err(ListError::Refused(refusal)) if refusal.reason == Reason::Generation => {
                     return Err(ReadError::BucketChanged);
                 }
-                Err(Trouble::Refused(_)) => {
+                Err(ListError::Refused(_)) => {
                     self.await_newer_layout(&view).await;
                     budget.note_answers();
                     String::new()
                 }
-                Err(Trouble::Silent(why)) => why,
+                Err(ListError::Silent(why)) => why,
             };
             if !self.may_try_again(&mut budget).await {
                 return Err(ReadError::NotEnoughReplicas(match why.is_empty() {
@@ -88,7 +88,7 @@ impl Coordinator {
         list: &ListRequest,
         size: PageSize,
         view: &Arc<ClusterView>,
-    ) -> Result<(Merged, Vec<NodePage>), Trouble> {
+    ) -> Result<(MergedPage, Vec<NodePage>), ListError> {
         let shards = places_of(bucket, view);
         let of_all = async {
             let mut pages = self.ask(list, size, &shards).await?;
@@ -122,7 +122,7 @@ impl Coordinator {
         list: &ListRequest,
         size: PageSize,
         shards: &[(Shard, Place)],
-    ) -> Result<Vec<NodePage>, Trouble> {
+    ) -> Result<Vec<NodePage>, ListError> {
         let (sender, mut answers) = tokio::sync::mpsc::unbounded_channel();
         for ((node, disk), mut claims) in claims_by_disk(shards) {
             let mut request = size.request(list, &claims);
@@ -191,8 +191,8 @@ impl Coordinator {
             }
         }
         Err(match refused {
-            Some(refusal) => Trouble::Refused(refusal),
-            None => Trouble::Silent(errors.join("; ")),
+            Some(refusal) => ListError::Refused(refusal),
+            None => ListError::Silent(errors.join("; ")),
         })
     }
 }
@@ -214,7 +214,7 @@ fn request(bucket: BucketRef, query: &ListQuery, after: &After) -> ListRequest {
 }
 
 /// Why the nodes' answers do not make a page.
-enum Trouble {
+enum ListError {
     Refused(Refusal),
     Silent(String),
 }
@@ -231,7 +231,7 @@ pub(crate) fn claims_by_disk(
 ) -> BTreeMap<(NodeId, DiskId), Vec<ShardClaim>> {
     let mut by_disk: BTreeMap<_, Vec<ShardClaim>> = BTreeMap::new();
     for (shard, place) in shards {
-        for (to, node) in place.targets() {
+        for (to, node) in place.recipients() {
             by_disk
                 .entry((node, to.disk))
                 .or_default()

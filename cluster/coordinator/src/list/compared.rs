@@ -6,7 +6,8 @@ use super::super::view::Place;
 use super::super::{BucketRef, Coordinator, ListQuery};
 use super::ask::lacking;
 use super::merge::{
-    Candidate, Kind, Merged, Name, NodePage, UpTo, bound_behind, compare_bounds, found_in, merge,
+    Candidate, Kind, MergedPage, Name, NodePage, UpTo, bound_behind, compare_bounds, found_in,
+    merge,
 };
 use super::plan::NodeRequest;
 use super::{EXAMINE_LIMIT, PageSize};
@@ -26,7 +27,7 @@ use std::collections::BTreeSet;
 type Row = (Shard, ListEntry);
 
 /// A node's result for the shards that it compared.
-struct Compared {
+struct ComparedShards {
     claims: Vec<ShardClaim>,
     differing: Vec<Shard>,
     entries: Vec<ListEntry>,
@@ -42,7 +43,7 @@ impl Coordinator {
         list: &ListRequest,
         size: PageSize,
         shards: &[(Shard, Place)],
-    ) -> Option<(Merged, Vec<NodePage>)> {
+    ) -> Option<(MergedPage, Vec<NodePage>)> {
         let plan = self.plan_listing(shards)?;
         let asked = join_all(plan.show.iter().map(|asked| async move {
             let list = size.request(list, &asked.claims);
@@ -85,7 +86,7 @@ impl Coordinator {
                     differing,
                     entries,
                     examined_to,
-                } => Some(Compared {
+                } => Some(ComparedShards {
                     claims: asked.claims.clone(),
                     differing,
                     entries,
@@ -172,13 +173,13 @@ fn judged_by_shard(
     (bucket, query): (BucketRef, &ListQuery),
     show: &[NodeRequest],
     (rows, up_to): (Vec<ListEntry>, UpTo),
-    compared: Vec<Compared>,
-) -> (Merged, Vec<NodePage>) {
+    compared: Vec<ComparedShards>,
+) -> (MergedPage, Vec<NodePage>) {
     let differing = compared.iter().flat_map(|it| &it.differing);
     let open: BTreeSet<Shard> = differing.copied().collect();
     if open.is_empty() {
         let names = in_order(rows.into_iter().map(agreed_name).collect());
-        return (Merged { names, up_to }, Vec::new());
+        return (MergedPage { names, up_to }, Vec::new());
     }
     let (open_rows, agreed): (Vec<Row>, Vec<Row>) = rows
         .into_iter()
@@ -284,8 +285,8 @@ mod tests {
         shards: &[Shard],
         differing: &[Shard],
         entries: Vec<ListEntry>,
-    ) -> Compared {
-        Compared {
+    ) -> ComparedShards {
+        ComparedShards {
             claims: asked(disk, shards).claims,
             differing: differing.to_vec(),
             entries,

@@ -23,14 +23,14 @@ pub(super) struct NodePage {
 }
 
 /// A page that was merged but not yet resolved.
-pub(super) struct Merged {
+pub(super) struct MergedPage {
     /// In byte order, all below `up_to`. A key and a common prefix may have the same name (a folder's marker), so each gets its
     /// own entry.
     pub(super) names: Vec<(Name, Candidate)>,
     pub(super) up_to: UpTo,
 }
 
-impl Merged {
+impl MergedPage {
     /// Counts the keys that some replicas have omitted and the others have sent with nothing to show.
     pub(super) fn lone_rows(&self, pages: &[NodePage], bucket: BucketRef) -> usize {
         let lone = self.names.iter().filter(|((name, _), candidate)| {
@@ -60,10 +60,10 @@ pub(super) enum Kind {
 )]
 pub(super) enum Candidate {
     /// What a majority agrees on.
-    Agreed(Option<Found>),
+    Agreed(Option<LiveRow>),
     /// A common prefix, with a live key under it that a majority agrees on.
     Live,
-    Row(Vec<(Replica, Ballot, Option<Found>)>),
+    Row(Vec<(Replica, Ballot, Option<LiveRow>)>),
     /// Witnesses, and the nodes that showed them.
     Prefix(Vec<(ObjectKey, Ballot, usize)>),
 }
@@ -77,7 +77,7 @@ impl Candidate {
 
 /// What a page needs to know about a live row.
 #[derive(Clone, Default)]
-pub(super) struct Found {
+pub(super) struct LiveRow {
     pub(super) object: Option<ObjectSummary>,
     pub(super) uploads: Vec<UploadSummary>,
     pub(super) versions: Versions,
@@ -86,7 +86,7 @@ pub(super) struct Found {
     pub(super) owner: Option<BodyOwner>,
 }
 
-type FoundRow = (ObjectKey, Ballot, Option<Found>);
+type FoundRow = (ObjectKey, Ballot, Option<LiveRow>);
 
 /// Splits an entry into a row and its ballot (`Ok`), or a common prefix and its witness (`Err`).
 pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey, Ballot)> {
@@ -98,10 +98,10 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
             uploads,
         } => {
             let is_there = object.is_some() || !uploads.is_empty();
-            let found = Found {
+            let found = LiveRow {
                 object,
                 uploads,
-                ..Found::default()
+                ..LiveRow::default()
             };
             Ok((key, accepted, is_there.then_some(found)))
         }
@@ -112,13 +112,13 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
             object,
             owner,
         } => {
-            let found = Found {
+            let found = LiveRow {
                 object,
                 owner,
                 versions: versions.versions,
                 overrides: versions.overrides,
                 original_id: versions.original_id,
-                ..Found::default()
+                ..LiveRow::default()
             };
             Ok((key, accepted, (!found.versions.is_empty()).then_some(found)))
         }
@@ -131,7 +131,7 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
 }
 
 /// Merges the pages, moving their entries out.
-pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef) -> Merged {
+pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef) -> MergedPage {
     let up_to = pages
         .iter()
         .map(|page| page.up_to.clone())
@@ -172,7 +172,7 @@ pub(super) fn merge(pages: &mut [NodePage], query: &ListQuery, bucket: BucketRef
             }
         }
     }
-    Merged {
+    MergedPage {
         names: names.into_iter().collect(),
         up_to,
     }

@@ -8,7 +8,7 @@ use super::super::{
     AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionPage,
     VersionQuery,
 };
-use super::merge::{Candidate, Found, Merged, resume};
+use super::merge::{Candidate, LiveRow, MergedPage, resume};
 use super::{Listed, NodePage, PageSize, agreed, locate};
 use crate::view::ClusterView;
 use ringfort_ring::ballot::Ballot;
@@ -112,7 +112,7 @@ impl Coordinator {
         &self,
         (bucket, deadline): (BucketRef, Instant),
         asked: &ListQuery,
-        merged: Merged,
+        merged: MergedPage,
         pages: &Arc<Vec<NodePage>>,
         view: &Arc<ClusterView>,
         page: &mut Page<'_>,
@@ -144,7 +144,7 @@ impl Coordinator {
                 continue;
             }
             let is_key = row.split().1.is_none();
-            let is_shown = |found: &Option<Found>| {
+            let is_shown = |found: &Option<LiveRow>| {
                 found
                     .as_ref()
                     .is_some_and(|it| it.versions.newest.is_some())
@@ -182,7 +182,7 @@ fn row_at(after: &After) -> Option<ObjectKey> {
 impl Page<'_> {
     /// Begins after a version of a key. If that version and all newer ones have been removed, as by a client that deletes each
     /// page it gets, the current version is one that has not been listed yet.
-    fn resume_within(&mut self, key: &ObjectKey, after: Ballot, found: Found) {
+    fn resume_within(&mut self, key: &ObjectKey, after: Ballot, found: LiveRow) {
         let is_unlisted = found
             .versions
             .newest
@@ -232,7 +232,7 @@ impl Page<'_> {
     }
 
     /// Shows the newest version of a key, or an older one.
-    fn take(&mut self, row: ObjectKey, found: Found) {
+    fn take(&mut self, row: ObjectKey, found: LiveRow) {
         let (key, older) = row.split();
         let newest = found.versions.newest;
         let folded = common_prefix(key, &self.query.prefix, self.query.delimiter.as_deref());

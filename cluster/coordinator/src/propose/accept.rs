@@ -1,6 +1,6 @@
 //! The Accept phase: sends a value to all replicas, counts their votes, and leaves hints for those that miss it.
 
-use super::outcome::{Reached, is_full};
+use super::outcome::{Reachability, is_full};
 use super::{EncodedValue, Round, STRAGGLER};
 use crate::RegisterState;
 use crate::fanout::Answers;
@@ -28,7 +28,7 @@ impl<S: RegisterState> Round<'_, S> {
         claim: Claim,
         encoded: &EncodedValue,
     ) -> Answers<AcceptReply> {
-        let (partition, targets) = (self.place.partition, self.place.targets());
+        let (partition, recipients) = (self.place.partition, self.place.recipients());
         let (coordinator, bucket) = (self.coordinator.clone(), self.bucket);
         let missed = Arc::new(row.clone());
         let unrefused = self
@@ -37,7 +37,7 @@ impl<S: RegisterState> Round<'_, S> {
             .filter(|_| row == self.row);
         self.coordinator.fan_out_watched(
             Lane::Metadata,
-            &targets,
+            &recipients,
             |to| {
                 let request = AcceptRequest {
                     to,
@@ -72,7 +72,7 @@ impl<S: RegisterState> Round<'_, S> {
         &mut self,
         value: Value,
         encoded: EncodedValue,
-        reached: &mut Reached,
+        reached: &mut Reachability,
     ) -> Step {
         let claim = self.claim(value == Value::New && !self.needs_reserve(&encoded));
         if value == Value::New {

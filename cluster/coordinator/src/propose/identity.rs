@@ -91,8 +91,8 @@ impl Coordinator {
             match round.attempt(&mut never).await {
                 // The last attempt's Accept carried the value that its promises showed.
                 Ok(done) => return done.map(|_| round.shown.and_then(|shown| shown.state)),
-                Err(setback) => {
-                    if let Some(error) = round.after(setback).await {
+                Err(failure) => {
+                    if let Some(error) = round.after(failure).await {
                         return Err(error);
                     }
                 }

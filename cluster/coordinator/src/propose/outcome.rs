@@ -18,14 +18,14 @@ const SENT_MAX: usize = 16;
 const URGENT_RETRIES: u32 = 4;
 
 /// The new value of one attempt, whose Accept has been sent.
-pub(super) struct Sent<S> {
+pub(super) struct SentValue<S> {
     pub(super) ballot: Ballot,
     pub(super) state: S,
     pub(super) replaced: Option<S>,
 }
 
 /// Why an attempt ended without an outcome.
-pub(super) struct Setback {
+pub(super) struct AttemptError {
     pub(super) past: Ballot,
     /// The lowest ballot that a majority would let through. `None` if too few have answered.
     pub(super) asked: Option<Ballot>,
@@ -37,7 +37,7 @@ pub(super) struct Setback {
     pub(super) reached: String,
 }
 
-impl Setback {
+impl AttemptError {
     pub(super) fn is_by_rival(&self) -> bool {
         self.why.is_some_and(|why| why.reason == Reason::Promised)
     }
@@ -51,7 +51,7 @@ impl<S: RegisterState> Round<'_, S> {
             if self.sent.len() == SENT_MAX {
                 self.sent.remove(0);
             }
-            self.sent.push(Sent {
+            self.sent.push(SentValue {
                 ballot: self.proposer.ballot(),
                 state,
                 replaced,
@@ -109,13 +109,13 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    /// Handles a setback: returns an error, or waits and returns `None` for another attempt.
-    pub(super) async fn after(&mut self, setback: Setback) -> Option<WriteError> {
+    /// Handles a failed attempt: returns an error, or waits and returns `None` for another attempt.
+    pub(super) async fn after(&mut self, failure: AttemptError) -> Option<WriteError> {
         self.retries += 1;
         let past = self.coordinator.environment().learn(&Failed {
-            past: setback.past,
-            asked: setback.asked,
-            why: setback.why.map(|why| why.reason),
+            past: failure.past,
+            asked: failure.asked,
+            why: failure.why.map(|why| why.reason),
         });
         let begins_to_follow = self.past.is_zero() && !past.is_zero();
         self.past = self.past.max(past);
@@ -124,7 +124,7 @@ impl<S: RegisterState> Round<'_, S> {
             // An operation must be decided at a ballot above all its Accepts, whatever the clock does meanwhile.
             self.past = self.past.max(self.proposer.ballot());
         }
-        if let Some(refusal) = setback.why {
+        if let Some(refusal) = failure.why {
             match refusal.reason {
                 Reason::Generation if has_left => {
                     return Some(WriteError::OutcomeUnknown(
@@ -145,16 +145,16 @@ impl<S: RegisterState> Round<'_, S> {
                 }
                 // The lock has expired only by this process's clock. If any replica accepted the value, it is decided once the
                 // others' clocks reach that time.
-                Reason::Locked if self.sent.is_empty() && setback.is_refused_by_all => {
+                Reason::Locked if self.sent.is_empty() && failure.is_refused_by_all => {
                     return Some(WriteError::Locked);
                 }
                 _ => {}
             }
         }
-        if setback.is_full {
+        if failure.is_full {
             // Retrying frees no space. An Accept that was sent is settled by whoever next finds it. But if the only Accept was
             // refused by every member, none has accepted it and none will.
-            let is_definite = self.sent.is_empty() && setback.is_refused_by_all;
+            let is_definite = self.sent.is_empty() && failure.is_refused_by_all;
             return Some(if has_left && !is_definite {
                 WriteError::OutcomeUnknown(WriteError::Full.to_string())
             } else {
@@ -166,29 +166,29 @@ impl<S: RegisterState> Round<'_, S> {
             return None;
         }
         // A write that may have been applied must learn its outcome before rivals push it out of the value's history.
-        let is_urgent = has_left && setback.is_by_rival() && self.retries <= URGENT_RETRIES;
+        let is_urgent = has_left && failure.is_by_rival() && self.retries <= URGENT_RETRIES;
         let wait = match is_urgent {
             true => Duration::ZERO,
-            false => self.backoff(setback.why),
+            false => self.backoff(failure.why),
         };
-        if setback.why.is_some() {
+        if failure.why.is_some() {
             self.budget.note_answers();
         }
         self.coordinator.end_attempt(&mut self.budget);
         if !self.budget.allows(wait) {
-            return Some(self.give_up(&setback));
+            return Some(self.give_up(&failure));
         }
         tokio::time::sleep(wait).await;
         None
     }
 
-    pub(super) fn setback(&self, step: Step, reached: &Reached) -> Setback {
+    pub(super) fn attempt_error(&self, step: Step, reached: &Reachability) -> AttemptError {
         let (past, why) = match step {
             Step::Retry { past, why } => (past, why),
             // No other step ends an attempt without an outcome.
             Step::Wait | Step::Decide | Step::SendAccept(_) | Step::Done(_) => (Ballot::ZERO, None),
         };
-        Setback {
+        AttemptError {
             past,
             asked: self.proposer.asked(),
             why,
@@ -202,11 +202,11 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    fn give_up(&mut self, setback: &Setback) -> WriteError {
+    fn give_up(&mut self, failure: &AttemptError) -> WriteError {
         match self.proposer.give_up() {
-            Ok(_) => WriteError::OutcomeUnknown(setback.reached.clone()),
-            Err(_) if setback.is_by_rival() => WriteError::Conflict,
-            Err(_) => WriteError::NotEnoughReplicas(setback.reached.clone()),
+            Ok(_) => WriteError::OutcomeUnknown(failure.reached.clone()),
+            Err(_) if failure.is_by_rival() => WriteError::Conflict,
+            Err(_) => WriteError::NotEnoughReplicas(failure.reached.clone()),
         }
     }
 
@@ -233,7 +233,7 @@ impl<S: RegisterState> Round<'_, S> {
 
 /// What kept replicas from answering, for the error message.
 #[derive(Default)]
-pub(super) struct Reached {
+pub(super) struct Reachability {
     pub(super) full: Vec<Replica>,
     /// How many members refused the Accept because of a full disk or a lock.
     pub(super) refused_accept: usize,
@@ -246,7 +246,7 @@ pub(super) fn is_full(error: &CallError) -> bool {
     matches!(error, CallError::Refused(node) if node.code == NodeErrorCode::Full)
 }
 
-impl Reached {
+impl Reachability {
     pub(super) fn note(&mut self, from: Replica, error: &CallError) {
         if is_full(error) && !self.full.contains(&from) {
             self.full.push(from);
@@ -275,7 +275,7 @@ mod tests {
         };
         let rule = QuorumRule::stable(vec![replica(1), replica(2), replica(3)]);
         let full: CallError = NodeError::new(NodeErrorCode::Full, "full").into();
-        let mut reached = Reached::default();
+        let mut reached = Reachability::default();
         reached.note(replica(1), &full);
         reached.note(replica(2), &CallError::TimedOut);
         assert!(!reached.is_full(&rule));

@@ -1,6 +1,6 @@
 //! The first phase of an attempt: collects promises, and withdraws if no Accept follows.
 
-use super::outcome::Reached;
+use super::outcome::Reachability;
 use super::{Round, STRAGGLER};
 use crate::RegisterState;
 use crate::fanout::Answers;
@@ -13,7 +13,7 @@ use ringfort_wire::transport::Lane;
 use tokio::time::{Instant, timeout_at};
 
 impl<S: RegisterState> Round<'_, S> {
-    pub(super) async fn prepare(&mut self, reached: &mut Reached) -> Step {
+    pub(super) async fn prepare(&mut self, reached: &mut Reachability) -> Step {
         let claim = self.claim(self.identity.is_none());
         let (partition, key) = (self.place.partition, self.row.clone());
         let request = move |to| PrepareRequest {
@@ -31,7 +31,7 @@ impl<S: RegisterState> Round<'_, S> {
             }
             Some(bound) => self
                 .coordinator
-                .fan_out(Lane::Repair, &self.place.targets(), |to| {
+                .fan_out(Lane::Repair, &self.place.recipients(), |to| {
                     let prepare = request(to);
                     (PrepareBoundRequest { prepare, bound }, Bytes::new())
                 }),
@@ -153,6 +153,6 @@ impl<S: RegisterState> Round<'_, S> {
         };
         // No answer matters: a replica that misses this stops waiting soon.
         self.coordinator
-            .fan_out(Lane::Metadata, &self.place.targets(), request);
+            .fan_out(Lane::Metadata, &self.place.recipients(), request);
     }
 }

@@ -12,7 +12,7 @@ use tokio::time::Instant;
 const WAIT_MIN: Duration = Duration::from_millis(3);
 
 /// The votes on one Prepare or Accept.
-pub(super) struct Split {
+pub(super) struct VoteSplit {
     ballot: Ballot,
     began: Instant,
     /// Each retry waits longer, so that a distant replica is heard in the end.
@@ -21,7 +21,7 @@ pub(super) struct Split {
     has_rival: bool,
 }
 
-impl Split {
+impl VoteSplit {
     pub(super) fn new(ballot: Ballot, majority: usize, retries: u32, now: Instant) -> Self {
         Self {
             ballot,
@@ -61,7 +61,7 @@ mod tests {
     fn deadline_ms(retries: u32, votes: &[Option<(Reason, u64)>]) -> u128 {
         let began = Instant::now();
         let [now, mut deadline] = [10, 5_000].map(|ms| began + Duration::from_millis(ms));
-        let mut split = Split::new(Ballot::ZERO, 2, retries, began);
+        let mut split = VoteSplit::new(Ballot::ZERO, 2, retries, began);
         for vote in votes {
             let refusal = vote.map(|(reason, ms)| Refusal {
                 reason,

@@ -105,15 +105,15 @@ impl Coordinator {
         row: &RowKey,
     ) -> Option<Vec<ReplicaValue>> {
         let place = self.view()?.place_row(bucket, row)?;
-        let targets = place.targets();
+        let recipients = place.recipients();
         if place.rule.is_joint()
-            || targets
+            || recipients
                 .iter()
                 .any(|(_, node)| self.inner.health.is_suspect(*node))
         {
             return None;
         }
-        let mut answers = self.fan_out(Lane::Repair, &targets, |to| {
+        let mut answers = self.fan_out(Lane::Repair, &recipients, |to| {
             let request = ReadRequest {
                 to,
                 partition: place.partition,

@@ -20,9 +20,9 @@ pub struct Relocation {
     pub from: String,
     /// How it would be stored.
     pub to: String,
-    /// Its bytes on all disks together.
+    /// The body's bytes on all disks before the move.
     pub disk_bytes_before: u64,
-    /// The same afterwards.
+    /// The body's bytes on all disks after the move.
     pub disk_bytes_after: u64,
 }
 

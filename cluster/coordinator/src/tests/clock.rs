@@ -75,7 +75,7 @@ async fn a_disk_whose_clock_ran_ahead_gets_what_it_misses() {
         panic!("{put:?}");
     };
     assert!(!ballot.is_asked());
-    rig.coordinator.mend_row(BUCKET, &row("k")).await.unwrap();
+    rig.coordinator.repair_row(BUCKET, &row("k")).await.unwrap();
     until(|| {
         let nodes = rig.cluster.nodes.lock();
         let held = nodes.iter().map(|node| node.rows.get(&row("k")));

@@ -73,13 +73,13 @@ async fn a_full_disk_that_is_behind_is_asked_once_and_gets_what_is_small() {
         _ => None,
     });
     for _ in 0..3 {
-        let mended = rig.coordinator.mend_row(BUCKET, &row("live")).await;
-        assert_eq!(mended, Ok(Mended::NoRoom));
+        let mended = rig.coordinator.repair_row(BUCKET, &row("live")).await;
+        assert_eq!(mended, Ok(RepairOutcome::NoRoom));
     }
     let count = |of: &AtomicU32| of.load(Ordering::SeqCst);
     assert_eq!((count(&offered), count(&bodies)), (1, 1));
-    let mended = rig.coordinator.mend_row(BUCKET, &row("dead")).await;
-    assert_eq!(mended, Ok(Mended::Whole));
+    let mended = rig.coordinator.repair_row(BUCKET, &row("dead")).await;
+    assert_eq!(mended, Ok(RepairOutcome::Whole));
     let slot_of = |name: &str| rig.cluster.nodes.lock()[2].rows[&row(name)].state.len();
     assert!(slot_of("dead") > 0 && slot_of("live") == 0);
 }

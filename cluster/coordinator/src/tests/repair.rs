@@ -50,10 +50,10 @@ async fn a_write_that_was_never_chosen_and_has_lost_its_body_gives_way_to_the_on
     rig.cluster.script(|node, _| {
         (node == 2).then(|| Err(CallError::Unreachable("it is gone".to_owned())))
     });
-    assert!(rig.coordinator.mend_row(BUCKET, &row("k")).await.is_err());
+    assert!(rig.coordinator.repair_row(BUCKET, &row("k")).await.is_err());
     rig.cluster.script(|_, _| None);
-    let mended = rig.coordinator.mend_row(BUCKET, &row("k")).await;
-    assert_eq!(mended, Ok(Mended::Whole));
+    let mended = rig.coordinator.repair_row(BUCKET, &row("k")).await;
+    assert_eq!(mended, Ok(RepairOutcome::Whole));
     let read = rig.coordinator.read::<KeyState>(BUCKET, &key, true);
     assert_eq!(read.await.unwrap().body, "one");
     // What was chosen stays, whoever has lost its body.

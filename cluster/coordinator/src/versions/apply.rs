@@ -33,7 +33,7 @@ pub enum Edited<R> {
 }
 
 /// Why a proposal wrote nothing.
-enum Unwritten<R> {
+enum NoWriteReason<R> {
     Unchanged(R),
     NeedsIdsBelow(Ballot),
 }
@@ -118,7 +118,7 @@ impl Coordinator {
         let Some(place) = self.view().and_then(|view| view.place_row(bucket, row)) else {
             return;
         };
-        self.fan_out(Lane::Metadata, &place.targets(), |to| {
+        self.fan_out(Lane::Metadata, &place.recipients(), |to| {
             let request = AcceptRequest {
                 to,
                 partition: place.partition,
@@ -159,13 +159,15 @@ impl Coordinator {
             let result = match decide(&mut edit) {
                 Ok(result) => result,
                 Err(Missing::Rows(rows)) => return Change::ReadRows(rows),
-                Err(Missing::IdsBelow(id)) => return Change::Refuse(Unwritten::NeedsIdsBelow(id)),
+                Err(Missing::IdsBelow(id)) => {
+                    return Change::Refuse(NoWriteReason::NeedsIdsBelow(id));
+                }
             };
             was_in_place |= edit.is_in_place;
             let removed = std::mem::take(&mut edit.removed);
             let unrecorded_answer = edit.is_in_place.then(|| edit.answer.clone());
             let Some(write) = edit.finish() else {
-                return Change::Refuse(Unwritten::Unchanged(result));
+                return Change::Refuse(NoWriteReason::Unchanged(result));
             };
             attempts.insert(
                 ballot,
@@ -189,10 +191,10 @@ impl Coordinator {
                 let why = "the version changed between two attempts";
                 return Err(WriteError::OutcomeUnknown(why.to_owned()));
             }
-            Ok(Proposed::Refused(Unwritten::Unchanged(result))) => {
+            Ok(Proposed::Refused(NoWriteReason::Unchanged(result))) => {
                 return Ok(Ok(Edited::Done(result)));
             }
-            Ok(Proposed::Refused(Unwritten::NeedsIdsBelow(id))) => return Ok(Err(id)),
+            Ok(Proposed::Refused(NoWriteReason::NeedsIdsBelow(id))) => return Ok(Err(id)),
             Err(error) => return Err(error),
         };
         let Some(attempt) = attempts.remove(&ballot) else {

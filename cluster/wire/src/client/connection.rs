@@ -5,7 +5,7 @@
 
 use super::calls::{Calls, Next};
 use crate::error::{CallError, NodeError, NodeErrorCode};
-use crate::frame::{Frame, FrameError, FrameType, Header, Label, Sums};
+use crate::frame::{Frame, FrameError, FrameType, Header, Label, PayloadChecksums};
 use crate::hello::{CurrentEra, Hello, PROTOCOLS, REPORTS_TIMEOUTS, UNENCRYPTED, Welcome};
 use crate::identity::Name;
 use crate::link::{
@@ -54,7 +54,7 @@ struct Shared {
     era: Arc<CurrentEra>,
     /// The node's release.
     release: Release,
-    sums: Sums,
+    sums: PayloadChecksums,
     traffic: metrics::Traffic,
     progress: Arc<Progress>,
     state: Mutex<State>,
@@ -67,7 +67,7 @@ struct Shared {
 }
 
 struct State {
-    calls: Calls<Encoded, Waiter>,
+    calls: Calls<EncodedRequest, Waiter>,
     /// When the task next looks for overdue calls.
     checks_at: Option<Instant>,
     is_abandoned: bool,
@@ -81,7 +81,7 @@ impl State {
 }
 
 /// A request that waits for its turn.
-struct Encoded {
+struct EncodedRequest {
     kind: u16,
     body: Vec<u8>,
     payload: Payload,
@@ -169,7 +169,7 @@ impl Connection {
             leaving: watch::Sender::new(false),
         });
         tokio::spawn(run(
-            Running(Arc::clone(&shared)),
+            TaskGuard(Arc::clone(&shared)),
             reader,
             write,
             bypass_out,
@@ -245,7 +245,7 @@ impl Connection {
             return None;
         }
         let done = Box::new(done);
-        let request = Encoded {
+        let request = EncodedRequest {
             kind,
             body,
             payload,
@@ -326,7 +326,7 @@ impl Shared {
     }
 
     /// The frame to send. `None` if the request does not fit in one, which ends its call.
-    fn frame_of(&self, next: Next<Encoded>) -> Option<Frame> {
+    fn frame_of(&self, next: Next<EncodedRequest>) -> Option<Frame> {
         let era = self.era.get();
         let (id, limit, request) = match next {
             Next::Request { id, limit, request } => (id, limit, request),
@@ -410,9 +410,9 @@ impl Outbox for &Shared {
 }
 
 /// Belongs to the connection's task, so that no call is left waiting however that ends.
-struct Running(Arc<Shared>);
+struct TaskGuard(Arc<Shared>);
 
-impl Drop for Running {
+impl Drop for TaskGuard {
     fn drop(&mut self) {
         self.0.end(closed());
     }
@@ -459,7 +459,7 @@ fn expect_cluster(welcome: &Welcome, cluster: ClusterId) -> Result<(), CallError
 }
 
 async fn run<R, W>(
-    running: Running,
+    running: TaskGuard,
     mut reader: FrameReader<R>,
     mut write: W,
     bypass: Option<Box<dyn Bypass>>,

@@ -45,9 +45,9 @@ proptest! {
     fn no_text_makes_the_reading_of_a_token_panic(text: String, bytes in proptest::collection::vec(any::<u8>(), 0..400)) {
         prop_assert!(JoinToken::parse(&text).is_err());
         let crc = crc32c::crc32c(&bytes).to_le_bytes();
-        let sealed = format!("{PREFIX}{}{}", hex::encode(&bytes), hex::encode(crc));
-        if let Ok(token) = JoinToken::parse(&sealed) {
-            prop_assert_eq!(token.to_text(), sealed);
+        let checksummed = format!("{PREFIX}{}{}", hex::encode(&bytes), hex::encode(crc));
+        if let Ok(token) = JoinToken::parse(&checksummed) {
+            prop_assert_eq!(token.to_text(), checksummed);
         }
     }
 }

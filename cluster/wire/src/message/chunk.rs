@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Store a chunk; the payload is its bytes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct StoreChunkRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The chunk's own partition.
     pub partition: PartitionId,
@@ -35,7 +35,7 @@ pub enum StoreChunkReply {
 /// Fetch a range of a chunk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FetchChunkRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The chunk's own partition.
     pub partition: PartitionId,
@@ -105,7 +105,7 @@ impl From<FetchChunkReply> for FetchSealedChunkReply {
 /// A reader got wrong bytes from this replica.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct VerifyChunkRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The chunk.
     pub id: ChunkId,
@@ -121,7 +121,7 @@ pub struct VerifyChunkReply {
 /// List the pieces that a disk holds of a pool's chunk (see [`ringfort_ring::piece`]).
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct FindPiecesRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The chunk's own partition.
     pub partition: PartitionId,

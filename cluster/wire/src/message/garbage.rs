@@ -18,7 +18,7 @@ pub const TOMBSTONES_MAX: usize = 1_000;
 /// Which of these tombstones are durably held, with nothing queued?
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SurveyTombstonesRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The partition of all the rows.
     pub partition: PartitionId,
@@ -40,7 +40,7 @@ pub enum SurveyTombstonesReply {
 /// Refuse everything of a partition at or below a ballot, durably and for ever.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct RaiseFloorRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The partition.
     pub partition: PartitionId,
@@ -62,7 +62,7 @@ pub enum RaiseFloorReply {
 /// Remove rows that hold exactly these ballots. Valid only once a floor at or above them is durable on all members.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DropRowsRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The partition of all the rows.
     pub partition: PartitionId,

@@ -17,7 +17,7 @@ pub struct ShardClaim {
     pub shard: Shard,
     /// Its partition.
     pub partition: PartitionId,
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The row's epoch, as the caller knows it.
     pub epoch: Epoch,
@@ -192,7 +192,7 @@ pub struct RaiseRequest {
     pub bucket: BucketId,
     /// The generation to hold, if it is higher than the one held.
     pub generation: Generation,
-    /// The target shards and replicas.
+    /// The addressed shards and replicas.
     pub shards: Vec<ShardClaim>,
 }
 

@@ -11,7 +11,7 @@ use serde::{Deserialize, Serialize};
 /// Promise a ballot, and show what is accepted.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct PrepareRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The row's partition.
     pub partition: PartitionId,
@@ -42,7 +42,7 @@ pub enum PrepareReply {
 /// A ballot will have no Accept, so other Prepares need not wait for one. Safe to lose.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct WithdrawRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The row.
     pub key: RowKey,
@@ -57,7 +57,7 @@ pub struct WithdrawReply {}
 /// Accept a value, or a replayed Accept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AcceptRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The row's partition.
     pub partition: PartitionId,
@@ -92,7 +92,7 @@ pub enum AcceptReply {
 /// Read a row's durable state.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The row's partition.
     pub partition: PartitionId,
@@ -123,7 +123,7 @@ pub enum ReadReply {
 /// Read the durable rows of an upload's parts, in ascending order.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReadPartsRequest {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The key's partition.
     pub partition: PartitionId,

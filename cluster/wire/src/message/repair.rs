@@ -39,7 +39,7 @@ pub struct ChangeCountsReply {
 /// The leaves of partitions on one disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct DigestsRequest {
-    /// The target replicas, each with its partition and that row's epoch; all of one disk, at most [`DigestsRequest::MAX`].
+    /// The addressed replicas, each with its partition and that row's epoch; all of one disk, at most [`DigestsRequest::MAX`].
     pub replicas: Vec<(Replica, PartitionId, Epoch)>,
 }
 
@@ -68,7 +68,7 @@ pub struct PartitionDigest {
 /// A set of leaves in one partition.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct LeafSet {
-    /// The target replica.
+    /// The addressed replica.
     pub to: Replica,
     /// The partition.
     pub partition: PartitionId,
@@ -92,7 +92,8 @@ pub struct ScanRowsRequest {
 /// The answer to a ScanRows.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ScanRowsReply {
-    /// Rows, their partitions and their accepted, durable ballots, in key order. Rows of any replica but the target are left out.
+    /// Rows, their partitions and their accepted, durable ballots, in key order. Rows of any replica but the addressed one are
+    /// left out.
     pub rows: Vec<(RowKey, PartitionId, Ballot)>,
     /// Everything up to this row was examined. `None`: to the end.
     pub examined: Option<RowKey>,

@@ -28,11 +28,11 @@ use tokio::task::AbortHandle;
 use tokio::time::{Instant, timeout, timeout_at};
 
 /// How often a connection looks for requests that are past their deadline and have not noticed it.
-const SWEEP_EVERY: Duration = Duration::from_millis(250);
+const OVERDUE_CHECK_EVERY: Duration = Duration::from_millis(250);
 
 type Queue = mpsc::Sender<Outgoing<Option<RequestPermit>>>;
 /// A request's name, and the service's work on it.
-type Begun = (
+type StartedRequest = (
     &'static str,
     BoxFuture<Result<(Response, Payload), NodeError>>,
 );
@@ -129,12 +129,12 @@ impl Connection {
         reader: &mut FrameReader<ReadHalf<Stream>>,
     ) -> Result<(), LinkError> {
         let _requests = AbortOnDrop(self);
-        let mut swept_at = Instant::now();
+        let mut checked_at = Instant::now();
         loop {
             let header = reader.header().await?;
-            if swept_at.elapsed() >= SWEEP_EVERY {
-                swept_at = Instant::now();
-                self.abort_overdue(swept_at);
+            if checked_at.elapsed() >= OVERDUE_CHECK_EVERY {
+                checked_at = Instant::now();
+                self.abort_overdue(checked_at);
             }
             match header.frame_type {
                 FrameType::Request => {
@@ -164,10 +164,10 @@ impl Connection {
         let mut under_way = self.under_way.lock();
         let overdue = under_way
             .iter()
-            .filter(|(_, (_, deadline))| *deadline + SWEEP_EVERY <= now);
+            .filter(|(_, (_, deadline))| *deadline + OVERDUE_CHECK_EVERY <= now);
         let overdue: Vec<u64> = overdue.map(|(id, _)| *id).collect();
         for id in overdue {
-            // If the queue is full, the next sweep tries again.
+            // If the queue is full, the next check tries again.
             let send = |frame| self.queue.try_send(Outgoing { frame, hold: None }).is_ok();
             if self.timeout_frame(id).is_none_or(send)
                 && let Some((task, _)) = under_way.remove(&id)
@@ -231,7 +231,7 @@ impl Connection {
     }
 
     /// Hands a request to the service. A decoded request is large, so it is kept out of the task, which is copied as it starts.
-    fn begin(&self, kind: u16, body: &[u8], payload: Payload) -> Result<Begun, NodeError> {
+    fn begin(&self, kind: u16, body: &[u8], payload: Payload) -> Result<StartedRequest, NodeError> {
         let mut request = Request::decode(kind, body)?;
         if let Request::FetchSealedChunk(fetch) = &mut request {
             fetch.accepts_file = self.has_bypass;
@@ -249,7 +249,12 @@ impl Connection {
     }
 
     /// The answer's frame, or `None` if the deadline passed and nobody is waiting for it.
-    async fn run(&self, label: Label, deadline: Instant, (name, handled): Begun) -> Option<Frame> {
+    async fn run(
+        &self,
+        label: Label,
+        deadline: Instant,
+        (name, handled): StartedRequest,
+    ) -> Option<Frame> {
         let shared = &self.shared;
         let asked = (label.kind, name);
         let started = Instant::now();

@@ -39,7 +39,7 @@ pub(super) fn require(
     require_action(call, &action, resource, tags)
 }
 
-/// The same for a new resource, and for the tags that the form gives it, because policies depend on tags. `tagging`: the action
+/// Like `require`, for a new resource and for the tags that the form gives it, because policies depend on tags. `tagging`: the action
 /// that sets them.
 ///
 /// # Errors
@@ -166,7 +166,7 @@ pub(super) async fn subject(
     named(call, kind, call.form.require(name_of(kind))?).await
 }
 
-/// The same, by name.
+/// The user, group or role of this name, if the requester may perform the action on it.
 ///
 /// # Errors
 /// As [`subject`].

@@ -184,7 +184,7 @@ async fn use_stored_names(call: &mut QueryRequest) -> Result<(), QueryError> {
     Ok(())
 }
 
-/// The target of a form, as the audit log names it.
+/// The resource that a form acts on, as the audit log names it.
 fn named(form: &QueryParameters) -> String {
     let fields = [
         ("AccessKeyId", ""),

@@ -25,7 +25,7 @@ async fn named(call: &QueryRequest) -> Result<ManagedPolicy, QueryError> {
     Some(found).filter(|it| it.arn() == arn).ok_or_else(missing)
 }
 
-/// The same, if the requester may perform the action on it.
+/// The managed policy that the form names, if the requester may perform the action on it.
 pub(super) async fn policy(call: &QueryRequest) -> Result<ManagedPolicy, QueryError> {
     let found = named(call).await;
     let tags = found.as_ref().map_or(&[][..], |policy| &policy.tags);
@@ -33,7 +33,8 @@ pub(super) async fn policy(call: &QueryRequest) -> Result<ManagedPolicy, QueryEr
     found
 }
 
-/// The same, for a change, with a catalog that is [pinned](Catalog::pinned_to_policy) to it. AWS's policies cannot be changed.
+/// The managed policy that the form changes, with a catalog that is [pinned](Catalog::pinned_to_policy) to it. AWS's policies
+/// cannot be changed.
 pub(super) async fn own_policy(
     call: &QueryRequest,
 ) -> Result<(ManagedPolicy, Catalog), QueryError> {

@@ -2,7 +2,7 @@
 
 use super::session_arn;
 use super::session_policies::{POLICY_CHARS_MAX, SessionPolicies};
-use super::token::{Claims, RoleSource, SessionSource, Trailer, fingerprint, seal};
+use super::token::{Claims, RoleSource, SessionSource, Trailer, fingerprint, sign};
 use crate::authorization::identity::{IdentityDecision, ask, caller, principal_of};
 use crate::query_api::{QueryError, QueryParameters, QueryRequest, Reply};
 use ringfort_catalog::audit::{AuditEvent, excerpt};
@@ -204,7 +204,7 @@ async fn issue(
         source,
         trailer,
     };
-    let (token, secret) = seal(&key, secret, &claims).ok_or_else(|| {
+    let (token, secret) = sign(&key, secret, &claims).ok_or_else(|| {
         let why = "The session's policy and names are too long for a token";
         QueryError::new(400, "PackedPolicyTooLarge", why)
     })?;

@@ -35,11 +35,11 @@ pub async fn signer(
         check(&key, key_id, now_ms)?;
         return Ok(key);
     }
-    let sealed_by = Box::pin(catalog.session_key()).await;
-    let sealed_by = sealed_by.map_err(|error| refusal(&error.into()))?;
-    let opened = token::open(&sealed_by, token).ok_or(ErrorCode::InvalidToken)?;
+    let signing_key = Box::pin(catalog.session_key()).await;
+    let signing_key = signing_key.map_err(|error| refusal(&error.into()))?;
+    let opened = token::open(&signing_key, token).ok_or(ErrorCode::InvalidToken)?;
     let turn = catalog.turn();
-    let key = Arc::new(Box::pin(session(catalog, &sealed_by, opened, key_id, now_ms)).await?);
+    let key = Arc::new(Box::pin(session(catalog, &signing_key, opened, key_id, now_ms)).await?);
     sessions.insert(hash, (turn, Arc::clone(&key)));
     Ok(key)
 }
@@ -65,7 +65,7 @@ fn check_claims(id: &str, expires_ms: u64, key_id: &str, now_ms: u64) -> Result<
 
 async fn session(
     catalog: &Catalog,
-    sealed_by: &[u8],
+    signing_key: &[u8],
     opened: VerifiedToken,
     key_id: &str,
     now_ms: u64,
@@ -76,7 +76,7 @@ async fn session(
     let (mut parent, role, secret, starter, inline) = match &claims.source {
         SessionSource::Key(id) => {
             let starter = access_key(catalog, id, key_id).await?;
-            let secret = opened.secret(sealed_by, starter.secret.as_bytes());
+            let secret = opened.secret(signing_key, starter.secret.as_bytes());
             (
                 of_key(&starter),
                 None,
@@ -95,7 +95,7 @@ async fn session(
             (
                 parent,
                 Some(role),
-                opened.secret(sealed_by, &seed),
+                opened.secret(signing_key, &seed),
                 starter,
                 &source.limit,
             )
@@ -103,7 +103,7 @@ async fn session(
     };
     if starter
         .as_ref()
-        .is_some_and(|key| !has_started(key, claims, sealed_by))
+        .is_some_and(|key| !has_started(key, claims, signing_key))
     {
         // The id exists, but these credentials belong to its earlier secret.
         return Err(ErrorCode::SignatureDoesNotMatch.into());
@@ -124,7 +124,7 @@ async fn session(
             issued_ms: claims.issued_ms,
             expires_ms: claims.expires_ms,
             key: starter.as_ref().map(|key| key.id.clone()),
-            key_fingerprint: starter.map(|key| token::fingerprint(sealed_by, &key)),
+            key_fingerprint: starter.map(|key| token::fingerprint(signing_key, &key)),
             role,
         })),
         ..parent
@@ -132,9 +132,9 @@ async fn session(
 }
 
 /// Whether this key started the session, rather than a deleted one with the same id.
-fn has_started(key: &AccessKey, claims: &Claims, sealed_by: &[u8]) -> bool {
+fn has_started(key: &AccessKey, claims: &Claims, signing_key: &[u8]) -> bool {
     match claims.trailer.key_fingerprint {
-        Some(fingerprint) => fingerprint == token::fingerprint(sealed_by, key),
+        Some(fingerprint) => fingerprint == token::fingerprint(signing_key, key),
         None => key.created_ms <= claims.issued_ms.saturating_add(CLOCK_SKEW_MS),
     }
 }

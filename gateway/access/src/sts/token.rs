@@ -1,4 +1,4 @@
-//! Session tokens: claims, sealed so that only this cluster can have issued them.
+//! Session tokens: claims, signed so that only this cluster can have issued them.
 //!
 //! The payload is authenticated, not encrypted: the token's holder may read it. The secret key is derived from it with two keys
 //! that never leave the cluster: a permanent one shared by all sessions, and one that belongs to the session's access key or
@@ -121,7 +121,7 @@ pub(super) fn fingerprint(key: &[u8], access_key: &AccessKey) -> [u8; 32] {
 }
 
 /// The token and the secret key for these claims; `None`: they are too long. `source`: as for [`VerifiedToken::secret`].
-pub(super) fn seal(key: &[u8], source: &[u8], claims: &Claims) -> Option<(String, String)> {
+pub(super) fn sign(key: &[u8], source: &[u8], claims: &Claims) -> Option<(String, String)> {
     let payload = postcard::to_allocvec(&(claims, &claims.trailer))
         .expect("serialising plain data to a vector does not fail");
     let mut bytes = vec![VERSION];
@@ -182,20 +182,20 @@ mod tests {
 
     #[test]
     fn a_token_reads_back_with_its_secret() {
-        let (token, secret) = seal(b"key", b"source", &claims()).unwrap();
+        let (token, secret) = sign(b"key", b"source", &claims()).unwrap();
         let opened = open(b"key", &token).unwrap();
         assert_eq!(opened.claims, claims());
         assert_eq!(opened.secret(b"key", b"source"), secret);
         assert_eq!(secret.len(), 40);
         // The token alone does not reveal the secret.
-        assert_ne!(seal(b"yek", b"source", &claims()).unwrap().1, secret);
+        assert_ne!(sign(b"yek", b"source", &claims()).unwrap().1, secret);
         assert_eq!(open(b"yek", &token), None);
     }
 
     /// The cluster's key is in every backup, and cannot be changed.
     #[test]
     fn who_knows_the_clusters_key_alone_cannot_make_up_a_secret() {
-        let (token, secret) = seal(b"key", b"source", &claims()).unwrap();
+        let (token, secret) = sign(b"key", b"source", &claims()).unwrap();
         let opened = open(b"key", &token).unwrap();
         for other in [&b""[..], b"sourc", b"another one"] {
             assert_ne!(opened.secret(b"key", other), secret);
@@ -212,14 +212,14 @@ mod tests {
         let tag = mac(b"key", &[TOKEN, &payload]).finalize().into_bytes();
         let token = URL_SAFE_NO_PAD.encode([&[VERSION][..], &tag[..], &payload].concat());
         assert_eq!(open(b"key", &token).unwrap().claims, older);
-        let (token, _) = seal(b"key", b"source", &claims()).unwrap();
+        let (token, _) = sign(b"key", b"source", &claims()).unwrap();
         let payload = open(b"key", &token).unwrap().payload;
         assert_eq!(postcard::from_bytes::<Claims>(&payload).unwrap(), older);
     }
 
     #[test]
     fn fuzz_session_tokens() {
-        let (token, _) = seal(b"key", b"source", &claims()).unwrap();
+        let (token, _) = sign(b"key", b"source", &claims()).unwrap();
         ringfort_fuzz::fuzz_text("session tokens", &[&token], |text| {
             open(b"key", text)
                 .map(|_| assert_eq!(text, token))
@@ -229,7 +229,7 @@ mod tests {
 
     #[test]
     fn every_changed_bit_is_seen() {
-        let (token, _) = seal(b"key", b"source", &claims()).unwrap();
+        let (token, _) = sign(b"key", b"source", &claims()).unwrap();
         let bytes = URL_SAFE_NO_PAD.decode(token).unwrap();
         for bit in 0..bytes.len() * 8 {
             let mut changed = bytes.clone();
@@ -243,9 +243,9 @@ mod tests {
     }
 
     #[test]
-    fn claims_that_no_request_could_carry_are_not_sealed() {
+    fn claims_that_no_request_could_carry_are_not_signed() {
         let mut long = claims();
         long.access_key_id = "A".repeat(TOKEN_BYTES_MAX);
-        assert_eq!(seal(b"key", b"source", &long), None);
+        assert_eq!(sign(b"key", b"source", &long), None);
     }
 }

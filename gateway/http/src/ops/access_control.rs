@@ -66,11 +66,11 @@ pub(super) async fn put_object_acl(
         .with_version(named)
         .with_acl(&asked)
         .digest();
-    let target = request.target();
-    let context = request.context(bucket, &target, None).await?;
+    let access = request.access();
+    let context = request.context(bucket, &access, None).await?;
     let change = |head: &mut ObjectHead| {
         let before = bucket.list_of(&head.extensions);
-        request.permit(bucket, &target, &before, &context)?;
+        request.permit(bucket, &access, &before, &context)?;
         check_owner(owner.as_deref(), &before.owner)?;
         let list = asked.list(&before.owner, &bucket.owner)?;
         set_access_list(&mut head.extensions, &list, &bucket.owner);

@@ -102,7 +102,7 @@ impl Actor for RequestContext {
         &'a self,
         stale: &'a Bucket,
     ) -> BoxFuture<'a, Result<Arc<Bucket>, OperationError>> {
-        Box::pin(async { self.reauthorize_bucket(stale, &self.target()).await })
+        Box::pin(async { self.reauthorize_bucket(stale, &self.access()).await })
     }
 
     fn set_acl(&self, bucket: &Bucket, labels: &mut Extensions) -> Result<(), S3Error> {

@@ -21,7 +21,7 @@ pub(super) async fn authorized_bucket(
     let name = name.ok_or(ErrorCode::InvalidRequest)?;
     let is_fresh = reads_bucket_itself(request.routed.operation);
     let mut bucket = request
-        .authorize_bucket(name, &request.target(), is_fresh)
+        .authorize_bucket(name, &request.access(), is_fresh)
         .await?;
     for _ in 0..ATTEMPTS_MAX {
         match request.admit(&bucket, pace).await {
@@ -78,7 +78,7 @@ impl RequestContext {
                 Err(error.into())
             }
             Err(OperationError::Refused(_)) => {
-                Ok(self.authorize(bucket, &self.target()).await.is_ok())
+                Ok(self.authorize(bucket, &self.access()).await.is_ok())
             }
             Err(failure) => Err(failure),
         }

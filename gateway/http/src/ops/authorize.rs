@@ -30,8 +30,8 @@ const EXISTING_TAG: &str = "s3:existingobjecttag/";
 
 static NO_PARAMETERS: LazyLock<Parameters> = LazyLock::new(Parameters::default);
 
-/// An action and its target: a bucket, or an object if a key is named.
-pub(super) struct AccessTarget<'a> {
+/// An action and its resource: a bucket, or an object if a key is named.
+pub(super) struct RequestedAccess<'a> {
     pub(super) operation: Operation,
     parameters: &'a Parameters,
     /// The write's condition. Each entry of DeleteObjects has its own.
@@ -43,7 +43,7 @@ pub(super) struct AccessTarget<'a> {
     listed: Option<&'a str>,
 }
 
-impl<'a> AccessTarget<'a> {
+impl<'a> RequestedAccess<'a> {
     /// An operation with these parameters.
     pub(super) fn new(
         operation: Operation,
@@ -88,9 +88,9 @@ impl RequestContext {
     }
 
     /// What the request itself asks for.
-    pub(super) fn target(&self) -> AccessTarget<'_> {
+    pub(super) fn access(&self) -> RequestedAccess<'_> {
         let routed = &self.routed;
-        AccessTarget::new(
+        RequestedAccess::new(
             routed.operation,
             routed.key.as_ref(),
             routed.version.as_ref(),
@@ -99,13 +99,13 @@ impl RequestContext {
     }
 
     /// An operation that the request implies, such as showing a legal hold. The request's parameters do not apply to it.
-    pub(super) fn target_of<'a>(
+    pub(super) fn access_for<'a>(
         &self,
         operation: Operation,
         key: Option<&'a ObjectKey>,
         version: Option<&'a VersionId>,
-    ) -> AccessTarget<'a> {
-        AccessTarget::new(operation, key, version, &NO_PARAMETERS)
+    ) -> RequestedAccess<'a> {
+        RequestedAccess::new(operation, key, version, &NO_PARAMETERS)
     }
 
     /// A deletion that the request asks for, such as an entry of DeleteObjects. It bypasses governance if the request does.
@@ -114,10 +114,10 @@ impl RequestContext {
         key: &'a ObjectKey,
         version: Option<&'a VersionId>,
         condition: &'a WriteCondition,
-    ) -> AccessTarget<'a> {
-        AccessTarget {
+    ) -> RequestedAccess<'a> {
+        RequestedAccess {
             condition,
-            ..AccessTarget::new(
+            ..RequestedAccess::new(
                 Operation::DeleteObject,
                 Some(key),
                 version,
@@ -127,10 +127,10 @@ impl RequestContext {
     }
 
     /// A listing that would show the key.
-    pub(super) fn listing<'a>(&self, key: Option<&'a ObjectKey>) -> AccessTarget<'a> {
-        AccessTarget {
+    pub(super) fn listing<'a>(&self, key: Option<&'a ObjectKey>) -> RequestedAccess<'a> {
+        RequestedAccess {
             listed: key.map(ObjectKey::as_str),
-            ..self.target_of(Operation::ListObjectsV2, None, None)
+            ..self.access_for(Operation::ListObjectsV2, None, None)
         }
     }
 
@@ -176,7 +176,7 @@ impl RequestContext {
     pub(super) async fn authorize_bucket(
         &self,
         name: &BucketName,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
         is_fresh: bool,
     ) -> Result<Arc<Bucket>, OperationError> {
         let catalog = self.gateway.catalog();
@@ -191,11 +191,11 @@ impl RequestContext {
         if self.is_authorized_by_object(&bucket) {
             return Ok(bucket);
         }
-        match self.authorize(&bucket, target).await {
+        match self.authorize(&bucket, access).await {
             Ok(()) => Ok(bucket),
             // The cached bucket may predate a policy that allows the request.
             Err(OperationError::Refused(_) | OperationError::BucketChanged) if !is_fresh => {
-                Box::pin(self.authorize_bucket(name, target, true)).await
+                Box::pin(self.authorize_bucket(name, access, true)).await
             }
             Err(refused) => Err(Box::pin(self.report_if_missing(&bucket, refused)).await),
         }
@@ -208,51 +208,51 @@ impl RequestContext {
     pub(super) async fn authorize(
         &self,
         bucket: &Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
     ) -> Result<(), OperationError> {
         let deletes = |permission: &Permission| *permission == Permission::DeleteObject;
         let has_policies = bucket.policy.is_some() || self.has_policies();
-        if target.key.is_none() && has_policies && target.permissions.iter().any(deletes) {
+        if access.key.is_none() && has_policies && access.permissions.iter().any(deletes) {
             // DeleteObjects: each entry is authorized separately.
             return Ok(());
         }
-        let context = self.context(bucket, target, None).await?;
-        if target.operation.continues_upload() {
-            return self.authorize_upload(bucket, target, context).await;
+        let context = self.context(bucket, access, None).await?;
+        if access.operation.continues_upload() {
+            return self.authorize_upload(bucket, access, context).await;
         }
-        match self.acl_of_target(bucket, target).await? {
-            Some(list) => Ok(self.permit(bucket, target, &list, &context)?),
-            None => Box::pin(self.permit_missing(bucket, target, &context)).await,
+        match self.acl_for(bucket, access).await? {
+            Some(list) => Ok(self.permit(bucket, access, &list, &context)?),
+            None => Box::pin(self.permit_missing(bucket, access, &context)).await,
         }
     }
 
-    /// The same, when the target's owner and ACL and the context for the bucket policy are already known.
+    /// Like `authorize`, when the resource's owner and ACL and the context for the bucket policy are already known.
     pub(super) fn permit(
         &self,
         bucket: &Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
         list: &ringfort_types::access_list::AccessList,
         context: &Context,
     ) -> Result<(), S3Error> {
         let access_list = AccessList {
             owner: &list.owner,
-            granted: self.granted(bucket, target, list),
+            granted: self.granted(bucket, access, list),
         };
         let is_allowed = |permission: &Permission| {
-            self.decide(bucket, target, *permission, &access_list, context)
+            self.decide(bucket, access, *permission, &access_list, context)
                 .is_allowed()
         };
-        match !target.permissions.is_empty() && target.permissions.iter().all(is_allowed) {
+        match !access.permissions.is_empty() && access.permissions.iter().all(is_allowed) {
             true => Ok(()),
             false => Err(ErrorCode::AccessDenied.into()),
         }
     }
 
-    /// The decision on one of the target's permissions.
+    /// The decision on one of the permissions that the access needs.
     pub(super) fn decide(
         &self,
         bucket: &Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
         permission: Permission,
         access_list: &AccessList<'_>,
         context: &Context,
@@ -260,7 +260,7 @@ impl RequestContext {
         let requester = self.key.as_deref();
         let (mut policy, mut own) = (Verdict::Silent, IdentityDecision::ByRole);
         if bucket.policy.is_some() || self.has_policies() {
-            let asked = request_to(permission, bucket, target.key.map(ObjectKey::as_str));
+            let asked = request_to(permission, bucket, access.key.map(ObjectKey::as_str));
             let asked = asked.with(requester, context);
             let rules = bucket.policy.as_ref().map(|policy| &policy.rules);
             policy = rules.map_or(policy, |rules| rules.judge(&asked));
@@ -336,33 +336,33 @@ impl RequestContext {
         Err(S3Error::with_message(ErrorCode::AccessDenied, why))
     }
 
-    /// The request's context for policies, if there are any. `found`: the target's object, if it has already been read.
+    /// The request's context for policies, if there are any. `found`: the accessed object, if it has already been read.
     pub(super) async fn context(
         &self,
         bucket: &Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
         found: Option<&ObjectHead>,
     ) -> Result<Context, OperationError> {
         if bucket.policy.is_none() && !self.has_policies() {
             return Ok(Context::default());
         }
-        let mut context = self.context_in(&bucket.owner, target.parameters);
-        add_condition(&mut context, target.condition);
+        let mut context = self.context_in(&bucket.owner, access.parameters);
+        add_condition(&mut context, access.condition);
         let makes_object = matches!(
-            target.operation,
+            access.operation,
             Operation::PutObject
                 | Operation::PostObject
                 | Operation::CopyObject
                 | Operation::CompleteMultipartUpload
         );
         context.add("s3:ObjectCreationOperation", makes_object.to_string());
-        if let Some(version) = target.version {
+        if let Some(version) = access.version {
             context.add("s3:versionid", version.as_str());
         }
-        if target.parameters.copies_tags {
+        if access.parameters.copies_tags {
             add_request_tags(&mut context, &self.copied_tags.lock());
         }
-        if let Some(name) = target.listed {
+        if let Some(name) = access.listed {
             context.add("s3:prefix", name);
         }
         if !self.policy_uses_tags(bucket) {
@@ -370,9 +370,9 @@ impl RequestContext {
         }
         if let Some(head) = found {
             add_existing_tags(&mut context, head);
-        } else if let Some(key) = target.key {
+        } else if let Some(key) = access.key {
             let object = self.gateway.objects().object(self, bucket, key);
-            match object.find(target.version, false).await {
+            match object.find(access.version, false).await {
                 Ok(found) => add_existing_tags(&mut context, &found.head),
                 // There is no object, so there are no tags to check.
                 Err(OperationError::Refused(_)) => {}
@@ -439,7 +439,7 @@ impl RequestContext {
         let Ok(Some(bucket)) = self.gateway.catalog().bucket(&meant).await else {
             return refused;
         };
-        let look = self.target_of(Operation::HeadBucket, None, None);
+        let look = self.access_for(Operation::HeadBucket, None, None);
         match self.authorize(&bucket, &look).await {
             Ok(()) => host.explain(refused),
             Err(_) => refused,
@@ -455,9 +455,9 @@ impl RequestContext {
     pub(super) async fn reauthorize_bucket(
         &self,
         bucket: &Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
     ) -> Result<Arc<Bucket>, OperationError> {
-        let again = self.reload_bucket_for(&bucket.name, target).await?;
+        let again = self.reload_bucket_for(&bucket.name, access).await?;
         match again.reference.id == bucket.reference.id {
             true => Ok(again),
             false => Err(OperationError::BucketChanged),
@@ -469,15 +469,15 @@ impl RequestContext {
         &self,
         name: &BucketName,
     ) -> Result<Arc<Bucket>, OperationError> {
-        self.reload_bucket_for(name, &self.target()).await
+        self.reload_bucket_for(name, &self.access()).await
     }
 
     async fn reload_bucket_for(
         &self,
         name: &BucketName,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
     ) -> Result<Arc<Bucket>, OperationError> {
-        let bucket = Box::pin(self.authorize_bucket(name, target, true)).await?;
+        let bucket = Box::pin(self.authorize_bucket(name, access, true)).await?;
         // It may belong to another account by now.
         check_expected_owner(self.headers(), &bucket.owner, None)?;
         Ok(bucket)

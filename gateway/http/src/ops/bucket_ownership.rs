@@ -4,7 +4,7 @@
 
 use super::RequestContext;
 use super::access_control::refuse_public;
-use super::authorize::AccessTarget;
+use super::authorize::RequestedAccess;
 use crate::exchange::{Response, empty, xml};
 use bytes::Bytes;
 use http::StatusCode;
@@ -98,7 +98,7 @@ impl RequestContext {
         if !there.sharing.has_lists() {
             return Ok(sharing.list == there.sharing.list);
         }
-        let change = AccessTarget::new(Operation::PutBucketAcl, None, None, &self.parameters);
+        let change = RequestedAccess::new(Operation::PutBucketAcl, None, None, &self.parameters);
         self.authorize(there, &change).await?;
         if let Some(asked) = self.parameters.acl.as_ref() {
             refuse_public(there, asked)?;

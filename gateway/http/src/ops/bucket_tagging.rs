@@ -8,7 +8,7 @@ use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::tags::TagTarget;
+use ringfort_s3::tags::TaggedResource;
 use ringfort_s3::xml::tagging::{read_tagging, write_tagging};
 use ringfort_types::labels::Tags;
 
@@ -33,7 +33,7 @@ pub(super) async fn put_bucket_tagging(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    let tags = read_tagging(document, TagTarget::Bucket)?;
+    let tags = read_tagging(document, TaggedResource::Bucket)?;
     request.require_tags(&tags)?;
     set(request, bucket, &tags).await
 }

@@ -1,7 +1,7 @@
 //! CopyObject (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_CopyObject.html>).
 
 use super::RequestContext;
-use super::authorize::AccessTarget;
+use super::authorize::RequestedAccess;
 use super::copy_source::{open_source, put_source_version};
 use super::versions::put_result_headers;
 use crate::exchange::{Response, xml};
@@ -53,10 +53,10 @@ pub(super) async fn copy_object(
         if !copied.is_empty() {
             let key = request.routed.key.as_ref();
             let tag =
-                AccessTarget::new(Operation::PutObjectTagging, key, None, &request.parameters);
+                RequestedAccess::new(Operation::PutObjectTagging, key, None, &request.parameters);
             request.authorize(bucket, &tag).await?;
             // A policy may ask for them.
-            request.authorize(bucket, &request.target()).await?;
+            request.authorize(bucket, &request.access()).await?;
         }
     }
     let options = PutOptions {

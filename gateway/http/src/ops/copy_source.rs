@@ -1,7 +1,7 @@
 //! Finds and authorizes the object that CopyObject and UploadPartCopy read.
 
 use super::admission::may_be_stale;
-use super::authorize::AccessTarget;
+use super::authorize::RequestedAccess;
 use super::object_headers::modified;
 use super::{RequestContext, put_header};
 use http::HeaderMap;
@@ -18,15 +18,15 @@ use ringfort_s3::unsupported::check_expected_owner;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::labels::tags;
 
-/// The source that the headers name, for a copy into `target`. It exists, access is allowed, and its conditions hold.
+/// The source that the headers name, for a copy into `destination`. It exists, access is allowed, and its conditions hold.
 pub(super) async fn open_source(
     request: &RequestContext,
-    target: &Bucket,
+    destination: &Bucket,
     named: &CopySource,
 ) -> Result<SourceObject, OperationError> {
     let mut attempts = 0;
     loop {
-        match open_once(request, target, named, attempts > 0).await {
+        match open_once(request, destination, named, attempts > 0).await {
             // The source bucket changed. It is not the request's own bucket, so it is reloaded here.
             Err(OperationError::BucketChanged) if attempts < ATTEMPTS_MAX => {
                 request.gateway.catalog().forget_bucket(&named.bucket);
@@ -40,7 +40,7 @@ pub(super) async fn open_source(
 
 async fn open_once(
     request: &RequestContext,
-    target: &Bucket,
+    destination: &Bucket,
     named: &CopySource,
     is_fresh: bool,
 ) -> Result<SourceObject, OperationError> {
@@ -50,11 +50,11 @@ async fn open_once(
         copy_source: Some(named.clone()),
         ..Parameters::default()
     };
-    let read = AccessTarget::new(Operation::GetObject, Some(&named.key), version, &parameters);
+    let read = RequestedAccess::new(Operation::GetObject, Some(&named.key), version, &parameters);
     let bucket = request
         .authorize_bucket(&named.bucket, &read, is_fresh)
         .await?;
-    check_expected_owner(request.headers(), &target.owner, Some(&bucket.owner))?;
+    check_expected_owner(request.headers(), &destination.owner, Some(&bucket.owner))?;
     let object = request
         .gateway
         .objects()
@@ -71,7 +71,7 @@ async fn open_once(
     let list = bucket.list_of(&found.head.extensions);
     request.permit(&bucket, &read, &list, &context)?;
     if request.parameters.copies_tags && !tags(&found.head.extensions).is_empty() {
-        let read = AccessTarget::new(
+        let read = RequestedAccess::new(
             Operation::GetObjectTagging,
             Some(&named.key),
             version,

@@ -91,8 +91,8 @@ async fn allows_any(
         else {
             continue;
         };
-        let target = request.deletion(&key, version.as_ref(), &condition);
-        match request.authorize(bucket, &target).await {
+        let access = request.deletion(&key, version.as_ref(), &condition);
+        match request.authorize(bucket, &access).await {
             Err(OperationError::Refused(_)) => {}
             decided => return decided.map(|()| true),
         }
@@ -149,8 +149,8 @@ async fn delete_version_batch(
         let (Ok(Some(version)), Ok(condition)) = (entry.version(), condition_of(entry)) else {
             break;
         };
-        let target = request.deletion(&key, Some(&version), &condition);
-        if !object.is_plausible(&version) || request.authorize(bucket, &target).await.is_err() {
+        let access = request.deletion(&key, Some(&version), &condition);
+        if !object.is_plausible(&version) || request.authorize(bucket, &access).await.is_err() {
             break;
         }
         removals.push(VersionRemoval { version, condition });
@@ -220,15 +220,15 @@ async fn delete_entry(
     let key = entry.object_key()?;
     let condition = condition_of(entry)?;
     let version = entry.version()?;
-    let target = request.deletion(&key, version.as_ref(), &condition);
-    let mut bucket = match request.authorize(bucket, &target).await {
+    let access = request.deletion(&key, version.as_ref(), &condition);
+    let mut bucket = match request.authorize(bucket, &access).await {
         Ok(()) => Arc::clone(bucket),
         Err(_) => {
-            let own = request.target();
+            let own = request.access();
             let again = fresh
                 .get_or_try_init(|| request.reauthorize_bucket(bucket, &own))
                 .await?;
-            request.authorize(again, &target).await?;
+            request.authorize(again, &access).await?;
             Arc::clone(again)
         }
     };
@@ -250,7 +250,7 @@ async fn delete_entry(
         match request.confirm_failure(&bucket, failure).await {
             // Other entries are done and must not be repeated.
             OperationError::BucketChanged => {
-                bucket = request.reauthorize_bucket(&bucket, &target).await?
+                bucket = request.reauthorize_bucket(&bucket, &access).await?
             }
             OperationError::Refused(error)
                 if error.code == ErrorCode::InvalidArgument

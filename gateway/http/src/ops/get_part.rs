@@ -79,10 +79,10 @@ pub(super) async fn get_part(
 
 async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, OperationError> {
     let number = require_number(request)?;
-    let (object, id, target) = (
+    let (object, id, access) = (
         request.object(bucket)?,
         request.upload_id()?,
-        request.target(),
+        request.access(),
     );
     for _ in 0..ATTEMPTS_MAX {
         let state = object.state().await?;
@@ -94,10 +94,10 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
                 }
                 Err(failure) => return Err(failure),
             };
-            let context = request.context(bucket, &target, Some(&holder.head)).await?;
+            let context = request.context(bucket, &access, Some(&holder.head)).await?;
             request.permit(
                 bucket,
-                &target,
+                &access,
                 &bucket.list_of(&holder.head.extensions),
                 &context,
             )?;
@@ -105,10 +105,10 @@ async fn find(request: &RequestContext, bucket: &Bucket) -> Result<Part, Operati
             return completed(object, holder, number).await;
         };
         // The owner of the current object says nothing about the new one.
-        let context = request.context(bucket, &target, None).await?;
+        let context = request.context(bucket, &access, None).await?;
         request.permit(
             bucket,
-            &target,
+            &access,
             &bucket.list_of(&upload.extensions),
             &context,
         )?;

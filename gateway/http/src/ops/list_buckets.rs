@@ -64,7 +64,7 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
     let next = match shown.last().filter(|_| is_truncated) {
         Some(last) => {
             let key = request.gateway.catalog().token_key().await?;
-            Some(token::seal(
+            Some(token::sign(
                 &key,
                 &scope(&signer.owner),
                 last.name.as_str().as_bytes(),

@@ -52,7 +52,7 @@ pub(super) async fn list_objects_v2(
     let next = match last.filter(|_| page.is_truncated) {
         Some(last) => {
             let key = request.gateway.catalog().token_key().await?;
-            Some(token::seal(&key, &scope, &to_payload(&last)))
+            Some(token::sign(&key, &scope, &to_payload(&last)))
         }
         None => None,
     };

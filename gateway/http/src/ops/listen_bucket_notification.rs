@@ -114,7 +114,7 @@ impl Listener {
                 Some(sts::signer(request.gateway.identities(), &key.id, token.as_deref()).await?);
         }
         request
-            .authorize(self.watch.bucket(), &request.target())
+            .authorize(self.watch.bucket(), &request.access())
             .await
     }
 }

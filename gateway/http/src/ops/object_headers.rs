@@ -40,7 +40,7 @@ impl RequestContext {
             if !headers.contains_key(name) {
                 continue;
             }
-            let read = self.target_of(
+            let read = self.access_for(
                 *operation,
                 self.routed.key.as_ref(),
                 self.routed.version.as_ref(),

@@ -7,7 +7,7 @@ use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::control::ACCOUNT_ID;
-use ringfort_s3::tags::{TagTarget, to_set};
+use ringfort_s3::tags::{TaggedResource, to_set};
 use ringfort_s3::unsupported::check_named_owner;
 use ringfort_s3::xml::tagging::write_resource_tags;
 use ringfort_types::labels::Tags;
@@ -36,7 +36,7 @@ pub(super) async fn change_tags(
     let change = |mut tags: Tags| {
         tags.retain(|(key, _)| !removed.contains(key) && set.iter().all(|(new, _)| new != key));
         tags.extend(set.iter().cloned());
-        to_set(TagTarget::Bucket, tags).map_err(OperationError::from)
+        to_set(TaggedResource::Bucket, tags).map_err(OperationError::from)
     };
     request
         .gateway

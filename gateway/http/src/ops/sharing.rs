@@ -4,7 +4,7 @@
 //! Other operations that need an object's ACL or tags look them up first.
 
 use super::RequestContext;
-use super::authorize::AccessTarget;
+use super::authorize::RequestedAccess;
 use ringfort_access::authorization::granted;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -42,40 +42,40 @@ impl RequestContext {
         if !self.is_authorized_by_object(bucket) {
             return found;
         }
-        let target = self.target();
+        let access = self.access();
         match found {
             Ok(found) => {
-                let context = self.context(bucket, &target, Some(&found.head)).await?;
-                let list = match uses_object_acl(&target) {
+                let context = self.context(bucket, &access, Some(&found.head)).await?;
+                let list = match uses_object_acl(&access) {
                     true => &bucket.list_of(&found.head.extensions),
                     false => &bucket.sharing.list,
                 };
-                self.permit(bucket, &target, list, &context)?;
+                self.permit(bucket, &access, list, &context)?;
                 Ok(found)
             }
             Err(OperationError::Refused(error)) if is_missing(&error) => {
-                let context = self.context(bucket, &target, None).await?;
-                self.permit_missing(bucket, &target, &context).await?;
+                let context = self.context(bucket, &access, None).await?;
+                self.permit_missing(bucket, &access, &context).await?;
                 Err(error.into())
             }
             Err(failure) => Err(failure),
         }
     }
 
-    /// The ACL that applies to a target; `None`: the object that would have it does not exist.
-    pub(super) async fn acl_of_target<'a>(
+    /// The ACL that applies to an access; `None`: the object that would have it does not exist.
+    pub(super) async fn acl_for<'a>(
         &self,
         bucket: &'a Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
     ) -> Result<Option<Cow<'a, AccessList>>, OperationError> {
-        let key = target
+        let key = access
             .key
-            .filter(|_| bucket.sharing.has_lists() && uses_object_acl(target));
+            .filter(|_| bucket.sharing.has_lists() && uses_object_acl(access));
         let Some(key) = key else {
             return Ok(Some(Cow::Borrowed(&bucket.sharing.list)));
         };
         let object = self.gateway.objects().object(self, bucket, key);
-        match Box::pin(object.find(target.version, false)).await {
+        match Box::pin(object.find(access.version, false)).await {
             Ok(found) => Ok(Some(Cow::Owned(bucket.list_of(&found.head.extensions)))),
             Err(OperationError::Refused(error)) if is_missing(&error) => Ok(None),
             Err(failure) => Err(failure),
@@ -86,28 +86,28 @@ impl RequestContext {
     pub(super) async fn permit_missing(
         &self,
         bucket: &Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
         context: &Context,
     ) -> Result<(), OperationError> {
         let of_owner = AccessList::private(&bucket.owner);
-        let permitted = self.permit(bucket, target, &of_owner, context);
+        let permitted = self.permit(bucket, access, &of_owner, context);
         // The part may exist in an upload.
         if permitted.is_ok() || self.routed.operation == Operation::GetPart {
             return Ok(permitted?);
         }
-        let look = self.listing(target.key);
+        let look = self.listing(access.key);
         let context = self.context(bucket, &look, None).await?;
         Ok(self.permit(bucket, &look, &bucket.sharing.list, &context)?)
     }
 
-    /// The permissions that the target's ACL gives the requester, as policies name them.
+    /// The permissions that the resource's ACL gives the requester, as policies name them.
     pub(super) fn granted(
         &self,
         bucket: &Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
         list: &AccessList,
     ) -> Vec<&'static str> {
-        let mut names = granted(bucket, list, uses_object_acl(target), self.key.as_deref());
+        let mut names = granted(bucket, list, uses_object_acl(access), self.key.as_deref());
         // As on AWS, a bucket policy that demands this ACL does not have to allow it separately.
         if bucket.policy.is_some() && self.grants_owner_full_control(bucket) {
             names.push("PutObjectAcl");
@@ -117,8 +117,8 @@ impl RequestContext {
 }
 
 /// Whether an object's list decides, rather than the bucket's.
-fn uses_object_acl(target: &AccessTarget<'_>) -> bool {
-    let mut names = target
+fn uses_object_acl(access: &RequestedAccess<'_>) -> bool {
+    let mut names = access
         .permissions
         .iter()
         .map(|permission| permission.name());

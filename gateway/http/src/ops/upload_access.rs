@@ -5,7 +5,7 @@
 //! may list and abort its upload. Neither changes while an upload is open, so the operation need not check again.
 
 use super::RequestContext;
-use super::authorize::AccessTarget;
+use super::authorize::RequestedAccess;
 use ringfort_access::authorization::identity::principal_of;
 use ringfort_access::authorization::{
     AccessList, Decision, NEW_OBJECT_KEYS, add_encryption, add_parameters,
@@ -134,7 +134,7 @@ impl RequestContext {
     pub(super) async fn authorize_upload(
         &self,
         bucket: &Bucket,
-        target: &AccessTarget<'_>,
+        access: &RequestedAccess<'_>,
         mut context: Context,
     ) -> Result<(), OperationError> {
         let mut named = None;
@@ -143,9 +143,9 @@ impl RequestContext {
                 .insert(self.named_upload(bucket).await?)
                 .add_to(&mut context);
         }
-        let permitted = self.permit(bucket, target, &bucket.sharing.list, &context);
+        let permitted = self.permit(bucket, access, &bucket.sharing.list, &context);
         let is_initiators_right = matches!(
-            target.operation,
+            access.operation,
             Operation::AbortMultipartUpload | Operation::ListParts
         );
         if permitted.is_ok() || !is_initiators_right {
@@ -153,7 +153,7 @@ impl RequestContext {
         }
         // An initiator who may no longer upload has no rights to the upload either.
         let key = self.signer()?;
-        let write = self.target_of(Operation::UploadPart, target.key, None);
+        let write = self.access_for(Operation::UploadPart, access.key, None);
         self.permit(bucket, &write, &bucket.sharing.list, &context)?;
         let named = match named {
             Some(named) => named,
@@ -172,10 +172,10 @@ impl RequestContext {
         // The initiator's account has the permission as if by an ACL. The initiator itself needs only that nothing forbids it.
         let as_granted = AccessList {
             owner: &bucket.owner,
-            granted: target.permissions.iter().map(|it| it.name()).collect(),
+            granted: access.permissions.iter().map(|it| it.name()).collect(),
         };
-        let is_allowed = target.permissions.iter().all(|permission| {
-            match self.decide(bucket, target, *permission, &as_granted, &context) {
+        let is_allowed = access.permissions.iter().all(|permission| {
+            match self.decide(bucket, access, *permission, &as_granted, &context) {
                 Decision::NotAllowed | Decision::DeniedByKey => is_initiator,
                 decision => decision.is_allowed(),
             }

@@ -9,14 +9,14 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use http::header::ALLOW;
 use memchr::memmem::Finder;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::query::TARGET_BYTES_MAX;
+use ringfort_s3::query::URI_BYTES_MAX;
 use std::sync::LazyLock;
 
 /// The raw header section: names, values and line endings. S3's limit of 8 KB applies after parsing; this is a little higher, to
 /// allow for whitespace.
 const SECTION_BYTES_MAX: usize = 10 * 1024;
-/// The request line: method, target and version.
-const LINE_BYTES_MAX: usize = TARGET_BYTES_MAX + 32;
+/// The request line: method, URI and version.
+const LINE_BYTES_MAX: usize = URI_BYTES_MAX + 32;
 /// A whole head.
 const HEAD_BYTES_MAX: usize = LINE_BYTES_MAX + 1 + SECTION_BYTES_MAX;
 /// Header lines.
@@ -371,12 +371,12 @@ impl<'a> Iterator for Lines<'a> {
     }
 }
 
-/// Returns whether the version is 1.1, and the host of an absolute-form target, as forward proxies send (RFC 9112, 3.2.2).
+/// Returns whether the version is 1.1, and the host of an absolute-form URI, as forward proxies send (RFC 9112, 3.2.2).
 fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
     let malformed = || bad_request("The request line is malformed.");
     let text = std::str::from_utf8(line).map_err(|_| S3Error::new(ErrorCode::InvalidURI))?;
     let (method, rest) = text.split_once(' ').ok_or_else(malformed)?;
-    let (target, version) = rest.rsplit_once(' ').ok_or_else(malformed)?;
+    let (uri, version) = rest.rsplit_once(' ').ok_or_else(malformed)?;
     if method.is_empty() || !method.bytes().all(is_token) {
         return Err(malformed());
     }
@@ -390,16 +390,14 @@ fn check_request_line(line: &[u8]) -> Result<(bool, Option<&str>), S3Error> {
             .with_extra("Method", method)
             .with_header(ALLOW, "GET, HEAD, PUT, POST, DELETE"));
     }
-    let absolute = target
+    let absolute = uri
         .strip_prefix("http://")
         .and_then(|rest| Some(rest.split_at(rest.find('/')?)));
-    let (authority, path) = absolute.map_or((None, target), |(host, path)| (Some(host), path));
+    let (authority, path) = absolute.map_or((None, uri), |(host, path)| (Some(host), path));
     // This is not a proxy: every URL is taken to mean this server. A fragment would be dropped silently.
-    let is_path = path.starts_with('/')
-        && target
-            .bytes()
-            .all(|b| (0x21..=0x7e).contains(&b) && b != b'#');
-    if !is_path || target.parse::<http::Uri>().is_err() {
+    let is_path =
+        path.starts_with('/') && uri.bytes().all(|b| (0x21..=0x7e).contains(&b) && b != b'#');
+    if !is_path || uri.parse::<http::Uri>().is_err() {
         return Err(ErrorCode::InvalidURI.into());
     }
     Ok((is_1_1, authority))

@@ -148,7 +148,7 @@ fn row_168_bare_line_feeds_and_other_than_one_host_are_refused() {
 }
 
 #[test]
-fn row_169_other_targets_than_paths_are_refused() {
+fn row_169_other_uris_than_paths_are_refused() {
     let with = |line: &str| format!("{line}\r\nHost: h\r\n\r\n").into_bytes();
     for (line, code) in [
         (
@@ -172,12 +172,12 @@ fn row_169_other_targets_than_paths_are_refused() {
 
 /// A listing that a forward proxy passes on comes so.
 #[test]
-fn an_absolute_target_is_taken_where_it_names_the_host() {
-    let with = |target: &str| format!("GET {target} HTTP/1.1\r\nHost: S3.lan:9000\r\n\r\n");
-    for target in ["http://s3.lan:9000/b?list-type=2", "http://S3.lan:9000/"] {
-        assert_eq!(refused(with(target).as_bytes()), None, "{target}");
+fn an_absolute_uri_is_taken_where_it_names_the_host() {
+    let with = |uri: &str| format!("GET {uri} HTTP/1.1\r\nHost: S3.lan:9000\r\n\r\n");
+    for uri in ["http://s3.lan:9000/b?list-type=2", "http://S3.lan:9000/"] {
+        assert_eq!(refused(with(uri).as_bytes()), None, "{uri}");
     }
-    for target in [
+    for uri in [
         "http://other.lan:9000/b",
         "http://s3.lan/b",
         "http://s3.lan:9000",
@@ -185,9 +185,9 @@ fn an_absolute_target_is_taken_where_it_names_the_host() {
         "https://s3.lan:9000/b",
     ] {
         assert_eq!(
-            refused(with(target).as_bytes()),
+            refused(with(uri).as_bytes()),
             Some(ErrorCode::InvalidURI),
-            "{target}"
+            "{uri}"
         );
     }
 }

@@ -161,7 +161,7 @@ pub(super) struct GuardedStream<S> {
     /// Whether the timer is running for a partial head rather than for idleness.
     times_head: bool,
     stall: Option<WriteStall>,
-    /// The same for a flush: TLS buffers what the client has not read.
+    /// Times a flush that stalls: TLS buffers what the client has not read.
     flush_stall: Option<WriteStall>,
     is_refused: bool,
 }

@@ -114,7 +114,7 @@ mod tests {
 
     #[test]
     fn parameters_in_the_url_go_to_sts_unless_the_request_is_for_s3() {
-        for (method, host, target, is_sts) in [
+        for (method, host, uri, is_sts) in [
             ("GET", "s3.test", "/?Version=1&Action=A", true),
             ("POST", "s3.test", "/?Action=A", true),
             ("PUT", "s3.test", "/?Action=A", false),
@@ -125,13 +125,13 @@ mod tests {
         ] {
             let request = http::Request::builder()
                 .method(method)
-                .uri(target)
+                .uri(uri)
                 .header("host", host);
             let (parts, ()) = request.body(()).unwrap().into_parts();
             assert_eq!(
                 service_of(&parts, &["s3.test".to_owned()]).is_some(),
                 is_sts,
-                "{method} {host}{target}"
+                "{method} {host}{uri}"
             );
         }
     }

@@ -32,7 +32,7 @@ async fn a_generation_is_not_used_before_a_quorum_has_it() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_missing_key_is_not_replaced_and_an_import_restores_it() {
+async fn a_missing_key_is_not_replaced_and_an_import_brings_it_back() {
     let cluster = Cluster::new();
     let envelope = wrap(&cluster.gateway(), "master").await.unwrap();
     let saved = cluster.gateway().export().await.unwrap();

@@ -93,7 +93,7 @@ async fn a_token_that_cannot_create_a_successor_gets_advice_that_works() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_restored_cluster_creates_a_key_that_was_rotated_by_force() {
+async fn a_cluster_loaded_from_a_backup_creates_a_key_that_was_rotated_by_force() {
     let (cluster, app) = (Cluster::new(), name("app"));
     let first = cluster.gateway_with_vault();
     first.create(&app, None).await.unwrap();

@@ -140,7 +140,7 @@ impl Append<'_> {
             id,
             body: BodyNeed::None,
         })?;
-        let target = alias.state.as_ref().and_then(KeyState::alias_target);
+        let target = alias.state.as_ref().and_then(KeyState::aliased_version);
         Ok(target.is_some_and(|version| state.counts_row(version)))
     }
 

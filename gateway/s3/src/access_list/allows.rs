@@ -36,7 +36,7 @@ const BY_BUCKET: [(Permission, &[&str]); 4] = [
     (Permission::WriteAcp, &["PutBucketAcl"]),
 ];
 
-/// The same for an object's ACL.
+/// The policy actions that each permission in an object's ACL stands for.
 const BY_OBJECT: [(Permission, &[&str]); 3] = [
     (
         Permission::Read,

@@ -5,7 +5,7 @@ use crate::error::{ErrorCode, S3Error};
 use crate::headers::{METADATA_PREFIX, STORED};
 use crate::names::object_key;
 use crate::query_headers::CONDITIONS;
-use crate::tags::{TAGGING, TagTarget};
+use crate::tags::{TAGGING, TaggedResource};
 use crate::unsupported::asks_for_protection;
 use crate::xml::escape;
 use crate::xml::tagging::read_tagging;
@@ -238,7 +238,7 @@ fn may_repeat(name: &str) -> bool {
 
 /// Converts a tagging document to the value of the tagging header.
 fn tagging(document: &str) -> Result<String, S3Error> {
-    let tags = read_tagging(document.as_bytes(), TagTarget::Object)?;
+    let tags = read_tagging(document.as_bytes(), TaggedResource::Object)?;
     let encoded = |text: &str| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let pairs = tags
         .iter()

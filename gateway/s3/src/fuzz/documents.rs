@@ -4,7 +4,7 @@ use super::{NOW_MS, checked};
 use crate::error::S3Error;
 use crate::lifecycle::{LifecycleDay, RuleTarget, TransitionMinimumSize};
 use crate::object_lock::begin;
-use crate::tags::TagTarget;
+use crate::tags::TaggedResource;
 use crate::website::WebsiteRequest;
 use crate::xml::{
     access_control, cors, lifecycle, object_lock, ownership, public_access_block, read_complete,
@@ -38,7 +38,7 @@ fn fuzz_cors() {
 fn fuzz_tags() {
     let example = "<?xml version=\"1.0\"?><Tagging><TagSet><Tag><Key>team</Key><Value>a b</Value></Tag>\
         <Tag><Key>&#233;</Key><Value/></Tag></TagSet></Tagging>";
-    let read = |input: &[u8]| tagging::read_tagging(input, TagTarget::Object);
+    let read = |input: &[u8]| tagging::read_tagging(input, TaggedResource::Object);
     round_trip("tags", &[example], read, tagging::write_tagging);
 }
 

@@ -33,7 +33,7 @@ fn to_headers(input: &[u8]) -> HeaderMap {
         .collect()
 }
 
-/// Reads the method, the target and the headers, each from its own line.
+/// Reads the method, the URI and the headers, each from its own line.
 fn to_request(input: &[u8]) -> Result<Parts, S3Error> {
     let mut lines = input.splitn(3, |byte| *byte == b'\n');
     let mut next = || lines.next().unwrap_or_default();
@@ -278,7 +278,7 @@ fn fuzz_forwarded_headers() {
 
 #[test]
 fn fuzz_listing_tokens_and_version_ids() {
-    let example = token::seal(b"key", "bucket", b"position");
+    let example = token::sign(b"key", "bucket", b"position");
     fuzz_text("listing tokens", &[example], |text| {
         checked(token::open(b"key", "bucket", text)).map(|payload| assert_eq!(payload, b"position"))
     });

@@ -41,7 +41,7 @@ impl Credential {
         Self::parse_for(Service::S3, text)
     }
 
-    /// The same for any service.
+    /// Reads a credential for the expected service.
     pub(super) fn parse_for(expected: Service, text: &str) -> Result<Self, &'static str> {
         const FORM: &str = "the Credential is mal-formed; expecting \"<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request\".";
         let mut fields = text.rsplitn(5, '/');

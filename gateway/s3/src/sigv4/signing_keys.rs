@@ -11,7 +11,7 @@ const SIGNING_KEYS_MAX: usize = 1024;
 
 pub(super) struct SigningKey {
     pub(super) bytes: [u8; 32],
-    /// The same, ready to sign.
+    /// An HMAC with that key, ready to sign.
     pub(super) hmac: Hmac,
 }
 

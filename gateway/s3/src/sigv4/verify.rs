@@ -49,7 +49,7 @@ impl SignatureInfo {
         unix_s: None,
     };
 
-    /// The same as policies see it. A signature without a date, or a form that is dated in the future, may be of any age. It
+    /// This signature as policies see it. A signature without a date, or a form that is dated in the future, may be of any age. It
     /// counts as made in 1970, so that it escapes no limit on `s3:signatureAge`.
     #[must_use]
     pub fn with_credible_time(self, now_ms: u64) -> Self {

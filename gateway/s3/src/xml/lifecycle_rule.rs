@@ -8,7 +8,7 @@ use super::read::set_once;
 use super::tagging::TagList;
 use crate::error::{ErrorCode, S3Error};
 use crate::lifecycle::{Expiration, Filter, FilterPlace, NoncurrentExpiration, Rule, Transition};
-use crate::tags::{TagTarget, to_set};
+use crate::tags::{TaggedResource, to_set};
 use crate::time::parse_iso8601;
 use ringfort_types::labels::Tags;
 use std::collections::{BTreeMap, BTreeSet};
@@ -303,7 +303,7 @@ fn check_filter(filter: &Filter) -> Result<(), S3Error> {
 fn check_tags(tags: Tags) -> Result<Tags, S3Error> {
     let mut keys = BTreeSet::new();
     for tag in &tags {
-        to_set(TagTarget::Object, vec![tag.clone()]).map_err(|error| S3Error {
+        to_set(TaggedResource::Object, vec![tag.clone()]).map_err(|error| S3Error {
             code: ErrorCode::InvalidRequest,
             ..error
         })?;

@@ -6,7 +6,7 @@ use super::read::{ElementEvent, set_once, walk};
 use super::tagging::TagList;
 use crate::error::{ErrorCode, S3Error};
 use crate::operation::not_implemented;
-use crate::tags::{TagTarget, to_set};
+use crate::tags::{TaggedResource, to_set};
 use ringfort_types::labels::Tags;
 
 /// What a client asks for in a new bucket. An empty body asks for nothing.
@@ -43,7 +43,7 @@ pub fn read_create_bucket(body: &[u8]) -> Result<NewBucket, S3Error> {
     )?;
     Ok(NewBucket {
         location: location.filter(|text| !text.is_empty()),
-        tags: to_set(TagTarget::Bucket, list.tags)?,
+        tags: to_set(TaggedResource::Bucket, list.tags)?,
     })
 }
 

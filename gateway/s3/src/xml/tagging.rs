@@ -6,7 +6,7 @@ use super::malformed::{missing, unexpected};
 use super::read::{ElementEvent, set_once, walk};
 use super::write::Document;
 use crate::error::{ErrorCode, S3Error};
-use crate::tags::{TagTarget, to_set};
+use crate::tags::{TaggedResource, to_set};
 use ringfort_types::labels::Tags;
 
 const ROOT: &str = "Tagging";
@@ -15,7 +15,7 @@ const ROOT: &str = "Tagging";
 ///
 /// # Errors
 /// `MissingRequestBodyError`, `MalformedXML`; as [`to_set`].
-pub fn read_tagging(document: &[u8], tagged: TagTarget) -> Result<Tags, S3Error> {
+pub fn read_tagging(document: &[u8], tagged: TaggedResource) -> Result<Tags, S3Error> {
     read_tags(document, ROOT, "TagSet", tagged)
 }
 
@@ -24,14 +24,19 @@ pub fn read_tagging(document: &[u8], tagged: TagTarget) -> Result<Tags, S3Error>
 /// # Errors
 /// As [`read_tagging`].
 pub fn read_resource_tags(document: &[u8]) -> Result<Tags, S3Error> {
-    read_tags(document, "TagResourceRequest", "Tags", TagTarget::Bucket)
+    read_tags(
+        document,
+        "TagResourceRequest",
+        "Tags",
+        TaggedResource::Bucket,
+    )
 }
 
 fn read_tags(
     document: &[u8],
     root: &'static str,
     element: &str,
-    tagged: TagTarget,
+    tagged: TaggedResource,
 ) -> Result<Tags, S3Error> {
     if document.is_empty() {
         return Err(ErrorCode::MissingRequestBodyError.into());
@@ -107,7 +112,7 @@ mod tests {
 
     fn read(inner: &str) -> Result<Tags, ErrorCode> {
         let document = format!("<Tagging xmlns='u'>{inner}</Tagging>");
-        read_tagging(document.as_bytes(), TagTarget::Object).map_err(|error| error.code)
+        read_tagging(document.as_bytes(), TaggedResource::Object).map_err(|error| error.code)
     }
 
     #[test]
@@ -119,7 +124,7 @@ mod tests {
         for tags in [tags, Vec::new()] {
             let written = write_tagging(&tags);
             assert_eq!(
-                read_tagging(written.as_bytes(), TagTarget::Bucket).unwrap(),
+                read_tagging(written.as_bytes(), TaggedResource::Bucket).unwrap(),
                 tags
             );
         }
@@ -144,7 +149,7 @@ mod tests {
             set("<Tag><Key></Key><Value>v</Value></Tag>"),
             Err(ErrorCode::InvalidTag)
         );
-        let empty = read_tagging(b"", TagTarget::Object).unwrap_err();
+        let empty = read_tagging(b"", TaggedResource::Object).unwrap_err();
         assert_eq!(empty.code, ErrorCode::MissingRequestBodyError);
     }
 }

@@ -256,7 +256,7 @@ impl SimulatedDisk {
         self.world.lock().is_down
     }
 
-    /// Cuts the power, if it is still on, and restores it. Each unsynced block is either kept or lost.
+    /// Cuts the power, if it is still on, and turns it on again. Each unsynced block is either kept or lost.
     pub fn crash(&self) {
         let mut world = self.world.lock();
         let world = &mut *world;

@@ -204,7 +204,7 @@ impl Watchdog {
 /// Runs work for an async task that must not wait for a hung disk for ever.
 pub(crate) fn in_task<T>(work: impl FnOnce() -> T) -> T {
     let before = IS_IN_TASK.replace(true);
-    let _restore = OnDrop(|| IS_IN_TASK.set(before));
+    let _reset = OnDrop(|| IS_IN_TASK.set(before));
     work()
 }
 

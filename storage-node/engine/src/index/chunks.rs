@@ -5,7 +5,7 @@
 //! value := partition 4, epoch 8, sequence 8, location 24, [digest 32, owner] ‖ crc32c over key and value
 //! ```
 
-use super::{IndexError, doubt, get_location, open_value, put_location, seal_value};
+use super::{IndexError, add_checksum, doubt, get_location, put_location, strip_checksum};
 use crate::segment::location::Location;
 use crate::segment::record_format::{FieldReader, put_owner};
 use ringfort_ring::id::{Epoch, PartitionId};
@@ -35,11 +35,11 @@ impl ChunkEntry {
             to.extend_from_slice(digest);
             put_owner(&mut to, owner);
         }
-        seal_value(&id.0, to)
+        add_checksum(&id.0, to)
     }
 
-    pub(super) fn decode(id: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = FieldReader(open_value(id, sealed)?);
+    pub(super) fn decode(id: &[u8], stored: &[u8]) -> Result<Self, IndexError> {
+        let mut from = FieldReader(strip_checksum(id, stored)?);
         let mut read = || {
             Some(Self {
                 partition: PartitionId(from.u32()?),
@@ -66,7 +66,7 @@ mod tests {
     #[test]
     fn an_entry_extends_the_form_of_the_first_release() {
         let id = ChunkId([1; 16]);
-        let first = ChunkEntry::decode(&id.0, &seal_value(&id.0, vec![2; 44])).unwrap();
+        let first = ChunkEntry::decode(&id.0, &add_checksum(&id.0, vec![2; 44])).unwrap();
         assert_eq!(first.described, None);
         let owner = ChunkOwner {
             bucket: BucketId([3; 16]),

@@ -8,7 +8,7 @@
 
 use super::chunks::ChunkEntry;
 use super::rows::{RowEntry, RowTable};
-use super::{IndexError, doubt, open_value, seal_value};
+use super::{IndexError, add_checksum, doubt, strip_checksum};
 use crate::compare::LeafMasks;
 use crate::partition_map::PartitionMap;
 use ringfort_ring::ballot::Ballot;
@@ -119,13 +119,13 @@ pub(super) fn encode_key(partition: PartitionId) -> [u8; 4] {
 impl Digest {
     pub(super) fn encode(&self, key: &[u8]) -> Vec<u8> {
         let sums = self.rows.sums().iter().chain(self.chunks.sums());
-        seal_value(key, sums.flat_map(|sum| sum.to_le_bytes()).collect())
+        add_checksum(key, sums.flat_map(|sum| sum.to_le_bytes()).collect())
     }
 
-    pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<(PartitionId, Self), IndexError> {
+    pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<(PartitionId, Self), IndexError> {
         let broken = || doubt("a partition's digest has the wrong length");
         let number = key.try_into().map_err(|_| broken())?;
-        let (sums, rest) = open_value(key, sealed)?.as_chunks::<8>();
+        let (sums, rest) = strip_checksum(key, stored)?.as_chunks::<8>();
         let sums: Vec<u64> = sums.iter().map(|sum| u64::from_le_bytes(*sum)).collect();
         if sums.len() != 2 * LEAVES || !rest.is_empty() {
             return Err(broken());

@@ -7,7 +7,7 @@
 //!                                                     rows 8, parts 8, chunks 8, rebuilding 1 ‖ crc32c
 //! ```
 
-use super::{IndexError, doubt, get_location, open_value, put_location, seal_value};
+use super::{IndexError, add_checksum, doubt, get_location, put_location, strip_checksum};
 use crate::segment::location::{Location, Position};
 use crate::segment::record_format::{FactKey, FieldReader};
 use ringfort_ring::ballot::Ballot;
@@ -98,11 +98,11 @@ impl FactEntry {
     pub(super) fn encode(&self, key: &[u8]) -> Vec<u8> {
         let mut to = self.value.to_bytes().to_vec();
         put_location(&mut to, &self.location);
-        seal_value(key, to)
+        add_checksum(key, to)
     }
 
-    pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = FieldReader(open_value(key, sealed)?);
+    pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, IndexError> {
+        let mut from = FieldReader(strip_checksum(key, stored)?);
         let mut read = || {
             Some(Self {
                 value: Ballot::from_bytes(from.array()?),
@@ -120,11 +120,11 @@ impl SegmentEntry {
         to.extend_from_slice(&self.live_bytes.to_le_bytes());
         to.extend_from_slice(&self.first_sequence.to_le_bytes());
         to.extend_from_slice(&self.removal_bytes.to_le_bytes());
-        seal_value(key, to)
+        add_checksum(key, to)
     }
 
-    pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = FieldReader(open_value(key, sealed)?);
+    pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, IndexError> {
+        let mut from = FieldReader(strip_checksum(key, stored)?);
         let mut read = || {
             Some(Self {
                 end: from.u64()?,
@@ -153,11 +153,11 @@ impl CheckpointFacts {
             to.extend_from_slice(&number.to_le_bytes());
         }
         to.push(u8::from(self.is_rebuilding));
-        seal_value(key, to)
+        add_checksum(key, to)
     }
 
-    pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = FieldReader(open_value(key, sealed)?);
+    pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, IndexError> {
+        let mut from = FieldReader(strip_checksum(key, stored)?);
         let mut read = || {
             if from.u32()? != VERSION {
                 return None;

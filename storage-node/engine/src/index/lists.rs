@@ -17,7 +17,7 @@ use super::chunks::ChunkEntry;
 use super::digest::leaf;
 use super::rows::{RowEntry, RowTable, glance};
 use super::tables::{BARE, CHECKPOINT, CHUNKS, LEAVES, META, UPLOADS, of_rows};
-use super::{IndexError, doubt, open_value, seal_value};
+use super::{IndexError, add_checksum, doubt, strip_checksum};
 use crate::segment::record_format::FieldReader;
 use redb::{ReadableTable, ReadableTableMetadata, WriteTransaction};
 use ringfort_ring::ballot::Ballot;
@@ -106,8 +106,8 @@ impl Leaf {
 }
 
 /// Decodes a leaf entry into the key in its table and the ballot (zero for chunks).
-pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<(Vec<u8>, Ballot), IndexError> {
-    let value = open_value(key, sealed)?;
+pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<(Vec<u8>, Ballot), IndexError> {
+    let value = strip_checksum(key, stored)?;
     let ballot = match value.is_empty() {
         true => Some(Ballot::ZERO),
         false => FieldReader(value).array().map(Ballot::from_bytes),
@@ -129,9 +129,9 @@ pub struct LeafEntry {
 }
 
 impl LeafEntry {
-    pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
+    pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, IndexError> {
         let leaf = Leaf::of_entry(key).ok_or_else(|| doubt("an entry belongs to no leaf"))?;
-        let (key, ballot) = decode(key, sealed)?;
+        let (key, ballot) = decode(key, stored)?;
         match Leaf::of(leaf.kind, &key, leaf.partition) == leaf {
             true => Ok(Self { leaf, key, ballot }),
             false => Err(doubt("an entry is in the wrong leaf")),
@@ -168,8 +168,8 @@ impl BuildProgress {
     }
 
     /// Whether the lists are complete for an index at this checkpoint.
-    pub(super) fn is_whole(sealed: Option<&[u8]>, checkpoint: Option<&[u8]>) -> bool {
-        match (sealed.and_then(Self::decode), checkpoint) {
+    pub(super) fn is_whole(stored: Option<&[u8]>, checkpoint: Option<&[u8]>) -> bool {
+        match (stored.and_then(Self::decode), checkpoint) {
             (Some(it), Some(checkpoint)) => it.reached.is_none() && it.checkpoint == checkpoint,
             // Nothing was ever written.
             (_, None) => true,
@@ -187,12 +187,12 @@ impl BuildProgress {
         to.extend_from_slice(&len.to_le_bytes());
         to.extend_from_slice(&self.checkpoint);
         to.extend_from_slice(last);
-        seal_value(PROGRESS, to)
+        add_checksum(PROGRESS, to)
     }
 
     /// `None` if this release does not understand the format. The lists are then rebuilt.
-    fn decode(sealed: &[u8]) -> Option<Self> {
-        let mut from = FieldReader(open_value(PROGRESS, sealed).ok()?);
+    fn decode(stored: &[u8]) -> Option<Self> {
+        let mut from = FieldReader(strip_checksum(PROGRESS, stored).ok()?);
         let [version, kind] = from.array()?;
         let len = usize::from(u16::from_le_bytes(from.array()?));
         let (checkpoint, last) = from.0.split_at_checked(len)?;
@@ -311,7 +311,7 @@ impl<'t> ListWriter<'t> {
 
     fn add_to_leaf(&mut self, table: RowTable, key: &[u8], row: &RowEntry) {
         let entry = Leaf::of(table.into(), key, row.partition).key(key);
-        let ballot = seal_value(&entry, row.ballot.to_bytes().to_vec());
+        let ballot = add_checksum(&entry, row.ballot.to_bytes().to_vec());
         self.added.push((entry, ballot));
     }
 
@@ -354,7 +354,7 @@ impl<'t> ListWriter<'t> {
 
     fn list_chunk(&mut self, id: &[u8], partition: PartitionId) -> Result<(), redb::Error> {
         let entry = Leaf::of(ListKind::Chunk, id, partition).key(id);
-        let value = seal_value(&entry, Vec::new());
+        let value = add_checksum(&entry, Vec::new());
         self.leaves.insert(&entry[..], &value[..])?;
         Ok(())
     }
@@ -482,7 +482,7 @@ mod tests {
         let backend = redb::backends::InMemoryBackend::new();
         let database = redb::Builder::new().create_with_backend(backend).unwrap();
         let transaction = database.begin_write().unwrap();
-        let complete = seal_value(PROGRESS, vec![1, 3, 1, 0, b'c']);
+        let complete = add_checksum(PROGRESS, vec![1, 3, 1, 0, b'c']);
         for (table, key, value) in [
             (META, CHECKPOINT, &b"c"[..]),
             (LEAVES, PROGRESS, &complete[..]),

@@ -44,7 +44,7 @@ pub enum IndexError {
     /// A sync of the index failed.
     Sync(String),
     /// A disk call failed, or the snapshot ended because the file was reopened. The index is fine: take a new snapshot after
-    /// [`Index::revive`].
+    /// [`Index::reopen_if_failed`].
     Transient(String),
 }
 
@@ -134,7 +134,7 @@ pub trait Index: Send + Sync + Debug {
     /// Like [`Self::row`], for a chunk.
     fn chunk(&self, id: ChunkId) -> Result<Option<ChunkEntry>, IndexError>;
     /// Reopens the file after a [transient](IndexError::Transient) error, if necessary.
-    fn revive(&self) -> Result<(), IndexError>;
+    fn reopen_if_failed(&self) -> Result<(), IndexError>;
     /// The newest snapshot as it is on disk, bypassing the index's cache.
     fn reread(&self) -> Result<Box<dyn Snapshot>, IndexError>;
     /// Writes atomically and durably. Blocks; for the checkpoint thread only.
@@ -170,15 +170,15 @@ fn get_location(from: &mut FieldReader<'_>) -> Option<Location> {
 }
 
 /// Appends a checksum over key and value, because redb has none.
-fn seal_value(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
+fn add_checksum(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {
     let crc = crc32c::crc32c_append(crc32c::crc32c(key), &value);
     value.extend_from_slice(&crc.to_le_bytes());
     value
 }
 
-/// Verifies and strips a sealed value's checksum.
-fn open_value<'a>(key: &[u8], sealed: &'a [u8]) -> Result<&'a [u8], IndexError> {
-    sealed
+/// Verifies and strips a stored value's checksum.
+fn strip_checksum<'a>(key: &[u8], stored: &'a [u8]) -> Result<&'a [u8], IndexError> {
+    stored
         .split_last_chunk::<4>()
         .filter(|(value, crc)| {
             crc32c::crc32c_append(crc32c::crc32c(key), value).to_le_bytes() == **crc

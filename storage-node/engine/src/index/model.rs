@@ -231,7 +231,7 @@ impl Run {
     fn look(&mut self) -> bool {
         self.disk.set_capacity(None);
         self.disk.fail_next_reads(0);
-        let revived = self.index.revive();
+        let revived = self.index.reopen_if_failed();
         if !self.is_trusted(&revived) {
             return false;
         }

@@ -45,7 +45,7 @@ impl RedbIndex {
             renewal: Mutex::new(None),
             handle: RwLock::new(None),
         };
-        index.revive()?;
+        index.reopen_if_failed()?;
         Ok(index)
     }
 
@@ -143,7 +143,7 @@ impl Index for RedbIndex {
         handle.open_tables().chunk(&handle, id)
     }
 
-    fn revive(&self) -> Result<(), IndexError> {
+    fn reopen_if_failed(&self) -> Result<(), IndexError> {
         let is_well = |handle: &Arc<DatabaseHandle>| !handle.has_failed();
         if self.handle.read().as_ref().is_some_and(is_well) {
             return Ok(());
@@ -207,7 +207,7 @@ impl Index for RedbIndex {
         match copied {
             Ok(false) => {}
             Err(IndexError::Transient(_)) if may_go_on => {
-                self.revive()?;
+                self.reopen_if_failed()?;
                 return Ok(true);
             }
             other => return other,

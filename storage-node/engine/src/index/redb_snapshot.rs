@@ -7,7 +7,7 @@ use super::lists::{self, BuildProgress, Leaf, LeafEntry, PROGRESS};
 use super::redb_handle::{DatabaseHandle, failed, fenced};
 use super::rows::{RowEntry, RowTable};
 use super::tables::{self, CHECKPOINT, Definition};
-use super::{IndexError, RowList, RowRange, Snapshot, doubt, open_value};
+use super::{IndexError, RowList, RowRange, Snapshot, doubt, strip_checksum};
 use crate::segment::record_format::FactKey;
 use redb::{ReadTransaction, TableError};
 use ringfort_ring::ballot::Ballot;
@@ -126,7 +126,7 @@ impl RedbSnapshot {
             for item in range.map_err(failed("read a range"))? {
                 let (key, value) = item.map_err(failed("read a range"))?;
                 let (key, value) = (key.value(), value.value());
-                open_value(key, value)?;
+                strip_checksum(key, value)?;
                 bytes += key.len() + value.len();
                 entries.push((key.to_vec(), value.to_vec()));
                 if bytes >= bytes_max {

@@ -6,7 +6,9 @@
 //! value := partition 4, epoch 8, ballot 24, sequence 8, location 24, state ‖ crc32c over key and value
 //! ```
 
-use super::{IndexError, LOCATION_LEN, doubt, get_location, open_value, put_location, seal_value};
+use super::{
+    IndexError, LOCATION_LEN, add_checksum, doubt, get_location, put_location, strip_checksum,
+};
 use crate::segment::location::Location;
 use crate::segment::record_format::FieldReader;
 use bytes::Bytes;
@@ -46,11 +48,11 @@ impl RowEntry {
         to.extend_from_slice(&self.sequence.to_le_bytes());
         put_location(&mut to, &self.location);
         to.extend_from_slice(&self.state);
-        seal_value(key, to)
+        add_checksum(key, to)
     }
 
-    pub(super) fn decode(key: &[u8], sealed: &[u8]) -> Result<Self, IndexError> {
-        let mut from = FieldReader(open_value(key, sealed)?);
+    pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, IndexError> {
+        let mut from = FieldReader(strip_checksum(key, stored)?);
         let mut read = || {
             Some(Self {
                 partition: PartitionId(from.u32()?),
@@ -66,8 +68,8 @@ impl RowEntry {
 }
 
 /// The partition, ballot and state in a row's value, without verifying its checksum.
-pub(super) fn glance(sealed: &[u8]) -> Option<(PartitionId, Ballot, &[u8])> {
-    let (value, _) = sealed.split_last_chunk::<4>()?;
+pub(super) fn glance(stored: &[u8]) -> Option<(PartitionId, Ballot, &[u8])> {
+    let (value, _) = stored.split_last_chunk::<4>()?;
     let mut from = FieldReader(value);
     let partition = PartitionId(from.u32()?);
     from.u64()?;

@@ -2,7 +2,8 @@
 
 /// The percentage of garbage that a segment may keep on a disk with plenty of room.
 const PERCENT_MAX: u64 = 40;
-/// The same on a disk that is almost full. It limits the bytes copied to 49 for each one freed.
+/// The percentage of garbage that a segment may keep on a disk that is almost full. It limits the bytes copied to 49 for each one
+/// freed.
 const PERCENT_MIN: u64 = 2;
 /// Less garbage than this may be only the padding of commits, which a copy would have again.
 const BYTES_MIN: u64 = 64 << 10;

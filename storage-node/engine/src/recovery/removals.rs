@@ -38,7 +38,7 @@ impl Removals {
         removals
     }
 
-    /// Records a removal if it targets a tracked record.
+    /// Records a removal if it removes a tracked record.
     pub(super) fn note(&mut self, record: &Record) {
         if self.rows.is_empty() && self.chunks.is_empty() {
             return;

@@ -13,7 +13,7 @@ use std::sync::Arc;
 #[derive(Debug, Default)]
 pub(super) struct LogSummary {
     pub(super) known: Position,
-    /// Where each segment's records end, and whether it is sealed.
+    /// Where each segment's records end, and whether it is closed.
     pub(super) ends: BTreeMap<u64, (u64, bool)>,
     /// Ranges that do not parse as records: segment, from, to.
     pub(super) bad: Vec<(u64, u64, u64)>,
@@ -39,8 +39,8 @@ impl Recovery {
                         }
                     }
                     ScanItem::Bad { from, to } => survey.bad.push((segment.number, from, to)),
-                    ScanItem::End { at, is_sealed } => {
-                        survey.ends.insert(segment.number, (at, is_sealed));
+                    ScanItem::End { at, is_closed } => {
+                        survey.ends.insert(segment.number, (at, is_closed));
                     }
                 }
             }
@@ -82,10 +82,10 @@ impl Recovery {
                 }
             }
         }
-        for (segment, (end, is_sealed)) in &survey.ends {
+        for (segment, (end, is_closed)) in &survey.ends {
             let is_short =
                 *segment == known.segment && end.next_multiple_of(COMMIT_ALIGN) < known.offset;
-            if is_short || (*segment < known.segment && !is_sealed) {
+            if is_short || (*segment < known.segment && !is_closed) {
                 let what = "the end of a segment with acknowledged records is missing".to_owned();
                 return Err(lost(what, place(*segment, *end)));
             }

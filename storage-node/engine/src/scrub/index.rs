@@ -35,9 +35,9 @@ struct IndexScan {
     digests: HashMap<PartitionId, Digest>,
     /// The sums of rows that hold no object, minus those that are listed as such.
     bare: Leaves,
-    /// The same for rows that mention uploads.
+    /// The sums of rows that mention uploads, minus those that are listed as such.
     uploads: Leaves,
-    /// The same for rows that hold events.
+    /// The sums of rows that hold events, minus those that are listed as such.
     outboxes: Leaves,
     /// The approximate size of the last page.
     bytes: u64,
@@ -276,7 +276,7 @@ impl Engine {
                 }));
             }
             walk = back;
-            give_way(walk.bytes, bytes_per_s).await;
+            throttle(walk.bytes, bytes_per_s).await;
         }
         Ok(Ok(()))
     }
@@ -300,7 +300,7 @@ impl Engine {
             })
         };
         while self.blocking(copy_on).await? {
-            give_way(PIECE_BYTES as u64, bytes_per_s).await;
+            throttle(PIECE_BYTES as u64, bytes_per_s).await;
         }
         Ok(())
     }
@@ -327,7 +327,7 @@ impl Inner {
 }
 
 /// Yields to other tasks, for as long as `bytes` take at the given rate.
-async fn give_way(bytes: u64, bytes_per_s: Option<u64>) {
+async fn throttle(bytes: u64, bytes_per_s: Option<u64>) {
     match bytes_per_s {
         None => tokio::task::yield_now().await,
         Some(rate) => {

@@ -66,7 +66,7 @@ impl Engine {
         Ok(Some(Commit { done }))
     }
 
-    /// Tells compaction to empty and remove these segments. The active segment is sealed first if it is among them. Segments that
+    /// Tells compaction to empty and remove these segments. The active segment is closed first if it is among them. Segments that
     /// compaction skipped because of a corrupt record are retried.
     ///
     /// # Errors
@@ -79,7 +79,7 @@ impl Engine {
                 segment.is_damaged = false;
                 if numbers.contains(&number) {
                     segment.is_to_be_left = true;
-                    is_open |= !segment.is_sealed;
+                    is_open |= !segment.is_closed;
                 }
             });
             is_open
@@ -89,7 +89,7 @@ impl Engine {
         }
         let (sender, done) = oneshot::channel();
         self.inner.queue.push(QueuedRecord {
-            entry: Entry::Seal,
+            entry: Entry::EndMarker,
             first: Bytes::new(),
             second: Bytes::new(),
             origin: RecordSource::Submitted,

@@ -29,7 +29,7 @@
 //! | 5 Floor | partition 4, ballot 24 |
 //! | 6 Bound, 7 Epoch, 9 Joined, 10 Lost, 13 Synced | partition 4, number 8 (for Lost: the join epoch plus one) |
 //! | 8 Generation | bucket 16, number 8 |
-//! | 15 Seal | nothing: the segment ends here |
+//! | 15 EndMarker | nothing: the segment ends here |
 //!
 //! `row key := bucket 16, key length 2, key, part? 1 (upload 16, number 2)`;
 //! `owner := 1, bucket 16, partition 4, key length 2, key, operation 16, born 8`, or `2, …, upload 16`; the partition is the
@@ -176,7 +176,7 @@ impl Entry {
                 FactKey::Lost(_) => 10,
                 FactKey::Synced(_) => 13,
             },
-            Self::Seal => 15,
+            Self::EndMarker => 15,
         }
     }
 
@@ -233,7 +233,7 @@ impl Entry {
                     to.extend_from_slice(&value.time.0.to_le_bytes());
                 }
             },
-            Self::Seal => {}
+            Self::EndMarker => {}
         }
         to
     }
@@ -286,7 +286,7 @@ impl Entry {
                 key: FactKey::Generation(BucketId(from.array()?)),
                 value: number(from.u64()?),
             },
-            15 => Self::Seal,
+            15 => Self::EndMarker,
             _ => return None,
         })
     }

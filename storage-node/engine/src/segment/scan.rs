@@ -42,7 +42,7 @@ pub enum ScanItem {
     /// The end of what was written.
     End {
         at: u64,
-        is_sealed: bool,
+        is_closed: bool,
     },
 }
 
@@ -136,7 +136,7 @@ impl<'a> Scanner<'a> {
             None => {
                 let end = ScanItem::End {
                     at: end_of_last,
-                    is_sealed: false,
+                    is_closed: false,
                 };
                 let Some(to) = self.last_written(from, self.file_len)? else {
                     self.is_done = true;
@@ -150,11 +150,11 @@ impl<'a> Scanner<'a> {
 
     fn step_over(&mut self, record: Record) -> ScanItem {
         let end = record.location.position.offset + record.location.record_len();
-        if matches!(record.entry, Entry::Seal) {
+        if matches!(record.entry, Entry::EndMarker) {
             self.is_done = true;
             return ScanItem::End {
                 at: end,
-                is_sealed: true,
+                is_closed: true,
             };
         }
         self.offset = end;

@@ -8,7 +8,7 @@ mod recover;
 mod roll;
 mod write;
 
-pub(crate) use roll::write_seal;
+pub(crate) use roll::write_end_marker;
 
 use super::file::SegmentFile;
 use super::location::{Location, Position};
@@ -35,8 +35,8 @@ use write::write_commit;
 
 /// After this much idle time, the last synced position is written to the anchor (DESIGN 5).
 const QUIET_AFTER: Duration = Duration::from_millis(50);
-/// Room that every segment keeps for its seal.
-const SEAL_ROOM: u64 = 2 * COMMIT_ALIGN;
+/// Room that every segment keeps for its end marker.
+const END_MARKER_ROOM: u64 = 2 * COMMIT_ALIGN;
 
 /// The log writer and its current position.
 #[derive(Debug)]
@@ -122,7 +122,7 @@ impl Writer {
             first.finish(Err(error));
             return true;
         }
-        if matches!(first.entry, Entry::Seal) {
+        if matches!(first.entry, Entry::EndMarker) {
             let rolled = self.roll(0);
             first.finish(rolled);
             return true;
@@ -134,7 +134,8 @@ impl Writer {
             self.checkpointer.wait_or_give_up();
         }
         let needed = self.item_len(&first);
-        let has_room = self.segment.is_some() && self.offset + needed + SEAL_ROOM <= self.room_end;
+        let has_room =
+            self.segment.is_some() && self.offset + needed + END_MARKER_ROOM <= self.room_end;
         if !has_room && let Err(error) = self.roll(needed) {
             first.finish(Err(error));
             return true;
@@ -154,7 +155,7 @@ impl Writer {
     /// Dequeues as much as fits in one commit, keeping the items that are admitted.
     fn gather(&mut self, first: QueuedRecord) -> Vec<PendingRecord> {
         let start = self.offset;
-        let limit = (self.room_end - SEAL_ROOM).min(start + self.store.options.commit_bytes);
+        let limit = (self.room_end - END_MARKER_ROOM).min(start + self.store.options.commit_bytes);
         let mut commit: Vec<PendingRecord> = Vec::new();
         let (mut rows, mut chunks) = (HashSet::new(), HashSet::new());
         let mut at = start;
@@ -181,12 +182,12 @@ impl Writer {
                 },
             }
             next = self.queue.pop_if(|item| {
-                // A removal is checked against the applied state, so its target must be in an earlier commit.
+                // A removal is checked against the applied state, so what it removes must be in an earlier commit.
                 let is_settled = match &item.entry {
                     Entry::DropRow { key, .. } => !rows.contains(&index_key(key)),
                     Entry::DeleteChunk { id } => !chunks.contains(id),
-                    // A seal ends the segment, so finish this commit first.
-                    Entry::Seal => false,
+                    // An end marker ends the segment, so finish this commit first.
+                    Entry::EndMarker => false,
                     _ => true,
                 };
                 // Copies are also checked against the applied state, so a copy may only follow another copy.
@@ -233,7 +234,7 @@ impl Writer {
             (RecordSource::Submitted, Entry::DeleteChunk { id }) => {
                 Ok(self.store.chunk(*id)?.is_some())
             }
-            (RecordSource::Submitted, Entry::Seal) => Ok(false),
+            (RecordSource::Submitted, Entry::EndMarker) => Ok(false),
         }
     }
 
@@ -278,7 +279,7 @@ impl Writer {
             }
             // Compaction has already decided that the marker is needed, and an extra copy is harmless.
             Entry::DropRow { .. } | Entry::DeleteChunk { .. } => true,
-            Entry::Seal => false,
+            Entry::EndMarker => false,
         })
     }
 

@@ -19,7 +19,7 @@ impl Store {
         Ok(())
     }
 
-    /// Moves both slots beyond a sealed segment, so that it can be deleted. Without an index, recovery would take a slot that
+    /// Moves both slots beyond a closed segment, so that it can be deleted. Without an index, recovery would take a slot that
     /// points to a missing segment for proof that acknowledged records are lost.
     pub(crate) fn anchor_past(&self, segment: u64) -> Result<(), EngineError> {
         let mut anchor = self.anchor.lock();

@@ -78,7 +78,7 @@ impl Store {
             let mut passed = None;
             found.reserve(want.min(below.len() + changes.len()));
             let below = below.into_iter().map(|(key, row)| (key, Some(row)));
-            for (key, row) in laid_over(below, changes.into_iter()) {
+            for (key, row) in overlay(below, changes.into_iter()) {
                 if below_end.as_ref().is_some_and(|end| key > *end) || found.len() == limit {
                     break;
                 }
@@ -192,7 +192,7 @@ pub(crate) fn chunk_changes_in(
 }
 
 /// Merges two sequences that are in key order. If both have a key, `above` wins.
-fn laid_over<K: Ord, V>(
+fn overlay<K: Ord, V>(
     below: impl Iterator<Item = (K, V)>,
     above: impl Iterator<Item = (K, V)>,
 ) -> impl Iterator<Item = (K, V)> {
@@ -225,7 +225,7 @@ pub(crate) fn changes_in(
         .frozen
         .iter()
         .flat_map(|frozen| frozen.rows(table).range::<[u8], _>(range));
-    let changes = laid_over(frozen, state.active.rows(table).range::<[u8], _>(range));
+    let changes = overlay(frozen, state.active.rows(table).range::<[u8], _>(range));
     let mut changes = changes.take(limit).peekable();
     let room = changes.peek().map_or(0, |_| limit.min(USUAL_ROWS));
     let mut copied = Vec::with_capacity(room);

@@ -8,7 +8,7 @@ use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use crate::claim::claim_disk;
 use crate::repair::{
-    Collector, GarbageMemory, GarbageReport, Joined, Joiner, LEAVE_GRACE, Leaver, Rebuilder,
+    BatchOutcome, Collector, GarbageMemory, GarbageReport, Joiner, LEAVE_GRACE, Leaver, Rebuilder,
     Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
@@ -314,7 +314,7 @@ impl Node {
         loop {
             adoptions.mark_unchanged();
             let layout = self.layout();
-            let mut joined = Joined::Idle;
+            let mut joined = BatchOutcome::Idle;
             let layout = layout.filter(|_| disk.is_taken());
             let basis = layout.as_ref().map(|layout| disk.basis(layout));
             let is_due = quiet
@@ -335,19 +335,19 @@ impl Node {
                     }
                 }
                 joined = joiner.join(disk, &layout).await;
-                let is_quiet = joined == Joined::Idle && !leaver.is_waiting();
+                let is_quiet = joined == BatchOutcome::Idle && !leaver.is_waiting();
                 quiet = is_quiet.then_some((basis, late));
             }
             pause = match joined {
-                Joined::More => continue,
-                Joined::Idle => PAUSE_MIN,
+                BatchOutcome::More => continue,
+                BatchOutcome::Idle => PAUSE_MIN,
                 // Back off: each attempt scans everything that the holders have.
-                Joined::Stuck => (pause * 2).min(PAUSE_MAX),
+                BatchOutcome::Stuck => (pause * 2).min(PAUSE_MAX),
             };
             report::pass_finished();
             let paused = match joined {
-                Joined::Stuck => tokio::time::sleep(pause),
-                Joined::Idle | Joined::More => self.inner.pulse.wait(pause),
+                BatchOutcome::Stuck => tokio::time::sleep(pause),
+                BatchOutcome::Idle | BatchOutcome::More => self.inner.pulse.wait(pause),
             };
             tokio::select! {
                 Ok(()) = adoptions.changed() => pause = PAUSE_MIN,

@@ -8,17 +8,17 @@ use tokio::time::Instant;
 const LOOK_EVERY: Duration = Duration::from_secs(30);
 
 /// A disk's live bytes and its garbage: each write changes one of them.
-type Written = (u64, u64);
+type WriteCounters = (u64, u64);
 
 /// The state at the last check.
 pub(super) struct LateWrites {
-    written: Written,
+    written: WriteCounters,
     asked_at: Instant,
 }
 
 impl LateWrites {
     /// For a check that begins now.
-    pub(super) fn after(written: Written) -> Self {
+    pub(super) fn after(written: WriteCounters) -> Self {
         Self {
             written,
             asked_at: Instant::now(),
@@ -26,7 +26,7 @@ impl LateWrites {
     }
 
     /// Whether the next check is due.
-    pub(super) fn are_to_be_sought(&mut self, written: impl FnOnce() -> Written) -> bool {
+    pub(super) fn are_to_be_sought(&mut self, written: impl FnOnce() -> WriteCounters) -> bool {
         if self.asked_at.elapsed() < LOOK_EVERY {
             return false;
         }

@@ -1,14 +1,14 @@
 //! Drops partitions that have moved to other disks for good: first the disk's identity in them, durably, then rows and chunks.
 //!
 //! A row becomes `Stable` without this disk only when its replacement has synced. Even so, nothing is deleted until the chunks
-//! are found on their new replicas (see [`Homes`]). Readers that still use the old layout get a grace period.
+//! are found on their new replicas (see [`HandoverCheck`]). Readers that still use the old layout get a grace period.
 
 mod homes;
 
 use super::join::Joiner;
 use super::pools::Rebuilder;
 use crate::replica::DiskReplica;
-use homes::Homes;
+use homes::HandoverCheck;
 use ringfort_engine::EngineError;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
@@ -68,7 +68,7 @@ impl Leaver {
         let partitions = due.iter().map(|(partition, _)| *partition);
         let (coded, replicated): (Vec<_>, Vec<_>) =
             partitions.partition(|it| layout.code_of(*it).is_some());
-        let mut lacking = Homes::new(joiner, disk, layout)
+        let mut lacking = HandoverCheck::new(joiner, disk, layout)
             .lacking(&replicated)
             .await?;
         let rebuilder = Rebuilder::new(joiner, disk, &joiner.repair);

@@ -18,10 +18,10 @@ pub use pools::RebuildTotals;
 pub use scrub::ScrubPace;
 pub use sweep::{SweepPace, SweepReport, SweepTotals};
 
-pub(crate) use garbage::{Collector, Memory as GarbageMemory, collect_disk};
-pub(crate) use join::{Joined, Joiner};
+pub(crate) use garbage::{Collector, GarbageMemory, collect_disk};
+pub(crate) use join::{BatchOutcome, Joiner};
 pub(crate) use leave::{LEAVE_GRACE, Leaver};
 pub(crate) use pools::Rebuilder;
-pub(crate) use scrub::{Board, Scrubber, kept_on};
+pub(crate) use scrub::{ScrubBoard, Scrubber, kept_on};
 pub(crate) use sweep::{Plan as SweepPlan, Scope as SweepScope, Sweeper, sweep_disk};
 pub(crate) use sweep_board::SweepBoard;

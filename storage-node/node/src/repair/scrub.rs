@@ -10,8 +10,8 @@ mod board;
 mod mend;
 
 use crate::replica::DiskReplica;
-use board::{Kept, Next, UnderWay};
-use mend::{Mending, describe_unmended};
+use board::{NextAction, SavedScrubState, UnderWay};
+use mend::{PendingRepairs, describe_unmended};
 use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
 use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
@@ -25,7 +25,7 @@ use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-pub(crate) use board::Board;
+pub(crate) use board::ScrubBoard;
 
 /// The pace of each disk's scrub.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -86,7 +86,7 @@ pub(crate) struct Scrubber<'a> {
     pub(crate) coordinator: Arc<Coordinator>,
     pub(crate) environment: Environment,
     pub(crate) pace: ScrubPace,
-    pub(crate) board: &'a Mutex<Board>,
+    pub(crate) board: &'a Mutex<ScrubBoard>,
     /// Notified when a pass is ordered.
     pub(crate) ordered: &'a Notify,
     /// Held by a pass with a requested rate. That rate is for the whole node, so its disks take turns.
@@ -94,7 +94,7 @@ pub(crate) struct Scrubber<'a> {
 }
 
 /// The scrub state saved on a disk. Blocks.
-pub(crate) fn kept_on(engine: &Engine) -> Kept {
+pub(crate) fn kept_on(engine: &Engine) -> SavedScrubState {
     let kept = engine.read_note();
     let kept = kept.and_then(|bytes| postcard::from_bytes(&bytes).ok());
     kept.unwrap_or_default()
@@ -109,11 +109,11 @@ impl Scrubber<'_> {
             let ordered = self.ordered.notified();
             let next = self.board.lock().next(disk.id(), self.environment.now_ms());
             match next {
-                Next::Run(under_way) => {
+                NextAction::Run(under_way) => {
                     self.scrub_disk(disk, *under_way).await;
                     report::pass_finished();
                 }
-                Next::Wait(ms) => {
+                NextAction::Wait(ms) => {
                     // Either an order or the timeout just means that it is time to check again.
                     let wait = Duration::from_millis(ms.min(LOOK_MS));
                     let _ = tokio::time::timeout(wait, ordered).await;
@@ -149,7 +149,7 @@ impl Scrubber<'_> {
             disk,
             id,
             rate: rate.max(1),
-            mending: Mending::default(),
+            mending: PendingRepairs::default(),
             under_way,
         };
         let ended = pass.run().await;
@@ -164,7 +164,7 @@ impl Scrubber<'_> {
         id: DiskId,
         mut under_way: UnderWay,
         ended: Result<PassEnd, EngineError>,
-    ) -> Option<Kept> {
+    ) -> Option<SavedScrubState> {
         let mut board = self.board.lock();
         match ended {
             Ok(PassEnd::Superseded) => {
@@ -195,7 +195,7 @@ impl Scrubber<'_> {
     }
 
     /// Saves the progress of the disk's passes. Losing it only means reading some data again.
-    async fn keep(&self, disk: &DiskReplica, kept: &Kept) {
+    async fn keep(&self, disk: &DiskReplica, kept: &SavedScrubState) {
         let Ok(bytes) = postcard::to_allocvec(kept) else {
             return;
         };
@@ -212,7 +212,7 @@ struct Pass<'a> {
     id: DiskId,
     /// Bytes per second.
     rate: u64,
-    mending: Mending,
+    mending: PendingRepairs,
     under_way: UnderWay,
 }
 
@@ -255,8 +255,8 @@ impl Pass<'_> {
         }
         let left = self.under_way.pass.counts.unmended();
         if left > 0 && self.is_mending() && self.under_way.pass.trouble.is_none() {
-            let hopeless = self.mending.hopeless(self.disk).len() as u64;
-            self.under_way.pass.trouble = Some(describe_unmended(left, hopeless, pinned));
+            let unrecoverable = self.mending.unrecoverable(self.disk).len() as u64;
+            self.under_way.pass.trouble = Some(describe_unmended(left, unrecoverable, pinned));
         }
         Ok(PassEnd::Finished)
     }
@@ -423,7 +423,7 @@ impl Pass<'_> {
             if left < last {
                 (last, progress) = (left, Instant::now());
             }
-            if left == self.mending.hopeless(self.disk).len() {
+            if left == self.mending.unrecoverable(self.disk).len() {
                 tracing::error!(disk = %self.id, left, "no other disk has a copy of some damaged chunks");
                 return Ok(());
             }
@@ -465,12 +465,12 @@ impl Pass<'_> {
             self.show();
             self.pace(report.bytes_copied).await;
         }
-        let hopeless = self.mending.hopeless(self.disk);
+        let unrecoverable = self.mending.unrecoverable(self.disk);
         let (mut pinned, mut stuck) = (0, BTreeSet::new());
         for (number, places) in bad_segments {
             if self.engine().segments_left(&[number]) == 0 {
                 self.under_way.pass.counts.mended += places;
-            } else if hopeless.iter().any(|chunk| chunk.segment() == number) {
+            } else if unrecoverable.iter().any(|chunk| chunk.segment() == number) {
                 pinned += places;
             } else {
                 stuck.insert(number);

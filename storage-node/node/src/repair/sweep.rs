@@ -67,7 +67,7 @@ impl Default for SweepPace {
 /// Which differences a sweep mends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Scope {
-    /// Those that are the same in two comparisons.
+    /// Differences that are the same in two comparisons.
     Lasting,
     /// Also those that writes in progress may explain.
     All,
@@ -154,7 +154,7 @@ struct Comparison {
 }
 
 /// A pair that differs, and in which leaves.
-struct Differing {
+struct DifferingPair {
     pair: Pair,
     rows: u32,
     chunks: u32,
@@ -179,7 +179,7 @@ impl Excess {
         })
     }
 
-    /// The same for two members of a pool's partition, which hold different pieces.
+    /// The difference between two members of a pool's partition, which hold different pieces.
     fn in_pool(
         (my_slot, their_slot): (PoolSlot, PoolSlot),
         mine: &PartitionDigest,
@@ -300,7 +300,7 @@ impl Sweeper {
         first: Vec<(Pair, Excess)>,
         scope: Scope,
         report: &mut SweepReport,
-    ) -> Vec<Differing> {
+    ) -> Vec<DifferingPair> {
         if first.is_empty() {
             return Vec::new();
         }
@@ -319,7 +319,7 @@ impl Sweeper {
             };
             if rows | chunks != 0 {
                 report.differing += 1;
-                differing.push(Differing { pair, rows, chunks });
+                differing.push(DifferingPair { pair, rows, chunks });
             }
         }
         differing
@@ -372,8 +372,8 @@ impl Sweeper {
 }
 
 fn leaf_sets(
-    differing: &[Differing],
-    leaves: impl Fn(&Differing) -> u32,
+    differing: &[DifferingPair],
+    leaves: impl Fn(&DifferingPair) -> u32,
     side: impl Fn(&Pair) -> Replica,
 ) -> Vec<LeafSet> {
     differing

@@ -48,9 +48,9 @@ impl DiskReplica {
         let commit = {
             // Check again, and hold the lock until the record has its place in the log. A member that copies the partition in the
             // next epoch would miss a chunk acknowledged in an epoch that has ended.
-            let seats = self.inner.members.seats();
+            let memberships = self.inner.members.memberships();
             let system = BucketId::SYSTEM;
-            let guard = self.guard_in(&seats, request.to, request.partition, system)?;
+            let guard = self.guard_in(&memberships, request.to, request.partition, system)?;
             if let Err(refusal) = check_epoch(&guard, request.epoch) {
                 return Ok(StoreChunkReply::Refused(refusal));
             }

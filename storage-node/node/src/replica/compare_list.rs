@@ -2,7 +2,7 @@
 //! shards that differ.
 
 use super::DiskReplica;
-use super::list::{BYTES_MAX, ENTRIES_MAX, Seen, Walk, sources, walking};
+use super::list::{BYTES_MAX, ENTRIES_MAX, ListingItem, Walk, sources, walking};
 use ringfort_engine::EngineError;
 use ringfort_ring::id::Shard;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
@@ -16,13 +16,13 @@ const KEPT_STATE_BYTES: usize = 1_024;
 const USUAL_ROWS: usize = 1_001;
 
 /// An item that the walk found.
-enum Held {
-    Row(Seen),
+enum WalkedItem {
+    Row(ListingItem),
     Entry(Box<ListEntry>),
 }
 
-impl Held {
-    fn of(seen: Seen, what: ListWhat) -> Result<Self, EngineError> {
+impl WalkedItem {
+    fn of(seen: ListingItem, what: ListWhat) -> Result<Self, EngineError> {
         match what == ListWhat::Objects && seen.row.state.len() <= KEPT_STATE_BYTES {
             true => Ok(Self::Row(seen)),
             false => Ok(Self::Entry(Box::new(seen.into_entry(what)?))),
@@ -62,7 +62,7 @@ pub(crate) async fn compare_list(
 fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply, EngineError> {
     let what = request.list.what;
     let mut held = vec![Shown::default(); usize::from(request.list.shard_count.max(1))];
-    let mut all: Vec<(Shard, Held)> = Vec::with_capacity(USUAL_ROWS);
+    let mut all: Vec<(Shard, WalkedItem)> = Vec::with_capacity(USUAL_ROWS);
     // Only the differing rows must fit in an answer; the rest just take memory.
     let limits = (usize::MAX, 2 * ENTRIES_MAX);
     let stopped_at = walk.run(&request.list, limits, |seen| {
@@ -71,7 +71,7 @@ fn compare(walk: Walk, request: &CompareListRequest) -> Result<CompareListReply,
         if let Some(of_shard) = held.get_mut(usize::from(shard.0)) {
             of_shard.add(key, accepted, seen.prefix.is_some());
         }
-        all.push((shard, Held::of(seen, what)?));
+        all.push((shard, WalkedItem::of(seen, what)?));
         Ok(0)
     })?;
     let nothing = Shown::default();

@@ -44,7 +44,7 @@ pub(crate) struct Adoption {
 }
 
 impl DiskReplica {
-    /// The partitions that this disk still has to copy, according to its own seats and the layout.
+    /// The partitions that this disk still has to copy, according to its own memberships and the layout.
     pub(crate) fn learning(&self, layout: &Layout) -> Vec<Learning> {
         let mut learning = Vec::new();
         for number in 0..layout.partition_count() {
@@ -55,7 +55,7 @@ impl DiskReplica {
             let RowMembers::Joint { .. } = &row.members else {
                 continue;
             };
-            let Some((epoch, own)) = self.inner.members.seat_in(partition) else {
+            let Some((epoch, own)) = self.inner.members.membership_in(partition) else {
                 continue;
             };
             let facts = self.inner.engine.partition(partition);

@@ -11,21 +11,21 @@ use tokio::sync::futures::OwnedNotified;
 
 /// One line per register that has waiters; usually there is none.
 #[derive(Default)]
-pub(super) struct Lines(Mutex<HashMap<RowKey, BTreeMap<Ballot, Arc<Notify>>>>);
+pub(super) struct PrepareQueues(Mutex<HashMap<RowKey, BTreeMap<Ballot, Arc<Notify>>>>);
 
 /// A place in a line, until it is dropped.
-pub(super) struct Place<'a> {
-    lines: &'a Lines,
+pub(super) struct QueueEntry<'a> {
+    lines: &'a PrepareQueues,
     key: &'a RowKey,
     ballot: Ballot,
 }
 
-impl Lines {
-    pub(super) fn join<'a>(&'a self, key: &'a RowKey, ballot: Ballot) -> Place<'a> {
+impl PrepareQueues {
+    pub(super) fn join<'a>(&'a self, key: &'a RowKey, ballot: Ballot) -> QueueEntry<'a> {
         let mut lines = self.0.lock();
         let line = lines.entry(key.clone()).or_default();
         line.entry(ballot).or_default();
-        Place {
+        QueueEntry {
             lines: self,
             key,
             ballot,
@@ -40,7 +40,7 @@ impl Lines {
     }
 }
 
-impl Drop for Place<'_> {
+impl Drop for QueueEntry<'_> {
     fn drop(&mut self) {
         let mut lines = self.lines.0.lock();
         // A duplicate of this Prepare may have given the place up already.
@@ -64,7 +64,10 @@ mod tests {
     #[test]
     fn an_empty_line_leaves_nothing_behind() {
         let key = ObjectKey::parse("k").expect("a legal key");
-        let (lines, key) = (Lines::default(), RowKey::object(BucketId::SYSTEM, key));
+        let (lines, key) = (
+            PrepareQueues::default(),
+            RowKey::object(BucketId::SYSTEM, key),
+        );
         drop([Ballot::ZERO; 2].map(|ballot| lines.join(&key, ballot)));
         assert!(lines.0.lock().is_empty());
     }

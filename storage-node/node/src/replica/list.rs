@@ -21,7 +21,7 @@ use std::ops::Bound;
 
 /// Rows that a cursor fetches at a time.
 const BATCH: usize = 256;
-/// The same after a jump over a common prefix or a key's versions: the next jump may come after one row.
+/// Rows that a cursor fetches after a jump over a common prefix or a key's versions: the next jump may come after one row.
 const BATCH_AFTER_JUMP: usize = 4;
 /// The same near the expected end of a page.
 const BATCH_NEAR_END: usize = 16;
@@ -225,7 +225,7 @@ pub(super) struct Walk {
 }
 
 /// What a listing finds: a row, or the first live row under a common prefix, which stands for all the rest.
-pub(super) struct Seen {
+pub(super) struct ListingItem {
     pub(super) row: ListedRow,
     pub(super) shard: Shard,
     pub(super) prefix: Option<String>,
@@ -296,7 +296,7 @@ impl Walk {
         mut self,
         request: &ListRequest,
         (live_max, entries_max): (usize, usize),
-        mut see: impl FnMut(Seen) -> Result<usize, EngineError>,
+        mut see: impl FnMut(ListingItem) -> Result<usize, EngineError>,
     ) -> Result<Option<After>, EngineError> {
         let examine_limit = (request.examine_limit & !SPARSE_LISTING).clamp(1, EXAMINE_MAX);
         let (mut live, mut entries, mut bytes): (usize, usize, usize) = (0, 0, 0);
@@ -350,7 +350,7 @@ impl Walk {
                 (None, _) => position = After::Key(row.key.as_str().to_owned()),
             }
             entries += 1;
-            bytes += see(Seen {
+            bytes += see(ListingItem {
                 row,
                 shard,
                 prefix,
@@ -390,7 +390,7 @@ fn unreadable(why: &DecodeError) -> EngineError {
     }
 }
 
-impl Seen {
+impl ListingItem {
     /// Converts it to a listing entry.
     pub(super) fn into_entry(self, what: ListWhat) -> Result<ListEntry, EngineError> {
         let ListedRow {

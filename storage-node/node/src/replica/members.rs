@@ -1,7 +1,7 @@
 //! The partitions that this disk is a member of: as which replica, in which epoch, and whether it votes.
 //!
 //! An epoch is durable before anything is answered in it, and nothing is ever answered in an older one (DESIGN 4.11).
-//! While a newer epoch is being written, the seat is closed. The epoch's record follows everything admitted earlier in the log,
+//! While a newer epoch is being written, the membership is closed. The epoch's record follows everything admitted earlier in the log,
 //! so answers in the new epoch include all of that, durably. A sync that read while an Accept of the old epoch was still queued
 //! would miss it.
 
@@ -25,9 +25,9 @@ const OPENS_WITHIN: Duration = Duration::from_secs(2);
 
 #[derive(Default)]
 pub(super) struct Members {
-    seats: RwLock<PartitionMap<Seat>>,
+    memberships: RwLock<PartitionMap<Membership>>,
     chunk_placement: RwLock<Option<ChunkPlacement>>,
-    /// Notified when closed seats open.
+    /// Notified when closed memberships open.
     opened: Notify,
     /// Layouts are applied one at a time.
     adopting: Mutex<()>,
@@ -39,7 +39,7 @@ pub(super) struct Members {
 
 /// This disk's place in a partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-struct Seat {
+struct Membership {
     epoch: Epoch,
     replica: Replica,
     standing: Standing,
@@ -56,9 +56,9 @@ enum Standing {
 }
 
 /// Held from a decision until its record has a place in the log, so that no epoch changes in between.
-pub(super) struct Seats<'a>(RwLockReadGuard<'a, PartitionMap<Seat>>);
+pub(super) struct LockedMemberships<'a>(RwLockReadGuard<'a, PartitionMap<Membership>>);
 
-impl Seats<'_> {
+impl LockedMemberships<'_> {
     /// The epoch that the named replica answers in.
     pub(super) fn epoch_of(&self, to: Replica, partition: PartitionId) -> Result<Epoch, NodeError> {
         let not_member = |why: &str| {
@@ -67,10 +67,14 @@ impl Seats<'_> {
                 format!("partition {partition}: {why}"),
             ))
         };
-        match self.0.get(&partition).filter(|seat| seat.replica == to) {
+        match self
+            .0
+            .get(&partition)
+            .filter(|membership| membership.replica == to)
+        {
             None => not_member("this disk is not a member with that identity"),
-            Some(seat) => match seat.standing {
-                Standing::Votes => Ok(seat.epoch),
+            Some(membership) => match membership.standing {
+                Standing::Votes => Ok(membership.epoch),
                 Standing::New => {
                     not_member("this disk is a new member and has not adopted its promises yet")
                 }
@@ -84,8 +88,8 @@ impl Seats<'_> {
 }
 
 impl Members {
-    /// Applies a layout: closes the seats whose epoch rises, makes the epochs durable, and reopens the seats. A partition that
-    /// has already answered in a newer layout is not affected.
+    /// Applies a layout: closes the memberships whose epoch rises, makes the epochs durable, and reopens the memberships. A
+    /// partition that has already answered in a newer layout is not affected.
     pub(super) async fn adopt(&self, engine: &Engine, layout: &Layout) -> Result<(), EngineError> {
         let _one_at_a_time = self.adopting.lock().await;
         let disk = engine.disk_id();
@@ -115,57 +119,58 @@ impl Members {
             if let Some(replica) = replica
                 && let Some(standing) = standing(&facts, replica, layout.created(partition))
             {
-                let seat = Seat {
+                let membership = Membership {
                     epoch: row.epoch,
                     replica,
                     standing,
                     slot: PoolSlot::of(layout, partition, disk),
                 };
-                next.insert(partition, seat);
+                next.insert(partition, membership);
             }
         }
         self.close(&next);
-        // Before any seat opens in the partitions of a new storage class.
+        // Before any membership opens in the partitions of a new storage class.
         *self.chunk_placement.write() = Some(layout.chunk_placement());
         for commit in records(engine, layout, &rising, &next) {
             commit.await?;
         }
         for commit in end(engine, &ended) {
             match commit.await {
-                // A disk that accepts no writes cannot vote anyway: it has no seat in this layout or a later one.
+                // A disk that accepts no writes cannot vote anyway: it has no membership in this layout or a later one.
                 Ok(_) | Err(EngineError::WritesClosed { .. }) => {}
                 Err(error) => return Err(error),
             }
         }
         {
-            let mut seats = self.seats.write();
-            for (partition, seat) in &mut next {
-                // The new member may have adopted while the epochs were being written, and nothing would open its seat again.
-                let has_joined = || engine.partition(*partition).joined == seat.replica.joined;
-                if seat.standing == Standing::New && has_joined() {
-                    seat.standing = Standing::Votes;
+            let mut memberships = self.memberships.write();
+            for (partition, membership) in &mut next {
+                // The new member may have adopted while the epochs were being written, and nothing would open its membership again.
+                let has_joined =
+                    || engine.partition(*partition).joined == membership.replica.joined;
+                if membership.standing == Standing::New && has_joined() {
+                    membership.standing = Standing::Votes;
                 }
             }
-            *seats = next;
+            *memberships = next;
         }
         self.adopted.send_modify(|count| *count += 1);
         self.opened.notify_waiters();
         Ok(())
     }
 
-    /// Leaves every seat, so that the disk stops answering.
+    /// Ends every membership, so that the disk stops answering.
     pub(super) fn leave_all(&self) {
-        self.seats.write().clear();
+        self.memberships.write().clear();
     }
 
-    /// Closes every seat that is about to change.
-    fn close(&self, next: &PartitionMap<Seat>) {
-        for (partition, seat) in self.seats.write().iter_mut() {
-            let stays = next
-                .get(partition)
-                .is_some_and(|next| next.epoch == seat.epoch && next.replica == seat.replica);
+    /// Closes every membership that is about to change.
+    fn close(&self, next: &PartitionMap<Membership>) {
+        for (partition, membership) in self.memberships.write().iter_mut() {
+            let stays = next.get(partition).is_some_and(|next| {
+                next.epoch == membership.epoch && next.replica == membership.replica
+            });
             if !stays {
-                seat.standing = Standing::Closed;
+                membership.standing = Standing::Closed;
             }
         }
     }
@@ -173,36 +178,37 @@ impl Members {
     /// The partitions that a recovery gave this disk with no member to adopt from, each with its epoch and this disk's identity.
     /// The disk starts on its own there.
     pub(super) fn to_begin(&self, layout: &Layout) -> Vec<(PartitionId, Epoch, Replica)> {
-        let seats = self.seats.read();
-        let new = seats
+        let memberships = self.memberships.read();
+        let new = memberships
             .iter()
-            .filter(|(_, seat)| seat.standing == Standing::New);
-        new.filter(|(partition, seat)| {
+            .filter(|(_, membership)| membership.standing == Standing::New);
+        new.filter(|(partition, membership)| {
             let row = layout.row(**partition);
             row.is_some_and(|row| {
-                row.epoch == seat.epoch && may_begin_alone(layout, row, seat.replica)
+                row.epoch == membership.epoch && may_begin_alone(layout, row, membership.replica)
             })
         })
-        .map(|(partition, seat)| (*partition, seat.epoch, seat.replica))
+        .map(|(partition, membership)| (*partition, membership.epoch, membership.replica))
         .collect()
     }
 
     /// Lets a new member vote, once it has durably adopted what it must.
     pub(super) fn open(&self, partition: PartitionId, epoch: Epoch, replica: Replica) -> bool {
-        let mut seats = self.seats.write();
-        let seat = seats.get_mut(&partition);
-        let seat = seat.filter(|seat| seat.epoch == epoch && seat.replica == replica);
-        match seat {
-            Some(seat) if seat.standing == Standing::New => {
-                seat.standing = Standing::Votes;
+        let mut memberships = self.memberships.write();
+        let membership = memberships.get_mut(&partition);
+        let membership = membership
+            .filter(|membership| membership.epoch == epoch && membership.replica == replica);
+        match membership {
+            Some(membership) if membership.standing == Standing::New => {
+                membership.standing = Standing::Votes;
                 true
             }
-            Some(seat) => seat.standing == Standing::Votes,
+            Some(membership) => membership.standing == Standing::Votes,
             None => false,
         }
     }
 
-    /// Waits until the partition's seat is not closed.
+    /// Waits until the partition's membership is not closed.
     ///
     /// # Errors
     /// `Unavailable` if its epoch does not become durable in time.
@@ -212,7 +218,7 @@ impl Members {
         }
         let opens = async {
             loop {
-                // Register before checking: the seat may open in between.
+                // Register before checking: the membership may open in between.
                 let mut opened = std::pin::pin!(self.opened.notified());
                 opened.as_mut().enable();
                 if !self.is_closed(partition) {
@@ -233,14 +239,14 @@ impl Members {
     }
 
     fn is_closed(&self, partition: PartitionId) -> bool {
-        let seats = self.seats.read();
-        let seat = seats.get(&partition);
-        seat.is_some_and(|seat| seat.standing == Standing::Closed)
+        let memberships = self.memberships.read();
+        let membership = memberships.get(&partition);
+        membership.is_some_and(|membership| membership.standing == Standing::Closed)
     }
 
-    /// The seats, locked against changes.
-    pub(super) fn seats(&self) -> Seats<'_> {
-        Seats(self.seats.read())
+    /// The memberships, locked against changes.
+    pub(super) fn memberships(&self) -> LockedMemberships<'_> {
+        LockedMemberships(self.memberships.read())
     }
 
     /// The partition of a chunk; `None` before a layout is known.
@@ -250,13 +256,13 @@ impl Members {
     }
 
     pub(super) fn is_member(&self) -> bool {
-        !self.seats.read().is_empty()
+        !self.memberships.read().is_empty()
     }
 
     /// The partitions in which this disk votes, and their epochs.
     pub(super) fn voting(&self) -> Vec<(PartitionId, Epoch)> {
-        let seats = self.seats.read();
-        let voting = seats
+        let memberships = self.memberships.read();
+        let voting = memberships
             .iter()
             .filter(|(_, it)| it.standing == Standing::Votes);
         voting
@@ -266,37 +272,39 @@ impl Members {
 
     /// The epoch that the named replica answers in.
     pub(super) fn epoch_of(&self, to: Replica, partition: PartitionId) -> Result<Epoch, NodeError> {
-        self.seats().epoch_of(to, partition)
+        self.memberships().epoch_of(to, partition)
     }
 
-    /// This disk's epoch and identity in a partition, whether it is voting or new; `None` if it has no seat there, or while the
-    /// seat is closed.
-    pub(super) fn seat_in(&self, partition: PartitionId) -> Option<(Epoch, Replica)> {
-        let seats = self.seats.read();
-        let seat = seats.get(&partition)?;
-        (seat.standing != Standing::Closed).then_some((seat.epoch, seat.replica))
+    /// This disk's epoch and identity in a partition, whether it is voting or new; `None` if it has no membership there, or while the
+    /// membership is closed.
+    pub(super) fn membership_in(&self, partition: PartitionId) -> Option<(Epoch, Replica)> {
+        let memberships = self.memberships.read();
+        let membership = memberships.get(&partition)?;
+        (membership.standing != Standing::Closed).then_some((membership.epoch, membership.replica))
     }
 
     /// This disk's identity in a partition, if it is a member.
     pub(super) fn replica_in(&self, partition: PartitionId) -> Option<Replica> {
-        let seats = self.seats.read();
-        seats.get(&partition).map(|seat| seat.replica)
+        let memberships = self.memberships.read();
+        memberships
+            .get(&partition)
+            .map(|membership| membership.replica)
     }
 
     /// Whether the partition's chunks belong on this disk. False for a member that has not adopted yet: it will copy all chunks
     /// anyway, and if its move is cancelled first, nothing would ever clean up its chunks.
     pub(super) fn keeps_chunks(&self, partition: PartitionId) -> bool {
-        let seats = self.seats.read();
-        let seat = seats.get(&partition);
-        seat.is_some_and(|seat| seat.standing != Standing::New)
+        let memberships = self.memberships.read();
+        let membership = memberships.get(&partition);
+        membership.is_some_and(|membership| membership.standing != Standing::New)
     }
 
     /// This disk's slot, if the partition belongs to a pool and the disk keeps its chunks.
     pub(super) fn slot_in(&self, partition: PartitionId) -> Option<PoolSlot> {
-        let seats = self.seats.read();
-        seats
+        let memberships = self.memberships.read();
+        memberships
             .get(&partition)
-            .filter(|seat| seat.standing != Standing::New)?
+            .filter(|membership| membership.standing != Standing::New)?
             .slot
     }
 
@@ -337,7 +345,7 @@ impl Members {
 pub(crate) struct Basis {
     layout: (Era, u64),
     fact_changes: u64,
-    /// Seats change a moment after the facts of their layout.
+    /// Memberships change a moment after the facts of their layout.
     adopted: u64,
 }
 
@@ -450,7 +458,7 @@ fn records(
     engine: &Engine,
     layout: &Layout,
     rising: &[(PartitionId, Epoch)],
-    next: &PartitionMap<Seat>,
+    next: &PartitionMap<Membership>,
 ) -> Vec<Commit> {
     let mut commits = Vec::new();
     for (partition, epoch) in rising {
@@ -459,9 +467,10 @@ fn records(
             epoch: *epoch,
         }));
     }
-    for (partition, seat) in next {
+    for (partition, membership) in next {
         let created = layout.created(*partition);
-        let is_first = seat.replica.joined == created && seat.standing == Standing::Votes;
+        let is_first =
+            membership.replica.joined == created && membership.standing == Standing::Votes;
         if is_first && engine.partition(*partition).joined < created {
             commits.push(engine.submit(Mutation::Joined {
                 partition: *partition,

@@ -31,12 +31,12 @@ const CHUNK_BYTES_MIN: usize = 16 + 1 + 32;
 
 #[derive(Default)]
 pub(super) struct MissingChunks {
-    inner: Mutex<Missing>,
+    inner: Mutex<FetchQueue>,
 }
 
 #[derive(Default)]
-struct Missing {
-    wanted: BTreeMap<ChunkId, Wanted>,
+struct FetchQueue {
+    wanted: BTreeMap<ChunkId, WantedChunk>,
     /// The same chunks ordered by due time, so that the next ones are found quickly even among very many.
     order: BTreeSet<(Instant, ChunkId)>,
     /// Chunks that are damaged here, and that every other replica has reported missing.
@@ -54,7 +54,7 @@ struct WantedList {
 }
 
 #[derive(Clone)]
-struct Wanted {
+struct WantedChunk {
     due: Instant,
     /// Length, digest and owner from a manifest; unknown for a chunk that was found damaged.
     named: Option<(ChunkRef, ChunkOwner)>,
@@ -65,7 +65,7 @@ enum NotFetched {
     NotYet,
 }
 
-enum Fetched {
+enum FetchOutcome {
     Here,
     NobodyHas,
     NotYet,
@@ -111,7 +111,7 @@ impl MissingChunks {
             return;
         }
         let due = Instant::now() + patience;
-        missing.wanted.insert(chunk, Wanted { due, named });
+        missing.wanted.insert(chunk, WantedChunk { due, named });
         missing.order.insert((due, chunk));
     }
 
@@ -138,7 +138,7 @@ impl MissingChunks {
         missing.lists.remove(at)
     }
 
-    fn due(&self, limit: usize) -> Vec<(ChunkId, Wanted)> {
+    fn due(&self, limit: usize) -> Vec<(ChunkId, WantedChunk)> {
         let now = Instant::now();
         let missing = self.inner.lock();
         missing
@@ -265,22 +265,22 @@ impl DiskReplica {
             let is_here =
                 wanted.named.is_some() && self.inner.engine.has_chunk(*chunk).unwrap_or(false);
             let fetched = if is_here {
-                Fetched::Here
+                FetchOutcome::Here
             } else {
                 self.fetch_one(transport, layout, *chunk, wanted).await
             };
             match fetched {
-                Fetched::Here => self.inner.missing.found(*chunk),
-                Fetched::NobodyHas if self.has_chunk(*chunk) => {
+                FetchOutcome::Here => self.inner.missing.found(*chunk),
+                FetchOutcome::NobodyHas if self.has_chunk(*chunk) => {
                     tracing::error!(%chunk, "a chunk is damaged, and no other replica has it");
                     report::error(format_args!("chunk {chunk} is damaged on every replica"));
                     self.inner.missing.note_nowhere(*chunk);
                 }
-                Fetched::NobodyHas => {
+                FetchOutcome::NobodyHas => {
                     tracing::debug!(%chunk, "a missing chunk no longer exists: it has been deleted");
                     self.inner.missing.found(*chunk);
                 }
-                Fetched::NotYet => {
+                FetchOutcome::NotYet => {
                     report::error(format_args!("cannot fetch chunk {chunk} yet"));
                     self.inner.missing.later(*chunk);
                 }
@@ -295,7 +295,7 @@ impl DiskReplica {
     }
 
     /// Moves a chunk that was noted before this disk had its slot in the chunk's pool.
-    fn pass_to_rebuilds(&self, id: ChunkId, wanted: &Wanted) {
+    fn pass_to_rebuilds(&self, id: ChunkId, wanted: &WantedChunk) {
         self.inner.missing.found(id);
         if let Some((chunk, owner)) = wanted.named.clone() {
             self.note_chunk(chunk, owner);
@@ -309,37 +309,37 @@ impl DiskReplica {
         transport: &dyn Transport,
         layout: &Layout,
         id: ChunkId,
-        wanted: &Wanted,
-    ) -> Fetched {
+        wanted: &WantedChunk,
+    ) -> FetchOutcome {
         let described = self.description(transport, layout, id, wanted).await;
         let (chunk, owner) = match described {
             Ok(described) => described,
-            Err(NotFetched::NotYet) => return Fetched::NotYet,
-            Err(NotFetched::NobodyHas) => return Fetched::NobodyHas,
+            Err(NotFetched::NotYet) => return FetchOutcome::NotYet,
+            Err(NotFetched::NobodyHas) => return FetchOutcome::NobodyHas,
         };
         let partition = layout.chunk_placement().partition_of(id.0);
         let Some(row) = layout.row(partition) else {
-            return Fetched::NotYet;
+            return FetchOutcome::NotYet;
         };
         // It may have been noted before this node had heard of its storage class.
         if layout.lacks_class_of(id.0) {
-            return Fetched::NotYet;
+            return FetchOutcome::NotYet;
         }
         let is_holder = || self.inner.members.keeps_chunks(partition);
         if layout.class_of(partition).is_some() && wanted.named.is_some() && !is_holder() {
-            return Fetched::NobodyHas;
+            return FetchOutcome::NobodyHas;
         }
         match self.fetch_from_peers(transport, layout, &chunk).await {
             Ok(data) => {
                 let is_kept = self.keep(partition, row.epoch, &chunk, &owner, data);
                 if is_kept.await {
-                    Fetched::Here
+                    FetchOutcome::Here
                 } else {
-                    Fetched::NotYet
+                    FetchOutcome::NotYet
                 }
             }
-            Err(NotFetched::NotYet) => Fetched::NotYet,
-            Err(NotFetched::NobodyHas) => Fetched::NobodyHas,
+            Err(NotFetched::NotYet) => FetchOutcome::NotYet,
+            Err(NotFetched::NobodyHas) => FetchOutcome::NobodyHas,
         }
     }
 
@@ -404,7 +404,7 @@ impl DiskReplica {
         transport: &dyn Transport,
         layout: &Layout,
         id: ChunkId,
-        wanted: &Wanted,
+        wanted: &WantedChunk,
     ) -> Result<(ChunkRef, ChunkOwner), NotFetched> {
         if let Some(named) = &wanted.named {
             return Ok(named.clone());
@@ -529,14 +529,14 @@ impl DiskReplica {
 }
 
 /// The chunks that a state names.
-struct Named {
+struct NamedChunks {
     chunks: Vec<ChunkRef>,
     owner: ChunkOwner,
     /// Whether they hold a list that names the body's own chunks.
     are_a_list: bool,
 }
 
-fn named_chunks(partition: PartitionId, key: &RowKey, state: &[u8]) -> Option<Named> {
+fn named_chunks(partition: PartitionId, key: &RowKey, state: &[u8]) -> Option<NamedChunks> {
     let (chunks, owner, are_a_list) = match &key.part {
         Some(part) => {
             let head = PartState::decode(state).ok()?.part?;
@@ -551,7 +551,7 @@ fn named_chunks(partition: PartitionId, key: &RowKey, state: &[u8]) -> Option<Na
             (chunks, head.owner, head.body.has_external_list())
         }
     };
-    Some(Named {
+    Some(NamedChunks {
         chunks,
         owner: ChunkOwner {
             bucket: key.bucket,

@@ -30,7 +30,7 @@ pub(crate) mod tests;
 
 use generations::Generations;
 use horizon::{HorizonKeeper, cover_bad_slot};
-use lines::Lines;
+use lines::PrepareQueues;
 use members::Members;
 use missing::MissingChunks;
 use rebuild_queue::RebuildQueue;
@@ -65,7 +65,7 @@ struct Inner {
     environment: Environment,
     max_skew_ms: u64,
     slots: Slots,
-    lines: Lines,
+    lines: PrepareQueues,
     horizon: HorizonKeeper,
     members: Members,
     generations: Generations,
@@ -105,7 +105,7 @@ impl DiskReplica {
                 generations: Generations::default(),
                 members: Members::default(),
                 slots: Slots::default(),
-                lines: Lines::default(),
+                lines: PrepareQueues::default(),
                 deletions: Deletions::new(engine.clone()),
                 log_changes: feeds::LogChanges::default(),
                 cache_budget: cache_budget::CacheBudget::default(),
@@ -354,18 +354,18 @@ impl DiskReplica {
         partition: PartitionId,
         bucket: BucketId,
     ) -> Result<Guard, NodeError> {
-        self.guard_in(&self.inner.members.seats(), to, partition, bucket)
+        self.guard_in(&self.inner.members.memberships(), to, partition, bucket)
     }
 
-    /// As [`DiskReplica::guard`], with seats that the caller has locked.
+    /// As [`DiskReplica::guard`], with memberships that the caller has locked.
     fn guard_in(
         &self,
-        seats: &members::Seats<'_>,
+        memberships: &members::LockedMemberships<'_>,
         to: Replica,
         partition: PartitionId,
         bucket: BucketId,
     ) -> Result<Guard, NodeError> {
-        let epoch = seats.epoch_of(to, partition)?;
+        let epoch = memberships.epoch_of(to, partition)?;
         let facts = self.inner.engine.partition(partition);
         if facts.is_lost() {
             return Err(NodeError::new(

@@ -78,8 +78,8 @@ impl DiskReplica {
         surplus.retain(|id| PieceId::parse(id.0).is_some_and(|id| !slot.is_home_of(id)));
         let commits: Vec<_> = {
             // In a later epoch, the disk may have the slot in which such a piece belongs.
-            let seats = self.inner.members.seats();
-            if seats.epoch_of(own, slot.partition) != Ok(epoch) {
+            let memberships = self.inner.members.memberships();
+            if memberships.epoch_of(own, slot.partition) != Ok(epoch) {
                 return Ok(0);
             }
             let delete = |id: &ChunkId| self.engine().submit(Mutation::DeleteChunk { id: *id });

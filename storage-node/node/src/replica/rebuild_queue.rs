@@ -52,7 +52,7 @@ impl RebuildQueue {
         }
     }
 
-    /// The same for a chunk that only has to be trimmed.
+    /// Adds a chunk that only has to be trimmed.
     pub(super) fn add_surplus(&mut self, id: PieceId, due: Instant) {
         self.add(id, due);
         if self.stages.contains_key(&id.chunk()) {

@@ -1,6 +1,6 @@
 //! Prepare, Accept and Read of one register on one disk.
 
-use super::slots::Fate;
+use super::slots::AcceptOutcome;
 use super::{DiskReplica, node_error};
 use ringfort_engine::{Commit, EngineError, FoundRow, Mutation, Permit, RowLookup, StoredRow};
 use ringfort_ring::ballot::Ballot;
@@ -39,8 +39,9 @@ impl DiskReplica {
             let wait = {
                 let mut shard = self.inner.slots.lock(key);
                 // Held until the promise is given, so that none is given in an epoch that has ended.
-                let seats = self.inner.members.seats();
-                let guard = self.guard_in(&seats, request.to, request.partition, key.bucket)?;
+                let memberships = self.inner.members.memberships();
+                let guard =
+                    self.guard_in(&memberships, request.to, request.partition, key.bucket)?;
                 let Some(row) = self.row_now(&found) else {
                     continue;
                 };
@@ -131,8 +132,8 @@ impl DiskReplica {
             self.inner.members.settled(*partition).await?;
             let found = self.find_row(key).await?;
             let mut earlier = match self.admit_accept(&request, &body, not_before_ms, &found)? {
-                Admitted::Answered(reply) => return Ok(reply),
-                Admitted::Submitted(commit) => {
+                AdmissionOutcome::Answered(reply) => return Ok(reply),
+                AdmissionOutcome::Submitted(commit) => {
                     // An inline body is the whole body, so there are no chunks to look for.
                     let deciding = self.clone().decide(request, body.is_empty(), commit, room);
                     // Runs to completion even if the caller goes away.
@@ -140,9 +141,9 @@ impl DiskReplica {
                     deciding.await.map_err(node_error)?;
                     return Ok(AcceptReply::Accepted);
                 }
-                Admitted::OnItsWay(fate) => break fate,
-                Admitted::FindAgain => continue,
-                Admitted::Behind(earlier) => earlier,
+                AdmissionOutcome::OnItsWay(fate) => break fate,
+                AdmissionOutcome::FindAgain => continue,
+                AdmissionOutcome::Behind(earlier) => earlier,
             };
             if earlier.wait_for(Option::is_some).await.is_err() {
                 return Err(unavailable());
@@ -163,14 +164,14 @@ impl DiskReplica {
         body: &Payload,
         not_before_ms: u64,
         found: &FoundRow,
-    ) -> Result<Admitted, NodeError> {
+    ) -> Result<AdmissionOutcome, NodeError> {
         let AcceptRequest { key, claim, .. } = request;
         let mut shard = self.inner.slots.lock(key);
         // Held, like the generation below, until the record has its place in the log.
-        let seats = self.inner.members.seats();
-        let mut guard = self.guard_in(&seats, request.to, request.partition, key.bucket)?;
+        let memberships = self.inner.members.memberships();
+        let mut guard = self.guard_in(&memberships, request.to, request.partition, key.bucket)?;
         let Some(row) = self.row_now(found) else {
-            return Ok(Admitted::FindAgain);
+            return Ok(AdmissionOutcome::FindAgain);
         };
         let durable = row.map_or(Ballot::ZERO, |row| row.ballot);
         let slot = shard.slot(key, durable);
@@ -178,22 +179,22 @@ impl DiskReplica {
         let admission = self.inner.generations.admission();
         guard.generation = admission.held(&self.inner.engine, key.bucket);
         let accepting = match acceptor::accept(&slot, &guard, claim) {
-            Err(refusal) => return Ok(Admitted::Answered(AcceptReply::Refused(refusal))),
+            Err(refusal) => return Ok(AdmissionOutcome::Answered(AcceptReply::Refused(refusal))),
             Ok(accepting) => accepting,
         };
         match (accepting, shard.pending(key)) {
             (Accepting::AlreadyDurable, _) => {
-                return Ok(Admitted::Answered(AcceptReply::Accepted));
+                return Ok(AdmissionOutcome::Answered(AcceptReply::Accepted));
             }
-            (Accepting::AlreadyQueued, Some(fate)) => return Ok(Admitted::OnItsWay(fate)),
+            (Accepting::AlreadyQueued, Some(fate)) => return Ok(AdmissionOutcome::OnItsWay(fate)),
             // Impossible, because both values were read under the same lock. Fail rather than guess.
             (Accepting::AlreadyQueued, None) => return Err(unavailable()),
             // One at a time: the later Accept could fail first, and the next Prepare would then miss the earlier one.
-            (Accepting::Append, Some(earlier)) => return Ok(Admitted::Behind(earlier)),
+            (Accepting::Append, Some(earlier)) => return Ok(AdmissionOutcome::Behind(earlier)),
             (Accepting::Append, None) => {}
         }
         if let Err(refusal) = acceptor::await_time(&slot, &guard, not_before_ms) {
-            return Ok(Admitted::Answered(AcceptReply::Refused(refusal)));
+            return Ok(AdmissionOutcome::Answered(AcceptReply::Refused(refusal)));
         }
         let commit = self.inner.engine.submit_in_group(Mutation::Row {
             partition: request.partition,
@@ -204,7 +205,7 @@ impl DiskReplica {
             body: body.clone(),
         });
         shard.accepting(key, claim.ballot, guard.now_ms);
-        Ok(Admitted::Submitted(commit))
+        Ok(AdmissionOutcome::Submitted(commit))
     }
 
     /// Waits for an Accept's commit, and reports the result to the register.
@@ -319,20 +320,20 @@ impl DiskReplica {
 }
 
 /// The outcome of admitting an Accept.
-enum Admitted {
+enum AdmissionOutcome {
     Answered(AcceptReply),
     /// Its record has its place in the log, and the register waits for [`DiskReplica::decide`].
     Submitted(Commit),
     /// The same Accept arrived earlier, and is being written.
-    OnItsWay(watch::Receiver<Fate>),
+    OnItsWay(watch::Receiver<AcceptOutcome>),
     /// Another Accept of the register is being written, and must be decided first.
-    Behind(watch::Receiver<Fate>),
+    Behind(watch::Receiver<AcceptOutcome>),
     /// The row may have changed since it was looked up.
     FindAgain,
 }
 
 enum Wait {
-    Fate(watch::Receiver<Fate>),
+    Fate(watch::Receiver<AcceptOutcome>),
     /// For another proposer, at most this many milliseconds.
     Rival(OwnedNotified, u64),
     Horizon,

@@ -21,7 +21,7 @@ const SHARDS: usize = 64;
 const ENTRIES_MAX: usize = 512;
 
 /// The result of a pending Accept; `None` while it is still being written.
-pub(super) type Fate = Option<Result<(), EngineError>>;
+pub(super) type AcceptOutcome = Option<Result<(), EngineError>>;
 
 pub(super) struct Slots {
     shards: Vec<Mutex<Shard>>,
@@ -38,16 +38,16 @@ struct Entry {
     promised_ms: u64,
     /// No Accept is awaited up to this ballot.
     withdrawn: Ballot,
-    pending: Option<Pending>,
+    pending: Option<PendingAccept>,
     /// Notified when an Accept arrives, is decided or will not come. Created by the first waiter; usually there is none.
     changed: OnceCell<Arc<Notify>>,
 }
 
 /// An Accept that is being written to disk.
-struct Pending {
+struct PendingAccept {
     ballot: Ballot,
     /// Created by the first waiter.
-    fate: OnceCell<watch::Sender<Fate>>,
+    fate: OnceCell<watch::Sender<AcceptOutcome>>,
 }
 
 impl Entry {
@@ -91,7 +91,7 @@ impl Shard {
     }
 
     /// The Accept that is being written, if any.
-    pub(super) fn pending(&self, key: &RowKey) -> Option<watch::Receiver<Fate>> {
+    pub(super) fn pending(&self, key: &RowKey) -> Option<watch::Receiver<AcceptOutcome>> {
         let pending = self.entries.get(key)?.pending.as_ref()?;
         let fate = pending.fate.get_or_init(|| watch::Sender::new(None));
         Some(fate.subscribe())
@@ -133,7 +133,7 @@ impl Shard {
     /// Records a pending Accept, and raises the promise to its ballot at once.
     pub(super) fn accepting(&mut self, key: &RowKey, ballot: Ballot, now_ms: u64) {
         let entry = self.raise(key, ballot, now_ms);
-        entry.pending = Some(Pending {
+        entry.pending = Some(PendingAccept {
             ballot,
             fate: OnceCell::new(),
         });

@@ -1,7 +1,7 @@
 //! Each start of a disk is first recorded on the disk, and the disk may vote only once the control set has confirmed it (DESIGN
 //! 5).
 //!
-//! This exposes an old copy of a disk (a restored snapshot, a clone started twice): it does not know the start that the control
+//! This exposes an old copy of a disk (a rolled-back snapshot, a clone started twice): it does not know the start that the control
 //! set confirmed last. What is recorded, and when:
 //! 1. before the control set is asked: the id of this start, along with those of earlier unconfirmed starts;
 //! 2. after confirmation and before the disk votes: that id alone.
@@ -9,8 +9,8 @@
 //! A crash between the two leaves the id among the unfinished ones, so the next start includes it and is confirmed.
 
 use parking_lot::Mutex;
+use ringfort_control::checksummed;
 use ringfort_control::file::{self, FileError, Kind, Secrecy};
-use ringfort_control::sealed;
 use ringfort_ring::id::{BootId, Era};
 use serde::{Deserialize, Serialize};
 use std::path::{Path, PathBuf};
@@ -46,13 +46,13 @@ pub(crate) enum StartStanding {
 }
 
 #[derive(Clone, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
-struct Noted {
+struct BootRecord {
     taken: Option<BootId>,
     unfinished: Vec<BootId>,
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("file-boot", types: [Noted]);
+ringfort_pins::pin!("file-boot", types: [BootRecord]);
 
 impl Start {
     /// Durably records a start in the disk's folder. Blocks. An unreadable file names no start: the control set then treats the
@@ -62,11 +62,12 @@ impl Start {
     /// If the file cannot be read or written.
     pub(crate) fn note(folder: &Path, own: BootId) -> Result<Self, FileError> {
         let path = folder.join(FILE_NAME);
-        let mut noted = match sealed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes)) {
+        let mut noted = match checksummed::read(&path, Secrecy::Plain, |bytes| decode(&path, bytes))
+        {
             Ok(noted) => noted.unwrap_or_default(),
             Err(FileError::Damaged { why, .. }) => {
                 tracing::error!(path = %path.display(), %why, "the record of the disk's last start is damaged");
-                Noted::default()
+                BootRecord::default()
             }
             Err(error) => return Err(error),
         };
@@ -119,7 +120,7 @@ impl Start {
     /// If the file cannot be written; the disk may not vote then.
     pub(crate) fn finish(&self, place: (Era, u64)) -> Result<(), FileError> {
         *self.taken_at.lock() = place;
-        let noted = Noted {
+        let noted = BootRecord {
             taken: Some(self.own),
             unfinished: Vec::new(),
         };
@@ -159,15 +160,15 @@ fn thin(unfinished: &mut Vec<BootId>) {
     }
 }
 
-fn write(path: &Path, noted: &Noted) -> Result<(), FileError> {
+fn write(path: &Path, noted: &BootRecord) -> Result<(), FileError> {
     let body = postcard::to_allocvec(noted).expect("what is noted is plain data");
-    let sealed = file::seal(Kind::Boot, FORMAT_VERSION, &body);
-    sealed::write(path, &sealed, Secrecy::Plain)
+    let framed = file::frame(Kind::Boot, FORMAT_VERSION, &body);
+    checksummed::write(path, &framed, Secrecy::Plain)
 }
 
-fn decode(path: &Path, bytes: &[u8]) -> Result<Noted, FileError> {
+fn decode(path: &Path, bytes: &[u8]) -> Result<BootRecord, FileError> {
     let (version, body) =
-        file::unseal(Kind::Boot, bytes).map_err(|why| file::damaged(path, why))?;
+        file::unframe(Kind::Boot, bytes).map_err(|why| file::damaged(path, why))?;
     if version != FORMAT_VERSION {
         let why = format!("this release does not support its format version {version}");
         return Err(file::damaged(path, why));
@@ -248,7 +249,7 @@ mod tests {
     #[test]
     fn a_disk_opens_however_often_it_was_started_without_a_control_set() {
         let folder = tempfile::tempdir().unwrap();
-        let noted = Noted {
+        let noted = BootRecord {
             taken: Some(boot(1)),
             unfinished: (2..=4_097).map(boot).collect(),
         };

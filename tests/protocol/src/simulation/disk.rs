@@ -13,7 +13,7 @@ pub(super) type Row = Option<(Ballot, Shared)>;
 
 /// A disk's place in a partition.
 #[derive(Clone, Copy)]
-pub(super) struct Seat {
+pub(super) struct Membership {
     pub(super) floor: Ballot,
     pub(super) bound: Timestamp,
     pub(super) epoch: Epoch,
@@ -26,7 +26,7 @@ pub(super) struct Seat {
     pub(super) lost: Epoch,
 }
 
-impl Seat {
+impl Membership {
     /// Of a member of the first row, or of a disk that holds nothing.
     pub(super) fn first(is_member: bool) -> Self {
         Self {
@@ -46,7 +46,7 @@ pub(super) struct Disk {
     /// By key.
     pub(super) rows: Vec<Row>,
     /// By partition.
-    pub(super) seats: Vec<Seat>,
+    pub(super) memberships: Vec<Membership>,
     /// One for all partitions.
     pub(super) horizon: Timestamp,
     /// Of the rules by which requests are judged, by key.
@@ -107,12 +107,12 @@ impl Disk {
     pub(super) fn new(index: usize, world: &World) -> Self {
         let own = identity(index, 0).disk;
         let rows = world.rows.iter();
-        let seats =
-            rows.filter_map(|rows| Some(Seat::first(rows.first()?.1.joined(own).is_some())));
+        let memberships =
+            rows.filter_map(|rows| Some(Membership::first(rows.first()?.1.joined(own).is_some())));
         Self {
             index,
             rows: vec![None; world.settings.keys],
-            seats: seats.collect(),
+            memberships: memberships.collect(),
             horizon: Timestamp::ZERO,
             generations: vec![Generation(0); world.settings.keys],
         }
@@ -120,7 +120,7 @@ impl Disk {
 
     /// As which replica it answers for a partition.
     pub(super) fn identity(&self, partition: usize) -> Identity {
-        identity(self.index, self.seats[partition].joined.0)
+        identity(self.index, self.memberships[partition].joined.0)
     }
 
     /// What it durably holds of a register.
@@ -136,14 +136,14 @@ impl Disk {
         self.rows.fill(None);
         self.horizon = Timestamp::ZERO;
         self.generations.fill(Generation(0));
-        for seat in &mut self.seats {
-            seat.floor = Ballot::ZERO;
-            seat.bound = Timestamp::ZERO;
-            seat.may_vote = false;
-            seat.synced = Epoch(0);
-            seat.epoch = Epoch(0);
-            seat.joined = Epoch(0);
-            seat.lost = newest;
+        for membership in &mut self.memberships {
+            membership.floor = Ballot::ZERO;
+            membership.bound = Timestamp::ZERO;
+            membership.may_vote = false;
+            membership.synced = Epoch(0);
+            membership.epoch = Epoch(0);
+            membership.joined = Epoch(0);
+            membership.lost = newest;
         }
     }
 
@@ -157,7 +157,7 @@ impl Disk {
                 value,
             } => {
                 let partition = world.partition_of(key);
-                if epoch >= self.seats[partition].joined && ballot > self.ballot(key) {
+                if epoch >= self.memberships[partition].joined && ballot > self.ballot(key) {
                     let own = (self.identity(partition), epoch);
                     let rows = &world.rows[partition];
                     world.chunks.on_accepted(own, key, ballot, &value, rows);
@@ -166,12 +166,12 @@ impl Disk {
             }
             Record::Horizon(time) => self.horizon = self.horizon.max(time),
             Record::Floor { partition, floor } => {
-                let seat = &mut self.seats[partition];
-                seat.floor = seat.floor.max(floor);
+                let membership = &mut self.memberships[partition];
+                membership.floor = membership.floor.max(floor);
             }
             Record::Bound { partition, bound } => {
-                let seat = &mut self.seats[partition];
-                seat.bound = seat.bound.max(bound);
+                let membership = &mut self.memberships[partition];
+                membership.bound = membership.bound.max(bound);
             }
             Record::Drop { key, ballot } => {
                 if self.ballot(key) == ballot {
@@ -189,11 +189,11 @@ impl Disk {
                 for (held, generation) in self.generations.iter_mut().zip(generations) {
                     *held = generation.max(*held);
                 }
-                let seat = &mut self.seats[partition];
-                if epoch == seat.epoch && seat.may_vote == votes {
-                    seat.bound = seat.bound.max(bound);
-                    seat.floor = seat.floor.max(floor);
-                    seat.may_vote = true;
+                let membership = &mut self.memberships[partition];
+                if epoch == membership.epoch && membership.may_vote == votes {
+                    membership.bound = membership.bound.max(bound);
+                    membership.floor = membership.floor.max(floor);
+                    membership.may_vote = true;
                 }
             }
             Record::Generation { key, generation } => {
@@ -202,13 +202,13 @@ impl Disk {
             }
             Record::Row { partition, epoch } => self.take_in(partition, epoch, world),
             Record::Synced { partition, epoch } => {
-                let seat = &mut self.seats[partition];
-                seat.synced = seat.synced.max(epoch);
+                let membership = &mut self.memberships[partition];
+                membership.synced = membership.synced.max(epoch);
             }
             Record::Leave { partition, epoch } => {
-                if self.seats[partition].epoch == epoch {
-                    self.seats[partition].joined = Epoch(0);
-                    self.seats[partition].may_vote = false;
+                if self.memberships[partition].epoch == epoch {
+                    self.memberships[partition].joined = Epoch(0);
+                    self.memberships[partition].may_vote = false;
                     self.discard(partition, world);
                 }
             }
@@ -218,28 +218,28 @@ impl Disk {
     /// A newer row of a partition.
     fn take_in(&mut self, partition: usize, epoch: Epoch, world: &World) {
         let own = identity(self.index, 0).disk;
-        let seat = &mut self.seats[partition];
-        if epoch <= seat.epoch {
+        let membership = &mut self.memberships[partition];
+        if epoch <= membership.epoch {
             return;
         }
-        seat.epoch = epoch;
+        membership.epoch = epoch;
         let row = world.row(partition, epoch);
         let joined = row.joined(own).unwrap_or_default();
         if world.has(Mutation::LeavesEarly) && row.is_leaving(own) {
             return self.discard(partition, world);
         }
-        if joined <= seat.joined || joined <= seat.lost {
+        if joined <= membership.joined || joined <= membership.lost {
             return;
         }
-        seat.joined = joined;
+        membership.joined = joined;
         if world.has(Mutation::ReturnsWithRows) {
-            seat.may_vote = true;
+            membership.may_vote = true;
             return;
         }
-        seat.floor = Ballot::ZERO;
-        seat.bound = Timestamp::ZERO;
+        membership.floor = Ballot::ZERO;
+        membership.bound = Timestamp::ZERO;
         let is_bare = world.has(Mutation::JointSkipped) && row.new.is_none();
-        seat.may_vote = is_bare || world.has(Mutation::VoteBeforeAdopting);
+        membership.may_vote = is_bare || world.has(Mutation::VoteBeforeAdopting);
         self.discard(partition, world);
     }
 

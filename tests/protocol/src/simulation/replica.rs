@@ -128,8 +128,8 @@ impl Replica {
     /// A row for a neighbour that may lack it: the Accept as it came, never anew.
     pub(super) fn durable_row(&self, world: &World, key: usize) -> Option<(Epoch, Ballot, Shared)> {
         let (ballot, value) = self.disk.rows[key].clone()?;
-        let seat = &self.disk.seats[world.partition_of(key)];
-        (self.is_alive && seat.may_vote).then_some((seat.epoch, ballot, value))
+        let membership = &self.disk.memberships[world.partition_of(key)];
+        (self.is_alive && membership.may_vote).then_some((membership.epoch, ballot, value))
     }
 
     pub(super) fn crash(&mut self, world: &mut World) {
@@ -189,7 +189,7 @@ impl Replica {
 
     /// Brings what memory has of a partition to what the disk has.
     fn load(&mut self, partition: usize, world: &World) {
-        self.floors[partition] = self.disk.seats[partition].floor;
+        self.floors[partition] = self.disk.memberships[partition].floor;
         for key in world.keys_of(partition) {
             let ballot = self.disk.ballot(key);
             self.slots[key] = Slot {
@@ -202,12 +202,12 @@ impl Replica {
     }
 
     fn guard(&self, world: &World, partition: usize) -> Guard {
-        let seat = &self.disk.seats[partition];
+        let membership = &self.disk.memberships[partition];
         Guard {
-            epoch: seat.epoch,
+            epoch: membership.epoch,
             generation: Generation(0),
             floor: self.floors[partition],
-            bound: seat.bound.max(self.bound_in_memory),
+            bound: membership.bound.max(self.bound_in_memory),
             horizon: self.horizon.refused_up_to(),
             now_ms: world.wall_ms(self.offset_ms),
             max_skew_ms: world.settings.max_skew_ms,
@@ -229,7 +229,7 @@ impl Replica {
     fn reply(&self, world: &mut World, caller: Caller, partition: usize, reply: Reply) {
         let answered = Answered {
             from: self.disk.identity(partition),
-            has_adopted: self.disk.seats[partition].may_vote,
+            has_adopted: self.disk.memberships[partition].may_vote,
             reply,
         };
         world.answer(self.index, caller, answered);
@@ -250,7 +250,7 @@ impl Replica {
             return self.on_newer_rules(world, key, generation);
         }
         let partition = request.partition(world);
-        let seat = self.disk.seats[partition];
+        let membership = self.disk.memberships[partition];
         match request {
             Request::LearnRow { epoch, .. } => self.on_learn_row(world, caller, partition, epoch),
             Request::Adopt {
@@ -261,7 +261,7 @@ impl Replica {
                 votes,
                 ..
             } => {
-                if epoch == seat.epoch {
+                if epoch == membership.epoch {
                     for (shown, generation) in self.shown.iter_mut().zip(&generations) {
                         *shown = (*shown).max(*generation);
                     }
@@ -282,12 +282,12 @@ impl Replica {
                 ballot,
                 value,
             } => {
-                if epoch == seat.epoch && seat.may_vote {
+                if epoch == membership.epoch && membership.may_vote {
                     self.on_copy(world, caller, key, epoch, ballot, value);
                 }
             }
-            _ if !seat.may_vote => {
-                if request.epoch() < seat.epoch && world.is_cluster() {
+            _ if !membership.may_vote => {
+                if request.epoch() < membership.epoch && world.is_cluster() {
                     let refusal = self.refusal(world, partition, Reason::Epoch);
                     self.refuse(world, caller, partition, refusal);
                 }
@@ -334,7 +334,7 @@ impl Replica {
                     let reply = Reply::Guard {
                         floor: self.floors[partition],
                         horizon: self.disk.horizon,
-                        bound: seat.bound,
+                        bound: membership.bound,
                         generations: self.disk.generations.clone(),
                     };
                     self.reply(world, caller, partition, reply);
@@ -403,7 +403,7 @@ impl Replica {
 
     fn seen_epoch(&self, world: &World, partition: usize, claimed: Epoch) -> Epoch {
         if world.has(Mutation::StaleEpoch) {
-            self.disk.seats[partition].epoch
+            self.disk.memberships[partition].epoch
         } else {
             claimed
         }
@@ -645,7 +645,7 @@ impl Replica {
     }
 
     fn on_learn_row(&mut self, world: &mut World, caller: Caller, partition: usize, epoch: Epoch) {
-        let known = self.disk.seats[partition].epoch;
+        let known = self.disk.memberships[partition].epoch;
         if epoch > known {
             let record = Record::Row { partition, epoch };
             self.append_for(world, record, caller, partition, epoch);
@@ -751,7 +751,7 @@ impl Replica {
                 epoch,
             } = wanted;
             // What was asked in an older epoch is not answered in it any more.
-            if epoch != self.disk.seats[partition].epoch && !world.has(Mutation::StaleEpoch) {
+            if epoch != self.disk.memberships[partition].epoch && !world.has(Mutation::StaleEpoch) {
                 // The first key of a partition has its number.
                 let refusal = self.refusal(world, partition, Reason::Epoch);
                 self.refuse(world, caller, partition, refusal);
@@ -780,8 +780,8 @@ impl Replica {
         for (caller, request) in ready {
             self.on_request(world, caller, request);
         }
-        let seats = &self.disk.seats;
-        let is_held = |key: usize, bound| bound <= seats[world.partition_of(key)].bound;
+        let memberships = &self.disk.memberships;
+        let is_held = |key: usize, bound| bound <= memberships[world.partition_of(key)].bound;
         let (bound, waiting): (Vec<_>, Vec<_>) = std::mem::take(&mut self.binding)
             .into_iter()
             .partition(|(_, key, _, bound)| is_held(*key, *bound));
@@ -797,7 +797,7 @@ impl Replica {
         match record {
             Record::Accept { key, .. } | Record::Drop { key, .. } => {
                 let durable = self.disk.ballot(*key);
-                let floor = self.disk.seats[world.partition_of(*key)].floor;
+                let floor = self.disk.memberships[world.partition_of(*key)].floor;
                 let slot = &mut self.slots[*key];
                 if matches!(record, Record::Drop { .. }) && slot.accepted == slot.durable {
                     slot.accepted = durable;
@@ -819,12 +819,12 @@ impl Replica {
             | Record::Synced { .. } => {}
             Record::Leave { partition, .. } => self.load(*partition, world),
             Record::Adopt { partition, .. } => {
-                self.floors[*partition] = self.disk.seats[*partition].floor;
+                self.floors[*partition] = self.disk.memberships[*partition].floor;
             }
         }
         if let Record::Row { partition, .. } = record {
-            let seat = &self.disk.seats[*partition];
-            if !seat.may_vote || world.has(Mutation::LeavesEarly) {
+            let membership = &self.disk.memberships[*partition];
+            if !membership.may_vote || world.has(Mutation::LeavesEarly) {
                 // It joins, empty, in this epoch or in one that it has not heard of.
                 self.load(*partition, world);
             }

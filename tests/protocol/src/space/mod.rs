@@ -116,7 +116,7 @@ impl Conductor {
             counters: &model.counters(),
         };
         let (now_ms, layout) = (model.now_ms, &model.layout);
-        obstacles.setbacks = self.progress.observe(now_ms, layout, copies, &obstacles);
+        obstacles.failed_moves = self.progress.observe(now_ms, layout, copies, &obstacles);
         let limits = Limits {
             joint_max: self.joint_max,
             balances: true,

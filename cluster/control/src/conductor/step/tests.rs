@@ -22,12 +22,12 @@ fn all_synced(layout: &Layout) -> BTreeSet<(DiskId, PartitionId, Epoch)> {
     synced
 }
 
-fn facts(layout: &Layout, verdicts: Vec<Verdict>) -> Facts {
-    Facts {
+fn facts(layout: &Layout, verdicts: Vec<Verdict>) -> StepInputs {
+    StepInputs {
         version: layout.version,
         verdicts,
         joint_max: 4,
-        ..Facts::default()
+        ..StepInputs::default()
     }
 }
 
@@ -35,7 +35,7 @@ fn facts(layout: &Layout, verdicts: Vec<Verdict>) -> Facts {
 fn run(mut layout: Layout) -> Layout {
     for _ in 0..200 {
         layout.check().unwrap();
-        let facts = Facts {
+        let facts = StepInputs {
             synced: all_synced(&layout),
             ..facts(&layout, Vec::new())
         };
@@ -119,7 +119,7 @@ fn a_node_that_is_out_loses_everything_and_gets_it_back_when_it_is_in() {
 #[test]
 fn a_verdict_holds_for_its_own_version_only() {
     let layout = layout();
-    let stale = Facts {
+    let stale = StepInputs {
         version: layout.version - 1,
         ..facts(&layout, vec![Verdict::Out(node_id(5))])
     };
@@ -142,12 +142,12 @@ fn nothing_is_settled_before_all_have_copied_it_in_this_very_epoch() {
     let other_epoch = moving
         .iter()
         .map(|(disk, partition, epoch)| (*disk, *partition, Epoch(epoch.0 - 1)));
-    let early = Facts {
+    let early = StepInputs {
         synced: other_epoch.collect(),
         ..facts(&layout, Vec::new())
     };
     assert_eq!(next_step(&layout, &early), None);
-    let one = Facts {
+    let one = StepInputs {
         synced: moving.into_iter().take(1).collect(),
         ..facts(&layout, Vec::new())
     };
@@ -169,7 +169,7 @@ fn a_disk_is_not_put_out_where_another_has_lost_what_it_holds() {
         panic!("three replicas")
     };
     let mut facts = facts(&layout, vec![Verdict::DiskOut(failing.disk)]);
-    let is_put_out = |facts: &Facts| {
+    let is_put_out = |facts: &StepInputs| {
         let step = next_step(&layout, facts);
         step.is_some_and(|step| step.what.contains("is lost"))
     };
@@ -190,7 +190,7 @@ fn no_move_ends_on_a_disk_that_is_lost() {
     let (lost, partition, _) = *synced.first().unwrap();
     let (at, _) = layout.disk(lost).unwrap();
     layout.disks[at].standing = DiskStanding::Out;
-    let late = Facts {
+    let late = StepInputs {
         synced,
         ..facts(&layout, Vec::new())
     };
@@ -203,7 +203,7 @@ fn a_lost_replica_comes_back_on_its_own_disk() {
     let before = layout();
     let partition = PartitionId(3);
     let lost = before.rule(partition).unwrap().members()[1];
-    let facts = Facts {
+    let facts = StepInputs {
         lost: vec![(partition, lost)],
         ..facts(&before, Vec::new())
     };

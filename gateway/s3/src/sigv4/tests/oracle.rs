@@ -54,7 +54,7 @@ fn signed(
     .unwrap();
     let (instructions, _) = sign(signable, &params).unwrap().into_parts();
     instructions.apply_to_request_http1x(&mut request);
-    // On the wire the target has origin form, and the host is a header.
+    // On the wire the URI has origin form, and the host is a header.
     let mut parts = request.into_parts().0;
     parts
         .headers

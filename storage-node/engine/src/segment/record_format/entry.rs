@@ -49,7 +49,7 @@ pub enum Entry {
         key: FactKey,
         value: Ballot,
     },
-    Seal,
+    EndMarker,
 }
 
 /// A number as a fact's value.

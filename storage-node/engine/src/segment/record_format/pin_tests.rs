@@ -81,7 +81,7 @@ fn entries() -> Vec<(&'static str, Entry)> {
         ("Joined", fact(FactKey::Joined(PARTITION))),
         ("Lost", fact(FactKey::Lost(PARTITION))),
         ("Synced", fact(FactKey::Synced(PARTITION))),
-        ("Seal", Entry::Seal),
+        ("EndMarker", Entry::EndMarker),
     ]
 }
 

@@ -1,6 +1,6 @@
-//! Starts a new segment and seals the old one.
+//! Starts a new segment and closes the old one.
 
-use super::{SEAL_ROOM, Writer};
+use super::{END_MARKER_ROOM, Writer};
 use crate::disk::{is_full, is_transient, sync_failed};
 use crate::recovery::io_failure;
 use crate::segment::file::{HEADER_LEN, SegmentFile, segment_name};
@@ -13,11 +13,11 @@ use std::io::{self, IoSlice};
 use std::sync::Arc;
 
 impl Writer {
-    /// Starts a new segment with room for `needed` bytes, and seals the old one.
+    /// Starts a new segment with room for `needed` bytes, and closes the old one.
     pub(super) fn roll(&mut self, needed: u64) -> Result<(), EngineError> {
         let store = &self.store;
         let free = store.ask_free_bytes();
-        let least = HEADER_LEN + needed + SEAL_ROOM;
+        let least = HEADER_LEN + needed + END_MARKER_ROOM;
         // On a nearly full disk, preallocating a whole segment would starve everything else.
         let most = store.options.segment_bytes_max(free);
         let (previous, stored) = {
@@ -71,8 +71,8 @@ impl Writer {
         let room_end = made.file.len();
         let room_end = room_end.map_err(|error| store.refuse("measure a segment", &error))?;
         if let Some(old) = self.segment.clone() {
-            self.seal(&old).inspect_err(|_| {
-                // The new file is still empty, and must not be used unless the previous segment is sealed.
+            self.close_segment(&old).inspect_err(|_| {
+                // The new file is still empty, and must not be used unless the previous segment is closed.
                 drop(self.store.disk.remove(&segment_name(number)));
             })?;
         }
@@ -85,7 +85,7 @@ impl Writer {
                 end: begin.offset,
                 live_bytes: 0,
                 removal_bytes: 0,
-                is_sealed: false,
+                is_closed: false,
                 is_damaged: false,
                 is_to_be_left: false,
             },
@@ -103,13 +103,13 @@ impl Writer {
         Ok(())
     }
 
-    fn seal(&self, segment: &SegmentFile) -> Result<(), EngineError> {
+    fn close_segment(&self, segment: &SegmentFile) -> Result<(), EngineError> {
         let synced = *self.store.synced.lock();
-        let end = write_seal(segment, self.offset, self.next_sequence, synced);
-        let end = end.map_err(|error| self.store.refuse("seal a segment", &error))?;
+        let end = write_end_marker(segment, self.offset, self.next_sequence, synced);
+        let end = end.map_err(|error| self.store.refuse("close a segment", &error))?;
         let mut state = self.store.state.write();
         state.segments.change(segment.number, |state| {
-            state.is_sealed = true;
+            state.is_closed = true;
             state.end = end;
             state.file = Arc::new(segment.to_read(&self.store.files));
         });
@@ -117,8 +117,8 @@ impl Writer {
     }
 }
 
-/// Writes a seal at `offset`, truncates the file after it and syncs. Returns where the segment ends.
-pub(crate) fn write_seal(
+/// Writes an end marker at `offset`, truncates the file after it and syncs. Returns where the segment ends.
+pub(crate) fn write_end_marker(
     segment: &SegmentFile,
     offset: u64,
     sequence: u64,
@@ -126,12 +126,12 @@ pub(crate) fn write_seal(
 ) -> io::Result<u64> {
     let encoded = encode(
         &segment.salt,
-        &Entry::Seal,
+        &Entry::EndMarker,
         &[],
         (sequence, false, synced),
         (&[], &[]),
     )
-    .ok_or_else(|| io::Error::other("a seal does not fit the format"))?;
+    .ok_or_else(|| io::Error::other("an end marker does not fit the format"))?;
     segment
         .file
         .write_all_at(offset, &[IoSlice::new(&encoded.front)])?;

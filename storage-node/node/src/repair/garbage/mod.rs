@@ -17,7 +17,7 @@ mod tests;
 mod tombstones;
 mod undated;
 
-pub(crate) use pass::{Collector, Memory, collect_disk};
+pub(crate) use pass::{Collector, GarbageMemory, collect_disk};
 pub(super) use rules::is_spared;
 
 use std::time::Duration;

@@ -29,14 +29,14 @@ const VERSIONS_NEAR: usize = 64;
 
 /// The verdicts on the owners that this pass has seen.
 #[derive(Debug, Default)]
-pub(super) struct Judged {
-    fates: HashMap<ChunkOwner, Fate>,
+pub(super) struct OwnerVerdicts {
+    fates: HashMap<ChunkOwner, OwnerVerdict>,
     /// The total number of chunk ids in `fates`.
     named: usize,
 }
 
 #[derive(Clone, Debug)]
-enum Fate {
+enum OwnerVerdict {
     /// A read showed it alive: these chunks are spared.
     Living(Owned),
     /// Dead after an identity write with a bound, or in a removed bucket: all chunks except these are deleted.
@@ -45,7 +45,7 @@ enum Fate {
     Unknown,
 }
 
-impl Fate {
+impl OwnerVerdict {
     /// Whether to delete a chunk, if that is known.
     fn of(&self, chunk: ChunkId) -> Option<bool> {
         match self {
@@ -57,10 +57,11 @@ impl Fate {
     }
 }
 
-impl Judged {
-    fn note(&mut self, owner: &ChunkOwner, fate: Fate) {
+impl OwnerVerdicts {
+    fn note(&mut self, owner: &ChunkOwner, fate: OwnerVerdict) {
         let named = match &fate {
-            Fate::Living(Owned::Chunks(named)) | Fate::Dead(Owned::Chunks(named)) => named.len(),
+            OwnerVerdict::Living(Owned::Chunks(named))
+            | OwnerVerdict::Dead(Owned::Chunks(named)) => named.len(),
             _ => 0,
         };
         if self.fates.len() >= JUDGED_MAX || self.named.saturating_add(named) > NAMED_MAX {
@@ -120,7 +121,7 @@ impl Pass<'_> {
                 Ok(found) => dead.extend(found),
                 Err(error) => {
                     for (_, owner) in &chunks {
-                        self.judged.note(owner, Fate::Unknown);
+                        self.judged.note(owner, OwnerVerdict::Unknown);
                     }
                     self.fail(&error);
                 }
@@ -154,7 +155,7 @@ impl Pass<'_> {
         if self.is_removed(key.0, bucket.generation).await {
             // Nothing in a removed bucket refers to a chunk, or ever will: no request can succeed there any more.
             for (_, owner) in chunks {
-                self.bury(owner, Owned::Nothing);
+                self.mark_dead(owner, Owned::Nothing);
             }
             return Ok(chunks.iter().map(|(chunk, _)| *chunk).collect());
         }
@@ -170,7 +171,7 @@ impl Pass<'_> {
             .spare_named(bucket, row, state.as_ref(), &mut suspects)
             .await?;
         for (owner, owned) in named {
-            self.bury(&owner, owned);
+            self.mark_dead(&owner, owned);
         }
         Ok(suspects.into_iter().map(|(chunk, _)| chunk).collect())
     }
@@ -192,7 +193,7 @@ impl Pass<'_> {
             .await?;
         for (owner, owned) in named {
             if owned != Owned::Nothing {
-                self.judged.note(&owner, Fate::Living(owned));
+                self.judged.note(&owner, OwnerVerdict::Living(owned));
             }
         }
         Ok(suspects)
@@ -221,11 +222,11 @@ impl Pass<'_> {
     }
 
     /// Marks an owner as dead, except for the chunks named by the value chosen with the bound. Counted once per pass.
-    fn bury(&mut self, owner: &ChunkOwner, owned: Owned) {
-        let is_known = matches!(self.judged.fates.get(owner), Some(Fate::Dead(_)));
+    fn mark_dead(&mut self, owner: &ChunkOwner, owned: Owned) {
+        let is_known = matches!(self.judged.fates.get(owner), Some(OwnerVerdict::Dead(_)));
         if !is_known {
             self.report.orphans += u64::from(owned == Owned::Nothing);
-            self.judged.note(owner, Fate::Dead(owned));
+            self.judged.note(owner, OwnerVerdict::Dead(owned));
         }
     }
 

@@ -1,8 +1,8 @@
 //! One pass over one disk, step by step: rows, the tombstones found among them, chunks.
 
-use super::orphans::Judged;
+use super::orphans::OwnerVerdicts;
 use super::rules::{Kind, has_turn, is_first, kind_of};
-use super::tombstones::{Dropped, Tombstones, collect_partition, raise_floor};
+use super::tombstones::{DropOutcome, Tombstones, collect_partition, raise_floor};
 use super::undated::RaisedFloors;
 use super::{GarbagePace, GarbageReport};
 use crate::replica::DiskReplica;
@@ -60,7 +60,7 @@ impl Collector {
 
 /// State carried from one pass to the next. Safe to lose.
 #[derive(Debug, Default)]
-pub(crate) struct Memory {
+pub(crate) struct GarbageMemory {
     /// The number of passes so far, which determines whose turn it is.
     pub(crate) pass: u64,
     /// The number of chunk scans, and when the last one began. Turns for chunks are counted separately.
@@ -73,7 +73,7 @@ pub(crate) struct Memory {
     floors: HashMap<PartitionId, RaisedFloors>,
 }
 
-impl Memory {
+impl GarbageMemory {
     pub(super) fn is_condemned(&self, chunk: ChunkId) -> bool {
         self.condemned.contains_key(&chunk)
     }
@@ -129,7 +129,7 @@ enum Stage {
 /// A pass in progress.
 pub(super) struct Pass<'a> {
     pub(super) collector: &'a Collector,
-    pub(super) memory: &'a mut Memory,
+    pub(super) memory: &'a mut GarbageMemory,
     pub(super) disk: &'a DiskReplica,
     pub(super) layout: &'a Layout,
     pub(super) report: GarbageReport,
@@ -150,13 +150,13 @@ pub(super) struct Pass<'a> {
     removed: HashSet<BucketId>,
     /// Listing the buckets failed, and is not retried in this pass.
     are_buckets_unknown: bool,
-    pub(super) judged: Judged,
+    pub(super) judged: OwnerVerdicts,
 }
 
 /// One pass over a disk.
 pub(crate) async fn collect_disk(
     collector: &Collector,
-    memory: &mut Memory,
+    memory: &mut GarbageMemory,
     disk: &DiskReplica,
     layout: &Layout,
 ) -> GarbageReport {
@@ -181,7 +181,7 @@ pub(crate) async fn collect_disk(
         buckets: HashSet::new(),
         removed: HashSet::new(),
         are_buckets_unknown: false,
-        judged: Judged::default(),
+        judged: OwnerVerdicts::default(),
     };
     while pass.step().await {
         tokio::time::sleep(collector.pace.pause).await;
@@ -297,7 +297,7 @@ impl Pass<'_> {
             }
             Kind::Part(upload) if has_turn => self.look_at_part(&row, upload).await,
             Kind::Key if has_turn && self.is_suspicious(row.key.bucket) => {
-                self.bury_key(&row).await;
+                self.empty_orphaned_key(&row).await;
             }
             Kind::Untidy { is_old } if has_turn => self.tidy_key(&row, is_old).await,
             Kind::Rewriting if has_turn => {
@@ -436,7 +436,7 @@ impl Pass<'_> {
     }
 
     /// Empties a key if its bucket has been removed: open uploads do not keep a bucket alive.
-    async fn bury_key(&mut self, row: &WalkedRow) {
+    async fn empty_orphaned_key(&mut self, row: &WalkedRow) {
         let held = self.disk.generation_of(row.key.bucket);
         if !self.is_removed(row.key.bucket, held).await {
             return;
@@ -465,7 +465,7 @@ impl Pass<'_> {
     async fn tidy_key(&mut self, row: &WalkedRow, is_old: bool) {
         let held = self.disk.generation_of(row.key.bucket);
         if self.is_suspicious(row.key.bucket) && self.is_removed(row.key.bucket, held).await {
-            return self.bury_key(row).await;
+            return self.empty_orphaned_key(row).await;
         }
         if !is_old && !self.has_outdated_rows(&row.key) {
             return;
@@ -514,15 +514,15 @@ impl Pass<'_> {
             return;
         };
         match collect_partition(self.collector, self.layout, partition, &rows).await {
-            Dropped::Rows(count) => {
+            DropOutcome::Rows(count) => {
                 self.report.rows_dropped += count;
                 self.report.floors_raised += 1;
             }
-            Dropped::Waits => {
+            DropOutcome::Waits => {
                 self.waiting.insert(partition);
                 self.report.partitions_waiting += 1;
             }
-            Dropped::Nothing => {}
+            DropOutcome::Nothing => {}
         }
     }
 

@@ -7,7 +7,7 @@ mod removed_versions;
 mod tombstones;
 mod versions;
 
-use super::{Collector, GarbagePace, GarbageReport, Memory, collect_disk};
+use super::{Collector, GarbageMemory, GarbagePace, GarbageReport, collect_disk};
 use crate::repair::testing::{Cluster, node_id};
 use crate::replica::DiskReplica;
 use crate::service::as_service;
@@ -53,7 +53,7 @@ impl WallClock for HandClock {
 /// A cluster of three, and what collects its garbage.
 struct Collected {
     clock: Arc<HandClock>,
-    memories: Vec<Memory>,
+    memories: Vec<GarbageMemory>,
     layout: Arc<Layout>,
     collector: Collector,
     cluster: Cluster,
@@ -119,7 +119,11 @@ impl Collected {
                 environment,
                 pace: pace(),
             },
-            memories: vec![Memory::default(), Memory::default(), Memory::default()],
+            memories: vec![
+                GarbageMemory::default(),
+                GarbageMemory::default(),
+                GarbageMemory::default(),
+            ],
             clock,
             layout,
             cluster,

@@ -19,7 +19,7 @@ pub(super) type Tombstones = Vec<(RowKey, Ballot)>;
 
 /// The outcome for one partition.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Dropped {
+pub(super) enum DropOutcome {
     /// This many rows were dropped, on all members.
     Rows(u64),
     /// Nothing was dropped, or not on all members: one is unreachable or lacks a tombstone, or the layout has changed.
@@ -62,9 +62,9 @@ pub(super) async fn collect_partition(
     layout: &Layout,
     partition: PartitionId,
     rows: &Tombstones,
-) -> Dropped {
+) -> DropOutcome {
     let Some(members) = Members::of(layout, partition) else {
-        return Dropped::Waits;
+        return DropOutcome::Waits;
     };
     let asked = members.nodes.iter().map(|(member, node)| async {
         let held = survey(collector, &members, *member, *node, rows).await?;
@@ -72,15 +72,15 @@ pub(super) async fn collect_partition(
     });
     let answers: Vec<_> = join_all(asked).await.into_iter().flatten().collect();
     if answers.len() < members.nodes.len() {
-        return Dropped::Waits;
+        return DropOutcome::Waits;
     }
     let (floor, rows) = match collect::judge(&members.rule, rows, &answers) {
         Verdict::Collect { floor, rows } => (floor, rows),
-        Verdict::Behind => return Dropped::Waits,
-        Verdict::No => return Dropped::Nothing,
+        Verdict::Behind => return DropOutcome::Waits,
+        Verdict::No => return DropOutcome::Nothing,
     };
     if !raise_on_all(collector, &members, floor).await {
-        return Dropped::Waits;
+        return DropOutcome::Waits;
     }
     // Drop on all members at once: the less time the replicas differ, the less a sweep finds to repair. If one misses the drop,
     // the sweep rewrites the tombstone on all, and a later pass drops it again.
@@ -90,8 +90,8 @@ pub(super) async fn collect_partition(
         .map(|(member, node)| drop_on(collector, &members, *member, *node, &rows));
     let dropped = join_all(dropped).await;
     match dropped.iter().flatten().copied().max() {
-        Some(count) if dropped.iter().all(Option::is_some) => Dropped::Rows(count),
-        _ => Dropped::Waits,
+        Some(count) if dropped.iter().all(Option::is_some) => DropOutcome::Rows(count),
+        _ => DropOutcome::Waits,
     }
 }
 

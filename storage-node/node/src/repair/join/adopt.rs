@@ -20,7 +20,7 @@ use std::collections::{BTreeMap, BTreeSet};
 const SANE_AHEAD_MS: u64 = 10_000;
 
 /// What the old members of a batch's partitions reported.
-struct Heard {
+struct OldMemberReports {
     adoptions: Vec<(Learning, Adoption)>,
     generations: Vec<(BucketId, Generation)>,
 }
@@ -30,7 +30,7 @@ impl Joiner {
     /// once a majority of the old members has answered: otherwise they may be the last copy, which a recovery can use.
     pub(super) async fn adopt(&self, batch: &mut Batch<'_>) {
         let all: Vec<_> = batch.under_way().map(|one| one.partition).collect();
-        let heard = self.hear(batch, true).await;
+        let heard = self.ask_old_members(batch, true).await;
         let is_heard = |partition: &PartitionId| !batch.failed.contains_key(partition);
         let partitions: Vec<_> = all.into_iter().filter(is_heard).collect();
         if let Err(error) = batch.disk.discard_rows(&partitions).await {
@@ -60,7 +60,7 @@ impl Joiner {
         }
         let mut of_them = Batch::new(layout, batch.disk, staying, batch.limiter);
         // Their promises are not needed: a promise binds only in the epoch in which it was made.
-        let heard = self.hear(&mut of_them, false).await;
+        let heard = self.ask_old_members(&mut of_them, false).await;
         let done = batch
             .disk
             .adopt_as_stayer(&heard.adoptions, &heard.generations);
@@ -85,7 +85,7 @@ impl Joiner {
     /// A disk whose clock was once far ahead has promised far ahead, and a member that adopts that refuses normal ballots until
     /// then. So such a disk counts only if the others are not a majority. Writes then move past its promise, as they do on the
     /// old members.
-    async fn hear(&self, batch: &mut Batch<'_>, promises: bool) -> Heard {
+    async fn ask_old_members(&self, batch: &mut Batch<'_>, promises: bool) -> OldMemberReports {
         let learning: Vec<Learning> = batch.under_way().cloned().collect();
         let mut said = Vec::new();
         let mut generations: BTreeMap<BucketId, Generation> = BTreeMap::new();
@@ -129,7 +129,7 @@ impl Joiner {
             let adoption = *adoptions.get(&one.partition)?;
             (!batch.failed.contains_key(&one.partition)).then_some((one, adoption))
         });
-        Heard {
+        OldMemberReports {
             adoptions: adoptions.collect(),
             generations: generations.into_iter().collect(),
         }

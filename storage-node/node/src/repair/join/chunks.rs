@@ -15,7 +15,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 const FETCHED_AT_ONCE: usize = 4;
 
 /// The result of fetching one chunk from one holder.
-enum Fetched {
+enum FetchOutcome {
     Copied(usize),
     /// It has been deleted in the meantime.
     Gone,
@@ -27,7 +27,7 @@ enum Fetched {
 }
 
 /// A chunk that was listed but has not been copied yet.
-struct Lacking {
+struct MissingChunk {
     partition: PartitionId,
     /// Whether it is unreadable on every holder that listed it.
     is_rotten: bool,
@@ -39,7 +39,7 @@ impl Joiner {
     pub(super) async fn copy_chunks(&self, batch: &mut Batch<'_>) {
         let mut answered = BTreeSet::new();
         // Chunks that one holder listed but could not deliver; another holder may.
-        let mut lacking: BTreeMap<ChunkId, Lacking> = BTreeMap::new();
+        let mut lacking: BTreeMap<ChunkId, MissingChunk> = BTreeMap::new();
         let sources: Vec<DiskId> = batch.sources.keys().copied().collect();
         for disk in sources {
             self.copy_chunks_of(batch, disk, &mut lacking, &mut answered)
@@ -64,7 +64,7 @@ impl Joiner {
         &self,
         batch: &mut Batch<'_>,
         disk: DiskId,
-        lacking: &mut BTreeMap<ChunkId, Lacking>,
+        lacking: &mut BTreeMap<ChunkId, MissingChunk>,
         answered: &mut BTreeSet<(PartitionId, DiskId)>,
     ) {
         let mut after = None;
@@ -94,16 +94,16 @@ impl Joiner {
             let ended = self.fetch_all(batch, source, reply.chunks, &has_gone).await;
             for (chunk, partition, fetched) in ended {
                 let (is_rotten, why) = match fetched {
-                    Fetched::Copied(_) | Fetched::Gone => continue,
-                    Fetched::Rotten => (true, "it is damaged".to_owned()),
-                    Fetched::NoRoom => {
+                    FetchOutcome::Copied(_) | FetchOutcome::Gone => continue,
+                    FetchOutcome::Rotten => (true, "it is damaged".to_owned()),
+                    FetchOutcome::NoRoom => {
                         // Fail at once, so that its other chunks need not be listed.
                         batch.fail(partition, "this disk has no space for its chunks");
                         continue;
                     }
-                    Fetched::Failed(why) => (false, why),
+                    FetchOutcome::Failed(why) => (false, why),
                 };
-                let known = lacking.entry(chunk).or_insert(Lacking {
+                let known = lacking.entry(chunk).or_insert(MissingChunk {
                     partition,
                     is_rotten: true,
                     why,
@@ -130,7 +130,7 @@ impl Joiner {
         source: &Source,
         chunks: Vec<(ChunkRef, ChunkOwner)>,
         has_gone: &AtomicBool,
-    ) -> Vec<(ChunkId, PartitionId, Fetched)> {
+    ) -> Vec<(ChunkId, PartitionId, FetchOutcome)> {
         let lacking = chunks
             .into_iter()
             .filter(|(chunk, _)| !batch.disk.has_chunk(chunk.id));
@@ -139,12 +139,12 @@ impl Joiner {
                 let partition = batch.disk.partition_of_chunk(chunk.id)?;
                 // Do not ask a silent holder for each of a thousand chunks: the others have them too.
                 let fetched = if has_gone.load(Ordering::Relaxed) {
-                    Fetched::Failed("its holder no longer answers".to_owned())
+                    FetchOutcome::Failed("its holder no longer answers".to_owned())
                 } else {
                     self.fetch_one(batch, source, partition, chunk, &owner, has_gone)
                         .await
                 };
-                if let Fetched::Copied(bytes) = fetched {
+                if let FetchOutcome::Copied(bytes) = fetched {
                     {
                         let mut totals = self.totals.lock();
                         totals.chunks += 1;
@@ -168,14 +168,14 @@ impl Joiner {
         chunk: ChunkRef,
         owner: &ChunkOwner,
         has_gone: &AtomicBool,
-    ) -> Fetched {
+    ) -> FetchOutcome {
         let (Some(to), Some(learning)) =
             (source.of.get(&partition), batch.learning.get(&partition))
         else {
-            return Fetched::Failed("its partition is not being copied".to_owned());
+            return FetchOutcome::Failed("its partition is not being copied".to_owned());
         };
         if !batch.disk.has_room_for_copies() {
-            return Fetched::NoRoom;
+            return FetchOutcome::NoRoom;
         }
         let request = FetchChunkRequest {
             to: *to,
@@ -187,17 +187,17 @@ impl Joiner {
         };
         let data: Payload = match self.ask(source.node, request).await {
             Ok((FetchChunkReply::Found, data)) => data,
-            Ok((FetchChunkReply::Missing, _)) => return Fetched::Gone,
+            Ok((FetchChunkReply::Missing, _)) => return FetchOutcome::Gone,
             Ok((FetchChunkReply::Refused(_), _)) => {
-                return Fetched::Failed("the layout has changed".to_owned());
+                return FetchOutcome::Failed("the layout has changed".to_owned());
             }
             Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {
-                return Fetched::Rotten;
+                return FetchOutcome::Rotten;
             }
             Err(error) => {
                 let is_silent = matches!(error, CallError::TimedOut | CallError::Unreachable(_));
                 has_gone.fetch_or(is_silent, Ordering::Relaxed);
-                return Fetched::Failed(error.to_string());
+                return FetchOutcome::Failed(error.to_string());
             }
         };
         let bytes = data.len();
@@ -206,8 +206,8 @@ impl Joiner {
             .keep_copy(partition, learning.epoch, &chunk, owner, data)
             .await
         {
-            Ok(()) => Fetched::Copied(bytes),
-            Err(why) => Fetched::Failed(why),
+            Ok(()) => FetchOutcome::Copied(bytes),
+            Err(why) => FetchOutcome::Failed(why),
         }
     }
 }

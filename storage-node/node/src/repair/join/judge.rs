@@ -6,7 +6,7 @@ use ringfort_ring::quorum::majority;
 
 /// The verdict on one row, from the old members' answers.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum Judged {
+pub(super) enum RowVerdict {
     /// Chosen at this ballot: copy it from one of those that hold it.
     Chosen(Ballot),
     /// No majority agrees on the highest ballot: an identity round decides first.
@@ -16,17 +16,20 @@ pub(super) enum Judged {
 }
 
 /// Judges one row by the ballots that old members durably hold; zero stands for "nothing".
-pub(super) fn judge(old_members: usize, answers: impl Iterator<Item = Ballot> + Clone) -> Judged {
+pub(super) fn judge(
+    old_members: usize,
+    answers: impl Iterator<Item = Ballot> + Clone,
+) -> RowVerdict {
     let enough = majority(old_members);
     let Some(highest) = answers.clone().max() else {
-        return Judged::TooFew;
+        return RowVerdict::TooFew;
     };
     if answers.clone().count() < enough {
-        Judged::TooFew
+        RowVerdict::TooFew
     } else if answers.filter(|ballot| *ballot == highest).count() >= enough {
-        Judged::Chosen(highest)
+        RowVerdict::Chosen(highest)
     } else {
-        Judged::Open
+        RowVerdict::Open
     }
 }
 
@@ -42,16 +45,16 @@ mod tests {
             ms => Ballot::last_at(Timestamp::from_ms(ms)),
         };
         let judged = |answers: &[u64]| judge(3, answers.iter().map(|ms| at(*ms)));
-        assert_eq!(judged(&[5, 5, 5]), Judged::Chosen(at(5)));
-        assert_eq!(judged(&[5, 5, 4]), Judged::Chosen(at(5)));
-        assert_eq!(judged(&[5, 5]), Judged::Chosen(at(5)));
+        assert_eq!(judged(&[5, 5, 5]), RowVerdict::Chosen(at(5)));
+        assert_eq!(judged(&[5, 5, 4]), RowVerdict::Chosen(at(5)));
+        assert_eq!(judged(&[5, 5]), RowVerdict::Chosen(at(5)));
         // A minority's write above it may be chosen by a majority that did not answer in full.
-        assert_eq!(judged(&[5, 5, 6]), Judged::Open);
-        assert_eq!(judged(&[5, 0]), Judged::Open);
-        assert_eq!(judged(&[4, 5, 6]), Judged::Open);
-        assert_eq!(judged(&[5]), Judged::TooFew);
-        assert_eq!(judged(&[]), Judged::TooFew);
-        assert_eq!(judge(1, [at(5)].into_iter()), Judged::Chosen(at(5)));
-        assert_eq!(judge(5, [at(5), at(5)].into_iter()), Judged::TooFew);
+        assert_eq!(judged(&[5, 5, 6]), RowVerdict::Open);
+        assert_eq!(judged(&[5, 0]), RowVerdict::Open);
+        assert_eq!(judged(&[4, 5, 6]), RowVerdict::Open);
+        assert_eq!(judged(&[5]), RowVerdict::TooFew);
+        assert_eq!(judged(&[]), RowVerdict::TooFew);
+        assert_eq!(judge(1, [at(5)].into_iter()), RowVerdict::Chosen(at(5)));
+        assert_eq!(judge(5, [at(5), at(5)].into_iter()), RowVerdict::TooFew);
     }
 }

@@ -7,8 +7,8 @@
 mod adopt;
 mod chunks;
 mod judge;
+mod memberships;
 mod rows;
-mod seats;
 #[cfg(test)]
 pub(super) mod tests;
 
@@ -40,7 +40,7 @@ const PIECE: u16 = 1_000;
 /// How much may be copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct JoinPace {
-    /// Bytes per second that a node copies to restore replicas.
+    /// Bytes per second that a node copies to rebuild replicas.
     pub repair_bytes_per_s: u64,
     /// Bytes per second that it copies only to rebalance.
     pub balance_bytes_per_s: u64,
@@ -74,7 +74,7 @@ pub struct JoinTotals {
 
 /// How one batch ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(crate) enum Joined {
+pub(crate) enum BatchOutcome {
     /// There is nothing more to copy now.
     Idle,
     /// There is more, and the next batch can start at once.
@@ -115,22 +115,25 @@ struct Batch<'a> {
 impl Joiner {
     /// Copies one batch of the partitions that the disk must copy and votes in. Before and during that, lets it vote wherever it
     /// can.
-    pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> Joined {
-        if let Err(error) = self.take_seats(disk, layout, &BTreeSet::new()).await {
+    pub(crate) async fn join(&self, disk: &DiskReplica, layout: &Layout) -> BatchOutcome {
+        if let Err(error) = self
+            .activate_memberships(disk, layout, &BTreeSet::new())
+            .await
+        {
             tracing::error!(%error, disk = %disk.id(), "cannot start new partitions");
             report::error(error);
-            return Joined::Stuck;
+            return BatchOutcome::Stuck;
         }
         let all = disk.learning(layout);
         report::progress(all.len() as u64, None, "partitions left to copy");
         if all.is_empty() {
-            return Joined::Idle;
+            return BatchOutcome::Idle;
         }
         let (new, all): (Vec<_>, Vec<_>) = all.into_iter().partition(|one| disk.must_adopt(one));
         let Some(is_repair) = all.iter().map(|one| is_repair(layout, one)).max() else {
-            return Joined::Stuck;
+            return BatchOutcome::Stuck;
         };
-        // Restoring lost replicas comes before rebalancing.
+        // Rebuilding lost replicas comes before rebalancing.
         let of_kind = |one: &Learning| self::is_repair(layout, one) == is_repair;
         let (mut some, left): (Vec<_>, Vec<_>) = all.into_iter().partition(of_kind);
         let has_more = some.len() > BATCH || !left.is_empty() || !new.is_empty();
@@ -157,11 +160,14 @@ impl Joiner {
             // The receiver is awaited in the same `join!`.
             let _ = finish.send(());
         };
-        tokio::join!(copy, self.take_seats_meanwhile(disk, &copying, finished));
+        tokio::join!(
+            copy,
+            self.activate_memberships_meanwhile(disk, &copying, finished)
+        );
         match (has_copied, has_more) {
-            (false, _) => Joined::Stuck,
-            (true, true) => Joined::More,
-            (true, false) => Joined::Idle,
+            (false, _) => BatchOutcome::Stuck,
+            (true, true) => BatchOutcome::More,
+            (true, false) => BatchOutcome::Idle,
         }
     }
 
@@ -337,8 +343,8 @@ impl<'a> Batch<'a> {
     }
 }
 
-/// Whether a move restores a lost replica: an old member is out, or the disk returns empty to its own partition. A move away from
-/// a sole replica that is out restores nothing and may never finish, so it must not take priority.
+/// Whether a move rebuilds a lost replica: an old member is out, or the disk returns empty to its own partition. A move away from
+/// a sole replica that is out rebuilds nothing and may never finish, so it must not take priority.
 fn is_repair(layout: &Layout, learning: &Learning) -> bool {
     learning.old.len() > 1
         && learning

@@ -1,7 +1,7 @@
 //! Copies the rows of a batch, in one merged pass over the old members' rows in key order. A row that a majority holds is copied;
 //! an undecided (open) row is settled by an identity round, in which this disk votes.
 
-use super::judge::{Judged, judge};
+use super::judge::{RowVerdict, judge};
 use super::{Batch, Joiner, PIECE};
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::BucketRef;
@@ -32,7 +32,7 @@ struct Cursor {
 }
 
 /// A row to copy.
-struct Wanted {
+struct RowToCopy {
     key: RowKey,
     partition: PartitionId,
     ballot: Ballot,
@@ -127,10 +127,10 @@ impl Joiner {
     async fn copy(
         &self,
         batch: &mut Batch<'_>,
-        wanted: Vec<Wanted>,
+        wanted: Vec<RowToCopy>,
         open: &mut Vec<(RowKey, PartitionId)>,
     ) {
-        let mut of_holder: BTreeMap<DiskId, VecDeque<Wanted>> = BTreeMap::new();
+        let mut of_holder: BTreeMap<DiskId, VecDeque<RowToCopy>> = BTreeMap::new();
         for (turn, row) in wanted.into_iter().enumerate() {
             if batch.failed.contains_key(&row.partition) {
                 continue;
@@ -155,7 +155,7 @@ impl Joiner {
         &self,
         batch: &mut Batch<'_>,
         holder: DiskId,
-        rows: &mut VecDeque<Wanted>,
+        rows: &mut VecDeque<RowToCopy>,
         open: &mut Vec<(RowKey, PartitionId)>,
     ) -> usize {
         let Some(source) = batch.sources.get(&holder) else {
@@ -191,7 +191,7 @@ impl Joiner {
     }
 
     /// Stores copies concurrently, so that they share fsyncs.
-    async fn store(&self, batch: &mut Batch<'_>, rows: Vec<(Wanted, FetchedRow, Payload)>) {
+    async fn store(&self, batch: &mut Batch<'_>, rows: Vec<(RowToCopy, FetchedRow, Payload)>) {
         let copying = &*batch;
         let stored = stream::iter(rows)
             .map(|(row, fetched, body)| async move {
@@ -235,7 +235,7 @@ impl Joiner {
             .map(|(row, partition)| async move {
                 let held = disk.generation_of(row.bucket);
                 let bucket = BucketRef::of_row(row.bucket, held, partition);
-                let mended = self.coordinator.mend_row(bucket, &row).await;
+                let mended = self.coordinator.repair_row(bucket, &row).await;
                 (partition, mended)
             })
             .buffer_unordered(SETTLED_AT_ONCE)
@@ -256,7 +256,7 @@ fn consider(
     batch: &mut Batch<'_>,
     cursors: &mut BTreeMap<DiskId, Cursor>,
     order: &Order,
-    wanted: &mut Vec<Wanted>,
+    wanted: &mut Vec<RowToCopy>,
     open: &mut Vec<(RowKey, PartitionId)>,
 ) {
     let mut shown: BTreeMap<DiskId, Ballot> = BTreeMap::new();
@@ -289,11 +289,11 @@ fn consider(
         learning.old.len(),
         answers.iter().map(|(_, ballot)| *ballot),
     ) {
-        Judged::TooFew => batch.fail(partition, "no majority of its holders returned its rows"),
-        Judged::Open => open.push((key, partition)),
-        Judged::Chosen(ballot) => match batch.disk.holds_row(&key, ballot) {
+        RowVerdict::TooFew => batch.fail(partition, "no majority of its holders returned its rows"),
+        RowVerdict::Open => open.push((key, partition)),
+        RowVerdict::Chosen(ballot) => match batch.disk.holds_row(&key, ballot) {
             Ok(true) => {}
-            Ok(false) => wanted.push(Wanted {
+            Ok(false) => wanted.push(RowToCopy {
                 key,
                 partition,
                 ballot,

@@ -5,9 +5,9 @@
 mod chunks;
 mod full;
 mod left;
+mod memberships;
 mod pools;
 mod recovered;
-mod seats;
 mod stays;
 
 use super::*;
@@ -254,7 +254,7 @@ async fn a_new_member_copies_what_is_chosen_and_the_old_one_can_go() {
     // Written while it moves, before the new member votes and after.
     fill(&cluster, 40..50).await;
     let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(joined, Joined::Idle);
+    assert_eq!(joined, BatchOutcome::Idle);
     fill(&cluster, 50..60).await;
     assert!(cluster.is_synced(3, &layout));
     let layout = cluster.take_in(3, moved()).await;
@@ -298,7 +298,7 @@ async fn a_member_that_lost_state_comes_back_empty_and_copies_again() {
     );
     let layout = layout.await;
     let joined = cluster.joiner().join(cluster.disk(2), &layout).await;
-    assert_eq!(joined, Joined::Idle);
+    assert_eq!(joined, BatchOutcome::Idle);
     assert!(cluster.is_synced(2, &layout));
     let stable = stable_on(&[(0, 1), (1, 1), (2, 2)]);
     cluster.take_in(3, stable).await;
@@ -330,7 +330,7 @@ async fn a_member_that_lost_state_keeps_its_rows_while_the_others_are_silent() {
     };
     let before = occupied();
     let joined = cluster.joiner().join(cluster.disk(2), &layout).await;
-    assert_eq!(joined, Joined::Stuck);
+    assert_eq!(joined, BatchOutcome::Stuck);
     assert!(before > 0 && occupied() == before);
 }
 
@@ -365,7 +365,7 @@ async fn with_a_minority_of_holders_nothing_is_copied_for_good() {
     cluster.transport.remove(node_id(0));
     cluster.transport.remove(node_id(2));
     let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(joined, Joined::Stuck);
+    assert_eq!(joined, BatchOutcome::Stuck);
     assert_eq!(cluster.disk(3).learning(&layout).len(), 8);
     assert!(cluster.disk(3).learning(&layout).iter().all(|one| {
         // It has not adopted, so it does not vote.
@@ -416,7 +416,7 @@ async fn a_new_member_refuses_until_it_has_adopted_and_then_what_the_old_ones_mi
     };
     assert!(cluster.disk(3).read(read.clone()).await.is_err());
     let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(joined, Joined::Idle);
+    assert_eq!(joined, BatchOutcome::Idle);
     assert!(cluster.disk(3).read(read).await.is_ok());
     let accept = AcceptRequest {
         to,
@@ -511,7 +511,7 @@ async fn a_new_member_adopts_the_generations_of_very_many_buckets() {
     }
     let layout = cluster.take_in(2, joint()).await;
     let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(joined, Joined::Idle);
+    assert_eq!(joined, BatchOutcome::Idle);
     for number in [first, most, most + 1, last] {
         let held = cluster.disk(3).generation_of(bucket(number));
         assert_eq!(held, Generation(1), "{number}");
@@ -528,7 +528,7 @@ async fn a_promise_far_ahead_is_not_handed_on() {
     cluster.disk(0).promise_up_to_for_test(year).await;
     let layout = cluster.take_in(2, joint()).await;
     let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(joined, Joined::Idle);
+    assert_eq!(joined, BatchOutcome::Idle);
     for number in 0..PARTITIONS {
         let floor = cluster.disk(3).floor_for_test(PartitionId(number));
         assert!(floor.time >= now && floor.time < now.plus_ms(3_600_000));
@@ -546,7 +546,7 @@ async fn a_move_does_not_wait_for_the_time_that_a_wrong_clock_has_shown() {
     cluster.disk(1).promise_up_to_for_test(day).await;
     let layout = cluster.take_in(2, joint()).await;
     let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(joined, Joined::Idle);
+    assert_eq!(joined, BatchOutcome::Idle);
     assert!(cluster.is_synced(3, &layout));
     for number in 0..PARTITIONS {
         let floor = cluster.disk(3).floor_for_test(PartitionId(number));

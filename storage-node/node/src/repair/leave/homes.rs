@@ -28,7 +28,7 @@ const DEADLINE: Duration = Duration::from_secs(10);
 
 /// A member of a partition, and how to address it.
 #[derive(Clone, Copy)]
-struct Home {
+struct NewHolder {
     to: Replica,
     node: NodeId,
     partition: PartitionId,
@@ -36,7 +36,7 @@ struct Home {
 }
 
 /// Checks the new replicas for what a disk is about to delete.
-pub(super) struct Homes<'a> {
+pub(super) struct HandoverCheck<'a> {
     joiner: &'a Joiner,
     disk: &'a DiskReplica,
     layout: &'a Layout,
@@ -45,7 +45,7 @@ pub(super) struct Homes<'a> {
     owners: OwnerCache<'a>,
 }
 
-impl<'a> Homes<'a> {
+impl<'a> HandoverCheck<'a> {
     pub(super) fn new(joiner: &'a Joiner, disk: &'a DiskReplica, layout: &'a Layout) -> Self {
         Self {
             joiner,
@@ -85,14 +85,14 @@ impl<'a> Homes<'a> {
         Ok(lacking)
     }
 
-    fn homes_of(&self, partition: PartitionId) -> Vec<Home> {
+    fn homes_of(&self, partition: PartitionId) -> Vec<NewHolder> {
         let (Some(row), Some(rule)) = (self.layout.row(partition), self.layout.rule(partition))
         else {
             return Vec::new();
         };
         let members = rule.members().into_iter();
         let home = |to: Replica| {
-            Some(Home {
+            Some(NewHolder {
                 to,
                 node: self.layout.node_of(to.disk)?.id,
                 partition,
@@ -104,7 +104,7 @@ impl<'a> Homes<'a> {
 
     async fn ask<C: Call>(
         &mut self,
-        home: &Home,
+        home: &NewHolder,
         request: C,
         payload: Payload,
     ) -> Option<C::Reply> {

@@ -132,16 +132,16 @@ impl Rebuilder<'_> {
         mut listed: Inventory<'_>,
     ) -> Result<(), String> {
         let chunk = listed.survey.chunk;
-        let mut restored = Box::pin(self.restore(partition, own, &mut listed)).await;
+        let mut repaired = Box::pin(self.repair_chunk(partition, own, &mut listed)).await;
         if matches!(
-            restored,
+            repaired,
             Err(RebuildError::Unavailable | RebuildError::Unrecoverable)
         ) {
             // The listings may be minutes old, so only a fresh survey gives the verdict.
             let mut fresh = self.survey(partition, chunk).await;
-            restored = Box::pin(self.restore(partition, own, &mut fresh)).await;
+            repaired = Box::pin(self.repair_chunk(partition, own, &mut fresh)).await;
         }
-        match restored {
+        match repaired {
             Ok(bytes) => {
                 let mut totals = self.joiner.totals.lock();
                 totals.chunks += u64::from(bytes > 0);

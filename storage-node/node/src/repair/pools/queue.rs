@@ -24,7 +24,7 @@ const REBUILT_PER_STEP: usize = 32;
 const RETRY_AFTER: Duration = Duration::from_secs(10);
 
 /// This disk's place in a chunk's partition.
-struct Membership<'a> {
+struct PoolMembership<'a> {
     partition: PoolPartition<'a>,
     own: Replica,
     slot: PoolSlot,
@@ -90,7 +90,7 @@ impl Rebuilder<'_> {
         let repaired = if inventory.survey.silent.contains(&member.own) {
             Err(RebuildError::Unavailable)
         } else {
-            self.restore_and_trim(&member, &mut inventory).await
+            self.repair_and_trim(&member, &mut inventory).await
         };
         match repaired {
             Ok(()) => self.disk.rebuilds().remove(chunk),
@@ -108,13 +108,13 @@ impl Rebuilder<'_> {
         None
     }
 
-    async fn restore_and_trim(
+    async fn repair_and_trim(
         &self,
-        member: &Membership<'_>,
+        member: &PoolMembership<'_>,
         inventory: &mut Inventory<'_>,
     ) -> Result<(), RebuildError> {
         let (partition, own) = (&member.partition, member.own);
-        self.restore(partition, own, inventory).await?;
+        self.repair_chunk(partition, own, inventory).await?;
         let survey = &inventory.survey;
         if survey.is_complete() {
             let trimmed = self
@@ -140,7 +140,7 @@ impl Rebuilder<'_> {
         &self,
         layout: &'l Layout,
         chunk: PieceId,
-    ) -> Option<Membership<'l>> {
+    ) -> Option<PoolMembership<'l>> {
         let slot = self
             .disk
             .slot_for(chunk)
@@ -156,7 +156,7 @@ impl Rebuilder<'_> {
                 index: partition.slots.index_of(own.disk)?,
                 ..slot
             };
-            Some(Membership {
+            Some(PoolMembership {
                 partition,
                 own,
                 slot,

@@ -177,7 +177,7 @@ impl<'a> Rebuilder<'a> {
     }
 
     /// Durably stores what this disk should hold of a chunk, and returns how many bytes that took.
-    pub(super) async fn restore(
+    pub(super) async fn repair_chunk(
         &self,
         partition: &PoolPartition<'_>,
         own: Replica,

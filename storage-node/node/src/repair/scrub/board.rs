@@ -1,6 +1,6 @@
 //! When each disk is scrubbed, and the status of the passes. Pure: the caller supplies the time.
 //!
-//! An order replaces the disk's current pass. State that must survive a restart ([`Kept`]) is stored on the disk itself.
+//! An order replaces the disk's current pass. State that must survive a restart ([`SavedScrubState`]) is stored on the disk itself.
 
 use ringfort_engine::scrub::ScrubCursor;
 use ringfort_ring::id::DiskId;
@@ -36,7 +36,7 @@ impl UnderWay {
 
 /// The state that is saved on the disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Kept {
+pub(crate) struct SavedScrubState {
     /// The number of the last pass begun or ordered.
     pub(crate) number: u64,
     pub(crate) last: Option<ScrubPass>,
@@ -45,7 +45,7 @@ pub(crate) struct Kept {
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("file-scrub", types: [Kept]);
+ringfort_pins::pin!("file-scrub", types: [SavedScrubState]);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Order {
@@ -56,7 +56,7 @@ struct Order {
 
 #[derive(Clone, Debug, Default)]
 struct Entry {
-    kept: Kept,
+    kept: SavedScrubState,
     order: Option<Order>,
     current: Option<ScrubPass>,
     /// The totals of the passes that have ended or were abandoned since startup.
@@ -66,7 +66,7 @@ struct Entry {
 
 /// What to do now.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Next {
+pub(crate) enum NextAction {
     /// Start or resume this pass.
     Run(Box<UnderWay>),
     /// Wait this many milliseconds.
@@ -75,13 +75,13 @@ pub(crate) enum Next {
 
 /// The scrub state of all disks.
 #[derive(Debug, Default)]
-pub(crate) struct Board {
+pub(crate) struct ScrubBoard {
     disks: BTreeMap<DiskId, Entry>,
 }
 
-impl Board {
+impl ScrubBoard {
     /// Loads a disk's saved state. Must be the first call for that disk.
-    pub(crate) fn take_up(&mut self, disk: DiskId, kept: Kept, every_ms: u64) {
+    pub(crate) fn load_saved(&mut self, disk: DiskId, kept: SavedScrubState, every_ms: u64) {
         let entry = self.disks.entry(disk).or_default();
         let last = kept.last.as_ref();
         entry.next_ms = last.map_or(0, |last| last.started_ms.saturating_add(every_ms));
@@ -103,7 +103,7 @@ impl Board {
     }
 
     /// What a disk should do at this time.
-    pub(crate) fn next(&mut self, disk: DiskId, now_ms: u64) -> Next {
+    pub(crate) fn next(&mut self, disk: DiskId, now_ms: u64) -> NextAction {
         let entry = self.disks.entry(disk).or_default();
         if let Some(order) = entry.order.take() {
             let begun = UnderWay {
@@ -121,13 +121,13 @@ impl Board {
             if let Some(old) = entry.kept.interrupted.take() {
                 entry.ended.add(&old.pass.counts);
             }
-            return Next::Run(Box::new(begun));
+            return NextAction::Run(Box::new(begun));
         }
         if let Some(pass) = entry.kept.interrupted.take() {
-            return Next::Run(Box::new(pass));
+            return NextAction::Run(Box::new(pass));
         }
         if entry.next_ms > now_ms {
-            return Next::Wait(entry.next_ms - now_ms);
+            return NextAction::Wait(entry.next_ms - now_ms);
         }
         entry.kept.number += 1;
         let begun = UnderWay {
@@ -139,7 +139,7 @@ impl Board {
             },
             ..UnderWay::default()
         };
-        Next::Run(Box::new(begun))
+        NextAction::Run(Box::new(begun))
     }
 
     /// Whether an order waits to replace the disk's current pass.
@@ -153,9 +153,9 @@ impl Board {
     }
 
     /// The state to save for a disk whose pass is in progress.
-    pub(crate) fn kept_with(&self, disk: DiskId, under_way: &UnderWay) -> Kept {
+    pub(crate) fn kept_with(&self, disk: DiskId, under_way: &UnderWay) -> SavedScrubState {
         let kept = self.disks.get(&disk).map(|it| it.kept.clone());
-        Kept {
+        SavedScrubState {
             interrupted: (!under_way.pass.is_ordered).then(|| under_way.clone()),
             ..kept.unwrap_or_default()
         }
@@ -169,7 +169,7 @@ impl Board {
     }
 
     /// Records the end of a pass, and returns the state to save.
-    pub(crate) fn end(&mut self, disk: DiskId, pass: ScrubPass, every_ms: u64) -> Kept {
+    pub(crate) fn end(&mut self, disk: DiskId, pass: ScrubPass, every_ms: u64) -> SavedScrubState {
         let entry = self.disks.entry(disk).or_default();
         entry.ended.add(&pass.counts);
         entry.current = None;
@@ -216,46 +216,46 @@ mod tests {
     const ONE: DiskId = DiskId([1; 16]);
     const OTHER: DiskId = DiskId([2; 16]);
 
-    fn run(next: Next) -> UnderWay {
+    fn run(next: NextAction) -> UnderWay {
         match next {
-            Next::Run(under_way) => *under_way,
-            Next::Wait(ms) => unreachable!("waits {ms} ms"),
+            NextAction::Run(under_way) => *under_way,
+            NextAction::Wait(ms) => unreachable!("waits {ms} ms"),
         }
     }
 
-    fn restarted(kept: Kept) -> Board {
-        let mut board = Board::default();
-        board.take_up(ONE, kept, EVERY);
+    fn restarted(kept: SavedScrubState) -> ScrubBoard {
+        let mut board = ScrubBoard::default();
+        board.load_saved(ONE, kept, EVERY);
         board
     }
 
     #[test]
     fn disks_are_read_side_by_side_and_again_after_the_interval() {
-        let mut board = Board::default();
+        let mut board = ScrubBoard::default();
         for (disk, begun) in [ONE, OTHER].map(|disk| (disk, run(board.next(disk, 100)))) {
             assert!(begun.pass.is_mending && !begun.pass.is_ordered);
             let kept = board.end(disk, begun.pass, EVERY);
             assert_eq!((kept.number, kept.interrupted), (1, None));
-            assert_eq!(board.next(disk, 600), Next::Wait(EVERY - 500));
+            assert_eq!(board.next(disk, 600), NextAction::Wait(EVERY - 500));
             assert_eq!(run(board.next(disk, 100 + EVERY)).pass.number, 2);
         }
     }
 
     #[test]
     fn a_restart_keeps_the_position_and_the_schedule() {
-        let mut board = Board::default();
+        let mut board = ScrubBoard::default();
         let mut begun = run(board.next(ONE, 500));
         begun.at = (3, 4096);
         let mut board = restarted(board.kept_with(ONE, &begun));
         assert_eq!(run(board.next(ONE, 550)), begun);
         let mut board = restarted(board.end(ONE, begun.pass, EVERY));
-        assert_eq!(board.next(ONE, 600), Next::Wait(EVERY - 100));
+        assert_eq!(board.next(ONE, 600), NextAction::Wait(EVERY - 100));
         assert_eq!(board.order(ONE, 0, true), 2);
     }
 
     #[test]
     fn an_order_replaces_only_the_pass_of_its_disk() {
-        let mut board = Board::default();
+        let mut board = ScrubBoard::default();
         let mut begun = run(board.next(ONE, 100));
         let number = board.order(ONE, 5, false);
         assert!(board.has_order(ONE) && !board.has_order(OTHER));
@@ -274,11 +274,11 @@ mod tests {
 
     #[test]
     fn a_pass_that_broke_off_is_tried_again_before_its_time() {
-        let mut board = Board::default();
+        let mut board = ScrubBoard::default();
         let mut begun = run(board.next(ONE, 100));
         begun.pass.trouble = Some("the disk does not answer".to_owned());
         begun.pass.ended_ms = 200;
         board.end(ONE, begun.pass, 100 * AGAIN_MS);
-        assert_eq!(board.next(ONE, 200), Next::Wait(AGAIN_MS));
+        assert_eq!(board.next(ONE, 200), NextAction::Wait(AGAIN_MS));
     }
 }

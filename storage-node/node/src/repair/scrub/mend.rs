@@ -20,11 +20,11 @@ const ROWS_AT_ONCE: usize = 8;
 
 /// The damage to repair on one disk.
 #[derive(Debug, Default)]
-pub(super) struct Mending {
+pub(super) struct PendingRepairs {
     open: Vec<Corruption>,
 }
 
-impl Mending {
+impl PendingRepairs {
     /// Adds and counts the damaged records that are not known yet, and returns whether there were any.
     pub(super) fn take_in(&mut self, found: Vec<Corruption>, counts: &mut ScrubCounts) -> bool {
         let mut is_news = false;
@@ -57,7 +57,7 @@ impl Mending {
     }
 
     /// The damaged chunks that no other replica has; waiting for them is pointless.
-    pub(super) fn hopeless(&self, disk: &DiskReplica) -> Vec<&Corruption> {
+    pub(super) fn unrecoverable(&self, disk: &DiskReplica) -> Vec<&Corruption> {
         let is_hopeless = |rotten: &&Corruption| match &rotten.record {
             CorruptRecord::Chunk { id } => disk.is_nowhere_else(*id),
             CorruptRecord::Row { .. } | CorruptRecord::Fact => false,
@@ -130,17 +130,17 @@ impl Mending {
     }
 }
 
-/// Tells the operator what is `left`. Of that, `hopeless` are chunks without another copy, and `pinned` are places without live
+/// Tells the operator what is `left`. Of that, `unrecoverable` are chunks without another copy, and `pinned` are places without live
 /// data in the segments of these chunks.
-pub(super) fn describe_unmended(left: u64, hopeless: u64, pinned: u64) -> String {
+pub(super) fn describe_unmended(left: u64, unrecoverable: u64, pinned: u64) -> String {
     let mut text = format!("{left} damaged places could not be repaired yet");
-    if hopeless > 0 {
+    if unrecoverable > 0 {
         text += &format!(
-            ". No other disk has {hopeless} of them, which are chunks: those of unfinished writes disappear by themselves; \
+            ". No other disk has {unrecoverable} of them, which are chunks: those of unfinished writes disappear by themselves; \
              objects that need the others cannot be read"
         );
     }
-    if pinned > 0 && left == hopeless + pinned {
+    if pinned > 0 && left == unrecoverable + pinned {
         text += ". The remaining places hold no data, and disappear with these chunks";
     }
     text

@@ -1,6 +1,6 @@
 //! Has each of two replicas fetch the chunks that it lacks and that an owner still names.
 
-use super::{Differing, PIECE, Pair, SweepReport, Sweeper, leaf_sets};
+use super::{DifferingPair, PIECE, Pair, SweepReport, Sweeper, leaf_sets};
 use crate::repair::diff::{Diff, Difference};
 use crate::repair::owners::OwnerCache;
 use crate::replica::DiskReplica;
@@ -20,7 +20,7 @@ impl Sweeper {
         &self,
         disk: &DiskReplica,
         node: NodeId,
-        differing: &[Differing],
+        differing: &[DifferingPair],
         report: &mut SweepReport,
     ) -> Result<(), CallError> {
         let mine = leaf_sets(differing, |one| one.chunks, |pair| pair.mine);
@@ -57,13 +57,13 @@ impl Sweeper {
                     .partition_of_chunk(chunk.id)
                     .and_then(|it| pairs.get(&it));
                 match classify(chunk.id, pair, is_mine) {
-                    Listed::Shared(id) => entries.push((id, (chunk, owner))),
-                    Listed::Surplus => lacking.push(Lacking {
+                    ListedChunk::Shared(id) => entries.push((id, (chunk, owner))),
+                    ListedChunk::Surplus => lacking.push(ChunkDifference {
                         chunk,
                         owner,
                         is_here: false,
                     }),
-                    Listed::Unrelated => {}
+                    ListedChunk::Unrelated => {}
                 }
             }
             if is_mine {
@@ -73,7 +73,7 @@ impl Sweeper {
                 their_after = reply.examined;
                 diff.feed_theirs(entries, reply.examined);
             }
-            lacking.extend(diff.take().into_iter().filter_map(Lacking::of));
+            lacking.extend(diff.take().into_iter().filter_map(ChunkDifference::of));
             let lacking = still_named(lacking, &mut owners, report).await;
             self.note(disk, node, &pairs, lacking, report).await;
             tokio::time::sleep(self.pace.pause).await;
@@ -85,7 +85,7 @@ impl Sweeper {
     pub(super) async fn postpone_trims(
         &self,
         layout: &Layout,
-        differing: &mut [Differing],
+        differing: &mut [DifferingPair],
         is_up: &mut HashMap<DiskId, bool>,
     ) {
         for one in differing {
@@ -118,7 +118,7 @@ impl Sweeper {
         disk: &DiskReplica,
         node: NodeId,
         pairs: &HashMap<PartitionId, Pair>,
-        lacking: Vec<Lacking>,
+        lacking: Vec<ChunkDifference>,
         report: &mut SweepReport,
     ) {
         let mut for_them = Vec::new();
@@ -143,14 +143,14 @@ impl Sweeper {
 }
 
 /// A chunk that one side lacks, or of which this disk holds a surplus piece.
-struct Lacking {
+struct ChunkDifference {
     chunk: ChunkRef,
     owner: ChunkOwner,
     /// Whether this disk is in order, so that the other side has to act.
     is_here: bool,
 }
 
-impl Lacking {
+impl ChunkDifference {
     fn of(difference: Difference<ChunkId, (ChunkRef, ChunkOwner)>) -> Option<Self> {
         let is_here = difference.mine.is_some();
         // If both sides have it, the same id means the same chunk, whatever a damaged record says.
@@ -164,7 +164,7 @@ impl Lacking {
 }
 
 /// What a listed chunk or piece means for a comparison.
-enum Listed {
+enum ListedChunk {
     /// Both sides should hold something of the chunk with this id.
     Shared(ChunkId),
     /// This disk holds it, but it does not belong in its slot.
@@ -173,10 +173,10 @@ enum Listed {
     Unrelated,
 }
 
-fn classify(id: ChunkId, pair: Option<&Pair>, is_mine: bool) -> Listed {
+fn classify(id: ChunkId, pair: Option<&Pair>, is_mine: bool) -> ListedChunk {
     let Some((piece, (mine, theirs))) = PieceId::parse(id.0).zip(pair.and_then(|it| it.slots))
     else {
-        return Listed::Shared(id);
+        return ListedChunk::Shared(id);
     };
     let (holder, other) = if is_mine {
         (mine, theirs)
@@ -184,20 +184,20 @@ fn classify(id: ChunkId, pair: Option<&Pair>, is_mine: bool) -> Listed {
         (theirs, mine)
     };
     if holder.is_home_of(piece) && other.piece_of(piece).is_some() {
-        Listed::Shared(ChunkId(piece.chunk().to_bytes()))
+        ListedChunk::Shared(ChunkId(piece.chunk().to_bytes()))
     } else if is_mine && !holder.is_home_of(piece) {
-        Listed::Surplus
+        ListedChunk::Surplus
     } else {
-        Listed::Unrelated
+        ListedChunk::Unrelated
     }
 }
 
-/// Those that their owners still refer to.
+/// The chunks that their owners still refer to.
 async fn still_named(
-    lacking: Vec<Lacking>,
+    lacking: Vec<ChunkDifference>,
     owners: &mut OwnerCache<'_>,
     report: &mut SweepReport,
-) -> Vec<Lacking> {
+) -> Vec<ChunkDifference> {
     let mut named = Vec::new();
     for one in lacking {
         match owners.is_wanted(one.chunk.id, &one.owner).await {

@@ -1,10 +1,10 @@
 //! Mends the rows in which two replicas differ.
 
-use super::{Differing, PIECE, Scope, SweepReport, Sweeper, leaf_sets};
+use super::{DifferingPair, PIECE, Scope, SweepReport, Sweeper, leaf_sets};
 use crate::repair::diff::{Diff, Difference};
 use crate::replica::DiskReplica;
 use futures_util::stream::{self, StreamExt};
-use ringfort_coordinator::{BucketRef, Mended};
+use ringfort_coordinator::{BucketRef, RepairOutcome};
 use ringfort_engine::compare::row_order_key;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{NodeId, PartitionId};
@@ -18,7 +18,7 @@ impl Sweeper {
         &self,
         disk: &DiskReplica,
         node: NodeId,
-        differing: &[Differing],
+        differing: &[DifferingPair],
         scope: Scope,
         report: &mut SweepReport,
     ) -> Result<(), CallError> {
@@ -82,15 +82,15 @@ impl Sweeper {
             .map(|(row, partition)| async move {
                 let held = disk.generation_of(row.bucket);
                 let bucket = BucketRef::of_row(row.bucket, held, partition);
-                self.coordinator.mend_row(bucket, &row).await
+                self.coordinator.repair_row(bucket, &row).await
             })
             .buffer_unordered(self.pace.rows_at_once)
             .collect::<Vec<_>>()
             .await;
         for mended in mended {
             match mended {
-                Ok(Mended::Whole) => report.rows_mended += 1,
-                Ok(Mended::NoRoom) => report.failed += 1,
+                Ok(RepairOutcome::Whole) => report.rows_mended += 1,
+                Ok(RepairOutcome::NoRoom) => report.failed += 1,
                 Err(error) => {
                     tracing::debug!(%error, "cannot repair a row yet; the next sweep tries again");
                     report.failed += 1;

@@ -35,7 +35,7 @@ impl Joiner {
     /// Takes in the rows of a layout, as its node knows it.
     pub(super) fn learn(&self, layout: &Layout, world: &mut World, replica: &mut Replica) {
         for (partition, row) in layout.rows.iter().enumerate() {
-            if row.epoch > replica.disk.seats[partition].epoch {
+            if row.epoch > replica.disk.memberships[partition].epoch {
                 let caller = Caller {
                     process: Process::Node(world.node_of[self.disk]),
                     call: 0,
@@ -70,8 +70,8 @@ impl Joiner {
         world: &mut World,
         replica: &mut Replica,
     ) {
-        let seat = replica.disk.seats[partition];
-        let epoch = seat.epoch;
+        let membership = replica.disk.memberships[partition];
+        let epoch = membership.epoch;
         let at = self.copiers.iter().position(|(of, _)| *of == partition);
         match at {
             Some(at) if self.copiers[at].1.epoch != epoch => {
@@ -88,12 +88,13 @@ impl Joiner {
         let Some((old, member)) = self.duty(partition, layouts, replica) else {
             return;
         };
-        if seat.synced < epoch && (seat.may_vote || seat.joined == member.joined) {
+        if membership.synced < epoch && (membership.may_vote || membership.joined == member.joined)
+        {
             let process = Process::Joiner(self.disk);
             let who = (QuorumRule::stable(old), member);
-            let adopts = match seat.may_vote {
+            let adopts = match membership.may_vote {
                 false => Adopts::AsNew,
-                true if seat.joined < epoch => Adopts::AsStayer,
+                true if membership.joined < epoch => Adopts::AsStayer,
                 true => Adopts::Nothing,
             };
             let copier = Copier::begin(process, partition, epoch, who, adopts, world);
@@ -108,13 +109,13 @@ impl Joiner {
         layouts: &Layouts,
         replica: &Replica,
     ) -> Option<(Vec<Identity>, Identity)> {
-        let seat = &replica.disk.seats[partition];
-        let layout = layouts.version(seat.epoch.0);
+        let membership = &replica.disk.memberships[partition];
+        let layout = layouts.version(membership.epoch.0);
         let id = u32::try_from(partition).map(PartitionId).ok()?;
         let Members::Joint { old, .. } = &layout.rows[partition].members else {
             return None;
         };
-        let own = identity(self.disk, seat.joined.0);
+        let own = identity(self.disk, membership.joined.0);
         let syncing = layout.syncing_members(id);
         syncing
             .contains(&own)
@@ -129,18 +130,18 @@ impl Joiner {
         world: &mut World,
         replica: &mut Replica,
     ) {
-        let seat = replica.disk.seats[partition];
-        let layout = layouts.version(seat.epoch.0);
+        let membership = replica.disk.memberships[partition];
+        let layout = layouts.version(membership.epoch.0);
         let row = &layout.rows[partition];
         let is_member = row
             .holders()
             .any(|member| layout.disks[usize::from(member.disk)].id == identity(self.disk, 0).disk);
-        let is_over = !row.is_joint() && !is_member && seat.joined.0 > 0;
+        let is_over = !row.is_joint() && !is_member && membership.joined.0 > 0;
         let at = self.left.iter().position(|left| *left == partition);
         match (is_over, at) {
             (true, None) => self.left.push(partition),
             (true, Some(_)) => {
-                let epoch = seat.epoch;
+                let epoch = membership.epoch;
                 replica.note(world, Record::Leave { partition, epoch });
             }
             (false, Some(at)) => {

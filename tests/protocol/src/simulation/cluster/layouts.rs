@@ -158,10 +158,11 @@ impl Layouts {
             let (chosen, is_tombstone) = world.chunks.newest_chosen(key);
             let holds = |member: &&Identity| {
                 let replica = &replicas[index_of(member.disk)];
-                let seat = &replica.disk.seats[partition];
-                let is_held =
-                    replica.disk.ballot(key) >= chosen || is_tombstone && seat.floor >= chosen;
-                is_gone(replica, partition, **member) || (seat.joined == member.joined && is_held)
+                let membership = &replica.disk.memberships[partition];
+                let is_held = replica.disk.ballot(key) >= chosen
+                    || is_tombstone && membership.floor >= chosen;
+                is_gone(replica, partition, **member)
+                    || (membership.joined == member.joined && is_held)
             };
             let count = row.old.iter().filter(holds).count();
             if count < majority(row.old.len()) {
@@ -214,7 +215,7 @@ impl Layouts {
 
 /// Whether a member's state is lost for good.
 pub(super) fn is_gone(replica: &Replica, partition: usize, member: Identity) -> bool {
-    replica.is_closed() || replica.disk.seats[partition].lost >= member.joined
+    replica.is_closed() || replica.disk.memberships[partition].lost >= member.joined
 }
 
 /// Whether a disk's standing is out.

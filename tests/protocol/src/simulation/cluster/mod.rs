@@ -438,15 +438,15 @@ impl Cluster {
                 report.closed.push(id);
                 continue;
             }
-            for (partition, seat) in replica.disk.seats.iter().enumerate() {
+            for (partition, membership) in replica.disk.memberships.iter().enumerate() {
                 let Ok(of) = u32::try_from(partition).map(PartitionId) else {
                     continue;
                 };
-                if seat.synced.0 > 0 {
-                    report.synced.push((id, of, seat.synced));
+                if membership.synced.0 > 0 {
+                    report.synced.push((id, of, membership.synced));
                 }
-                let joined = parts.world.row(partition, seat.epoch).joined(id);
-                if let Some(joined) = joined.filter(|joined| *joined <= seat.lost) {
+                let joined = parts.world.row(partition, membership.epoch).joined(id);
+                if let Some(joined) = joined.filter(|joined| *joined <= membership.lost) {
                     report.lost.push((of, Identity { disk: id, joined }));
                 }
             }

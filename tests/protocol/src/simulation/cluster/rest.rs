@@ -85,12 +85,12 @@ impl Cluster {
                 .collect();
             for member in identities(&layout, &members) {
                 let replica = &parts.replicas[index_of(member.disk)];
-                let seat = &replica.disk.seats[partition];
-                let is_in = seat.epoch == row.epoch && seat.joined == member.joined;
-                if !is_in || !seat.may_vote || !replica.is_idle() {
+                let membership = &replica.disk.memberships[partition];
+                let is_in = membership.epoch == row.epoch && membership.joined == member.joined;
+                if !is_in || !membership.may_vote || !replica.is_idle() {
                     return restless(format!(
                         "row {partition} of {row:?}: {member:?} is at {:?} since {:?}",
-                        seat.epoch, seat.joined
+                        membership.epoch, membership.joined
                     ));
                 }
             }

@@ -29,14 +29,14 @@ impl Sweeper {
     pub(super) fn begin(&mut self, world: &mut World, replica: &Replica) {
         self.asked.clear();
         for partition in 0..world.settings.partitions {
-            let seat = replica.disk.seats[partition];
-            if !seat.may_vote {
+            let membership = replica.disk.memberships[partition];
+            if !membership.may_vote {
                 continue;
             }
-            let epoch = seat.epoch;
+            let epoch = membership.epoch;
             let rule = world.row(partition, epoch).rule();
             let (members, newcomers) = (rule.members(), rule.newcomers());
-            let own = identity(self.disk, seat.joined.0);
+            let own = identity(self.disk, membership.joined.0);
             let Some(at) = members.iter().position(|member| *member == own) else {
                 continue;
             };
@@ -74,7 +74,7 @@ impl Sweeper {
         let Some((to, partition, leaves)) = self.asked.remove(&call) else {
             return Vec::new();
         };
-        let epoch = replica.disk.seats[partition].epoch;
+        let epoch = replica.disk.memberships[partition].epoch;
         match &answered.reply {
             _ if answered.from != to => {}
             Reply::Digest(theirs) => {

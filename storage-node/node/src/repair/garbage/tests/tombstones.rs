@@ -80,7 +80,7 @@ async fn a_member_that_is_away_or_missed_the_delete_keeps_the_tombstones() {
     assert_eq!((behind.rows_dropped, behind.floors_raised), (0, 0));
     assert_eq!(away.partitions_waiting + behind.partitions_waiting, 2);
     let key = row(BUCKET.id, "k");
-    let mended = cluster.coordinator().mend_row(BUCKET, &key);
+    let mended = cluster.coordinator().repair_row(BUCKET, &key);
     mended.await.unwrap();
     let whole = cluster.collect(1).await;
     assert_eq!(whole.rows_dropped, 1);

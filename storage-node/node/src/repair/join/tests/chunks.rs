@@ -16,7 +16,7 @@ async fn an_unnamed_chunk_is_copied_too() {
         .unwrap();
     assert!(matches!(late, StoreChunkReply::Refused(_)), "{late:?}");
     let joined = cluster.joiner().join(cluster.disk(3), &layout).await;
-    assert_eq!(joined, Joined::Idle);
+    assert_eq!(joined, BatchOutcome::Idle);
     assert!(cluster.disk(3).has_chunk(chunk.id));
 }
 

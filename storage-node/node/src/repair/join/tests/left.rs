@@ -31,7 +31,10 @@ async fn who_leaves_hands_over_what_only_it_has() {
     all_have(&cluster, 6).await;
     let layout = cluster.take_in(2, joint()).await;
     let joiner = cluster.joiner();
-    assert_eq!(joiner.join(cluster.disk(3), &layout).await, Joined::Idle);
+    assert_eq!(
+        joiner.join(cluster.disk(3), &layout).await,
+        BatchOutcome::Idle
+    );
     for index in [0, 1, 3] {
         for id in chunks_of(&cluster, index).await {
             let deleted = Mutation::DeleteChunk { id };
@@ -80,7 +83,10 @@ async fn who_leaves_hands_over_what_any_member_lacks() {
     all_have(&cluster, 3).await;
     let layout = cluster.take_in(2, joint()).await;
     let joiner = cluster.joiner();
-    assert_eq!(joiner.join(cluster.disk(3), &layout).await, Joined::Idle);
+    assert_eq!(
+        joiner.join(cluster.disk(3), &layout).await,
+        BatchOutcome::Idle
+    );
     for id in chunks_of(&cluster, 3).await {
         let deleted = Mutation::DeleteChunk { id };
         cluster.disk(3).submit_for_test(deleted).await;

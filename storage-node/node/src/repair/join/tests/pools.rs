@@ -88,7 +88,7 @@ async fn a_new_member_merges_listings_whose_pages_end_at_different_chunks() {
     cluster.take_in_all(&layout).await;
     assert_eq!(
         cluster.joiner().join(cluster.disk(3), &layout).await,
-        Joined::Idle
+        BatchOutcome::Idle
     );
     for pieces in chunks {
         let (fragment, data) = &pieces[2];

@@ -23,7 +23,7 @@ async fn shrink_to(new: &[(u16, u64)]) -> Cluster {
     let layout = cluster.take_in(2, joint).await;
     for (disk, _) in new {
         let joined = cluster.joiner().join(cluster.disk(*disk), &layout).await;
-        assert_eq!(joined, Joined::Idle);
+        assert_eq!(joined, BatchOutcome::Idle);
         assert!(cluster.is_synced(*disk, &layout));
     }
     cluster.take_in(3, stable_on(new)).await;
@@ -66,6 +66,6 @@ async fn a_member_that_stays_waits_for_a_majority_that_says_what_it_missed() {
     cluster.transport.remove(node_id(0));
     cluster.transport.remove(node_id(1));
     let joined = cluster.joiner().join(cluster.disk(2), &layout).await;
-    assert_eq!(joined, Joined::Stuck);
+    assert_eq!(joined, BatchOutcome::Stuck);
     assert!(!cluster.is_synced(2, &layout));
 }

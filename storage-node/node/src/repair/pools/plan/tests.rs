@@ -107,7 +107,7 @@ impl Model {
     }
 
     /// Returns the step at which it stopped.
-    fn restore(&mut self, survey: &mut Survey<'_>, own: Replica) -> Step {
+    fn repair_chunk(&mut self, survey: &mut Survey<'_>, own: Replica) -> Step {
         while let Step::Make { piece, from } = survey.next_step(own) {
             let sources: BTreeSet<_> = from.iter().map(|(_, source)| *source).collect();
             assert!(
@@ -131,7 +131,7 @@ impl Model {
             .all()
             .find(|it| it.replica.disk == disk && !self.ended.contains(&it.replica))
         {
-            if self.restore(&mut survey, own.replica) == Step::Done && survey.is_complete() {
+            if self.repair_chunk(&mut survey, own.replica) == Step::Done && survey.is_complete() {
                 self.pieces
                     .retain(|it| it.0 != disk || Some(it.1) == survey.piece_for(own));
             }
@@ -173,7 +173,7 @@ impl Model {
         let listed: Vec<_> = members
             .filter(|it| !survey.silent.contains(it) && !self.ended.contains(it))
             .collect();
-        let has_taken = survey.held.is_empty() || self.restore(&mut survey, own) != Step::Wait;
+        let has_taken = survey.held.is_empty() || self.repair_chunk(&mut survey, own) != Step::Wait;
         let has_synced = has_taken && has_heard_enough(&slots, &listed, &survey.silent);
         self.layout.rows[1].members = Members::Stable(if has_synced { new } else { old });
         has_synced

@@ -33,7 +33,7 @@ fn reply(number: u128, silent: &[u128], silent_ms: u64) -> SyncStatusReply {
 /// The watch of a conductor, a second a step.
 struct Watch {
     layout: Layout,
-    truth: Truth,
+    tracker: HealthTracker,
     liveness: Liveness,
     now_ms: u64,
     measured: BTreeMap<NodeId, NodeHealthReply>,
@@ -43,7 +43,7 @@ impl Watch {
     fn new() -> Self {
         Self {
             layout: layout(),
-            truth: Truth::default(),
+            tracker: HealthTracker::default(),
             liveness: Liveness::new(LivenessSettings::default()),
             now_ms: START_MS,
             measured: BTreeMap::new(),
@@ -70,12 +70,12 @@ impl Watch {
             .tick(self.now_ms, &self.layout, &Facts::default());
         let Self {
             layout,
-            truth,
+            tracker,
             liveness,
             now_ms,
             measured,
         } = self;
-        truth.look(*now_ms, layout, &reports, measured, liveness)
+        tracker.look(*now_ms, layout, &reports, measured, liveness)
     }
 
     fn look(&mut self, gone: &[u128]) -> ClusterHealth {
@@ -163,7 +163,7 @@ fn what_a_node_held_is_known_when_it_is_gone() {
     let mut watch = Watch::new();
     watch.look(&[]);
     watch.look(&[5]);
-    assert!(watch.truth.used_bytes().contains(&(disk_id(5), 18_000)));
+    assert!(watch.tracker.used_bytes().contains(&(disk_id(5), 18_000)));
 }
 
 #[test]

@@ -84,9 +84,9 @@ async fn a_disk_that_copies_votes_where_it_newly_sits() {
     let both = async { tokio::join!(joiner.join(disk, &first), meanwhile) };
     let both = tokio::time::timeout(Duration::from_secs(120), both).await;
     let (joined, second) = both.expect("the disk does not vote while it copies");
-    assert_eq!(joined, Joined::Idle);
+    assert_eq!(joined, BatchOutcome::Idle);
     assert_eq!(disk.learning(&second).len(), late.len());
-    assert_eq!(joiner.join(disk, &second).await, Joined::Idle);
+    assert_eq!(joiner.join(disk, &second).await, BatchOutcome::Idle);
     assert!(cluster.is_synced(3, &second));
 }
 

@@ -16,7 +16,7 @@ struct Share {
 
 /// How many partitions each candidate should hold; the total is rows times replicas. `present` says how many each one holds, or
 /// is empty.
-pub(super) fn targets(
+pub(super) fn apportion(
     candidates: &[Candidate],
     caps: Caps,
     replicas: usize,
@@ -39,7 +39,7 @@ pub(super) fn targets(
             share(zone.clone(), room * rows)
         })
         .collect();
-    let mut targets = Vec::with_capacity(candidates.len());
+    let mut shares = Vec::with_capacity(candidates.len());
     for (zone, zone_total) in zones.into_iter().zip(divide(replicas * rows, &zone_shares)) {
         let nodes = ranges(candidates, zone, |disk| disk.node);
         let node_shares: Vec<_> = nodes
@@ -48,10 +48,10 @@ pub(super) fn targets(
             .collect();
         for (node, node_total) in nodes.into_iter().zip(divide(zone_total, &node_shares)) {
             let disk_shares: Vec<_> = node.map(|disk| share(disk..disk + 1, rows)).collect();
-            targets.extend(divide(node_total, &disk_shares));
+            shares.extend(divide(node_total, &disk_shares));
         }
     }
-    targets
+    shares
 }
 
 /// The runs of equal key within a range of the candidates.

@@ -13,18 +13,18 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::oneshot;
 
-/// The pause before the first check for new seats, and before the first retry.
+/// The pause before the first check for new memberships, and before the first retry.
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// The longest pause. A check walks all partitions, and a new layout ends the pause anyway.
 const PAUSE_MAX: Duration = Duration::from_secs(30);
 
 impl Joiner {
-    /// Takes every new seat, and returns whether none is left. Skips partitions that are being copied: a copy in flight would
-    /// land after the wipe that a new identity starts with.
+    /// Activates every new membership, and returns whether none is left. Skips partitions that are being copied: a copy in flight
+    /// would land after the wipe that a new identity starts with.
     ///
     /// # Errors
     /// If the engine fails while starting partitions of a pool, or those that a recovery gave this disk.
-    pub(super) async fn take_seats(
+    pub(super) async fn activate_memberships(
         &self,
         disk: &DiskReplica,
         layout: &Layout,
@@ -60,9 +60,9 @@ impl Joiner {
         Ok(is_done)
     }
 
-    /// Takes new seats as layouts assign them, until the copy has finished. A step in progress is always completed: nothing would
-    /// open the seat of an identity that is already durable.
-    pub(super) async fn take_seats_meanwhile(
+    /// Activates new memberships as layouts assign them, until the copy has finished. A step in progress is always completed:
+    /// nothing would open the membership of an identity that is already durable.
+    pub(super) async fn activate_memberships_meanwhile(
         &self,
         disk: &DiskReplica,
         copying: &BTreeSet<PartitionId>,
@@ -79,7 +79,7 @@ impl Joiner {
             let Some(layout) = self.layouts.borrow().clone() else {
                 continue;
             };
-            pause = match self.take_seats(disk, &layout, copying).await {
+            pause = match self.activate_memberships(disk, &layout, copying).await {
                 Ok(true) => PAUSE_MAX,
                 Ok(false) => (pause * 2).min(PAUSE_MAX),
                 Err(error) => {

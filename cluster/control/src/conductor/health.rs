@@ -23,11 +23,11 @@ const AFTER_MS: u64 = 1_000;
 
 /// What one conductor remembers between checks.
 #[derive(Debug, Default)]
-pub(super) struct Truth {
+pub(super) struct HealthTracker {
     census: Option<Census>,
     began_ms: Option<u64>,
     /// What has been short without interruption.
-    short: Option<Short>,
+    short: Option<OngoingShortage>,
     /// When something was last short, or a node away.
     disturbed_ms: u64,
     /// Bytes that each disk held when its node last said so.
@@ -35,15 +35,15 @@ pub(super) struct Truth {
     /// What each node had copied when it last said so.
     copied: BTreeMap<NodeId, u64>,
     copied_bytes: u64,
-    making: Making,
-    /// Bytes copied by all of them up to a moment.
+    rebuild: RebuildProgress,
+    /// Bytes copied by all nodes up to a moment.
     copies: VecDeque<(u64, u64)>,
     slow: BTreeMap<DiskId, u64>,
 }
 
-/// Something that is short.
+/// A shortage of replicas that has lasted without interruption.
 #[derive(Clone, Copy, Debug)]
-struct Short {
+struct OngoingShortage {
     since_ms: u64,
     /// Whether it was already short at the first check.
     is_since_start: bool,
@@ -51,8 +51,8 @@ struct Short {
 
 /// The progress of rebuilding lost replicas.
 #[derive(Clone, Copy, Debug, Default)]
-struct Making {
-    /// When some of it was last copied.
+struct RebuildProgress {
+    /// When part of a lost replica was last copied.
     progress_ms: Option<u64>,
     /// The total copied, and what was left to rebuild, at the last check.
     copied_bytes: u64,
@@ -61,7 +61,7 @@ struct Making {
     ahead_bytes: u64,
 }
 
-impl Making {
+impl RebuildProgress {
     /// The bytes left to copy; `None` if there is no progress. A partition counts as short until it is fully copied, so partial
     /// copies are ahead of the count.
     fn left_bytes(&mut self, now_ms: u64, copied_bytes: u64, found: &Shortage) -> Option<u64> {
@@ -107,7 +107,7 @@ struct Shortage {
 
 /// Which of a layout's disks are present, by index.
 #[derive(Debug, PartialEq, Eq)]
-struct There {
+struct PresentDisks {
     serving: Vec<bool>,
     bytes_a_replica: Vec<Option<u64>>,
 }
@@ -116,11 +116,11 @@ struct There {
 #[derive(Debug)]
 struct Census {
     of: (Era, u64),
-    /// How many each disk holds.
+    /// How many replicas each disk holds.
     replicas: Vec<u64>,
     holders: BTreeSet<NodeId>,
     /// What was short at the last check, unless a disk had reported a lost or copied partition.
-    last: Option<(There, Shortage)>,
+    last: Option<(PresentDisks, Shortage)>,
 }
 
 impl Census {
@@ -141,22 +141,27 @@ impl Census {
         }
     }
 
-    fn shortage(&mut self, layout: &Layout, reports: &Reports, there: There) -> Shortage {
+    fn shortage(
+        &mut self,
+        layout: &Layout,
+        reports: &Reports,
+        present_disks: PresentDisks,
+    ) -> Shortage {
         let is_quiet = reports.lost().is_empty() && reports.synced().is_empty();
         if let Some((before, found)) = self.last.as_ref().filter(|_| is_quiet) {
             // Sizes matter only for what is short.
             let is_whole = found.replication.partitions_short == 0 && found.copying == 0;
-            if *before == there || (is_whole && before.serving == there.serving) {
+            if *before == present_disks || (is_whole && before.serving == present_disks.serving) {
                 return found.clone();
             }
         }
-        let found = count_short(layout, reports, &there);
-        self.last = is_quiet.then(|| (there, found.clone()));
+        let found = count_short(layout, reports, &present_disks);
+        self.last = is_quiet.then(|| (present_disks, found.clone()));
         found
     }
 }
 
-impl Truth {
+impl HealthTracker {
     /// The result of one check.
     pub(super) fn look(
         &mut self,
@@ -180,13 +185,13 @@ impl Truth {
             .take()
             .filter(|census| census.of == (layout.era, layout.version));
         let mut census = known.unwrap_or_else(|| Census::of(layout));
-        let there = self.there(layout, &census.replicas, reports, &away);
-        let found = census.shortage(layout, reports, there);
-        let left_bytes = self.making.left_bytes(now_ms, self.copied_bytes, &found);
+        let present_disks = self.present_disks(layout, &census.replicas, reports, &away);
+        let found = census.shortage(layout, reports, present_disks);
+        let left_bytes = self.rebuild.left_bytes(now_ms, self.copied_bytes, &found);
         let mut replication = found.replication;
         let is_short = replication.partitions_short > 0;
         self.short = is_short.then(|| {
-            self.short.unwrap_or(Short {
+            self.short.unwrap_or(OngoingShortage {
                 since_ms: now_ms,
                 is_since_start: is_first,
             })
@@ -251,13 +256,13 @@ impl Truth {
         }
     }
 
-    fn there(
+    fn present_disks(
         &self,
         layout: &Layout,
         replicas: &[u64],
         reports: &Reports,
         away: &BTreeSet<NodeId>,
-    ) -> There {
+    ) -> PresentDisks {
         let closed: BTreeSet<DiskId> = reports.closed_disks().into_iter().collect();
         let is_serving = layout.disks.iter().map(|disk| {
             let node = layout.nodes.get(usize::from(disk.node));
@@ -270,7 +275,7 @@ impl Truth {
             let used = self.used.get(&disk.id)?;
             used.checked_div(*replicas)
         });
-        There {
+        PresentDisks {
             serving: is_serving.collect(),
             bytes_a_replica: bytes.collect(),
         }
@@ -372,9 +377,9 @@ fn holders(layout: &Layout) -> BTreeSet<NodeId> {
         .collect()
 }
 
-fn count_short(layout: &Layout, reports: &Reports, there: &There) -> Shortage {
+fn count_short(layout: &Layout, reports: &Reports, present_disks: &PresentDisks) -> Shortage {
     let (lost, synced) = (reports.lost(), reports.synced());
-    let serves = |disk: u16| there.serving.get(usize::from(disk)) == Some(&true);
+    let serves = |disk: u16| present_disks.serving.get(usize::from(disk)) == Some(&true);
     let disk_id = |disk: u16| layout.disks.get(usize::from(disk)).map(|disk| disk.id);
     // Whether a disk still has the identity with which it joined a partition.
     let is_still = |disk: u16, partition: PartitionId, joined: Epoch| {
@@ -429,9 +434,12 @@ fn count_short(layout: &Layout, reports: &Reports, there: &There) -> Shortage {
         // Take the size from the disks that hold it; if none does, from those that should.
         let all: Vec<u16> = settled.iter().map(|member| member.disk).collect();
         let known = if copies.is_empty() { &all } else { &copies };
-        let bytes = known
-            .iter()
-            .filter_map(|disk| there.bytes_a_replica.get(usize::from(*disk)).copied()?);
+        let bytes = known.iter().filter_map(|disk| {
+            present_disks
+                .bytes_a_replica
+                .get(usize::from(*disk))
+                .copied()?
+        });
         let (sum, count) = bytes.fold((0_u128, 0_u128), |(sum, count), bytes| {
             (sum + u128::from(bytes), count + 1)
         });

@@ -5,9 +5,9 @@
 //! (`assign/balance.rs`), at most one per row, so that the others remain to copy from. A row that is already moving keeps its new
 //! members, except those that are gone. A partition goes only to disks that have room for it.
 
+use super::apportion::{apportion, widen};
 use super::partners::Partners;
 use super::room::Fit;
-use super::targets::{targets, widen};
 use super::{Candidate, Caps, constraints, fits, is_receiving};
 use crate::layout::{DiskStanding, Layout, Member, NodeStanding};
 use crate::section::Section;
@@ -19,8 +19,8 @@ use alloc::vec::Vec;
 ///
 /// With fewer than N weighted disks, members that should leave are kept, because nothing could replace them.
 #[must_use]
-pub fn target(layout: &Layout) -> Vec<Vec<u16>> {
-    target_under(layout, &Unrestricted)
+pub fn desired_rows(layout: &Layout) -> Vec<Vec<u16>> {
+    desired_rows_under(layout, &Unrestricted)
 }
 
 /// What restricts a plan, beyond the tables. Rows and disks are indexes into the whole layout.
@@ -51,8 +51,11 @@ impl Restrictions for Unrestricted {
     }
 }
 
-/// [`target`], as far as the restrictions allow.
-pub(super) fn target_under(layout: &Layout, restrictions: &dyn Restrictions) -> Vec<Vec<u16>> {
+/// [`desired_rows`], as far as the restrictions allow.
+pub(super) fn desired_rows_under(
+    layout: &Layout,
+    restrictions: &dyn Restrictions,
+) -> Vec<Vec<u16>> {
     let mut rows = vec![Vec::new(); layout.rows.len()];
     for section in layout.sections() {
         let mut plan = Plan::new(&section, restrictions);
@@ -73,8 +76,8 @@ pub fn shares(layout: &Layout) -> Vec<usize> {
     let mut shares = vec![0; layout.disks.len()];
     for section in layout.sections() {
         let plan = Plan::new(&section, &Unrestricted);
-        for (candidate, target) in plan.candidates.iter().zip(&plan.targets) {
-            shares[usize::from(candidate.disk)] += *target;
+        for (candidate, share) in plan.candidates.iter().zip(&plan.shares) {
+            shares[usize::from(candidate.disk)] += *share;
         }
     }
     shares
@@ -117,10 +120,10 @@ pub(super) struct Plan<'a> {
     first: usize,
     pub(super) candidates: Vec<Candidate>,
     pub(super) caps: Caps,
-    pub(super) targets: Vec<usize>,
+    pub(super) shares: Vec<usize>,
     pub(super) loads: Vec<usize>,
     pub(super) rows: Vec<Draft>,
-    /// The candidates that accept new partitions, furthest below their target first.
+    /// The candidates that accept new partitions, furthest below their share first.
     pub(super) takers: Takers,
     pub(super) partners: Partners,
 }
@@ -131,11 +134,11 @@ pub(super) struct Takers {
     is_taker: Vec<bool>,
 }
 
-/// How full a candidate would be with one more partition; at most [`FULL`] while it stays within its target. A candidate with a
-/// target of zero exceeds it with the first: otherwise a member would bounce between two of them for ever.
-fn fullness(load: usize, target: usize) -> u128 {
-    let over = usize::from(target == 0);
-    (widen(load + 1 + over) << FULL_BITS) / widen(target.max(1))
+/// How full a candidate would be with one more partition; at most [`FULL`] while it stays within its share. A candidate with a
+/// share of zero exceeds it with the first: otherwise a member would bounce between two of them for ever.
+fn fullness(load: usize, share: usize) -> u128 {
+    let over = usize::from(share == 0);
+    (widen(load + 1 + over) << FULL_BITS) / widen(share.max(1))
 }
 
 const FULL_BITS: u32 = 40;
@@ -147,8 +150,8 @@ impl Takers {
         self.order.iter().map(|(_, disk)| *disk)
     }
 
-    /// Those below their target, the emptiest first.
-    pub(super) fn below_target(&self) -> impl Iterator<Item = usize> {
+    /// Those below their share, the emptiest first.
+    pub(super) fn below_share(&self) -> impl Iterator<Item = usize> {
         let below = self.order.iter().take_while(|(full, _)| *full <= FULL);
         below.map(|(_, disk)| *disk)
     }
@@ -181,7 +184,7 @@ impl<'a> Plan<'a> {
                 loads[disk] += 1;
             }
         }
-        let targets = targets(&candidates, caps, replicas, layout.rows.len(), &loads);
+        let shares = apportion(&candidates, caps, replicas, layout.rows.len(), &loads);
         let is_taker: Vec<bool> = candidates
             .iter()
             .map(|candidate| {
@@ -198,7 +201,7 @@ impl<'a> Plan<'a> {
             },
             candidates,
             caps,
-            targets,
+            shares,
             loads,
             partners: Partners::default(),
             rows: Vec::with_capacity(layout.rows.len()),
@@ -253,7 +256,7 @@ impl<'a> Plan<'a> {
             };
             let full = |slot: &usize| {
                 let disk = draft.members[*slot];
-                (fullness(self.loads[disk], self.targets[disk]), disk)
+                (fullness(self.loads[disk], self.shares[disk]), disk)
             };
             let slots = 0..draft.members.len();
             let close = slots.clone().filter(is_too_close).max_by_key(full);
@@ -268,13 +271,13 @@ impl<'a> Plan<'a> {
 
     fn list(&mut self, disk: usize) {
         if self.takers.is_taker[disk] {
-            let full = fullness(self.loads[disk], self.targets[disk]);
+            let full = fullness(self.loads[disk], self.shares[disk]);
             self.takers.order.insert((full, disk));
         }
     }
 
     fn unlist(&mut self, disk: usize) {
-        let full = fullness(self.loads[disk], self.targets[disk]);
+        let full = fullness(self.loads[disk], self.shares[disk]);
         self.takers.order.remove(&(full, disk));
     }
 
@@ -309,7 +312,7 @@ impl<'a> Plan<'a> {
         self.add_load(to);
     }
 
-    /// Gives every row that lacks members their partners, or else the disks furthest below their targets.
+    /// Gives every row that lacks members their partners, or else the disks furthest below their shares.
     fn fill(&mut self, order: &[usize]) {
         for &row in order {
             while self.rows[row].members.len() < self.rows[row].wanted {

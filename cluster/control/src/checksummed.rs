@@ -1,4 +1,4 @@
-//! Sealed files, each kept twice, so that a flipped bit or an unreadable sector loses neither a node's promises nor a disk's
+//! Checksummed files, each kept twice, so that a flipped bit or an unreadable sector loses neither a node's promises nor a disk's
 //! last start.
 //!
 //! The second copy has the first one's name and `.new`. Any release before this one, and [`file::write_durably`], remove
@@ -13,12 +13,12 @@ use std::path::Path;
 /// The suffix of the second copy's name.
 pub(crate) const SECOND: &str = "new";
 
-/// Makes sealed bytes durable in both copies. Blocks.
+/// Makes framed bytes durable in both copies. Blocks.
 ///
 /// # Errors
 /// I/O errors. The next [`read`] then finds the old content or the new.
-pub fn write(path: &Path, sealed: &[u8], secrecy: Secrecy) -> Result<(), FileError> {
-    file::write_twice([path, &file::beside(path, SECOND)], sealed, secrecy)
+pub fn write(path: &Path, framed: &[u8], secrecy: Secrecy) -> Result<(), FileError> {
+    file::write_twice([path, &file::beside(path, SECOND)], framed, secrecy)
 }
 
 /// Reads what [`write`] wrote, from the second copy where the first is damaged; `None` where there is no first one. Blocks.
@@ -84,7 +84,7 @@ fn find<T>(
 #[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::file::{Kind, damaged, seal, unseal};
+    use crate::file::{Kind, damaged, frame, unframe};
     use std::path::PathBuf;
 
     struct Case {
@@ -103,15 +103,15 @@ mod tests {
         }
 
         fn write(&self, body: &str) {
-            let sealed = seal(Kind::Control, 1, body.as_bytes());
-            write(&self.copies()[0], &sealed, Secrecy::Plain).unwrap();
+            let framed = frame(Kind::Control, 1, body.as_bytes());
+            write(&self.copies()[0], &framed, Secrecy::Plain).unwrap();
         }
 
         fn read(&self) -> Result<Option<String>, FileError> {
             let path = &self.copies()[0];
             read(path, Secrecy::Plain, |bytes| {
                 let (version, body) =
-                    unseal(Kind::Control, bytes).map_err(|why| damaged(path, why))?;
+                    unframe(Kind::Control, bytes).map_err(|why| damaged(path, why))?;
                 match version {
                     1 => Ok(String::from_utf8_lossy(body).into_owned()),
                     _ => Err(damaged(path, "its version is not known")),
@@ -142,7 +142,7 @@ mod tests {
         case.write("promised");
         let [first, second] = case.copies();
         std::fs::write(&first, b"rot").unwrap();
-        let decode = |bytes: &[u8]| match unseal(Kind::Control, bytes) {
+        let decode = |bytes: &[u8]| match unframe(Kind::Control, bytes) {
             Ok((_, body)) => Ok(body.to_vec()),
             Err(why) => Err(damaged(&first, why)),
         };
@@ -176,8 +176,8 @@ mod tests {
     fn an_older_release_takes_the_second_copy_away() {
         let case = Case::new();
         case.write("before");
-        let sealed = seal(Kind::Control, 1, b"promised since");
-        file::write_durably(&case.copies()[0], &sealed, Secrecy::Plain).unwrap();
+        let framed = frame(Kind::Control, 1, b"promised since");
+        file::write_durably(&case.copies()[0], &framed, Secrecy::Plain).unwrap();
         assert!(!case.copies()[1].exists());
         assert_eq!(case.read().unwrap().unwrap(), "promised since");
         assert!(case.copies()[1].exists());
