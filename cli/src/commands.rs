@@ -43,7 +43,6 @@ mod wait;
 use crate::failure::Failure;
 use crate::logging;
 use clap::{CommandFactory, Parser, Subcommand};
-use ringfort_server::settings::minio_variables::MinioVariables;
 use ringfort_server::{gateway, server};
 use std::process::ExitCode;
 
@@ -155,19 +154,10 @@ pub(crate) enum Command {
 
 /// Runs a command to its end.
 pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
-    if matches!(command, Command::Node(_) | Command::Gateway(_)) {
-        MinioVariables::of_process().warn_of_unused();
-    }
-    if matches!(
-        command,
-        Command::Server(_) | Command::Node(_) | Command::Gateway(_)
-    ) {
-        ringfort_erasure::self_test().map_err(Failure::failed)?;
-    }
     match command {
-        Command::Server(args) => Box::pin(server::run(args)).await,
-        Command::Node(command) => Box::pin(node::run(command)).await,
-        Command::Gateway(args) => Box::pin(gateway::run(args)).await,
+        Command::Server(args) => server::run(args).await,
+        Command::Node(command) => node::run(command).await,
+        Command::Gateway(args) => gateway::run(args).await,
         Command::Cluster(command) => cluster::run(command).await,
         Command::Config(command) => config::run(command).await,
         Command::Status(args) => status::run(args).await,

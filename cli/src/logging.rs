@@ -80,7 +80,8 @@ fn directives(written: &str) -> String {
 }
 
 /// Log targets of earlier releases, and the crates that now hold their code.
-const MOVED_TARGETS: [(&str, &str); 13] = [
+const MOVED_TARGETS: [(&str, &str); 14] = [
+    ("ringfort::process", "ringfort_server"),
     ("ringfort_gateway::admin", "ringfort_admin_server"),
     ("ringfort_gateway::catalog", "ringfort_catalog"),
     ("ringfort_gateway::iam", "ringfort_access::iam"),
@@ -114,6 +115,11 @@ mod tests {
     fn filters_follow_code_into_its_new_crate() {
         for (written, added) in [
             ("info,ringfort_wire=debug", ""),
+            ("ringfort::audit=off", ""),
+            (
+                "ringfort::process::node=warn",
+                "ringfort_server::node=warn,",
+            ),
             (
                 "ringfort_storage_node=warn",
                 "ringfort_engine::disk=warn,ringfort_engine=warn,",

@@ -1,4 +1,5 @@
 //! The all-in-one server as a process: it comes up, ends when told to, and comes up again with the same keys.
+//! Nodes and gateways validate their settings in the same way.
 
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "test code")]
 
@@ -7,7 +8,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Child, ChildStdout, Command, Stdio};
 
-fn ringfort(data: &Path) -> Command {
+fn without_variables() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_ringfort"));
     for (name, _) in std::env::vars_os() {
         let name = name.to_string_lossy().into_owned();
@@ -15,6 +16,11 @@ fn ringfort(data: &Path) -> Command {
             command.env_remove(name);
         }
     }
+    command
+}
+
+fn ringfort(data: &Path) -> Command {
+    let mut command = without_variables();
     command.args([
         "server",
         "--listen",
@@ -112,4 +118,37 @@ fn an_empty_region_is_a_refusal() {
     assert_eq!(ended.status.code(), Some(2));
     let said = String::from_utf8_lossy(&ended.stderr).into_owned();
     assert!(said.contains("--region"), "{said}");
+}
+
+const KINDS: [&str; 3] = ["server", "node", "gateway"];
+
+#[test]
+fn a_check_of_any_kind_of_process_creates_nothing() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    for kind in KINDS {
+        for words in [&[kind, "--check"][..], &["config", "check", kind]] {
+            let mut command = without_variables();
+            command.args(words).arg("--data").arg(&data);
+            let ended = command.env("MINIO_UNKNOWN", "on").output().unwrap();
+            assert_eq!(ended.stdout, b"the settings are valid\n", "{ended:?}");
+            let said = String::from_utf8_lossy(&ended.stderr);
+            assert!(said.contains("ignoring MINIO_UNKNOWN"), "{ended:?}");
+            assert!(ended.status.success() && !data.exists(), "{ended:?}");
+        }
+    }
+}
+
+#[test]
+fn no_kind_of_process_creates_its_folder_with_a_wrong_setting() {
+    let folder = tempfile::tempdir().unwrap();
+    let data = folder.path().join("data");
+    for kind in KINDS {
+        let mut command = without_variables();
+        command.args([kind, "--region", "a/b", "--data"]).arg(&data);
+        let ended = command.output().unwrap();
+        assert_eq!(ended.status.code(), Some(2), "{ended:?}");
+        let said = String::from_utf8_lossy(&ended.stderr);
+        assert!(said.contains("--region") && !data.exists(), "{ended:?}");
+    }
 }

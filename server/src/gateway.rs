@@ -1,39 +1,31 @@
 //! `ringfort gateway`: an S3 gateway as a separate process. It keeps no data but its certificate and the layout;
 //! there may be any number of them.
 
-use crate::drain::{DrainOptions, Signals, drain};
+use crate::drain::{DrainOptions, Signals};
 use crate::failure::Failure;
-use crate::folder::admin_endpoint;
-use crate::folder::admin_token;
-use crate::folder::{self, remembered_path};
-use crate::listen::admin_api;
-use crate::listen::s3::{S3Listeners, gateway_ready};
-use crate::listen::tls::Tls;
-use crate::listen::{self, AdminListener};
-use crate::member;
-use crate::member::removed;
-use crate::metrics::{self, Metrics};
+use crate::folder::{self, admin_token, remembered_path};
+use crate::listen::{check_distinct, or_loopback};
+use crate::member::{self, Connections, Credentials, Membership, removed};
 use crate::settings::gateway::{GatewayFlags, with_gateway_settings, with_nothing_else};
+use crate::settings::minio_variables::MinioVariables;
 use crate::settings::{self, DurationArg, data_folder, listen_at, read_listen_at};
+use crate::startup::{self, Parts, Plan, Process, ProcessKind};
 use clap::Args;
-use ringfort_control::file::Secrecy;
+use ringfort_control::file::{FolderLock, Secrecy};
 use ringfort_control::follow::follow_layout_job;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_coordinator::Coordinator;
-use ringfort_gateway::Gateway;
-use ringfort_jobs::JobRunner;
+use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_wire::client::ClientOptions;
-use ringfort_wire::environment::Environment;
 use ringfort_wire::join::Applicant;
 use ringfort_wire::message::Role;
-use ringfort_wire::task::spawn_boxed;
+use ringfort_wire::task::{boxed, spawn_boxed};
 use ringfort_wire::transport::Transport;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
-use tokio::sync::watch;
 
 with_gateway_settings! { with_nothing_else! {
     /// How a gateway is run. Every flag is also a variable, and a key of the settings file; where it listens is
@@ -99,173 +91,151 @@ fn layers(flags: GatewayArgs) -> Result<(GatewayArgs, PathBuf), Failure> {
 }
 
 /// Runs until a signal.
+#[boxed(?Send)]
 pub async fn run(flags: GatewayArgs) -> Result<ExitCode, Failure> {
-    let is_check = flags.check;
-    let (args, data) = layers(flags)?;
-    let drain_options = DrainOptions::new(args.drain_delay, args.drain_timeout);
-    let gateway_flags = GatewayFlags::from(&args);
-    let config = gateway_flags.config(drain_options)?;
-    let mut admin = admin_api::AdminApi::new(&gateway_flags)?;
-    let coordinator_options = gateway_flags.coordinator_options()?;
-    let tls = gateway_flags.tls()?;
-    let membership = member::load(&data, Role::Gateway)?;
-    let token = member::token(
-        args.join.as_deref(),
-        args.join_file.as_deref(),
-        membership.is_some(),
-    )?;
-    let listen_at = args
-        .listen
-        .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9000)));
-    let admin_at = args
-        .admin_listen
-        .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9001)));
-    listen::check_distinct(&[
-        ("--listen", Some(listen_at)),
-        ("--admin-listen", Some(admin_at)),
-        ("--website-listen", args.website_listen),
-    ])?;
-    if is_check {
-        member::check(&data, membership.as_ref(), token.as_ref())?;
-        return Ok(settings::are_right());
-    }
-    let mut signals = Signals::install()?;
-    let environment = Environment::os();
-    let cluster = member::cluster(&data, membership.as_ref(), token.as_ref())?;
-    let lock = folder::open(&data)?;
-    let id = member::own_id(&data, &environment)?;
-    let names = gateway_flags.tls_names(&[listen_at, admin_at]);
-    let tls = tls.open(&data, &names, &environment)?;
-    let acceptor = tls.as_ref().map(Tls::acceptor);
-    let s3 = S3Listeners::bind(
-        "--listen",
-        listen_at,
-        args.website_listen,
-        &args.website_domain,
-    )
-    .await?;
-    let (stop_all, all_stops) = watch::channel(false);
-    let admin_listener = listen::bind("--admin-listen", admin_at).await?;
-    admin_endpoint::record(&data, &admin_listener, tls.as_ref());
-    let console = listen::console_url(&admin_listener, tls.as_ref())?;
-    admin.advertise(&s3);
-    let admin_listener = AdminListener::open(
-        admin_listener,
-        acceptor.clone(),
-        "it has just started",
-        all_stops.clone(),
-    );
-    let recorder = metrics::install()?;
-    let early_jobs = JobRunner::default();
-    if let Some(tls) = tls {
-        tls.start_reloading(&early_jobs, environment.clone(), &all_stops);
+    startup::run::<GatewayProcess>(flags.check, flags).await
+}
+
+struct GatewayProcess {
+    args: GatewayArgs,
+    listen: SocketAddr,
+    credentials: Credentials,
+}
+
+impl ProcessKind for GatewayProcess {
+    type Flags = GatewayArgs;
+    type Folder = (ClusterId, NodeId);
+    const FIRST_WAIT: &'static str = "it has just started";
+
+    fn plan(flags: GatewayArgs) -> Result<(Self, Plan), Failure> {
+        MinioVariables::of_process().warn_of_unused();
+        let (args, data) = layers(flags)?;
+        let listen = or_loopback(args.listen, 9000);
+        let admin_listen = or_loopback(args.admin_listen, 9001);
+        let drain = DrainOptions::new(args.drain_delay, args.drain_timeout);
+        let s3 = Some(("--listen", listen));
+        let plan = Plan::new(data, s3, admin_listen, GatewayFlags::from(&args), drain)?;
+        let (token, file) = (args.join.as_deref(), args.join_file.as_deref());
+        let credentials = Credentials::read(&plan.data, Role::Gateway, token, file)?;
+        check_distinct(&[
+            ("--listen", Some(listen)),
+            ("--admin-listen", Some(admin_listen)),
+            ("--website-listen", args.website_listen),
+        ])?;
+        let gateway = Self {
+            args,
+            listen,
+            credentials,
+        };
+        Ok((gateway, plan))
     }
 
-    let name = args
-        .name
-        .clone()
-        .unwrap_or_else(|| format!("gateway-{}", &id.to_string()[..8]));
-    let membership = match (membership, token) {
-        (Some(membership), _) => membership,
-        (None, Some(token)) => {
-            let applicant = Applicant {
-                role: Role::Gateway,
-                id,
-                name: name.clone(),
-                address: String::new(),
-                zone: String::new(),
-                disks: Vec::new(),
-            };
-            let remember = || {
-                let kept = GatewayArgs {
-                    listen: Some(listen_at),
-                    admin_listen: Some(admin_at),
-                    name: Some(applicant.name.clone()),
-                    region: args.region.clone(),
-                    base_domain: args.base_domain.clone(),
-                    ..GatewayArgs::default()
-                };
-                folder::write_json(&remembered_path(&data), &kept, Secrecy::Plain)
-            };
-            let joining = member::join_cluster(
-                &data,
-                &token,
-                &applicant,
-                &mut signals,
-                &admin_listener,
-                remember,
+    fn check(&mut self, _: &Plan) -> Result<(), Failure> {
+        self.credentials.check()
+    }
+
+    async fn open_folder(
+        &mut self,
+        plan: &mut Plan,
+    ) -> Result<(FolderLock, Self::Folder), Failure> {
+        let cluster = self.credentials.cluster()?;
+        let lock = folder::open(&plan.data)?;
+        let id = member::own_id(&plan.data, &plan.environment)?;
+        Ok((lock, (cluster, id)))
+    }
+
+    async fn assemble(
+        &mut self,
+        (cluster, id): Self::Folder,
+        process: &Process,
+        signals: &mut Signals,
+    ) -> Result<Option<Parts>, Failure> {
+        let applicant = Applicant {
+            role: Role::Gateway,
+            id,
+            name: member::name(self.args.name.as_deref(), Role::Gateway, id),
+            address: String::new(),
+            zone: String::new(),
+            disks: Vec::new(),
+        };
+        let remember = || self.remember(&process.plan, &applicant.name);
+        let joining = self
+            .credentials
+            .join(&applicant, signals, &process.admin, remember);
+        let Some(membership) = joining.await? else {
+            return Ok(None);
+        };
+        let layouts = LayoutStore::open(&process.plan.data, cluster).map_err(Failure::start)?;
+        let layouts = Arc::new(layouts);
+        let mut parts = self.connect(process, &membership, &layouts)?;
+        parts.ready = removed::unless_revoked(&layouts, id, parts.ready);
+        let coordinator = parts.gateway.coordinator();
+        let reporter = Coordinator::clone(coordinator);
+        coordinator
+            .jobs()
+            .spawn("report-jobs", &process.stops, move || {
+                reporter.clone().report_jobs(id, applicant.name.clone())
+            });
+        Ok(Some(parts))
+    }
+
+    async fn announce(&self, process: &Process, _: &Parts) {
+        let console = process.endpoint.console();
+        tracing::info!(listen = %self.listen, admin = %process.plan.admin_listen, %console, "the gateway is running");
+    }
+}
+
+impl GatewayProcess {
+    /// Saves what later starts reuse.
+    fn remember(&self, plan: &Plan, name: &str) -> Result<(), Failure> {
+        let kept = GatewayArgs {
+            listen: Some(self.listen),
+            admin_listen: Some(plan.admin_listen),
+            name: Some(name.to_owned()),
+            region: self.args.region.clone(),
+            base_domain: self.args.base_domain.clone(),
+            ..GatewayArgs::default()
+        };
+        folder::write_json(&remembered_path(&plan.data), &kept, Secrecy::Plain)
+    }
+
+    /// Connects to the nodes, and follows their layout.
+    fn connect(
+        &self,
+        process: &Process,
+        membership: &Membership,
+        layouts: &Arc<LayoutStore>,
+    ) -> Result<Parts, Failure> {
+        let options = ClientOptions {
+            has_unencrypted_chunks: self.args.unencrypted_chunks.unwrap_or(false),
+            ..ClientOptions::default()
+        };
+        if options.has_unencrypted_chunks {
+            tracing::warn!(
+                "--unencrypted-chunks is no longer needed from feature level 3, where chunks are encrypted only once: remove it. \
+                 With it, older objects cross the network in the clear, and requests for chunks can be forged"
             );
-            match joining.await? {
-                Some(membership) => membership,
-                None => return Ok(ExitCode::SUCCESS),
-            }
         }
-        (None, None) => return Err(Failure::usage("no join token")),
-    };
-
-    let layouts = Arc::new(LayoutStore::open(&data, cluster).map_err(Failure::start)?);
-    let identity = member::identity(&data)?;
-    let options = ClientOptions {
-        has_unencrypted_chunks: args.unencrypted_chunks.unwrap_or(false),
-        ..ClientOptions::default()
-    };
-    if options.has_unencrypted_chunks {
-        tracing::warn!(
-            "--unencrypted-chunks is no longer needed from feature level 3, where chunks are encrypted only once: remove it. \
-             With it, older objects cross the network in the clear, and requests for chunks can be forged"
+        let plan = &process.plan;
+        let connections = Connections::new(&plan.data, layouts, &plan.environment, options)?;
+        let coordinator = Coordinator::new(
+            Arc::clone(&connections.transport) as Arc<dyn Transport>,
+            layouts.subscribe(),
+            process.plan.environment.clone(),
+            plan.coordinator.clone(),
         );
+        connections.follow_addresses(coordinator.jobs(), layouts);
+        spawn_boxed(follow_layout_job(
+            coordinator.jobs(),
+            Arc::clone(layouts),
+            membership.seeds.clone(),
+            None,
+            coordinator.layout_wanted(),
+            member::ask_layout(connections.transport),
+            process.stops.clone(),
+        ));
+        let access =
+            admin_token::access(membership.admin_token_hash()?, Some(&connections.identity));
+        Ok(Parts::new(plan, Arc::new(coordinator), access))
     }
-    let (remote, _) = member::connect(&identity, &layouts, &environment, options)?;
-    member::follow_addresses(&early_jobs, Arc::clone(&remote), Arc::clone(&layouts));
-    let coordinator = Coordinator::new(
-        Arc::clone(&remote) as Arc<dyn Transport>,
-        layouts.subscribe(),
-        environment,
-        coordinator_options,
-    );
-    spawn_boxed(follow_layout_job(
-        coordinator.jobs(),
-        Arc::clone(&layouts),
-        membership.seeds.clone(),
-        None,
-        coordinator.layout_wanted(),
-        member::ask_layout(remote),
-        all_stops.clone(),
-    ));
-    let gateway = Gateway::new(Arc::new(coordinator), config);
-    gateway.start_background(&all_stops);
-    let metrics = Metrics::new(recorder, Vec::new());
-    metrics.start_upkeep(gateway.coordinator().jobs(), &all_stops);
-    gateway.coordinator().jobs().adopt(&early_jobs);
-    let reporter = Coordinator::clone(gateway.coordinator());
-    gateway
-        .coordinator()
-        .jobs()
-        .spawn("report-jobs", &all_stops, move || {
-            reporter.clone().report_jobs(id, name.clone())
-        });
-    let routes = listen::routes(
-        admin.start(
-            &gateway,
-            admin_token::access(membership.admin_token_hash()?, Some(&identity)),
-            None,
-            None,
-        ),
-        metrics,
-        removed::unless_revoked(&layouts, id, gateway_ready(&gateway)),
-    );
-    let s3 = s3.serve(&gateway, acceptor).await?;
-    admin_listener.show(routes);
-    tracing::info!(listen = %listen_at, admin = %admin_at, %console, "the gateway is running");
-
-    let name = signals.next().await;
-    tracing::info!(signal = name, "stopping");
-    gateway.begin_drain();
-    let finish = async {
-        s3.shutdown().await;
-        stop_all.send_replace(true);
-    };
-    let code = drain(signals, drain_options, finish).await;
-    drop(lock);
-    Ok(code)
 }

@@ -1,4 +1,5 @@
-//! Starts, runs and stops the long-lived processes: a [`server`], a [`node`] or a [`gateway`].
+//! Starts, runs and stops the long-lived processes: a [`server`], a [`node`] or a [`gateway`]. All three follow the one
+//! sequence in `startup.rs`.
 //!
 //! Commands use this crate too, to read a data [`folder`], [`secrets`] and other [`input`] as the processes do.
 
@@ -16,3 +17,4 @@ pub mod node;
 pub mod secrets;
 pub mod server;
 pub mod settings;
+mod startup;

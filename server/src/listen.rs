@@ -25,6 +25,7 @@ use ringfort_tls::{Acceptor, Greeted, refuse_http};
 use ringfort_wire::task::spawn_boxed;
 use std::io;
 use std::net::SocketAddr;
+use std::path::PathBuf;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
@@ -59,8 +60,32 @@ pub(crate) async fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener,
     })
 }
 
-/// Where a client on this machine reaches a bound address.
-pub(crate) fn local_url(mut address: SocketAddr, tls: Option<&Tls>) -> String {
+/// Where a client on this machine reaches the process.
+pub(crate) struct Endpoint {
+    pub(crate) s3: Option<String>,
+    pub(crate) admin: String,
+    /// The certificate that clients have to be given.
+    pub(crate) authority: Option<PathBuf>,
+}
+
+impl Endpoint {
+    /// From the addresses as bound (a port of 0 has become one).
+    pub(crate) fn new(s3: Option<SocketAddr>, admin: SocketAddr, tls: Option<&Tls>) -> Self {
+        let authority = tls.and_then(Tls::authority);
+        Self {
+            s3: s3.map(|address| local_url(address, tls)),
+            admin: local_url(admin, tls),
+            authority: authority
+                .map(|path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned())),
+        }
+    }
+
+    pub(crate) fn console(&self) -> String {
+        format!("{}/console/", self.admin)
+    }
+}
+
+fn local_url(mut address: SocketAddr, tls: Option<&Tls>) -> String {
     if address.ip().is_unspecified() {
         address.set_ip([127, 0, 0, 1].into());
     }
@@ -71,8 +96,9 @@ pub(crate) fn local_url(mut address: SocketAddr, tls: Option<&Tls>) -> String {
     }
 }
 
-pub(crate) fn console_url(admin: &TcpListener, tls: Option<&Tls>) -> Result<String, Failure> {
-    Ok(local_url(admin.local_addr().map_err(Failure::failed)?, tls) + "/console/")
+/// The address that a flag gives, or else `port` on this machine only.
+pub(crate) fn or_loopback(given: Option<SocketAddr>, port: u16) -> SocketAddr {
+    given.unwrap_or(SocketAddr::from(([127, 0, 0, 1], port)))
 }
 
 /// Rejects two flags that need the same port. Unlike a port that another process holds, no retry can fix that.

@@ -168,47 +168,89 @@ pub fn token(
     JoinToken::parse(text).map(Some).map_err(Failure::usage)
 }
 
-/// Which cluster this folder belongs to, or is to join.
-pub(crate) fn cluster(
-    data: &Path,
-    member: Option<&Membership>,
-    token: Option<&JoinToken>,
-) -> Result<ClusterId, Failure> {
-    match (member, token) {
-        (Some(member), token) => {
-            let own = member.cluster()?;
-            if let Some(token) = token {
-                if token.cluster != own {
-                    return Err(Failure::usage(format!(
-                        "{} belongs to cluster {own}, but the token is for cluster {}: choose another --data folder",
-                        data.display(),
-                        token.cluster
-                    )));
-                }
-                tracing::info!(
-                    "this process has already joined and ignores the join token; to join again, start with an empty folder"
-                );
+/// What lets a node or gateway into a cluster: its folder's membership, or a join token.
+pub(crate) struct Credentials {
+    data: PathBuf,
+    membership: Option<Membership>,
+    token: Option<JoinToken>,
+}
+
+impl Credentials {
+    /// From the folder, `--join` and `--join-file`.
+    pub(crate) fn read(
+        data: &Path,
+        role: Role,
+        text: Option<&str>,
+        file: Option<&Path>,
+    ) -> Result<Self, Failure> {
+        let membership = load(data, role)?;
+        Ok(Self {
+            data: data.to_owned(),
+            token: token(text, file, membership.is_some())?,
+            membership,
+        })
+    }
+
+    /// Which cluster the folder belongs to, or is to join.
+    pub(crate) fn cluster(&self) -> Result<ClusterId, Failure> {
+        let Some(membership) = &self.membership else {
+            return Ok(self.needed_token()?.cluster);
+        };
+        let own = membership.cluster()?;
+        if let Some(token) = &self.token {
+            if token.cluster != own {
+                return Err(Failure::usage(format!(
+                    "{} belongs to cluster {own}, but the token is for cluster {}: choose another --data folder",
+                    self.data.display(),
+                    token.cluster
+                )));
             }
-            Ok(own)
+            tracing::info!(
+                "this process has already joined and ignores the join token; to join again, start with an empty folder"
+            );
         }
-        (None, Some(token)) => Ok(token.cluster),
-        (None, None) => Err(Failure::usage(format!(
-            "{} has not joined a cluster yet: give --join TOKEN (or RINGFORT_JOIN) with a token from `ringfort cluster \
-             init` or `ringfort cluster token`",
-            data.display()
-        ))),
+        Ok(own)
+    }
+
+    fn needed_token(&self) -> Result<&JoinToken, Failure> {
+        self.token.as_ref().ok_or_else(|| {
+            Failure::usage(format!(
+                "{} has not joined a cluster yet: give --join TOKEN (or RINGFORT_JOIN) with a token from `ringfort cluster \
+                 init` or `ringfort cluster token`",
+                self.data.display()
+            ))
+        })
+    }
+
+    /// Whether the token, if given, is for the folder's cluster. If not given, it may still come with the start.
+    pub(crate) fn check(&self) -> Result<(), Failure> {
+        match self.token {
+            None => Ok(()),
+            Some(_) => self.cluster().map(drop),
+        }
+    }
+
+    /// The folder's membership, after [`join_cluster`] if it has none yet.
+    pub(crate) async fn join(
+        &self,
+        applicant: &Applicant,
+        signals: &mut Signals,
+        admin: &AdminListener,
+        remember: impl FnOnce() -> Result<(), Failure>,
+    ) -> Result<Option<Membership>, Failure> {
+        if self.membership.is_some() {
+            return Ok(self.membership.clone());
+        }
+        let token = self.needed_token()?;
+        join_cluster(&self.data, token, applicant, signals, admin, remember).await
     }
 }
 
-/// Whether the token, if given, is for the folder's cluster. If not given, it may still come with the start.
-pub(crate) fn check(
-    data: &Path,
-    member: Option<&Membership>,
-    token: Option<&JoinToken>,
-) -> Result<(), Failure> {
-    match token {
-        None => Ok(()),
-        token => cluster(data, member, token).map(drop),
+/// The name that `--name` gives, or else the role and 8 digits of the id.
+pub(crate) fn name(given: Option<&str>, role: Role, id: NodeId) -> String {
+    match given {
+        Some(name) => name.to_owned(),
+        None => format!("{}-{}", role_name(role), &id.to_string()[..8]),
     }
 }
 
@@ -234,7 +276,7 @@ pub fn own_id(data: &Path, environment: &Environment) -> Result<NodeId, Failure>
 ///
 /// The order makes a crash at any point harmless: key and id are on disk before the first word, and the membership is
 /// written last. Until then the next start asks again, with the same id and key.
-pub(crate) async fn join_cluster(
+async fn join_cluster(
     data: &Path,
     token: &JoinToken,
     applicant: &Applicant,
@@ -296,39 +338,47 @@ fn may_pass(error: &CallError) -> bool {
     }
 }
 
-/// The folder's certificate.
-pub(crate) fn identity(data: &Path) -> Result<Identity, Failure> {
-    Identity::load(data)
-        .map_err(Failure::start)?
-        .ok_or_else(|| {
+/// A member's connections to the other processes.
+pub(crate) struct Connections {
+    /// The folder's certificate.
+    pub(crate) identity: Identity,
+    pub(crate) era: Arc<CurrentEra>,
+    pub(crate) transport: Arc<TcpTransport>,
+}
+
+impl Connections {
+    /// With the folder's certificate, in the era of the newest layout.
+    pub(crate) fn new(
+        data: &Path,
+        layouts: &LayoutStore,
+        environment: &Environment,
+        options: ClientOptions,
+    ) -> Result<Self, Failure> {
+        let identity = Identity::load(data).map_err(Failure::start)?;
+        let identity = identity.ok_or_else(|| {
             Failure::usage(format!(
                 "{} contains no certificate: restore a copy of the folder",
                 data.display()
             ))
+        })?;
+        let era = Arc::new(CurrentEra::of(layouts.current().as_deref()));
+        let transport =
+            TcpTransport::new(&identity, Arc::clone(&era), options, environment.clone());
+        Ok(Self {
+            transport: transport.map_err(Failure::usage)?,
+            identity,
+            era,
         })
-}
+    }
 
-/// Connections to the other processes, with the folder's certificate, in the era of the newest layout.
-pub(crate) fn connect(
-    identity: &Identity,
-    layouts: &LayoutStore,
-    environment: &Environment,
-    options: ClientOptions,
-) -> Result<(Arc<TcpTransport>, Arc<CurrentEra>), Failure> {
-    let era = Arc::new(CurrentEra::of(layouts.current().as_deref()));
-    let remote = TcpTransport::new(identity, Arc::clone(&era), options, environment.clone());
-    Ok((remote.map_err(Failure::usage)?, era))
-}
-
-/// Keeps the address book at the newest layout.
-pub(crate) fn follow_addresses(
-    jobs: &JobRunner,
-    transport: Arc<TcpTransport>,
-    layouts: Arc<LayoutStore>,
-) {
-    spawn_boxed(jobs.supervise("update-addresses", move || {
-        update_addresses(Arc::clone(&transport), Arc::clone(&layouts))
-    }));
+    /// Keeps the address book at the newest layout.
+    pub(crate) fn follow_addresses(&self, jobs: &JobRunner, layouts: &Arc<LayoutStore>) {
+        let transport = Arc::clone(&self.transport);
+        let layouts = Arc::clone(layouts);
+        spawn_boxed(jobs.supervise("update-addresses", move || {
+            update_addresses(Arc::clone(&transport), Arc::clone(&layouts))
+        }));
+    }
 }
 
 async fn update_addresses(transport: Arc<TcpTransport>, layouts: Arc<LayoutStore>) {
@@ -416,17 +466,18 @@ mod tests {
         let member = Membership::new(own, Role::Node, Vec::new(), [3; 32]);
         member.save(folder.path()).unwrap();
         let member = load(folder.path(), Role::Node).unwrap();
-        let judge = |token: Option<&JoinToken>| cluster(folder.path(), member.as_ref(), token);
-        assert_eq!(judge(None).unwrap(), own);
-        assert_eq!(check(folder.path(), None, None), Ok(()));
-        assert!(check(folder.path(), member.as_ref(), Some(&token_of(2))).is_err());
-        assert_eq!(judge(Some(&token_of(1))).unwrap(), own);
-        assert!(
-            judge(Some(&token_of(2)))
-                .unwrap_err()
-                .message
-                .contains("another --data folder")
-        );
+        let with = |membership: &Option<Membership>, token| Credentials {
+            data: folder.path().to_owned(),
+            membership: membership.clone(),
+            token,
+        };
+        assert_eq!(with(&member, None).cluster().unwrap(), own);
+        assert_eq!(with(&None, None).check(), Ok(()));
+        assert_eq!(with(&member, Some(token_of(1))).cluster().unwrap(), own);
+        let foreign = with(&member, Some(token_of(2)));
+        assert!(foreign.check().is_err());
+        let refusal = foreign.cluster().unwrap_err().message;
+        assert!(refusal.contains("another --data folder"), "{refusal}");
         assert!(
             load(folder.path(), Role::Gateway)
                 .unwrap_err()
@@ -434,7 +485,8 @@ mod tests {
                 .contains("ringfort node")
         );
         assert!(
-            cluster(folder.path(), None, None)
+            with(&None, None)
+                .cluster()
                 .unwrap_err()
                 .message
                 .contains("--join")

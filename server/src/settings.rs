@@ -7,7 +7,7 @@
 pub mod gateway;
 mod gateway_config;
 pub mod kms;
-pub mod minio_variables;
+pub(crate) mod minio_variables;
 mod oidc;
 pub mod storage;
 
@@ -23,7 +23,6 @@ use std::ffi::OsStr;
 use std::fmt;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
-use std::process::ExitCode;
 use std::str::FromStr;
 use std::time::Duration;
 
@@ -127,12 +126,6 @@ fn in_words(error: String) -> String {
     WORDS
         .iter()
         .fold(error, |error, (theirs, ours)| error.replace(theirs, ours))
-}
-
-/// Reports that the settings are valid, for `--check`.
-pub(crate) fn are_right() -> ExitCode {
-    anstream::println!("the settings are valid");
-    ExitCode::SUCCESS
 }
 
 /// Where to listen: an address and a port, or, as other servers take it, `:9000` for all addresses and `localhost:9000`.

@@ -36,15 +36,15 @@ pub(crate) async fn run(ConfigCommand::Check(args): ConfigCommand) -> Result<Exi
     match args.of {
         ProcessArgs::Server(mut args) => {
             args.check = true;
-            Box::pin(server::run(*args)).await
+            server::run(*args).await
         }
         ProcessArgs::Node(mut args) => {
             args.check = true;
-            Box::pin(node::run(*args)).await
+            node::run(*args).await
         }
         ProcessArgs::Gateway(mut args) => {
             args.check = true;
-            Box::pin(gateway::run(*args)).await
+            gateway::run(*args).await
         }
     }
 }

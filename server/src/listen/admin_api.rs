@@ -16,6 +16,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 /// Their settings, validated.
+#[derive(Clone)]
 pub(crate) struct AdminApi {
     public_url: Option<Arc<str>>,
     oidc_client_secret: Option<Arc<str>>,

@@ -2,7 +2,7 @@
 
 use crate::listen::ReadinessCheck;
 use crate::member::removed;
-use ringfort_coordinator::Coordinator;
+use ringfort_gateway::Gateway;
 use ringfort_storage_node::node::Node;
 use ringfort_types::id::Payload;
 use ringfort_wire::message::{PingRequest, Request, Response};
@@ -14,17 +14,14 @@ use std::sync::atomic::{AtomicBool, Ordering};
 /// the bootstrap node also waits until the first access key is in the catalog.
 pub(super) fn node_ready(
     node: &Arc<Node>,
-    coordinator: &Arc<Coordinator>,
-    is_draining: &Arc<AtomicBool>,
+    gateway: &Arc<Gateway>,
     owes_key: &Arc<AtomicBool>,
 ) -> ReadinessCheck {
-    let (node, coordinator) = (Arc::clone(node), Arc::clone(coordinator));
-    let (is_draining, owes_key) = (Arc::clone(is_draining), Arc::clone(owes_key));
+    let shared = (Arc::clone(node), Arc::clone(gateway), Arc::clone(owes_key));
     Arc::new(move || {
-        let (node, coordinator) = (Arc::clone(&node), Arc::clone(&coordinator));
-        let (is_draining, owes_key) = (Arc::clone(&is_draining), Arc::clone(&owes_key));
+        let (node, gateway, owes_key) = shared.clone();
         Box::pin(async move {
-            if is_draining.load(Ordering::Relaxed) {
+            if gateway.is_draining() {
                 return (false, "shutting down".to_owned());
             }
             let asked = node.handle(
@@ -43,7 +40,7 @@ pub(super) fn node_ready(
                     "the cluster has not formed yet: not all nodes have joined".to_owned(),
                 );
             }
-            let layout = coordinator.layout();
+            let layout = gateway.coordinator().layout();
             if layout
                 .as_ref()
                 .is_some_and(|layout| layout.node(node.id()).is_none())

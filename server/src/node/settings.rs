@@ -3,10 +3,10 @@
 use crate::failure::Failure;
 use crate::folder::{self, remembered_path};
 use crate::input::text::unquote;
-use crate::listen::check_distinct;
+use crate::listen::{check_distinct, or_loopback};
 use crate::member;
 use crate::settings::gateway::{GatewayFlags, with_gateway_settings};
-use crate::settings::storage::{StorageSettings, with_storage_settings};
+use crate::settings::storage::with_storage_settings;
 use crate::settings::{self, absolute, data_folder, listen_at, read_listen_at};
 use clap::Args;
 use ringfort_control::file::Secrecy;
@@ -115,12 +115,8 @@ fn is_host_and_port(text: &str) -> bool {
 impl NodeSettings {
     /// Fills in defaults.
     pub fn new(args: &NodeArgs, data: &Path, id: NodeId) -> Result<Self, Failure> {
-        let listen = args
-            .listen
-            .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9010)));
-        let admin_listen = args
-            .admin_listen
-            .unwrap_or(SocketAddr::from(([127, 0, 0, 1], 9011)));
+        let listen = or_loopback(args.listen, 9010);
+        let admin_listen = or_loopback(args.admin_listen, 9011);
         check_distinct(&[
             ("--listen", Some(listen)),
             ("--admin-listen", Some(admin_listen)),
@@ -142,10 +138,7 @@ impl NodeSettings {
             data,
             listen,
             admin_listen,
-            name: args
-                .name
-                .clone()
-                .unwrap_or_else(|| format!("node-{}", &id.to_string()[..8])),
+            name: member::name(args.name.as_deref(), Role::Node, id),
             zone: args.zone.clone().unwrap_or_default(),
             advertise,
             disks,
@@ -215,12 +208,6 @@ pub(super) fn layers(flags: NodeArgs) -> Result<(NodeArgs, PathBuf), Failure> {
         None => said,
     };
     Ok((args, data))
-}
-
-/// Whatever can be said of settings before anything is opened.
-pub(super) fn check(args: &NodeArgs, data: &Path) -> Result<(), Failure> {
-    StorageSettings::from(args).check()?;
-    NodeSettings::new(args, data, NodeId::default()).map(drop)
 }
 
 /// The gateway settings that apply to this node.

@@ -152,7 +152,7 @@ impl Home {
 
     /// Keeps the layout on a majority of the first folder and the `further` disks from now on. Blocks.
     pub(super) fn mirror(
-        self,
+        &self,
         layouts: &LayoutStore,
         node: NodeId,
         further: &[PathBuf],
@@ -171,6 +171,7 @@ impl Home {
         }));
         let mut base = self
             .base
+            .clone()
             .unwrap_or_else(|| LayoutCopy::first((*layout).clone()));
         base.layout = (*layout).clone();
         let mirror = Mirror::begin(targets, &home, node, base)

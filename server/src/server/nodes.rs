@@ -4,15 +4,14 @@ use super::manifest::ServerManifest;
 use super::store::Store;
 use crate::failure::Failure;
 use crate::settings::storage::{StorageSettings, open_node};
+use crate::startup::Process;
 use ringfort_control::layout_store::LayoutStore;
 use ringfort_ring::assign::first_layout;
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
 use ringfort_storage_node::assembly::OpenNode;
 use ringfort_storage_node::node::Node;
-use ringfort_wire::environment::Environment;
 use ringfort_wire::task::spawn_boxed;
-use std::path::Path;
 use std::sync::Arc;
 
 /// Where a node is that no other process reaches.
@@ -28,14 +27,14 @@ fn name(made: &ServerManifest, at: usize) -> String {
 
 /// Opens them side by side: one whose disk takes long holds up no other.
 pub(super) async fn open(
-    data: &Path,
+    process: &Process,
     made: &ServerManifest,
     (ids, cluster): (&[NodeId], ClusterId),
     store: Option<&Store>,
     settings: &StorageSettings,
-    environment: &Environment,
     layouts: &Arc<LayoutStore>,
 ) -> Result<Vec<OpenNode>, Failure> {
+    let data = &process.plan.data;
     let mut opening = Vec::new();
     for (at, id) in ids.iter().enumerate() {
         let name = name(made, at);
@@ -45,7 +44,7 @@ pub(super) async fn open(
         };
         let mut config = settings.node(*id, name, cluster, disks)?;
         config.awaited = store.map(Store::awaited).unwrap_or_default().to_vec();
-        let node = open_node(folder, config, environment.clone(), layouts);
+        let node = open_node(folder, config, process.plan.environment.clone(), layouts);
         opening.push(spawn_boxed(node));
     }
     let mut nodes = Vec::new();

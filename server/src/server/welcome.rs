@@ -5,37 +5,13 @@
 
 use super::store::Store;
 use crate::folder::{self, RootKey};
-use crate::listen::local_url;
-use crate::listen::tls::Tls;
+use crate::listen::Endpoint;
 use ringfort_admin_api::figures::bytes;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::layout::{DiskEntry, Layout};
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
-use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-
-/// Where a client on this machine reaches the process.
-pub(super) struct Endpoint {
-    s3: String,
-    admin: String,
-    /// The certificate that clients have to be given.
-    authority: Option<PathBuf>,
-}
-
-impl Endpoint {
-    /// From the addresses as bound (a port of 0 has become one).
-    pub(super) fn new(s3: SocketAddr, admin: SocketAddr, tls: Option<&Tls>) -> Self {
-        let url = |address| local_url(address, tls);
-        let authority = tls.and_then(Tls::authority);
-        Self {
-            s3: url(s3),
-            admin: url(admin),
-            authority: authority
-                .map(|path| std::path::absolute(path).unwrap_or_else(|_| path.to_owned())),
-        }
-    }
-}
+use std::path::Path;
 
 /// How the server has come up.
 pub(super) struct StartupSummary<'a> {
@@ -114,6 +90,7 @@ fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
         admin,
         authority,
     } = up.endpoint;
+    let s3 = s3.as_deref().unwrap_or_default();
     let region = &up.config.region;
     let data = up.data.display();
     let shown = up.key.filter(|key| is_terminal && folder::is_drawn(key));
@@ -171,7 +148,7 @@ fn lines_to_copy(key: &RootKey, endpoint: &Endpoint, region: &str) -> String {
         secret_key,
         ..
     } = key;
-    let s3 = &endpoint.s3;
+    let s3 = endpoint.s3.as_deref().unwrap_or_default();
     let (bundle, verify) = match &endpoint.authority {
         None => (String::new(), String::new()),
         Some(path) => (
@@ -208,11 +185,13 @@ mod tests {
     use crate::server::{ServerArgs, spare};
     use ringfort_ring::id::{ClusterId, NodeId};
     use ringfort_wire::environment::Environment;
+    use std::net::SocketAddr;
+    use std::path::PathBuf;
 
     fn text(key: Option<&RootKey>, is_terminal: bool) -> String {
         let any = SocketAddr::from(([0, 0, 0, 0], 9000));
         let up = StartupSummary {
-            endpoint: &Endpoint::new(any, any, None),
+            endpoint: &Endpoint::new(Some(any), any, None),
             data: Path::new("/d"),
             config: &GatewayConfig::default(),
             key,
@@ -228,7 +207,7 @@ mod tests {
     fn a_server_without_room_is_not_called_ready() {
         let any = SocketAddr::from(([0, 0, 0, 0], 9000));
         let up = StartupSummary {
-            endpoint: &Endpoint::new(any, any, None),
+            endpoint: &Endpoint::new(Some(any), any, None),
             data: Path::new("/d"),
             config: &GatewayConfig::default(),
             key: None,

@@ -35,10 +35,10 @@ const ADVICE: [(&str, &str); 8] = [
 
 /// Those that have a value, and that nobody has taken yet.
 #[derive(Clone)]
-pub struct MinioVariables(BTreeMap<String, String>);
+pub(crate) struct MinioVariables(BTreeMap<String, String>);
 
 impl MinioVariables {
-    pub fn of_process() -> Self {
+    pub(crate) fn of_process() -> Self {
         let mut variables = Self(BTreeMap::new());
         for (name, value) in std::env::vars_os() {
             variables.set(&name.to_string_lossy(), &value.to_string_lossy());
@@ -177,7 +177,7 @@ impl MinioVariables {
     }
 
     /// Names the variables that are left, but never their values.
-    pub fn warn_of_unused(&self) {
+    pub(crate) fn warn_of_unused(&self) {
         for name in self.0.keys() {
             let advice = ADVICE
                 .iter()

@@ -1,0 +1,99 @@
+//! The life of every process, from its settings to its exit code. [`run`] is the sequence; a [`ProcessKind`] supplies the steps in
+//! which servers, nodes and gateways differ.
+
+pub(crate) mod nodes;
+mod plan;
+mod process;
+
+pub(crate) use plan::Plan;
+pub(crate) use process::{Parts, Process};
+
+use crate::drain::{Signals, drain};
+use crate::failure::Failure;
+use axum::Router;
+use ringfort_control::file::FolderLock;
+use ringfort_wire::task::boxed;
+use std::process::ExitCode;
+
+/// Runs a process until a signal. If `is_check`, only validates its settings.
+#[boxed(?Send)]
+pub(crate) async fn run<K: ProcessKind>(
+    is_check: bool,
+    flags: K::Flags,
+) -> Result<ExitCode, Failure> {
+    ringfort_erasure::self_test().map_err(Failure::failed)?;
+    let (mut kind, mut plan) = K::plan(flags)?;
+    if is_check {
+        kind.check(&plan)?;
+        anstream::println!("the settings are valid");
+        return Ok(ExitCode::SUCCESS);
+    }
+
+    let mut signals = Signals::install()?;
+    let (_lock, folder) = kind.open_folder(&mut plan).await?;
+    // From here on the admin port says what the process waits for, and the other ports turn clients away.
+    let mut process = Process::listen(plan, K::FIRST_WAIT).await?;
+    let Some(mut parts) = kind.assemble(folder, &process, &mut signals).await? else {
+        return Ok(ExitCode::SUCCESS);
+    };
+    process.start_jobs(&parts);
+    let admin_routes = process.start_admin_api(&parts);
+    tokio::select! {
+        biased;
+        done = kind.before_s3(&process, &parts, &admin_routes) => done?,
+        name = signals.next() => {
+            tracing::info!(signal = name, "stopped while starting");
+            return Ok(ExitCode::SUCCESS);
+        }
+    }
+    let s3 = process.serve_s3(&parts).await?;
+    process.admin.show(admin_routes);
+    kind.announce(&process, &parts).await;
+
+    let name = signals.next().await;
+    tracing::info!(signal = name, "stopping");
+    parts.gateway.begin_drain();
+    let options = process.plan.drain;
+    Ok(drain(signals, options, process.stop(&mut parts, s3)).await)
+}
+
+/// What is peculiar to one command, in the order in which [`run`] calls it.
+pub(crate) trait ProcessKind: Sized {
+    /// The command line.
+    type Flags;
+    /// What [`Self::open_folder`] hands to [`Self::assemble`].
+    type Folder;
+    /// What the admin port says at first.
+    const FIRST_WAIT: &'static str;
+
+    /// Merges and validates the settings. Creates nothing, so a mistake leaves no folder behind.
+    fn plan(flags: Self::Flags) -> Result<(Self, Plan), Failure>;
+
+    /// For `--check`: refuses what a start would refuse in the folder. Writes nothing, since a process may be running there.
+    fn check(&mut self, plan: &Plan) -> Result<(), Failure>;
+
+    /// Locks the data folder, and reads or creates its files.
+    async fn open_folder(&mut self, plan: &mut Plan)
+    -> Result<(FolderLock, Self::Folder), Failure>;
+
+    /// Opens the disks, and forms or joins the cluster. `None` if a signal came first.
+    async fn assemble(
+        &mut self,
+        folder: Self::Folder,
+        process: &Process,
+        signals: &mut Signals,
+    ) -> Result<Option<Parts>, Failure>;
+
+    /// Creates what the first S3 client needs. A signal cancels it. If it may take long, it shows `admin_routes` first.
+    async fn before_s3(
+        &mut self,
+        _process: &Process,
+        _parts: &Parts,
+        _admin_routes: &Router,
+    ) -> Result<(), Failure> {
+        Ok(())
+    }
+
+    /// Says that all ports are served.
+    async fn announce(&self, process: &Process, parts: &Parts);
+}

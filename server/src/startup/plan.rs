@@ -1,0 +1,61 @@
+//! The validated settings that the start-up sequence needs.
+
+use crate::drain::DrainOptions;
+use crate::failure::Failure;
+use crate::listen::admin_api::AdminApi;
+use crate::listen::tls::TlsSettings;
+use crate::settings::gateway::GatewayFlags;
+use crate::settings::kms;
+use ringfort_coordinator::CoordinatorOptions;
+use ringfort_gateway::config::GatewayConfig;
+use ringfort_wire::environment::Environment;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+
+/// What a command asks of the sequence.
+pub(crate) struct Plan {
+    /// The folder with the process's own files.
+    pub(crate) data: PathBuf,
+    /// Where S3 is served, with the flag that says so.
+    pub(crate) s3_listen: Option<(&'static str, SocketAddr)>,
+    pub(crate) admin_listen: SocketAddr,
+    pub(crate) environment: Environment,
+    pub(crate) gateway: GatewayConfig,
+    pub(crate) coordinator: CoordinatorOptions,
+    pub(super) admin: AdminApi,
+    pub(super) tls: TlsSettings,
+    pub(super) flags: GatewayFlags,
+    pub(super) drain: DrainOptions,
+}
+
+impl Plan {
+    /// Validates the settings that every kind of process takes.
+    pub(crate) fn new(
+        data: PathBuf,
+        s3_listen: Option<(&'static str, SocketAddr)>,
+        admin_listen: SocketAddr,
+        flags: GatewayFlags,
+        drain: DrainOptions,
+    ) -> Result<Self, Failure> {
+        Ok(Self {
+            data,
+            s3_listen,
+            admin_listen,
+            environment: Environment::os(),
+            gateway: flags.config(drain)?,
+            admin: AdminApi::new(&flags)?,
+            coordinator: flags.coordinator_options()?,
+            tls: flags.tls()?,
+            flags,
+            drain,
+        })
+    }
+
+    /// Has the log and `doctor` name the secrets that a stolen disk would show in spite of an external master key.
+    pub(crate) fn report_secret_files(&mut self) {
+        self.admin.set_folder(&self.data);
+        if self.gateway.kms.is_external() {
+            kms::warn_of_secrets_in(&self.data, self.flags.kms_key_file.as_deref());
+        }
+    }
+}
