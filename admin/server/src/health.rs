@@ -338,6 +338,7 @@ pub(crate) async fn doctor(
         // Jobs are unknown only without a layout.
         if let Ok(Json(jobs)) = jobs {
             crate::kms_gateways::diagnose(&jobs, &mut findings);
+            ringfort_admin_api::doctor::diagnose_jobs(&jobs, &mut findings);
         }
         findings.extend(crate::kms::secrets_on_disk(&state).await);
         findings.sort_by_key(|finding| !finding.is_problem);

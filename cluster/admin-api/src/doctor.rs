@@ -8,12 +8,14 @@ mod codes;
 mod disks;
 mod feeds;
 mod foreign;
+mod jobs;
 mod kms;
 mod nodes;
 mod replication;
 mod tiers;
 
 pub use foreign::foreign_caller;
+pub use jobs::diagnose_jobs;
 pub use kms::{
     diagnose_keys, gateway_lacks_key, key_files_differ, keys_unchecked, no_master_key,
     secret_on_disk, vault_token_fails,

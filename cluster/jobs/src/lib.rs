@@ -2,16 +2,27 @@
 //!
 //! - [`JobRunner`] restarts a job that panics, and lists all jobs of its process.
 //! - [`report`] records a job's progress and errors.
-//! - [`run_turn`] drives a [`LeasedJob`]: work that one process does at a time, and that another can resume at its cursor.
+//! - [`schedule`] runs a [`SharedJob`]: work that every gateway looks for, and one at a time does under a lease.
+//! - [`LeaseHolder`] takes and renews that lease. [`run_steps`] uses it for work that resumes at a cursor.
 //! - [`RateLimiter`] throttles jobs that copy bytes.
 
+mod backoff;
+mod health;
+mod holder;
 mod lease;
+mod outcome;
+mod queue;
 mod rate_limiter;
 pub mod report;
 mod runner;
-mod turn;
+mod scheduler;
+mod steps;
 
-pub use lease::{Claimant, Lease};
+pub use backoff::Backoff;
+pub use holder::{LeaseHolder, Renew};
+pub use lease::{Lease, LeaseTerms};
+pub use outcome::{Interrupted, Step};
 pub use rate_limiter::RateLimiter;
 pub use runner::JobRunner;
-pub use turn::{Checkpoint, Interrupted, LeasedJob, Step, run_turn};
+pub use scheduler::{Schedule, SharedJob, schedule};
+pub use steps::{Checkpoint, SteppedJob, run_steps};

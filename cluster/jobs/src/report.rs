@@ -1,15 +1,24 @@
 //! Records the progress and errors of the job whose future is being polled, much as `tracing` records events in the current span.
 //!
-//! Outside a job, which includes tasks that a job spawns, these functions do nothing. They log nothing either.
+//! Outside a job, these functions do nothing. Of the tasks that a job spawns, only the scheduler's count as part of it.
 
+use crate::health::JobHealth;
 use parking_lot::Mutex;
 use ringfort_wire::message::{JobProgress, JobState, JobStatus};
+use std::collections::BTreeMap;
 use std::fmt::Display;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use tokio::time::Instant;
 
 /// Keeps the report of a process with many disks within one message.
 const ERROR_MAX_CHARS: usize = 400;
+const STALLED_LISTED_MAX: usize = 8;
+
+/// The unit of progress that marks the status of a stalled item. [`JobStatus`] cannot gain a field or a state.
+pub const STALLED_UNIT: &str = "seconds without progress";
+
+/// A scheduler's items that are not healthy, by their descriptions.
+pub(crate) type HealthTable = Mutex<BTreeMap<String, JobHealth>>;
 
 tokio::task_local! {
     pub(crate) static CURRENT: Arc<Mutex<Tracker>>;
@@ -22,23 +31,51 @@ pub(crate) struct Tracker {
     last_pass: Option<Instant>,
     last_error: Option<(String, Instant)>,
     has_pass_failed: bool,
+    /// How many items it is working on under their leases.
+    leases_held: usize,
+    /// One for each scheduler that the job runs.
+    health: Vec<Weak<HealthTable>>,
 }
 
 impl Tracker {
-    pub(crate) fn snapshot(&self) -> JobStatus {
+    /// The job's status, and one more for each item that has stalled.
+    pub(crate) fn snapshot(&self) -> Vec<JobStatus> {
         let age_s = |at: Instant| at.elapsed().as_secs();
-        JobStatus {
+        let mut job = JobStatus {
             last_pass_s_ago: self.last_pass.map(age_s),
             last_error: self.last_error.clone().map(|(why, at)| (why, age_s(at))),
             ..self.status.clone()
+        };
+        if self.leases_held > 0 && job.state == JobState::Idle {
+            job.state = JobState::Running;
         }
+        let (mut stalled, now) = (Vec::new(), Instant::now());
+        for table in self.health.iter().filter_map(Weak::upgrade) {
+            for (subject, health) in table.lock().iter() {
+                if health.failures > 0 && job.state == JobState::Idle {
+                    job.state = JobState::Failing;
+                }
+                if health.is_stalled(now) && stalled.len() < STALLED_LISTED_MAX {
+                    stalled.push(JobStatus {
+                        name: job.name.clone(),
+                        subject: Some(subject.clone()),
+                        state: JobState::Failing,
+                        progress: Some(JobProgress {
+                            done: age_s(health.since),
+                            total: None,
+                            unit: STALLED_UNIT.to_owned(),
+                        }),
+                        last_error: Some((shorten(&health.cause()), age_s(health.last_attempt))),
+                        ..JobStatus::default()
+                    });
+                }
+            }
+        }
+        std::iter::once(job).chain(stalled).collect()
     }
 
     pub(crate) fn record_error(&mut self, error: &str) {
-        self.last_error = Some((
-            error.chars().take(ERROR_MAX_CHARS).collect(),
-            Instant::now(),
-        ));
+        self.last_error = Some((shorten(error), Instant::now()));
     }
 
     fn enter(&mut self, state: JobState) {
@@ -48,6 +85,47 @@ impl Tracker {
             state
         };
     }
+}
+
+fn shorten(error: &str) -> String {
+    error.chars().take(ERROR_MAX_CHARS).collect()
+}
+
+pub(crate) fn job_name() -> Option<String> {
+    CURRENT.try_with(|job| job.lock().status.name.clone()).ok()
+}
+
+/// A new table, which the current job's status covers until it is dropped.
+pub(crate) fn health_table() -> Arc<HealthTable> {
+    let table = Arc::default();
+    update(|job| {
+        job.health.retain(|it| it.strong_count() > 0);
+        job.health.push(Arc::downgrade(&table));
+    });
+    table
+}
+
+/// Shows a job as running until it is dropped.
+pub(crate) struct Working(Arc<Mutex<Tracker>>);
+
+impl Drop for Working {
+    fn drop(&mut self) {
+        self.0.lock().leases_held -= 1;
+    }
+}
+
+pub(crate) fn working_on(subject: &str) -> Option<Working> {
+    let job = CURRENT.try_with(Arc::clone).ok()?;
+    let mut tracker = job.lock();
+    tracker.status.subject = Some(subject.to_owned());
+    tracker.leases_held += 1;
+    drop(tracker);
+    Some(Working(job))
+}
+
+/// Lets a future report to the current job from another task.
+pub(crate) fn in_current_job<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    CURRENT.scope(CURRENT.try_with(Arc::clone).unwrap_or_default(), future)
 }
 
 fn update(change: impl FnOnce(&mut Tracker)) {

@@ -2,6 +2,7 @@
 //!
 //! A panic is still a bug, and is logged as one. But a node whose repairs had stopped silently would only look healthy.
 
+use crate::Backoff;
 use crate::report::{CURRENT, Tracker};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
@@ -12,13 +13,9 @@ use ringfort_wire::task::spawn_boxed;
 use std::any::Any;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
 
-/// The pause before a job's first restart.
-const BACKOFF_MIN: Duration = Duration::from_secs(1);
-/// The pause doubles with each panic, up to this.
-const BACKOFF_MAX: Duration = Duration::from_secs(60);
+const RESTART_BACKOFF: Backoff = Backoff::seconds(1, 60);
 
 /// Runs and lists jobs. Clones share the list.
 #[derive(Clone, Debug, Default)]
@@ -95,7 +92,7 @@ impl JobRunner {
         self.jobs
             .lock()
             .iter()
-            .map(|job| job.lock().snapshot())
+            .flat_map(|job| job.lock().snapshot())
             .collect()
     }
 }
@@ -106,13 +103,13 @@ fn restart_on_panic<'a>(
     start: Box<dyn Fn() -> BoxFuture<'a, ()> + Send + 'a>,
 ) -> BoxFuture<'a, ()> {
     Box::pin(async move {
-        let mut pause = BACKOFF_MIN;
-        loop {
+        for panics in 0.. {
             let run = CURRENT.scope(Arc::clone(&tracker), start());
             let Err(panic) = AssertUnwindSafe(run).catch_unwind().await else {
                 tracker.lock().status.state = JobState::Done;
                 return;
             };
+            let pause = RESTART_BACKOFF.pause(panics);
             tracing::error!(
                 job,
                 ?pause,
@@ -120,7 +117,6 @@ fn restart_on_panic<'a>(
             );
             record_panic(&mut tracker.lock(), panic.as_ref());
             tokio::time::sleep(pause).await;
-            pause = (pause * 2).min(BACKOFF_MAX);
             tracker.lock().status.state = JobState::Idle;
         }
     })
@@ -148,14 +144,14 @@ mod tests {
             assert!(starts.fetch_add(1, Ordering::Relaxed) == 2, "a bug");
         };
         let other = || async {
-            tokio::time::sleep(BACKOFF_MIN / 2).await;
+            tokio::time::sleep(RESTART_BACKOFF.first / 2).await;
             assert_eq!(runner.statuses()[0].state, JobState::Restarting);
         };
         tokio::join!(
             runner.supervise("buggy", buggy),
             runner.supervise("other", other)
         );
-        assert_eq!(began.elapsed(), BACKOFF_MIN * 3);
+        assert_eq!(began.elapsed(), RESTART_BACKOFF.first * 3);
         let jobs = runner.statuses();
         assert_eq!((jobs[0].restarts, jobs[0].state), (2, JobState::Done));
         assert_eq!(jobs[0].last_error, Some(("panicked: a bug".to_owned(), 2)));

@@ -15,7 +15,7 @@ use crate::{Catalog, CatalogError};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
-use ringfort_jobs::{Claimant, Lease};
+use ringfort_jobs::{Interrupted, Lease, LeaseHolder};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_types::event::KeyEvent;
 use ringfort_types::id::BucketId;
@@ -202,58 +202,57 @@ impl FeedLog {
     pub async fn trim(
         &self,
         retention_ms: u64,
-        claimant: Claimant,
-    ) -> Result<Option<u64>, CatalogError> {
+        now_ms: u64,
+        holder: &LeaseHolder,
+    ) -> Result<Option<u64>, Interrupted> {
         let found = self.mark().await?;
         let mut mark = found.record.clone().unwrap_or_default();
-        if claimant.is_blocked_by(mark.lease) {
-            return Ok(Some(mark.lease.until_ms));
-        }
         let due = |(number, written_ms): &(u64, u64)| match *number < mark.first {
             true => 0,
             false => written_ms.saturating_add(retention_ms),
         };
         let first_due_ms = self.list(mark.deleted, 1).await?.first().map(due);
-        if first_due_ms.is_none_or(|due_ms| due_ms > claimant.now_ms) {
+        if first_due_ms.is_none_or(|due_ms| due_ms > now_ms) {
             return Ok(first_due_ms);
         }
-        let oldest = self.list(mark.deleted, TRIMMED_MAX).await?;
-        let retry = Some(claimant.lease().until_ms);
         let leased = TrimMark {
-            lease: claimant.lease(),
+            lease: holder.acquire(mark.lease)?,
             ..mark.clone()
         };
-        let Some(found) = self
-            .registers
-            .replace(&self.mark_name(), &found, leased)
-            .await?
-        else {
-            return Ok(retry);
-        };
+        let oldest = self.list(mark.deleted, TRIMMED_MAX).await?;
+        let found = self.save_mark(&found, leased).await?;
         // The replicas' clocks have dated the lease, so a gateway whose clock is ahead deletes nothing early.
         let expired = oldest.iter().take_while(|it| due(it) <= found.written_ms());
         let expired: Vec<u64> = expired.map(|(number, _)| *number).collect();
         let Some(end) = expired.last().map(|last| last + 1) else {
-            return Ok(retry);
+            mark.lease = Lease::default();
+            self.save_mark(&found, mark).await?;
+            return Err(Interrupted::Superseded);
         };
-        (mark.first, mark.lease) = (mark.first.max(end), claimant.lease());
-        let Some(found) = self
-            .registers
-            .replace(&self.mark_name(), &found, mark.clone())
-            .await?
-        else {
-            return Ok(retry);
-        };
+        mark.first = mark.first.max(end);
+        mark.lease = holder.renewal();
+        let found = self.save_mark(&found, mark.clone()).await?;
         let deletions = stream::iter(expired).map(|number| self.delete(number).boxed());
         deletions
             .buffer_unordered(TRIMMED_AT_ONCE)
             .try_collect::<()>()
             .await?;
-        (mark.deleted, mark.lease) = (end, Lease::default());
-        self.registers
-            .replace(&self.mark_name(), &found, mark)
+        mark.deleted = end;
+        mark.lease = Lease::default();
+        self.save_mark(&found, mark).await?;
+        Ok(Some(now_ms))
+    }
+
+    async fn save_mark(
+        &self,
+        found: &RegisterValue<TrimMark>,
+        mark: TrimMark,
+    ) -> Result<RegisterValue<TrimMark>, Interrupted> {
+        let saved = self
+            .registers
+            .replace(&self.mark_name(), found, mark)
             .await?;
-        Ok(Some(claimant.now_ms))
+        saved.ok_or(Interrupted::Superseded)
     }
 
     /// Reads a subscription's register.

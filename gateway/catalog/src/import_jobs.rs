@@ -1,10 +1,11 @@
 //! The registers of imports: a record for each job, and pages for what is too large for one. `ringfort-import` defines their contents.
 
 use crate::error::CatalogError;
+use crate::job_claim::LeasedRecord;
 use crate::record::{Record, SecretRecord};
 use crate::registers::Update;
 use crate::{Catalog, JobClaim};
-use ringfort_jobs::{Claimant, Interrupted, Lease};
+use ringfort_jobs::{Interrupted, Lease, LeaseHolder};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
@@ -37,6 +38,12 @@ pub struct ImportRecord<T> {
 impl<T: StoredImport> Record for ImportRecord<T> {
     fn extensions(&self) -> &Extensions {
         &self.extensions
+    }
+}
+
+impl<T: StoredImport> LeasedRecord for ImportRecord<T> {
+    fn lease_mut(&mut self) -> &mut Lease {
+        &mut self.lease
     }
 }
 
@@ -117,23 +124,19 @@ impl Catalog {
         self.import_updates.subscribe()
     }
 
-    /// Takes an import's lease; `None`: it has no work, or somebody else is doing it.
+    /// Takes an import's lease; `None`: it has no work.
     ///
     /// # Errors
-    /// If the register could not be read or changed.
+    /// If somebody else has the lease, or the register could not be read or changed.
     pub async fn take_import<T: StoredImport>(
         &self,
         name: &str,
-        by: Claimant,
-    ) -> Result<Option<JobClaim<ImportRecord<T>>>, CatalogError> {
-        let claim = |known: Option<&ImportRecord<T>>| {
-            let free = known.filter(|it| it.job.has_work() && !by.is_blocked_by(it.lease))?;
-            Some(ImportRecord {
-                lease: by.lease(),
-                ..free.clone()
-            })
-        };
-        self.claim_job(format!("{JOBS}{name}"), claim).await
+        holder: &LeaseHolder,
+    ) -> Result<Option<JobClaim<ImportRecord<T>>>, Interrupted> {
+        let prepare =
+            |known: Option<&ImportRecord<T>>| known.filter(|it| it.job.has_work()).cloned();
+        self.claim_job(format!("{JOBS}{name}"), holder, prepare)
+            .await
     }
 
     /// Saves the progress, and renews the lease if work is left.
@@ -144,11 +147,11 @@ impl Catalog {
         &self,
         claim: &mut JobClaim<ImportRecord<T>>,
         job: T,
-        by: Claimant,
+        lease: Lease,
     ) -> Result<(), Interrupted> {
         let record = ImportRecord {
             lease: if job.has_work() {
-                by.lease()
+                lease
             } else {
                 Lease::default()
             },

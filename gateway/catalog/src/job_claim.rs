@@ -3,10 +3,13 @@
 use crate::Catalog;
 use crate::error::CatalogError;
 use crate::record::Record;
-use crate::registers::{CasOutcome, RegisterValue};
-use ringfort_jobs::Interrupted;
+use crate::registers::RegisterValue;
+use ringfort_jobs::{Interrupted, Lease, LeaseHolder};
 
-const NAMES_PER_PAGE: usize = 1000;
+/// The record of a shared job.
+pub(crate) trait LeasedRecord: Record {
+    fn lease_mut(&mut self) -> &mut Lease;
+}
 
 /// A job's record as this process last wrote it.
 #[derive(Debug)]
@@ -30,17 +33,26 @@ impl From<CatalogError> for Interrupted {
 }
 
 impl Catalog {
-    /// Writes the record that `claim` makes of the stored one. `None`: it declined, or another process was quicker.
-    pub(crate) async fn claim_job<R: Record>(
+    /// Takes the lease, and writes the record that `prepare` makes of the stored one. `None`: it has found no work.
+    pub(crate) async fn claim_job<R: LeasedRecord>(
         &self,
         register: String,
-        claim: impl FnOnce(Option<&R>) -> Option<R>,
-    ) -> Result<Option<JobClaim<R>>, CatalogError> {
-        let found: RegisterValue<R> = self.registers.read(&register).await?;
-        match claim(found.record.as_ref()) {
-            Some(record) => self.write_job(register, &found, record).await,
-            None => Ok(None),
-        }
+        holder: &LeaseHolder,
+        prepare: impl FnOnce(Option<&R>) -> Option<R>,
+    ) -> Result<Option<JobClaim<R>>, Interrupted> {
+        let mut found: RegisterValue<R> = self.registers.read(&register).await?;
+        let Some(mut record) = prepare(found.record.as_ref()) else {
+            return Ok(None);
+        };
+        let stored = found.record.as_mut().map(|it| *it.lease_mut());
+        *record.lease_mut() = holder.acquire(stored.unwrap_or_default())?;
+        let mut claim = JobClaim {
+            register,
+            found,
+            record: record.clone(),
+        };
+        self.save_job(&mut claim, record).await?;
+        Ok(Some(claim))
     }
 
     /// Replaces the record, unless somebody else has changed it.
@@ -50,42 +62,11 @@ impl Catalog {
         record: R,
     ) -> Result<(), Interrupted> {
         let written = self
-            .write_job(claim.register.clone(), &claim.found, record)
+            .registers
+            .replace(&claim.register, &claim.found, record.clone())
             .await?;
-        *claim = written.ok_or(Interrupted::Superseded)?;
+        claim.found = written.ok_or(Interrupted::Superseded)?;
+        claim.record = record;
         Ok(())
-    }
-
-    /// The registers of one kind of job.
-    pub(crate) async fn job_registers(&self, prefix: &str) -> Result<Vec<String>, CatalogError> {
-        let mut all: Vec<String> = Vec::new();
-        loop {
-            let after = all.last().map(String::as_str);
-            let (names, is_truncated) = self.registers.names(prefix, after, NAMES_PER_PAGE).await?;
-            let is_last = !is_truncated || names.is_empty();
-            all.extend(names);
-            if is_last {
-                return Ok(all);
-            }
-        }
-    }
-
-    async fn write_job<R: Record>(
-        &self,
-        register: String,
-        found: &RegisterValue<R>,
-        record: R,
-    ) -> Result<Option<JobClaim<R>>, CatalogError> {
-        if self.registers.swap(&register, found, Some(&record)).await? == CasOutcome::Changed {
-            return Ok(None);
-        }
-        let found: RegisterValue<R> = self.registers.read(&register).await?;
-        Ok(
-            (found.record.as_ref() == Some(&record)).then_some(JobClaim {
-                register,
-                found,
-                record,
-            }),
-        )
     }
 }

@@ -8,7 +8,8 @@ use super::error::CatalogError;
 use super::record::Record;
 use super::registers::RegisterValue;
 use crate::JobClaim;
-use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease};
+use crate::job_claim::LeasedRecord;
+use ringfort_jobs::{Checkpoint, Interrupted, Lease, LeaseHolder};
 use ringfort_ring::id::Generation;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
@@ -72,6 +73,12 @@ impl Record for LifecycleJob {
     }
 }
 
+impl LeasedRecord for LifecycleJob {
+    fn lease_mut(&mut self) -> &mut Lease {
+        &mut self.lease
+    }
+}
+
 /// What rules have removed.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Removed {
@@ -123,16 +130,15 @@ impl LifecycleJob {
         self.removed
     }
 
-    /// The record that starts or resumes a day's work; `None`: it is done, or somebody else is working on it.
-    fn claimed(
+    /// The record that starts or resumes a day's work; `None`: it is done.
+    fn prepare(
         known: Option<&Self>,
         Rules { generation, digest }: Rules,
         day: u64,
-        by: Claimant,
     ) -> Option<Self> {
         let digest = (RULES_DIGEST, digest.to_vec());
         let fresh = Self {
-            lease: by.lease(),
+            lease: Lease::default(),
             day,
             generation,
             is_done: false,
@@ -144,7 +150,7 @@ impl LifecycleJob {
             return Some(fresh);
         };
         let has_same_rules = known.generation == generation || known.extensions.contains(&digest);
-        // Likewise, trust the recorded progress only if its clock was at most a day ahead.
+        // Trust the recorded progress only if its clock was at most a day ahead.
         let counts = has_same_rules && known.day <= day + 1;
         match (counts, known.is_done) {
             // The rules have changed since this gateway read them.
@@ -152,10 +158,8 @@ impl LifecycleJob {
             // Leave tomorrow's work to gateways whose clocks have reached it: this one would use today's time.
             (true, _) if known.day > day => None,
             (true, true) if known.day == day => None,
-            _ if by.is_blocked_by(known.lease) => None,
             // Finish an earlier day's work first.
             (true, false) => Some(Self {
-                lease: by.lease(),
                 generation,
                 ..known.clone()
             }),
@@ -165,19 +169,19 @@ impl LifecycleJob {
 }
 
 impl Catalog {
-    /// Claims a day's work on a bucket's rules; `None`: it is done, or somebody else is working on it.
+    /// Claims a day's work on a bucket's rules; `None`: it is done.
     ///
     /// # Errors
-    /// If the register could not be read or changed.
+    /// If somebody else has the lease, or the register could not be read or changed.
     pub async fn take_lifecycle_job(
         &self,
         bucket: &Bucket,
         day: u64,
-        by: Claimant,
-    ) -> Result<Option<JobClaim<LifecycleJob>>, CatalogError> {
-        let claim =
-            |known: Option<&LifecycleJob>| LifecycleJob::claimed(known, Rules::of(bucket), day, by);
-        self.claim_job(register_of(bucket.reference.id), claim)
+        holder: &LeaseHolder,
+    ) -> Result<Option<JobClaim<LifecycleJob>>, Interrupted> {
+        let prepare =
+            |known: Option<&LifecycleJob>| LifecycleJob::prepare(known, Rules::of(bucket), day);
+        self.claim_job(register_of(bucket.reference.id), holder, prepare)
             .await
     }
 
@@ -190,11 +194,10 @@ impl Catalog {
         claim: &mut JobClaim<LifecycleJob>,
         (place, removed): (Vec<u8>, Removed),
         checkpoint: Checkpoint,
-        by: Claimant,
     ) -> Result<(), Interrupted> {
         let is_done = checkpoint == Checkpoint::Finish;
         let record = LifecycleJob {
-            lease: by.lease_at(checkpoint),
+            lease: checkpoint.lease(),
             is_done,
             place: if is_done { Vec::new() } else { place },
             removed,
@@ -213,7 +216,7 @@ impl Catalog {
         with_rules: &BTreeSet<BucketId>,
     ) -> Result<(), CatalogError> {
         let kept: BTreeSet<String> = with_rules.iter().map(|id| register_of(*id)).collect();
-        for register in self.job_registers(PREFIX).await? {
+        for register in self.registers.all_names(PREFIX).await? {
             if !kept.contains(&register) {
                 let found: RegisterValue<LifecycleJob> = self.registers.read(&register).await?;
                 self.registers.swap(&register, &found, None).await?;
@@ -242,68 +245,60 @@ mod tests {
         }
     }
 
-    fn by(holder: u8, now_ms: u64) -> Claimant {
-        Claimant {
-            holder: [holder; 16],
-            now_ms,
-            lease_ms: 100,
-        }
-    }
-
-    fn claimed(known: &LifecycleJob, day: u64, by: Claimant) -> Option<LifecycleJob> {
-        LifecycleJob::claimed(Some(known), RULES, day, by)
+    fn prepared(known: &LifecycleJob, day: u64) -> Option<LifecycleJob> {
+        LifecycleJob::prepare(Some(known), RULES, day)
     }
 
     #[test]
-    fn another_process_continues_once_a_claim_has_run_out() {
-        let mut job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+    fn unfinished_work_continues_at_its_cursor() {
+        let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
         job.place = vec![5];
         job.removed.objects = 2;
-        assert_eq!(claimed(&job, 7, by(2, 1_099)), None);
-        let next = claimed(&job, 7, by(2, 1_100)).unwrap();
-        assert_eq!((next.lease.holder, next.lease.until_ms), ([2; 16], 1_200));
+        let next = prepared(&job, 7).unwrap();
         assert_eq!((next.place, next.removed), (vec![5], job.removed));
-        // The same process has restarted, or has lost an answer.
-        assert!(claimed(&job, 7, by(1, 1_001)).is_some());
     }
 
     #[test]
     fn work_is_done_once_a_day_and_anew_after_a_change_of_the_rules() {
-        let mut job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
-        (job.is_done, job.lease.until_ms, job.place) = (true, 0, vec![5]);
-        assert_eq!(claimed(&job, 7, by(1, 1_000)), None);
+        let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
+        job.is_done = true;
+        job.place = vec![5];
+        assert_eq!(prepared(&job, 7), None);
         // A clock that is slightly behind.
-        assert_eq!(claimed(&job, 6, by(2, 1_000)), None);
-        assert_eq!(claimed(&job, 8, by(1, 1_000)).unwrap().place, [0; 0]);
-        let other = LifecycleJob::claimed(Some(&job), rules(4, 1), 7, by(1, 1_000));
+        assert_eq!(prepared(&job, 6), None);
+        assert_eq!(prepared(&job, 8).unwrap().place, [0; 0]);
+        let other = LifecycleJob::prepare(Some(&job), rules(4, 1), 7);
         assert!(!other.unwrap().is_done);
-        let older = LifecycleJob::claimed(Some(&job), rules(2, 1), 7, by(1, 1_000));
+        let older = LifecycleJob::prepare(Some(&job), rules(2, 1), 7);
         assert_eq!(older, None);
     }
 
     #[test]
     fn tomorrows_work_is_left_to_clocks_that_are_there_and_yesterdays_goes_on() {
-        let mut job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
         job.place = vec![5];
-        // Its claim has run out.
-        assert_eq!(claimed(&job, 6, by(2, 2_000)), None);
-        let mut next = claimed(&job, 8, by(2, 2_000)).unwrap();
+        assert_eq!(prepared(&job, 6), None);
+        let mut next = prepared(&job, 8).unwrap();
         assert_eq!((next.day, &next.place), (7, &job.place));
         next.is_done = true;
-        let next = claimed(&next, 8, by(2, 2_000)).unwrap();
+        let next = prepared(&next, 8).unwrap();
         assert_eq!((next.day, next.place), (8, Vec::new()));
     }
 
     #[test]
-    fn a_claim_of_a_clock_that_was_far_ahead_does_not_hold() {
-        let job = LifecycleJob::claimed(None, RULES, 90, by(1, 1_000_000)).unwrap();
-        let next = claimed(&job, 7, by(2, 1_000)).unwrap();
-        assert_eq!((next.day, next.lease.until_ms), (7, 1_100));
+    fn the_day_of_a_clock_that_was_far_ahead_does_not_hold() {
+        let job = LifecycleJob::prepare(None, RULES, 90).unwrap();
+        let next = prepared(&job, 7).unwrap();
+        assert_eq!(next.day, 7);
     }
 
     #[test]
     fn a_job_keeps_its_stored_form() {
-        let job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
+        job.lease = Lease {
+            holder: [1; 16],
+            until_ms: 1_100,
+        };
         // The version, the holder, 1,100 ms, the day, the generation, and "not done".
         let start = [&[1][..], &[1; 16], &[0xcc, 8, 7, 3, 0]].concat();
         assert!(record::encode(&job).starts_with(&start));
@@ -312,13 +307,9 @@ mod tests {
 
     #[test]
     fn a_scan_goes_on_when_other_settings_change() {
-        let mut job = LifecycleJob::claimed(None, RULES, 7, by(1, 1_000)).unwrap();
+        let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
         job.place = vec![5];
-        let place = |rules| {
-            LifecycleJob::claimed(Some(&job), rules, 7, by(1, 1_001))
-                .unwrap()
-                .place
-        };
+        let place = |rules| LifecycleJob::prepare(Some(&job), rules, 7).unwrap().place;
         assert_eq!(place(rules(4, 0)), [5]);
         assert!(place(rules(4, 1)).is_empty());
     }

@@ -2,10 +2,11 @@
 //! poll only those with work left.
 
 use crate::error::CatalogError;
+use crate::job_claim::LeasedRecord;
 use crate::record::Record;
 use crate::registers::Update;
 use crate::{Bucket, Catalog, JobClaim};
-use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease};
+use ringfort_jobs::{Checkpoint, Interrupted, Lease, LeaseHolder};
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::{BucketId, ObjectKey};
@@ -88,6 +89,12 @@ impl Record for RewriteJob {
     }
 }
 
+impl LeasedRecord for RewriteJob {
+    fn lease_mut(&mut self) -> &mut Lease {
+        &mut self.lease
+    }
+}
+
 impl Catalog {
     /// Starts a rewrite. One with the same action starts over: a key may have been rotated again. Returns `None` if the bucket is
     /// busy with another action.
@@ -143,7 +150,7 @@ impl Catalog {
         let mut jobs = BTreeMap::new();
         // In the order in which a job moves, so that none is missed.
         for prefix in [ACTIVE, FINISHED] {
-            for register in self.job_registers(prefix).await? {
+            for register in self.registers.all_names(prefix).await? {
                 if let Some(job) = self.registers.read::<RewriteJob>(&register).await?.record {
                     jobs.entry(job.bucket.clone()).or_insert(job);
                 }
@@ -160,7 +167,7 @@ impl Catalog {
         if !self.supports(ExtensionTag::REWRITES) {
             return Ok(Vec::new());
         }
-        let registers = self.job_registers(ACTIVE).await?;
+        let registers = self.registers.all_names(ACTIVE).await?;
         Ok(registers
             .iter()
             .filter_map(|it| it.strip_prefix(ACTIVE))
@@ -168,23 +175,18 @@ impl Catalog {
             .collect())
     }
 
-    /// Takes the lease of a bucket's rewrite; `None`: there is none, or somebody else is working on it.
+    /// Takes the lease of a bucket's rewrite; `None`: there is none.
     ///
     /// # Errors
-    /// If the register could not be read or changed.
+    /// If somebody else has the lease, or the register could not be read or changed.
     pub async fn take_rewrite(
         &self,
         bucket: &str,
-        by: Claimant,
-    ) -> Result<Option<JobClaim<RewriteJob>>, CatalogError> {
-        let claim = |known: Option<&RewriteJob>| {
-            let free = known.filter(|it| !by.is_blocked_by(it.lease))?;
-            Some(RewriteJob {
-                lease: by.lease(),
-                ..free.clone()
-            })
-        };
-        self.claim_job(format!("{ACTIVE}{bucket}"), claim).await
+        holder: &LeaseHolder,
+    ) -> Result<Option<JobClaim<RewriteJob>>, Interrupted> {
+        let register = format!("{ACTIVE}{bucket}");
+        self.claim_job(register, holder, |known| known.cloned())
+            .await
     }
 
     /// Saves the progress.
@@ -197,10 +199,9 @@ impl Catalog {
         claim: &mut JobClaim<RewriteJob>,
         progress: RewriteProgress,
         checkpoint: Checkpoint,
-        by: Claimant,
     ) -> Result<(), Interrupted> {
         let job = RewriteJob {
-            lease: by.lease_at(checkpoint),
+            lease: checkpoint.lease(),
             is_done: checkpoint == Checkpoint::Finish,
             progress,
             ..claim.record().clone()

@@ -4,15 +4,18 @@
 //! only if the answer names it, if a disk has restarted and cannot tell, or once an hour.
 
 use crate::publisher::Publisher;
-use crate::{Feeds, SubscriptionKey, metrics};
+use crate::subscription::SubscriptionJob;
+use crate::upkeep::RetentionJob;
+use crate::{Feeds, metrics};
 use ringfort_catalog::CatalogError;
 use ringfort_coordinator::FeedSurvey;
-use ringfort_jobs::report;
+use ringfort_jobs::{report, schedule};
 use ringfort_ring::id::{DiskId, Era};
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::ChangeMark;
+use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -27,14 +30,11 @@ const SURVEY_IDLE_EVERY: Duration = Duration::from_secs(5);
 const LIST_EVERY: Duration = Duration::from_hours(1);
 /// How long an event is left to the gateway that wrote it. Each sweep waits up to twice as long, so that gateways rarely meet.
 const GRACE_MS: u64 = 2_000;
-/// When a step of upkeep that has failed is tried again.
-const RETRY_MS: u64 = 10_000;
 /// How long a publisher's memory is kept after its last use.
 const PUBLISHER_KEPT: Duration = Duration::from_secs(60);
-/// How many feeds are swept, visited and kept up at once.
+/// How many feeds are swept and visited at once.
 const SWEEPS_MAX: usize = 16;
 const VISITS_MAX: usize = 8;
-const UPKEEPS_MAX: usize = 2;
 
 /// The result of one of the job's tasks.
 enum Done {
@@ -43,37 +43,6 @@ enum Done {
     Swept(BucketId, Result<(), CatalogError>),
     /// A log's subscriptions.
     Visited(BucketId, Result<Vec<String>, CatalogError>),
-    KeptUp(BucketId, Result<Option<u64>, CatalogError>),
-    Served(SubscriptionKey),
-}
-
-/// Work of one kind. An item that is asked for while it runs will run again.
-struct Queue<K> {
-    waiting: BTreeSet<K>,
-    running: BTreeSet<K>,
-}
-
-impl<K> Default for Queue<K> {
-    fn default() -> Self {
-        Self {
-            waiting: BTreeSet::new(),
-            running: BTreeSet::new(),
-        }
-    }
-}
-
-impl<K: Ord + Clone> Queue<K> {
-    /// The items to start now.
-    fn start(&mut self, running_max: usize) -> Vec<K> {
-        let room = running_max.saturating_sub(self.running.len());
-        let ready = self.waiting.iter().filter(|it| !self.running.contains(it));
-        let ready: Vec<K> = ready.take(room).cloned().collect();
-        for item in &ready {
-            self.waiting.remove(item);
-            self.running.insert(item.clone());
-        }
-        ready
-    }
 }
 
 #[derive(Default)]
@@ -88,48 +57,51 @@ struct Job {
     listed: Option<Instant>,
     has_feeds: bool,
     sweeping: BTreeSet<BucketId>,
-    visits: Queue<BucketId>,
+    /// A log that is named while it is being visited is visited again.
+    to_visit: BTreeSet<BucketId>,
+    visiting: BTreeSet<BucketId>,
     /// Logs whose visit has failed.
     unvisited: BTreeSet<BucketId>,
-    upkeep: Queue<BucketId>,
-    /// When each log that is not empty needs upkeep, in milliseconds since 1970.
-    due_ms: BTreeMap<BucketId, u64>,
-    subscriptions: Queue<SubscriptionKey>,
     lags: metrics::Lags,
 }
 
 impl Feeds {
     /// Publishes what crashes have left in outboxes, runs the consumers, and trims the logs. Never returns.
+    #[boxed]
     pub async fn run(self) {
-        let (mut job, pulse) = (Job::default(), Pulse::new(self.now_ms()));
-        let mut next_survey = Instant::now();
         self.shared.behind.lock().clear();
         self.shared.has_job.store(true, Ordering::Relaxed);
+        let environment = self.catalog().coordinator().environment();
+        tokio::join!(
+            self.survey_forever(),
+            schedule(SubscriptionJob(self.clone()), environment),
+            schedule(RetentionJob(self.clone()), environment),
+        );
+    }
+
+    async fn survey_forever(&self) {
+        let (mut job, pulse) = (Job::default(), Pulse::new(self.now_ms()));
+        let mut next_survey = Instant::now();
         loop {
             tokio::select! {
                 biased;
                 () = tokio::time::sleep_until(next_survey) => {
-                    job.tick(&self);
+                    job.tick(self);
                     let every = if job.has_feeds || job.listed.is_none() { SURVEY_EVERY } else { SURVEY_IDLE_EVERY };
                     next_survey = pulse.after(Instant::now(), every);
                 }
                 Some(joined) = job.tasks.join_next() => match joined {
-                    Ok(done) => job.finish(&self, done),
+                    Ok(done) => job.finish(self, done),
                     Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                     // The process is ending.
                     Err(_) => return,
                 },
-                () = self.shared.has_requests.notified() => {
-                    let requests = std::mem::take(&mut *self.shared.requests.lock());
-                    job.subscriptions.waiting.extend(requests.subscriptions);
-                    job.upkeep.waiting.extend(requests.upkeep);
-                    job.has_feeds = true;
-                }
+                () = self.shared.in_use.notified(), if !job.has_feeds => job.has_feeds = true,
             }
             if job.has_feeds {
                 next_survey = next_survey.min(Instant::now() + SURVEY_EVERY);
             }
-            job.start_tasks(&self);
+            job.start_visits(self);
         }
     }
 }
@@ -140,9 +112,11 @@ impl Job {
             |it: &Arc<Publisher>| Arc::strong_count(it) > 1 || it.unused_for() < PUBLISHER_KEPT;
         feeds.publishers.lock().retain(|_, it| is_used(it));
         let now_ms = feeds.now_ms();
-        let due = self.due_ms.extract_if(.., |_, due_ms| *due_ms <= now_ms);
-        self.upkeep.waiting.extend(due.map(|(log, _)| log));
-        self.visits.waiting.append(&mut self.unvisited);
+        let mut trim_due_ms = feeds.shared.trim_due_ms.lock();
+        let due = trim_due_ms.extract_if(.., |_, due_ms| *due_ms <= now_ms);
+        feeds.shared.to_trim.extend(due.map(|(log, _)| log));
+        drop(trim_due_ms);
+        self.to_visit.append(&mut self.unvisited);
         self.lags.update(&feeds.behind());
         if !feeds.catalog().supports(ExtensionTag::OUTBOX) {
             return report::pass_finished();
@@ -171,34 +145,25 @@ impl Job {
                 self.listed = logs.is_ok().then(Instant::now);
                 let logs = reported("list the feeds", logs).unwrap_or_default();
                 self.has_feeds |= !logs.is_empty();
-                self.visits.waiting.extend(logs);
+                self.to_visit.extend(logs);
             }
             Done::Swept(bucket, result) => {
                 self.sweeping.remove(&bucket);
                 reported("publish events", result);
             }
             Done::Visited(log, names) => {
-                self.visits.running.remove(&log);
+                self.visiting.remove(&log);
                 let Some(names) = reported("read a feed", names) else {
                     self.unvisited.insert(log);
                     return;
                 };
-                self.subscriptions
-                    .waiting
+                let shared = &feeds.shared;
+                shared
+                    .to_serve
                     .extend(names.into_iter().map(|name| (log, name)));
-                if !self.due_ms.contains_key(&log) {
-                    self.upkeep.waiting.insert(log);
+                if !shared.trim_due_ms.lock().contains_key(&log) {
+                    shared.to_trim.extend([log]);
                 }
-            }
-            Done::KeptUp(log, due_ms) => {
-                self.upkeep.running.remove(&log);
-                self.due_ms.remove(&log);
-                let due_ms =
-                    reported("trim a log", due_ms).unwrap_or(Some(feeds.now_ms() + RETRY_MS));
-                self.due_ms.extend(due_ms.map(|due_ms| (log, due_ms)));
-            }
-            Done::Served(key) => {
-                self.subscriptions.running.remove(&key);
             }
         }
     }
@@ -210,9 +175,7 @@ impl Job {
         for (disk, said) in &survey.disks {
             self.marks.insert(*disk, said.mark);
             self.needs_listing |= said.changed_logs.is_none();
-            self.visits
-                .waiting
-                .extend(said.changed_logs.iter().flatten());
+            self.to_visit.extend(said.changed_logs.iter().flatten());
             self.has_feeds |= !said.pending.is_empty() || said.mark.count > 0;
         }
         self.needs_listing |=
@@ -248,8 +211,12 @@ impl Job {
         }
     }
 
-    fn start_tasks(&mut self, feeds: &Feeds) {
-        for log in self.visits.start(VISITS_MAX) {
+    fn start_visits(&mut self, feeds: &Feeds) {
+        let room = VISITS_MAX.saturating_sub(self.visiting.len());
+        let ready = self
+            .to_visit
+            .extract_if(.., |log| self.visiting.insert(*log));
+        for log in ready.take(room) {
             let catalog = feeds.catalog().clone();
             self.tasks.spawn(async move {
                 let names = catalog.feed_owner(log).await.map(|owner| {
@@ -257,18 +224,6 @@ impl Job {
                     subscriptions.map(|it| it.name.clone()).collect()
                 });
                 Done::Visited(log, names)
-            });
-        }
-        for log in self.upkeep.start(UPKEEPS_MAX) {
-            let feeds = feeds.clone();
-            self.tasks
-                .spawn(async move { Done::KeptUp(log, feeds.keep_up(log).await) });
-        }
-        for key in self.subscriptions.start(usize::MAX) {
-            let feeds = feeds.clone();
-            self.tasks.spawn(async move {
-                feeds.serve(&key).await;
-                Done::Served(key)
             });
         }
     }

@@ -5,6 +5,7 @@
 //! [`Consumer`], and trims it. A [`Watch`] follows it for a client.
 
 mod consumer;
+mod inbox;
 mod job;
 mod json;
 pub mod metrics;
@@ -24,20 +25,25 @@ pub use recorder::{OUTBOX_MAX, OutboxFull, Recorder};
 pub use status::{FeedStatus, SubscriptionStatus};
 pub use watch::{Cursor, Start, Watch, WatchError};
 
+use inbox::Inbox;
 use parking_lot::Mutex;
 use publisher::Publisher;
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_coordinator::FeedSurvey;
-use ringfort_jobs::Claimant;
+use ringfort_jobs::LeaseTerms;
 use ringfort_types::id::BucketId;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
+use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-/// How long a lease on a subscription, or on trimming a log, lasts.
-const LEASE_MS: u64 = 6_000;
+/// The lease on a subscription, or on trimming a log. Each renewal saves the cursor.
+const LEASE: LeaseTerms = LeaseTerms {
+    length: Duration::from_secs(6),
+    renew_every: Duration::from_secs(1),
+};
 
 /// A log's id and a subscription's name.
 type SubscriptionKey = (BucketId, String);
@@ -52,26 +58,21 @@ pub struct Feeds {
 
 struct Shared {
     catalog: Catalog,
-    /// Identifies this process in leases.
-    holder: [u8; 16],
     consumers: Mutex<Vec<Arc<dyn Consumer>>>,
     /// The last survey, and when it ended.
     survey: Mutex<Option<(Instant, Arc<FeedSurvey>)>>,
-    requests: Mutex<Requests>,
-    has_requests: Notify,
+    /// Subscriptions that may have new events.
+    to_serve: Inbox<SubscriptionKey>,
+    /// Logs that may need trimming.
+    to_trim: Inbox<BucketId>,
+    /// When each log that is not empty needs trimming, in milliseconds since 1970.
+    trim_due_ms: Mutex<BTreeMap<BucketId, u64>>,
+    /// Tells the job that this process uses a feed, so that its surveys speed up.
+    in_use: Notify,
     /// Whether this process runs the job.
     has_job: AtomicBool,
     /// The subscriptions that were behind when they were last looked at.
     behind: Mutex<BTreeMap<SubscriptionKey, SubscriptionStatus>>,
-}
-
-/// What the job is asked to do before its next survey.
-#[derive(Default)]
-struct Requests {
-    /// These have new events.
-    subscriptions: BTreeSet<SubscriptionKey>,
-    /// These logs have new settings.
-    upkeep: BTreeSet<BucketId>,
 }
 
 impl Feeds {
@@ -80,12 +81,13 @@ impl Feeds {
     pub fn new(catalog: Catalog) -> Self {
         Self {
             shared: Arc::new(Shared {
-                holder: catalog.coordinator().environment().random_id(),
                 catalog,
                 consumers: Mutex::default(),
                 survey: Mutex::default(),
-                requests: Mutex::default(),
-                has_requests: Notify::new(),
+                to_serve: Inbox::new(),
+                to_trim: Inbox::new(),
+                trim_due_ms: Mutex::default(),
+                in_use: Notify::new(),
                 has_job: AtomicBool::new(false),
                 behind: Mutex::default(),
             }),
@@ -101,8 +103,8 @@ impl Feeds {
     /// Applies a new retention soon. Otherwise that may take an hour.
     pub fn note_settings(&self, bucket: &Bucket) {
         let log = bucket.reference.id.feed_log();
-        self.shared.requests.lock().upkeep.insert(log);
-        self.shared.has_requests.notify_one();
+        self.shared.to_trim.extend([log]);
+        self.shared.in_use.notify_one();
     }
 
     fn publisher(&self, bucket: &Bucket) -> Arc<Publisher> {
@@ -122,13 +124,5 @@ impl Feeds {
 
     fn now_ms(&self) -> u64 {
         self.catalog().coordinator().environment().now_ms()
-    }
-
-    fn claimant(&self) -> Claimant {
-        Claimant {
-            holder: self.shared.holder,
-            now_ms: self.now_ms(),
-            lease_ms: LEASE_MS,
-        }
     }
 }

@@ -372,8 +372,8 @@ impl Publisher {
         let names = self.state.lock().subscriptions.clone();
         if !names.is_empty() {
             let keys = names.into_iter().map(|name| (self.log, name));
-            self.shared.requests.lock().subscriptions.extend(keys);
-            self.shared.has_requests.notify_one();
+            self.shared.to_serve.extend(keys);
+            self.shared.in_use.notify_one();
         }
     }
 

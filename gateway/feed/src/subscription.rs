@@ -5,70 +5,86 @@
 
 use crate::reader::{Found, POLL_EVERY, read_from};
 use crate::status::progress_of;
-use crate::{Consumer, Delivery, Feeds, Gap, SubscriptionKey, metrics};
+use crate::{Consumer, Delivery, Feeds, Gap, LEASE, SubscriptionKey, metrics};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use ringfort_catalog::{Batch, FeedOwner, LogPosition, Progress, StoredProgress};
-use ringfort_jobs::{Interrupted, Lease};
+use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, Renew, Schedule, SharedJob, Step};
 use ringfort_ring::id::Era;
 use std::panic::AssertUnwindSafe;
-use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
-/// How often the cursor is saved and the lease renewed. It is also how long a quiet log keeps the lease.
-const SAVE_EVERY: Duration = Duration::from_secs(1);
-/// The pause after a first failure. It doubles with each further one.
-const BACKOFF_MIN_MS: u64 = 100;
-const BACKOFF_MAX_MS: u64 = 10_000;
+/// How long a quiet log keeps the lease.
+const QUIET_MAX: Duration = Duration::from_secs(1);
 const ERROR_MAX_CHARS: usize = 400;
-
-/// What to do after looking at a subscription.
-enum Next {
-    /// Nothing, until its log changes.
-    Rest,
-    /// Look again after this time.
-    Wait(Duration),
-}
 
 /// The consumer's answer: an error is its sentence.
 type Answer<T> = Result<T, String>;
 
-impl Feeds {
-    /// Returns once the subscription has caught up, or has ended.
-    pub(crate) async fn serve(&self, key: &SubscriptionKey) {
-        let kind = key.1.split('/').next();
-        let consumers = self.shared.consumers.lock().clone();
-        let Some(consumer) = consumers.into_iter().find(|it| Some(it.kind()) == kind) else {
-            return;
-        };
-        loop {
-            match self.take_turn(key, &consumer).await {
-                Ok(Next::Rest) => break,
-                Ok(Next::Wait(pause)) => sleep(pause).await,
-                Err(Interrupted::Superseded) => sleep(POLL_EVERY).await,
-                Err(Interrupted::Failed(error)) => {
-                    tracing::debug!(%error, subscription = key.1, "cannot read a feed");
-                    sleep(SAVE_EVERY).await;
-                }
-            }
+/// The shared job that serves the subscriptions with new events.
+pub(crate) struct SubscriptionJob(pub(crate) Feeds);
+
+impl SharedJob for SubscriptionJob {
+    type Item = SubscriptionKey;
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: None,
+            at_once: usize::MAX,
+            lease: LEASE,
+            recheck_after: Duration::ZERO,
+            backoff: Backoff {
+                first: Duration::from_millis(100),
+                max: Duration::from_secs(10),
+            },
         }
-        self.shared.behind.lock().remove(key);
     }
 
-    async fn take_turn(
+    fn describe(&self, (log, name): &SubscriptionKey) -> String {
+        format!("subscription {name} of log {log}")
+    }
+
+    async fn changed(&self) {
+        self.0.shared.to_serve.filled().await;
+    }
+
+    async fn list(&self) -> Result<Vec<SubscriptionKey>, Interrupted> {
+        Ok(self.0.shared.to_serve.take())
+    }
+
+    async fn run(&self, key: &SubscriptionKey, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let outcome = self.0.serve(key, holder).await;
+        match outcome {
+            Ok(Step::Done) => drop(self.0.shared.behind.lock().remove(key)),
+            // The scheduler would not pause on a busy log, whose every batch lists the subscription again.
+            Err(Interrupted::Superseded) => sleep(POLL_EVERY).await,
+            Ok(Step::More) | Err(Interrupted::Failed(_)) => {}
+        }
+        outcome
+    }
+}
+
+impl Feeds {
+    /// `Done` means that the subscription has caught up, or has ended.
+    async fn serve(
         &self,
         key: &SubscriptionKey,
-        consumer: &Arc<dyn Consumer>,
-    ) -> Result<Next, Interrupted> {
+        holder: &LeaseHolder,
+    ) -> Result<Step, Interrupted> {
         let (log, name) = (self.catalog().feed_log(key.0), &key.1);
+        let kind = name.split('/').next();
+        let consumers = self.shared.consumers.lock().clone();
+        let Some(consumer) = consumers.iter().find(|it| Some(it.kind()) == kind) else {
+            return Ok(Step::Done);
+        };
         let Some(owner) = self.catalog().feed_owner(key.0).await? else {
-            return Ok(Next::Rest);
+            return Ok(Step::Done);
         };
         let Some(subscription) = owner.bucket.feed.subscription(name) else {
-            return Ok(Next::Rest);
+            return Ok(Step::Done);
         };
         let publisher = self.publisher(&owner.bucket);
         let mut news = publisher.news.subscribe();
@@ -85,67 +101,76 @@ impl Feeds {
             .look_ahead(&log, &owner.bucket, name, &progress)
             .await?;
         if status.backlog_batches == 0 {
-            return Ok(Next::Rest);
+            return Ok(Step::Done);
         }
         progress.delivered_before_ms = status.delivered_before_ms;
         self.shared.behind.lock().insert(key.clone(), status);
-        let claimant = self.claimant();
-        if claimant.is_blocked_by(progress.lease) {
-            let left = Duration::from_millis(progress.lease.until_ms - claimant.now_ms);
-            // If it has just failed, its holder is backing off.
+        let Ok(lease) = holder.acquire(progress.lease) else {
+            let remaining = holder.remaining().unwrap_or_default();
             if progress.last_error.is_some() {
-                return Ok(Next::Wait(left));
+                // Its holder is backing off.
+                sleep(remaining).await;
+            } else {
+                let _has_news = timeout(remaining.min(QUIET_MAX), news.changed()).await;
             }
-            let _has_news = timeout(left, news.changed()).await;
-            return Ok(Next::Wait(POLL_EVERY));
-        }
-        let turn = Turn {
+            return Err(Interrupted::Superseded);
+        };
+        let mut held = HeldSubscription {
             feeds: self,
             key,
             consumer,
+            holder,
             owner,
             stored,
             progress,
-            saved: Instant::now(),
         };
-        turn.run(news).await
+        held.save(lease).await?;
+        held.catch_up(news).await
     }
 }
 
-/// The time for which this gateway holds a subscription's lease.
-struct Turn<'a> {
+/// A subscription whose lease this gateway holds.
+struct HeldSubscription<'a> {
     feeds: &'a Feeds,
     key: &'a SubscriptionKey,
     consumer: &'a Arc<dyn Consumer>,
+    holder: &'a LeaseHolder,
     owner: FeedOwner,
     stored: StoredProgress,
     progress: Progress,
-    saved: Instant,
 }
 
-impl Turn<'_> {
-    async fn run(mut self, mut news: watch::Receiver<()>) -> Result<Next, Interrupted> {
-        self.save(self.feeds.claimant().lease()).await?;
+impl Renew for HeldSubscription<'_> {
+    async fn renew(&mut self, lease: Lease) -> Result<(), Interrupted> {
+        self.save(lease).await?;
+        self.reload().await
+    }
+}
+
+impl HeldSubscription<'_> {
+    async fn catch_up(mut self, mut news: watch::Receiver<()>) -> Result<Step, Interrupted> {
         let mut worked = Instant::now();
         loop {
             news.mark_unchanged();
             match self.advance().await? {
                 Ok(true) => {
                     worked = Instant::now();
-                    (self.progress.last_error, self.progress.failures) = (None, 0);
+                    self.progress.last_error = None;
+                    self.progress.failures = 0;
+                    self.holder.note_progress();
                 }
-                Ok(false) if worked.elapsed() >= SAVE_EVERY => {
+                Ok(false) if worked.elapsed() >= QUIET_MAX => {
                     self.save(Lease::default()).await?;
                     // Another gateway may have appended just now, and have found the lease taken.
-                    return Ok(Next::Wait(Duration::ZERO));
+                    return Ok(Step::More);
                 }
                 Ok(false) => {
                     let _has_news = timeout(POLL_EVERY, news.changed()).await;
                 }
-                Err(why) => return self.back_off(&why).await,
+                Err(why) => return self.fail(&why).await,
             }
-            if self.saved.elapsed() >= SAVE_EVERY {
-                self.renew().await?;
+            if self.holder.is_renewal_due() {
+                self.renew(self.holder.renewal()).await?;
             }
         }
     }
@@ -200,7 +225,7 @@ impl Turn<'_> {
                 name,
                 events: &events,
             });
-            if let Err(why) = self.while_leased(delivering).await? {
+            if let Err(why) = self.await_consumer(delivering).await? {
                 return Ok(Err(why));
             }
             metrics::delivered(name, events.len());
@@ -213,7 +238,7 @@ impl Turn<'_> {
     async fn accept(&mut self, gap: Gap) -> Result<Answer<()>, Interrupted> {
         let (consumer, bucket, name) = (self.consumer, Arc::clone(&self.owner.bucket), &self.key.1);
         let accepted = self
-            .while_leased(consumer.accept_gap(&bucket, name, gap))
+            .await_consumer(consumer.accept_gap(&bucket, name, gap))
             .await?;
         if accepted.is_ok() {
             tracing::error!(bucket = bucket.name.as_str(), subscription = name, "{gap}");
@@ -224,60 +249,30 @@ impl Turn<'_> {
         Ok(accepted)
     }
 
-    /// Awaits the consumer while renewing the lease. A renewal is never cancelled, which would leave `stored` out of date.
-    async fn while_leased(
+    async fn await_consumer(
         &mut self,
         call: BoxFuture<'_, Answer<()>>,
     ) -> Result<Answer<()>, Interrupted> {
-        let caught = AssertUnwindSafe(call).catch_unwind();
-        let mut call = pin!(
-            caught.map(|it| it.unwrap_or_else(|_| Err("the consumer has panicked".to_owned())))
-        );
-        loop {
-            tokio::select! {
-                biased;
-                answer = &mut call => return Ok(answer),
-                () = sleep_until(self.saved + SAVE_EVERY) => {}
-            }
-            let mut renewal = self.renew().boxed();
-            tokio::select! {
-                biased;
-                renewed = &mut renewal => renewed?,
-                answer = &mut call => return renewal.await.map(|()| answer),
-            }
-        }
+        let holder = self.holder;
+        let caught = holder
+            .hold(self, AssertUnwindSafe(call).catch_unwind())
+            .await?;
+        Ok(caught.unwrap_or_else(|_| Err("the consumer has panicked".to_owned())))
     }
 
-    /// Keeps the lease for the pause, so that other gateways wait too.
-    async fn back_off(mut self, why: &str) -> Result<Next, Interrupted> {
+    /// Records a failed delivery. It keeps the lease, so that other gateways pause too.
+    async fn fail(mut self, why: &str) -> Result<Step, Interrupted> {
         metrics::failed(&self.key.1);
-        if self.progress.failures == 0 {
-            let bucket = self.owner.bucket.name.as_str();
-            tracing::warn!(
-                bucket,
-                subscription = self.key.1,
-                why,
-                "cannot deliver events"
-            );
-        }
-        let pause_ms = (BACKOFF_MIN_MS << self.progress.failures.min(16)).min(BACKOFF_MAX_MS);
         self.progress.failures = self.progress.failures.saturating_add(1);
         self.progress.last_error = Some(why.chars().take(ERROR_MAX_CHARS).collect());
-        let claimant = self.feeds.claimant();
-        self.save(Lease {
-            holder: claimant.holder,
-            until_ms: claimant.now_ms + pause_ms,
-        })
-        .await?;
-        Ok(Next::Wait(Duration::from_millis(pause_ms)))
+        self.save(self.holder.renewal()).await?;
+        let bucket = self.owner.bucket.name.as_str();
+        Err(Interrupted::Failed(format!(
+            "cannot deliver events of {bucket}: {why}"
+        )))
     }
 
-    async fn renew(&mut self) -> Result<(), Interrupted> {
-        self.save(self.feeds.claimant().lease()).await?;
-        self.reload().await
-    }
-
-    /// Reads the bucket again, and ends the turn if the subscription has ended.
+    /// Reads the bucket again, and stops if the subscription has ended.
     async fn reload(&mut self) -> Result<(), Interrupted> {
         let owner = self.feeds.catalog().feed_owner(self.key.0).await?;
         let since = |owner: &FeedOwner| Some(owner.bucket.feed.subscription(&self.key.1)?.since);
@@ -288,7 +283,7 @@ impl Turn<'_> {
     }
 
     async fn save(&mut self, lease: Lease) -> Result<(), Interrupted> {
-        (self.progress.lease, self.saved) = (lease, Instant::now());
+        self.progress.lease = lease;
         let log = self.feeds.catalog().feed_log(self.key.0);
         let saved = log
             .save_progress(&mut self.stored, self.progress.clone())

@@ -1,8 +1,9 @@
 //! The slow work on one feed: publishing what was left in outboxes, trimming the log, and ending what is over.
 
-use crate::Feeds;
+use crate::{Feeds, LEASE};
 use ringfort_catalog::{CatalogError, FeedOwner, FeedState};
 use ringfort_coordinator::ReadError;
+use ringfort_jobs::{Backoff, Interrupted, LeaseHolder, Schedule, SharedJob, Step};
 use ringfort_ring::id::{DiskId, Era};
 use ringfort_types::id::BucketId;
 use ringfort_wire::message::ListOutboxesRequest;
@@ -13,6 +14,43 @@ const VISIT_EVERY_MS: u64 = 60 * 60 * 1_000;
 const SLACK_SHARE: u64 = 16;
 /// The least time for which the log of a removed bucket stays. A bucket that is being created looks removed, too.
 const REMOVED_KEPT_MS: u64 = 10 * 60 * 1_000;
+
+/// The shared job that applies the retention to each log that is due.
+pub(crate) struct RetentionJob(pub(crate) Feeds);
+
+impl SharedJob for RetentionJob {
+    type Item = BucketId;
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: None,
+            at_once: 2,
+            lease: LEASE,
+            recheck_after: LEASE.length,
+            backoff: Backoff::seconds(5, 20),
+        }
+    }
+
+    fn describe(&self, log: &BucketId) -> String {
+        format!("retention of log {log}")
+    }
+
+    async fn changed(&self) {
+        self.0.shared.to_trim.filled().await;
+    }
+
+    async fn list(&self) -> Result<Vec<BucketId>, Interrupted> {
+        Ok(self.0.shared.to_trim.take())
+    }
+
+    async fn run(&self, &log: &BucketId, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let due_ms = self.0.apply_retention(log, holder).await?;
+        let mut all_due_ms = self.0.shared.trim_due_ms.lock();
+        all_due_ms.remove(&log);
+        all_due_ms.extend(due_ms.map(|due_ms| (log, due_ms)));
+        Ok(Step::Done)
+    }
+}
 
 impl Feeds {
     /// Publishes the outboxes in which these disks have events from before a time.
@@ -63,7 +101,11 @@ impl Feeds {
     }
 
     /// Does one step, and returns when the next is due, in milliseconds since 1970. `None`: not before the log changes.
-    pub(crate) async fn keep_up(&self, log: BucketId) -> Result<Option<u64>, CatalogError> {
+    async fn apply_retention(
+        &self,
+        log: BucketId,
+        holder: &LeaseHolder,
+    ) -> Result<Option<u64>, Interrupted> {
         let Some(owner) = self.catalog().feed_owner(log).await? else {
             return Ok(None);
         };
@@ -73,7 +115,7 @@ impl Feeds {
         for era in 0..=current.era().0 {
             let next_ms = current
                 .in_era(Era(era))
-                .trim(retention_ms, self.claimant())
+                .trim(retention_ms, self.now_ms(), holder)
                 .await?;
             let slack_ms = if next_ms > Some(self.now_ms()) {
                 retention_ms / SLACK_SHARE

@@ -31,9 +31,7 @@ pub struct Gateway {
     /// Limits the clients that listen for events. Each also counts as a request.
     pub(crate) listeners: Arc<Semaphore>,
     tasks: Arc<TaskRegistry>,
-    /// Identifies this process.
-    id: [u8; 16],
-    /// The id as answers show it: the second half of a request's name.
+    /// A random id of this process: the second half of a request's name.
     host_id: String,
     pub(crate) is_draining: watch::Sender<bool>,
 }
@@ -78,7 +76,6 @@ impl Gateway {
             requests: Arc::new(Semaphore::new(config.requests_max)),
             listeners: Arc::new(Semaphore::new(config.requests_max.div_ceil(8))),
             tasks: Arc::default(),
-            id,
             host_id: hex::encode(id),
             is_draining: watch::Sender::new(false),
             coordinator,
@@ -107,7 +104,6 @@ impl Gateway {
             requests: Arc::clone(&self.requests),
             listeners: Arc::clone(&self.listeners),
             tasks: Arc::clone(&self.tasks),
-            id: self.id,
             host_id: self.host_id.clone(),
             is_draining: watch::Sender::new(false),
         })
@@ -122,11 +118,6 @@ impl Gateway {
     /// Long-running requests.
     pub(crate) fn tasks(&self) -> &Arc<TaskRegistry> {
         &self.tasks
-    }
-
-    /// A random id of this process.
-    pub(crate) fn id(&self) -> [u8; 16] {
-        self.id
     }
 
     pub(crate) fn host_id(&self) -> &str {

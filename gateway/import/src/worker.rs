@@ -1,6 +1,7 @@
-//! The background job. Every gateway watches the imports, and the one that has an import's lease works on it.
+//! The shared job of imports. Every gateway watches them, and the one that has an import's lease works on it.
 //!
-//! Unlike other leased jobs it takes no turns: that would cut transfers and listings short, and the operator sets its pace.
+//! Unlike other jobs it never releases the lease between steps: that would cut transfers and listings short, and the operator sets
+//! its pace.
 
 use crate::consent::Consent;
 use crate::error::WorkError;
@@ -8,74 +9,127 @@ use crate::job::{Job, Phase};
 use crate::pass::Pass;
 use crate::progress::{self, Progress};
 use crate::{SourceClient, buckets, source};
-use futures_util::future::BoxFuture;
-use futures_util::stream::{self, FuturesUnordered};
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use metrics::counter;
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, CatalogError, ImportRecord, JobClaim, StoredImport as _};
-use ringfort_jobs::{Claimant, Interrupted, Lease, report};
+use ringfort_jobs::{
+    Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob, Step, report,
+    schedule,
+};
 use ringfort_objects::Objects;
-use ringfort_wire::link::Pulse;
-use std::collections::BTreeSet;
+use ringfort_wire::task::boxed;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::{Notify, watch};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::sync::watch;
+use tokio::time::sleep;
 
-const DISCOVER_EVERY: Duration = Duration::from_secs(5);
+/// How often gateways look for an operator's next request while an import is unfinished.
 const POLL_EVERY: Duration = Duration::from_secs(1);
 pub(crate) const SAVE_EVERY: Duration = Duration::from_secs(1);
-const LEASE_MS: u64 = 10_000;
-/// A lease that was renewed this recently is in use, whatever its date says.
-const RENEWED_WITHIN: Duration = Duration::from_secs(8);
 /// Secrets that no record names after this time belong to a request that has failed.
 const ORPHAN_AGE_MS: u64 = 3_600_000;
 const PAGES_AT_ONCE: usize = 16;
 
 type Claim = JobClaim<ImportRecord<Job>>;
 
-/// Works on all imports, as the process `holder`. Never returns. The future is boxed, so that it is compiled in this crate.
-pub fn run_imports(
+/// Works on all imports. Never returns.
+#[boxed]
+pub async fn run_imports(catalog: Catalog, objects: Objects, client: SourceClient) {
+    let job = ImportJob {
+        updates: catalog.watch_imports().into(),
+        catalog: catalog.clone(),
+        objects,
+        client,
+        unfinished: Mutex::default(),
+    };
+    schedule(job, catalog.coordinator().environment()).await;
+}
+
+struct ImportJob {
     catalog: Catalog,
     objects: Objects,
     client: SourceClient,
-    holder: [u8; 16],
-) -> BoxFuture<'static, ()> {
-    watch_imports(catalog, objects, client, holder).boxed()
+    updates: tokio::sync::Mutex<watch::Receiver<()>>,
+    /// The imports of the last listing, each with the report that was current when it was last pruned.
+    unfinished: Mutex<BTreeMap<String, Option<u64>>>,
 }
 
-async fn watch_imports(catalog: Catalog, objects: Objects, client: SourceClient, holder: [u8; 16]) {
-    let pulse = Pulse::new(catalog.coordinator().environment().now_ms());
-    let (catalog, pulse) = (&catalog, &pulse);
-    let discover = move |mut updates: watch::Receiver<()>| async move {
+impl SharedJob for ImportJob {
+    type Item = String;
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: Some(Duration::from_secs(5)),
+            at_once: usize::MAX,
+            lease: LeaseTerms {
+                length: Duration::from_secs(10),
+                renew_every: SAVE_EVERY,
+            },
+            recheck_after: POLL_EVERY,
+            backoff: Backoff::seconds(1, 4),
+        }
+    }
+
+    fn describe(&self, name: &String) -> String {
+        format!("import {name}")
+    }
+
+    async fn changed(&self) {
+        let is_polling = !self.unfinished.lock().is_empty();
+        let mut updates = self.updates.lock().await;
         tokio::select! {
             biased;
             _ = updates.changed() => {}
-            _ = pulse.wait(DISCOVER_EVERY) => {}
+            () = sleep(POLL_EVERY), if is_polling => {}
         }
-        let names = catalog.unfinished_imports().await;
-        Some((names.map_err(report::error).unwrap_or_default(), updates))
-    };
-    let mut discovered = stream::unfold(catalog.watch_imports(), discover).boxed();
-    let (mut names, mut workers) = (
-        BTreeSet::new(),
-        FuturesUnordered::<BoxFuture<'_, String>>::new(),
-    );
-    loop {
-        tokio::select! {
-            biased;
-            Some(name) = workers.next() => names.retain(|it: &String| *it != name),
-            Some(found) = discovered.next() => {
-                for name in found.into_iter().filter(|name| names.insert(name.clone())) {
-                    let (catalog, objects, client) = (catalog.clone(), objects.clone(), client.clone());
-                    workers.push(Worker { name, catalog, objects, client, holder }.run().boxed());
-                }
-                if names.is_empty() {
-                    report::pass_finished();
-                }
-            }
+    }
+
+    async fn list(&self) -> Result<Vec<String>, Interrupted> {
+        let names = self.catalog.unfinished_imports().await?;
+        let mut unfinished = self.unfinished.lock();
+        let pruned = |name: &String| (name.clone(), unfinished.get(name).copied().flatten());
+        *unfinished = names.iter().map(pruned).collect();
+        Ok(names)
+    }
+
+    async fn run(&self, name: &String, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let worker = Worker {
+            name: name.clone(),
+            catalog: self.catalog.clone(),
+            objects: self.objects.clone(),
+            client: self.client.clone(),
+            holder: holder.id(),
+        };
+        let worked = async {
+            worker.run_pass(holder).await?;
+            Ok(self.prune_once(&worker).await?)
+        };
+        let outcome = worked.await;
+        if matches!(outcome, Err(Interrupted::Failed(_))) {
+            counter!(crate::metrics::FAILED).increment(1);
         }
+        outcome.map(|()| Step::Done)
+    }
+}
+
+impl ImportJob {
+    /// Prunes after each pass, and when the import is over.
+    async fn prune_once(&self, worker: &Worker) -> Result<(), CatalogError> {
+        let cancelled = Job {
+            phase: Phase::Cancelled,
+            ..Job::default()
+        };
+        let record = self.catalog.import::<Job>(&worker.name).await?;
+        let job = record.map_or(cancelled, |it| it.job);
+        let report = Some(job.pass.report);
+        let is_pruned = self.unfinished.lock().get(&worker.name) == Some(&report);
+        if job.is_over() || (!job.has_work() && !is_pruned) {
+            worker.prune(&job).await?;
+            self.unfinished.lock().insert(worker.name.clone(), report);
+        }
+        Ok(())
     }
 }
 
@@ -89,82 +143,48 @@ pub(crate) struct Worker {
     holder: [u8; 16],
 }
 
+/// Saves a phase's progress with each renewal.
+struct PhaseRecord<'a> {
+    worker: &'a Worker,
+    holder: &'a LeaseHolder,
+    claim: &'a mut Claim,
+    progress: &'a Mutex<Progress>,
+}
+
+impl Renew for PhaseRecord<'_> {
+    /// A failed save has dropped report items that the progress counts.
+    const CAN_RETRY: bool = false;
+
+    async fn renew(&mut self, lease: Lease) -> Result<(), Interrupted> {
+        let position = |claim: &Claim| {
+            let job = &claim.record().job;
+            (job.phase, job.cursor.checked)
+        };
+        let before = position(self.claim);
+        self.worker.save(self.claim, self.progress, lease).await?;
+        if position(self.claim) != before {
+            self.holder.note_progress();
+        }
+        Ok(())
+    }
+}
+
 impl Worker {
-    /// Returns the import's name once it is over.
-    async fn run(self) -> String {
-        let mut updates = self.catalog.watch_imports();
-        let (mut pruned, mut seen) = (None, (Lease::default(), Instant::now()));
-        loop {
-            match self.poll(&mut pruned, &mut seen).await {
-                Ok(true) if !updates.has_changed().unwrap_or(false) => return self.name,
-                Ok(_) | Err(Interrupted::Superseded) => {}
-                Err(Interrupted::Failed(why)) => {
-                    tracing::warn!(import = %self.name, %why, "an import was interrupted; trying again");
-                    report::error(format!("import {}: {why}", self.name));
-                    counter!(crate::metrics::FAILED).increment(1);
-                    report::pass_finished();
-                }
-            }
-            tokio::select! {
-                biased;
-                _ = updates.changed() => {}
-                () = sleep(POLL_EVERY) => {}
-            }
+    /// Runs the phases that are left, if any.
+    async fn run_pass(&self, holder: &LeaseHolder) -> Result<(), Interrupted> {
+        let Some(mut claim) = self.catalog.take_import::<Job>(&self.name, holder).await? else {
+            return Ok(());
+        };
+        while claim.record().job.has_work() {
+            self.run_phase(&mut claim, holder).await?;
         }
-    }
-
-    /// Does the work that there is, and returns whether the import is over. `pruned` is the report that was current at the last pruning.
-    async fn poll(
-        &self,
-        pruned: &mut Option<u64>,
-        seen: &mut (Lease, Instant),
-    ) -> Result<bool, Interrupted> {
-        if self.is_held_by_another(seen).await? {
-            return Ok(false);
-        }
-        if let Some(mut claim) = self
-            .catalog
-            .take_import::<Job>(&self.name, self.claimant())
-            .await?
-        {
-            report::subject(format!("import {}", self.name));
-            while claim.record().job.has_work() {
-                self.run_phase(&mut claim).await?;
-            }
-            let Job { phase, pass, .. } = &claim.record().job;
-            tracing::info!(import = %self.name, ?phase, copied = pass.copied.versions, failed = pass.failed, "finished a pass of an import");
-            report::pass_finished();
-        }
-        let record = self.catalog.import::<Job>(&self.name).await?;
-        let job = record.map_or(
-            Job {
-                phase: Phase::Cancelled,
-                ..Job::default()
-            },
-            |it| it.job,
-        );
-        if job.is_over() || (!job.has_work() && *pruned != Some(job.pass.report)) {
-            self.prune(&job).await?;
-            *pruned = Some(job.pass.report);
-        }
-        Ok(job.is_over())
-    }
-
-    /// `seen` is the lease as this process saw it last, and since when. Going by dates alone, two gateways whose clocks differ would
-    /// take the job from each other every second, and no long transfer would end.
-    async fn is_held_by_another(&self, seen: &mut (Lease, Instant)) -> Result<bool, CatalogError> {
-        let record = self.catalog.import::<Job>(&self.name).await?;
-        let working = record.filter(|it| it.job.has_work());
-        let lease = working.map(|it| it.lease).unwrap_or_default();
-        if lease != seen.0 {
-            *seen = (lease, Instant::now());
-        }
-        let is_anothers = lease != Lease::default() && lease.holder != self.holder;
-        Ok(is_anothers && seen.1.elapsed() < RENEWED_WITHIN)
+        let Job { phase, pass, .. } = &claim.record().job;
+        tracing::info!(import = %self.name, ?phase, copied = pass.copied.versions, failed = pass.failed, "finished a pass of an import");
+        Ok(())
     }
 
     /// The next phase begins only once this one's end is saved, so a worker that has been superseded never starts it.
-    async fn run_phase(&self, claim: &mut Claim) -> Result<(), Interrupted> {
+    async fn run_phase(&self, claim: &mut Claim, holder: &LeaseHolder) -> Result<(), Interrupted> {
         let mut job = claim.record().job.clone();
         job.cursor.bytes_ahead = 0;
         let consent = Consent::load(&job, &claim.record().extensions);
@@ -172,20 +192,17 @@ impl Worker {
             job: job.clone(),
             items: Vec::new(),
         }));
-        let ended = Notify::new();
-        let work = async {
-            let outcome = self.work(job, consent, Arc::clone(&progress)).await;
-            ended.notify_one();
-            Ok(outcome.map_err(Interrupted::from))
+        let mut record = PhaseRecord {
+            worker: self,
+            holder,
+            claim,
+            progress: &progress,
         };
-        // It ends only between two checkpoints: cancelling one would leave the claim out of date.
-        let renew = async {
-            while timeout(SAVE_EVERY, ended.notified()).await.is_err() {
-                self.save(claim, &progress).await?;
-            }
-            Ok::<(), Interrupted>(())
-        };
-        let (outcome, ()) = tokio::try_join!(work, renew)?;
+        let work = self.work(job, consent, Arc::clone(&progress));
+        let outcome = holder
+            .hold(&mut record, work)
+            .await?
+            .map_err(Interrupted::from);
         match &outcome {
             Ok(()) => progress.lock().job.advance(self.now_ms()),
             Err(Interrupted::Failed(why)) => {
@@ -193,9 +210,10 @@ impl Worker {
             }
             Err(Interrupted::Superseded) => {}
         }
-        self.save(claim, &progress).await.and(outcome)
+        record.renew(holder.renewal()).await.and(outcome)
     }
 
+    #[boxed]
     async fn work(
         &self,
         job: Job,
@@ -217,7 +235,12 @@ impl Worker {
     }
 
     /// Writes the new items, and then the record that counts them.
-    async fn save(&self, claim: &mut Claim, progress: &Mutex<Progress>) -> Result<(), Interrupted> {
+    async fn save(
+        &self,
+        claim: &mut Claim,
+        progress: &Mutex<Progress>,
+        lease: Lease,
+    ) -> Result<(), Interrupted> {
         let (mut job, items) = {
             let mut progress = progress.lock();
             (progress.job.clone(), std::mem::take(&mut progress.items))
@@ -240,7 +263,7 @@ impl Worker {
         }
         let info = job.info(&self.name, self.now_ms());
         report::progress(info.checked.versions, Some(info.total.versions), "versions");
-        self.catalog.save_import(claim, job, self.claimant()).await
+        self.catalog.save_import(claim, job, lease).await
     }
 
     /// Checks that this process still has the lease, for the same pass and phase.
@@ -271,14 +294,6 @@ impl Worker {
             .import_secrets(&self.name)
             .prune(is_obsolete)
             .await
-    }
-
-    fn claimant(&self) -> Claimant {
-        Claimant {
-            holder: self.holder,
-            now_ms: self.now_ms(),
-            lease_ms: LEASE_MS,
-        }
     }
 
     pub(crate) fn now_ms(&self) -> u64 {

@@ -12,7 +12,10 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, JobClaim, LifecycleJob, Removed};
 use ringfort_coordinator::{ReadError, WriteError};
-use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
+use ringfort_jobs::{
+    Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
+    SteppedJob, report, run_steps, schedule,
+};
 use ringfort_objects::Objects;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
@@ -30,30 +33,35 @@ use tokio::time::sleep;
 const POLLS_PER_DAY: u32 = 144;
 /// How many keys are processed at once.
 const KEYS_AT_ONCE: usize = 8;
-/// The minimum polling interval and claim duration, for tests with short days.
+/// The minimum polling interval and lease, for tests with short days.
 const SHORTEST: Duration = Duration::from_millis(500);
 
-/// Applies the rules of all buckets, as the process `holder`. Never returns.
+/// Applies the rules of all buckets. Never returns.
 #[boxed]
-pub async fn apply_rules(objects: Objects, tiers: Tiers, holder: [u8; 16], day: Duration) {
-    Worker::new(&objects, &tiers, holder, day).run().await;
+pub async fn apply_rules(objects: Objects, tiers: Tiers, day: Duration) {
+    let worker = Worker {
+        objects: objects.clone(),
+        tiers,
+        day: LifecycleDay::lasting(day),
+        poll_every: (day / POLLS_PER_DAY).max(SHORTEST),
+    };
+    schedule(worker, objects.coordinator().environment()).await;
 }
 
-struct Worker<'a> {
-    objects: &'a Objects,
-    tiers: &'a Tiers,
-    holder: [u8; 16],
+struct Worker {
+    objects: Objects,
+    tiers: Tiers,
     day: LifecycleDay,
     poll_every: Duration,
 }
 
 /// A day's work on one bucket.
 struct BucketPass<'a> {
-    worker: &'a Worker<'a>,
+    worker: &'a Worker,
     survey: ExpiryScan<'a>,
 }
 
-impl LeasedJob for BucketPass<'_> {
+impl SteppedJob for BucketPass<'_> {
     type Cursor = (ScanCursor, Removed);
     type Claim = JobClaim<LifecycleJob>;
 
@@ -86,58 +94,41 @@ impl LeasedJob for BucketPass<'_> {
         (place, removed): &Self::Cursor,
         checkpoint: Checkpoint,
     ) -> Result<(), Interrupted> {
-        let (catalog, by) = (self.worker.objects.catalog(), self.worker.claimant());
-        catalog
-            .save_lifecycle_job(claim, (place.encode(), *removed), checkpoint, by)
+        self.worker
+            .objects
+            .catalog()
+            .save_lifecycle_job(claim, (place.encode(), *removed), checkpoint)
             .await
     }
 }
 
-impl<'a> Worker<'a> {
-    fn new(objects: &'a Objects, tiers: &'a Tiers, holder: [u8; 16], length: Duration) -> Self {
-        Self {
-            objects,
-            tiers,
-            holder,
-            day: LifecycleDay::lasting(length),
-            poll_every: (length / POLLS_PER_DAY).max(SHORTEST),
+impl SharedJob for Worker {
+    type Item = BucketName;
+
+    fn schedule(&self) -> Schedule {
+        let lease = LeaseTerms::lasting((self.poll_every / 5).max(SHORTEST));
+        Schedule {
+            list_every: None,
+            at_once: 1,
+            lease,
+            recheck_after: lease.renew_every,
+            backoff: Backoff {
+                first: lease.length,
+                max: self.poll_every,
+            },
         }
     }
 
-    async fn run(&self) {
-        let mut is_left = false;
-        loop {
-            if !is_left {
-                sleep(self.poll_every).await;
-            }
-            is_left = self.poll().await.unwrap_or_else(|error| {
-                tracing::warn!(%error, "cannot look up lifecycle rules; trying again");
-                report::error(error);
-                false
-            });
-            report::pass_finished();
-        }
+    fn describe(&self, name: &BucketName) -> String {
+        format!("bucket {}", name.as_str())
     }
 
-    fn now_ms(&self) -> u64 {
-        self.objects.coordinator().environment().now_ms()
+    /// A listing reads every bucket, so gateways do not list in step with each other.
+    async fn changed(&self) {
+        sleep(self.poll_every).await;
     }
 
-    /// Short enough that another gateway can soon take over.
-    fn lease(&self) -> Duration {
-        (self.poll_every / 5).max(SHORTEST)
-    }
-
-    fn claimant(&self) -> Claimant {
-        Claimant {
-            holder: self.holder,
-            now_ms: self.now_ms(),
-            lease_ms: u64::try_from(self.lease().as_millis()).unwrap_or(u64::MAX),
-        }
-    }
-
-    /// Gives each bucket with rules a turn. Returns whether any has work left.
-    async fn poll(&self) -> Result<bool, CatalogError> {
+    async fn list(&self) -> Result<Vec<BucketName>, Interrupted> {
         let catalog = self.objects.catalog();
         let names: Vec<_> = catalog.bucket_names("", None).try_collect().await?;
         let found: Vec<BucketLookup> = stream::iter(names)
@@ -150,32 +141,40 @@ impl<'a> Worker<'a> {
             let ids: BTreeSet<_> = buckets.iter().map(|it| it.reference.id).collect();
             catalog.forget_lifecycle_jobs(&ids).await?;
         }
-        let mut is_left = false;
-        for bucket in buckets {
-            let Some(lifecycle) = &bucket.lifecycle else {
-                continue;
-            };
-            let name = bucket.name.as_str();
-            match self.work(&bucket, lifecycle).await {
-                Ok(is_more) => is_left |= is_more,
-                Err(Interrupted::Superseded) => {}
-                Err(Interrupted::Failed(why)) => {
-                    metrics::lifecycle_failed();
-                    tracing::warn!(bucket = name, %why, "applying lifecycle rules was interrupted; trying again");
-                    report::error(format_args!("bucket {name}: {why}"));
-                }
-            }
-        }
-        Ok(is_left)
+        Ok(buckets.iter().map(|it| it.name.clone()).collect())
     }
 
-    /// Does one turn of today's work on a bucket, unless it is done or claimed by another gateway. Returns whether any is left.
-    async fn work(&self, bucket: &Bucket, lifecycle: &Lifecycle) -> Result<bool, Interrupted> {
-        let catalog = self.objects.catalog();
-        let now_ms = self.now_ms();
-        let job = catalog.take_lifecycle_job(bucket, self.day.of(now_ms), self.claimant());
+    async fn run(&self, name: &BucketName, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let bucket = self.objects.catalog().bucket_fresh(name).await?;
+        let Some(bucket) = bucket.filter(|it| !it.is_closed()) else {
+            return Ok(Step::Done);
+        };
+        let Some(lifecycle) = &bucket.lifecycle else {
+            return Ok(Step::Done);
+        };
+        let outcome = self.work(&bucket, lifecycle, holder).await;
+        if matches!(outcome, Err(Interrupted::Failed(_))) {
+            metrics::lifecycle_failed();
+        }
+        outcome
+    }
+}
+
+impl Worker {
+    /// Does some of today's work on a bucket, unless it is done.
+    async fn work(
+        &self,
+        bucket: &Bucket,
+        lifecycle: &Lifecycle,
+        holder: &LeaseHolder,
+    ) -> Result<Step, Interrupted> {
+        let now_ms = self.objects.coordinator().environment().now_ms();
+        let job = self
+            .objects
+            .catalog()
+            .take_lifecycle_job(bucket, self.day.of(now_ms), holder);
         let Some(claim) = job.await? else {
-            return Ok(false);
+            return Ok(Step::Done);
         };
         let survey = ExpiryScan {
             coordinator: self.objects.coordinator(),
@@ -184,7 +183,6 @@ impl<'a> Worker<'a> {
             day: self.day,
             until_ms: now_ms,
         };
-        report::subject(format!("bucket {}", bucket.name.as_str()));
         let mut cursor = (
             ScanCursor::decode(claim.record().place()),
             claim.record().removed(),
@@ -193,12 +191,8 @@ impl<'a> Worker<'a> {
             worker: self,
             survey,
         };
-        match run_turn(&pass, claim, &mut cursor, self.lease()).await {
-            Ok(Step::Done) => {}
-            Ok(Step::More) => return Ok(true),
-            // If the bucket's rules are still the same, the next turn goes on from here.
-            Err(Interrupted::Superseded) => return Ok(catalog.has_changed(bucket).await?),
-            Err(failed) => return Err(failed),
+        if run_steps(&pass, holder, claim, &mut cursor).await? == Step::More {
+            return Ok(Step::More);
         }
         let (_, removed) = cursor;
         tracing::info!(
@@ -210,7 +204,7 @@ impl<'a> Worker<'a> {
             bytes = removed.bytes,
             "applied lifecycle rules"
         );
-        Ok(false)
+        Ok(Step::Done)
     }
 
     /// Removes what was found, a few keys at a time.
@@ -221,7 +215,7 @@ impl<'a> Worker<'a> {
         removed: &mut Removed,
     ) -> Result<(), Interrupted> {
         let expiry = Expiry {
-            objects: self.objects,
+            objects: &self.objects,
             bucket: survey.bucket,
             lifecycle: survey.lifecycle,
             day: self.day,
@@ -232,7 +226,7 @@ impl<'a> Worker<'a> {
         }
         let mut done = stream::iter(keys)
             .map(|(key, found)| {
-                async move { apply(expiry, self.tiers, &key, &found).await }.boxed()
+                async move { apply(expiry, &self.tiers, &key, &found).await }.boxed()
             })
             .buffer_unordered(KEYS_AT_ONCE);
         let (mut passed_over, mut why, mut failure) = (0_u64, None, None);

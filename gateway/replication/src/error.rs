@@ -2,6 +2,7 @@
 
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
+use ringfort_jobs::Interrupted;
 use ringfort_remote::RemoteError;
 use ringfort_s3::error::{ErrorCode, S3Error};
 
@@ -37,6 +38,12 @@ impl From<OperationError> for ReplicationError {
 impl From<CatalogError> for ReplicationError {
     fn from(error: CatalogError) -> Self {
         Self::Local(error.into())
+    }
+}
+
+impl From<ReplicationError> for Interrupted {
+    fn from(error: ReplicationError) -> Self {
+        Self::Failed(error.to_string())
     }
 }
 

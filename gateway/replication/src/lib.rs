@@ -1,7 +1,7 @@
 //! Keeps copies of buckets in other S3 stores (DESIGN 4.26).
 //!
 //! A *link* is a bucket together with one target of its rules. Its events (`worker`), its passes over all keys and its parked keys
-//! only say which keys to look at. One gateway at a time does that, in a `turn`. What it sends follows from the key's history in
+//! only say which keys to look at. One gateway at a time does that, in a `run`. What it sends follows from the key's history in
 //! both stores, so every step is safe to repeat: `exact` speaks to another Ringfort, and `plain` to any other store.
 //!
 //! Nothing is removed at a target because it is absent here.
@@ -19,8 +19,8 @@ mod plan;
 mod protocol;
 mod record;
 mod remotes;
+mod run;
 mod status;
-mod turn;
 mod worker;
 mod writers;
 

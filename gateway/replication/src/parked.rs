@@ -1,7 +1,7 @@
 //! The keys of a link that keep failing. Each has a register, so that the link can go on without forgetting it.
 //!
 //! A register's name holds the hash of its key, and the time before which the key has held nothing up. So one listing tells all
-//! that a turn needs.
+//! that a run needs.
 
 use crate::key::KeyWork;
 use crate::record::{Life, LinkName};
@@ -108,7 +108,7 @@ impl ParkedKeys<'_> {
         Ok(())
     }
 
-    /// Removes the key unless it is another record than `read`: this turn may have lost its lease to one that has parked it again.
+    /// Removes the key unless it is another record than `read`: this run may have lost its lease to one that has parked it again.
     pub(crate) async fn remove(
         &self,
         hash: &str,

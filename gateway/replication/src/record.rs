@@ -19,7 +19,7 @@ pub(crate) const MINUTE_MS: u64 = 60_000;
 pub(crate) const CHECK_EVERY_MS: u64 = 24 * 60 * MINUTE_MS;
 
 /// Names a link: `BUCKET/REMOTE/BUCKET`.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LinkName {
     pub(crate) bucket: BucketName,
     pub(crate) target: ReplicationTarget,
@@ -71,14 +71,14 @@ impl Life {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LinkRecord {
-    /// `None` until the first turn.
+    /// `None` until the first run.
     pub(crate) life: Option<Life>,
     /// In any other era it is paused.
     pub(crate) era: Option<Era>,
     /// When its rules were last set, in milliseconds since 1970.
     pub(crate) configured_ms: u64,
     pub(crate) lease: Lease,
-    /// Requests for the next turn.
+    /// Requests for the next run.
     pub(crate) wants_copy: bool,
     pub(crate) wants_retry: bool,
     /// Only the holder of the lease changes it.
@@ -109,7 +109,7 @@ impl LinkRecord {
         !self.wants_copy && self.progress.rules == Some(rules) && !self.progress.is_copying()
     }
 
-    /// Whether it needs a turn even without events.
+    /// Whether it needs a run even without events.
     pub(crate) fn has_work(&self, rules: u64, now_ms: u64) -> bool {
         let progress = &self.progress;
         !self.is_copied(rules)
@@ -146,7 +146,7 @@ pub(crate) struct Progress {
     pub(crate) retry_ms: u64,
     pub(crate) retry_rounds: u32,
     pub(crate) retry_after: Option<String>,
-    /// Why the last turn failed.
+    /// Why the last run failed.
     pub(crate) error: Option<String>,
 }
 

@@ -1,7 +1,7 @@
 //! What replication says about links and parked keys.
 
 use crate::record::{LINKS, Life, LinkName, LinkRecord, rules_digest};
-use crate::turn::PAUSED;
+use crate::run::PAUSED;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -84,7 +84,7 @@ impl Replicator {
         let Some((bucket, life)) = bucket.zip(life) else {
             return Ok(None);
         };
-        // In this order: a turn records its parked keys before the feed's time passes them.
+        // In this order: a run records its parked keys before the feed's time passes them.
         let (delivered_ms, feed_error) = self.feed_status(&bucket, &name.target).await?;
         let register = name.register();
         let record = self.catalog.replication_record::<LinkRecord>(&register);
@@ -120,7 +120,7 @@ impl Replicator {
         }))
     }
 
-    /// The time before which all changes have had their turn, and why the feed is stuck, if it is.
+    /// The time before which all changes were sent or queued for a retry, and why the feed is stuck, if it is.
     pub(crate) async fn feed_status(
         &self,
         bucket: &Bucket,

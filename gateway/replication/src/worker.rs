@@ -1,29 +1,28 @@
-//! What gives links their turns: the feed, for events, and a job on every gateway, for passes and retries.
+//! What runs links: the feed, for events, and a shared job, for passes and retries.
 
 use crate::record::{LINKS, Life, LinkName, LinkRecord, MINUTE_MS, rules_digest};
-use crate::turn::{PAUSED, TurnEnd};
+use crate::run::{LEASE, PAUSED};
 use crate::{ReplicationError, Replicator, metrics};
 use futures_util::future::BoxFuture;
-use futures_util::stream::{self, FuturesUnordered};
-use futures_util::{FutureExt as _, StreamExt as _};
 use ringfort_admin_api::replication::LinkInfo;
 use ringfort_catalog::Bucket;
 use ringfort_feed::{Consumer, Delivery, Gap};
-use ringfort_jobs::report;
+use ringfort_jobs::{
+    Backoff, Interrupted, LeaseHolder, Schedule, SharedJob, Step, report, schedule,
+};
 use ringfort_s3::replication::ReplicationTarget;
 use ringfort_types::event::KeyEvent;
-use ringfort_wire::link::Pulse;
-use std::collections::{BTreeMap, BTreeSet};
+use ringfort_wire::task::boxed;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::sleep;
 
-const SURVEY_EVERY: Duration = Duration::from_secs(5);
 /// How many known links a round surveys. So idle links cost the same, however many there are.
 const SURVEYS_MAX: usize = 32;
-/// How often events ask for a link that is busy. The job leaves a longer gap between its turns.
+/// How often events ask for a link that is busy. The job leaves a longer gap between its runs.
 const POLL_EVERY: Duration = Duration::from_millis(40);
-const TURN_GAP: Duration = Duration::from_millis(100);
+const RUN_GAP: Duration = Duration::from_millis(100);
 /// A record is written before its rules, so it must be this old before it is taken for abandoned.
 const ABANDONED_MS: u64 = 10 * MINUTE_MS;
 
@@ -35,14 +34,13 @@ impl Consumer for Replicator {
     fn deliver<'a>(&'a self, delivery: Delivery<'a>) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let name = link_name(delivery.bucket, delivery.name)?;
+            let holder = LeaseHolder::new(self.catalog.coordinator().environment(), LEASE);
+            let Delivery { bucket, events, .. } = delivery;
             loop {
-                match self
-                    .turn_at(&name, Some(delivery.bucket), delivery.events)
-                    .await
-                {
-                    Ok(TurnEnd::Busy) => sleep(POLL_EVERY).await,
-                    Ok(TurnEnd::Idle | TurnEnd::More) => return Ok(()),
-                    Err(error) => return Err(error.to_string()),
+                match self.run_current(&name, Some(bucket), events, &holder).await {
+                    Ok(_) => return Ok(()),
+                    Err(Interrupted::Superseded) => sleep(POLL_EVERY).await,
+                    Err(Interrupted::Failed(why)) => return Err(why),
                 }
             }
         })
@@ -89,40 +87,55 @@ struct Survey {
     offset: usize,
 }
 
-impl Replicator {
-    /// The background job. Never returns. The future is boxed, so that it is compiled in this crate.
-    #[must_use]
-    pub fn run(self) -> BoxFuture<'static, ()> {
-        async move { self.watch_links().await }.boxed()
+struct LinkJob {
+    replicator: Replicator,
+    survey: tokio::sync::Mutex<Survey>,
+}
+
+impl SharedJob for LinkJob {
+    type Item = LinkName;
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: Some(Duration::from_secs(5)),
+            at_once: usize::MAX,
+            lease: LEASE,
+            recheck_after: LEASE.renew_every,
+            backoff: Backoff::seconds(2, 5),
+        }
     }
 
-    async fn watch_links(&self) {
-        let pulse = &Pulse::new(self.now_ms());
-        let round = move |mut survey: Survey| async move {
-            pulse.wait(SURVEY_EVERY).await;
-            let due = self.survey_round(&mut survey).await;
-            let due = due.map_err(report::error).unwrap_or_default();
-            report::pass_finished();
-            Some((due, survey))
-        };
-        let mut rounds = stream::unfold(Survey::default(), round).boxed();
-        let (mut busy, mut tasks) = (
-            BTreeSet::new(),
-            FuturesUnordered::<BoxFuture<'_, String>>::new(),
-        );
-        loop {
-            tokio::select! {
-                biased;
-                Some(name) = tasks.next() => busy.retain(|it: &String| *it != name),
-                Some(due) = rounds.next() => {
-                    for name in due {
-                        if busy.insert(name.to_string()) {
-                            tasks.push(self.work_on(name).boxed());
-                        }
-                    }
-                }
+    fn describe(&self, name: &LinkName) -> String {
+        format!("link {name}")
+    }
+
+    async fn list(&self) -> Result<Vec<LinkName>, Interrupted> {
+        let mut survey = self.survey.lock().await;
+        Ok(self.replicator.survey_round(&mut survey).await?)
+    }
+
+    async fn run(&self, name: &LinkName, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        match self.replicator.run_current(name, None, &[], holder).await {
+            Ok(Step::More) => {
+                sleep(RUN_GAP).await;
+                Ok(Step::More)
             }
+            // The survey lists it again once an operator has resumed it.
+            Err(Interrupted::Failed(why)) if why == PAUSED => Ok(Step::Done),
+            outcome => outcome,
         }
+    }
+}
+
+impl Replicator {
+    /// The background job. Never returns.
+    #[boxed]
+    pub async fn run(self) {
+        let job = LinkJob {
+            replicator: self.clone(),
+            survey: tokio::sync::Mutex::default(),
+        };
+        schedule(job, self.catalog.coordinator().environment()).await;
     }
 
     /// Surveys all new links and some known ones, and returns those that have work.
@@ -189,32 +202,18 @@ impl Replicator {
         Ok(())
     }
 
-    /// Takes turns until the link has no more work, or somebody else is doing it. Returns its name.
-    async fn work_on(&self, name: LinkName) -> String {
-        loop {
-            match self.turn_at(&name, None, &[]).await {
-                Ok(TurnEnd::More) => sleep(TURN_GAP).await,
-                Ok(TurnEnd::Busy | TurnEnd::Idle) => break,
-                Err(error) => {
-                    tracing::warn!(link = %name, %error, "replication was interrupted; trying again");
-                    break;
-                }
-            }
-        }
-        name.to_string()
-    }
-
-    /// Takes a turn with the bucket's current rules. `origin` is the bucket of the events, whose name another may have by now.
-    async fn turn_at(
+    /// Runs a link with its bucket's current rules. `origin` is the bucket of the events, whose name another may have by now.
+    async fn run_current(
         &self,
         name: &LinkName,
         origin: Option<&Arc<Bucket>>,
         events: &[KeyEvent],
-    ) -> Result<TurnEnd, ReplicationError> {
+        holder: &LeaseHolder,
+    ) -> Result<Step, Interrupted> {
         let bucket = self.catalog.bucket_fresh(&name.bucket).await?;
         match bucket.filter(|it| origin.is_none_or(|old| old.reference.id == it.reference.id)) {
-            Some(bucket) => self.take_turn(&bucket, name, events).await,
-            None => Ok(TurnEnd::Idle),
+            Some(bucket) => self.run_link(&bucket, name, events, holder).await,
+            None => Ok(Step::Done),
         }
     }
 }

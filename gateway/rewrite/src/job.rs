@@ -1,4 +1,4 @@
-//! The background job that carries out rewrites. Every gateway polls for work, and one at a time takes a turn at each bucket.
+//! The shared job that carries out rewrites.
 //!
 //! An outage pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
 
@@ -10,17 +10,18 @@ use ringfort_catalog::{
     Bucket, CatalogError, JobClaim, RewriteAction, RewriteJob, RewriteProgress,
 };
 use ringfort_coordinator::{ReadError, WriteError};
-use ringfort_jobs::{Checkpoint, Claimant, Interrupted, LeasedJob, Step, report, run_turn};
+use ringfort_jobs::{
+    Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
+    SteppedJob, report, run_steps, schedule,
+};
 use ringfort_kms::KmsError;
 use ringfort_objects::swap::RewriteOutcome;
 use ringfort_objects::{Objects, System};
 use ringfort_s3::names::BucketName;
-use ringfort_wire::link::Pulse;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 
 const POLL_EVERY: Duration = Duration::from_secs(5);
-const LEASE_MS: u64 = 20_000;
 const KEYS_AT_ONCE: usize = 8;
 const VERSIONS_PER_STEP: usize = 128;
 /// A step ends with the version that takes it past this size.
@@ -28,61 +29,49 @@ const BYTES_PER_STEP: u64 = 256 << 20;
 
 type VersionResult = Result<RewriteOutcome, OperationError>;
 
-/// Works on the rewrites of all buckets, as the process `holder`. Never returns.
+/// Works on the rewrites of all buckets. Never returns.
 #[boxed]
-pub async fn run_rewrites(objects: Objects, holder: [u8; 16]) {
-    let pulse = Pulse::new(objects.coordinator().environment().now_ms());
-    let worker = Worker { objects, holder };
-    loop {
-        pulse.wait(POLL_EVERY).await;
-        while worker.poll().await {}
-    }
+pub async fn run_rewrites(objects: Objects) {
+    let environment = objects.coordinator().environment().clone();
+    schedule(Worker { objects }, &environment).await;
 }
 
 struct Worker {
     objects: Objects,
-    holder: [u8; 16],
 }
 
-impl Worker {
-    /// Gives each rewrite a turn. Returns whether any can go on at once.
-    async fn poll(&self) -> bool {
-        let buckets = self.objects.catalog().buckets_to_rewrite().await;
-        let mut has_more = false;
-        for bucket in buckets.map_err(report::error).unwrap_or_default() {
-            match self.take_turn(&bucket).await {
-                Ok(step) => has_more |= step == Step::More,
-                Err(Interrupted::Superseded) => {}
-                Err(Interrupted::Failed(why)) => {
-                    tracing::warn!(%bucket, %why, "a rewrite was interrupted; trying again");
-                    report::error(format!("bucket {bucket}: {why}"));
-                }
-            }
+impl SharedJob for Worker {
+    /// A bucket's name.
+    type Item = String;
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: Some(POLL_EVERY),
+            at_once: 1,
+            lease: LeaseTerms::lasting(Duration::from_secs(20)),
+            recheck_after: POLL_EVERY,
+            backoff: Backoff::seconds(2, 10),
         }
-        report::pass_finished();
-        has_more
     }
 
-    async fn take_turn(&self, bucket: &str) -> Result<Step, Interrupted> {
-        let claim = self
-            .objects
-            .catalog()
-            .take_rewrite(bucket, self.claimant())
-            .await?;
-        let claim = claim.ok_or(Interrupted::Superseded)?;
-        report::subject(format!("bucket {bucket}"));
+    fn describe(&self, bucket: &String) -> String {
+        format!("bucket {bucket}")
+    }
+
+    async fn list(&self) -> Result<Vec<String>, Interrupted> {
+        Ok(self.objects.catalog().buckets_to_rewrite().await?)
+    }
+
+    async fn run(&self, bucket: &String, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let Some(claim) = self.objects.catalog().take_rewrite(bucket, holder).await? else {
+            return Ok(Step::Done);
+        };
         let rewrite = BucketRewrite {
             worker: self,
             job: claim.record().clone(),
         };
         let mut progress = rewrite.job.progress.clone();
-        let step = run_turn(
-            &rewrite,
-            claim,
-            &mut progress,
-            Duration::from_millis(LEASE_MS),
-        )
-        .await?;
+        let step = run_steps(&rewrite, holder, claim, &mut progress).await?;
         if step == Step::Done {
             tracing::info!(
                 bucket,
@@ -93,14 +82,6 @@ impl Worker {
         }
         Ok(step)
     }
-
-    fn claimant(&self) -> Claimant {
-        Claimant {
-            holder: self.holder,
-            now_ms: self.objects.coordinator().environment().now_ms(),
-            lease_ms: LEASE_MS,
-        }
-    }
 }
 
 struct BucketRewrite<'a> {
@@ -108,7 +89,7 @@ struct BucketRewrite<'a> {
     job: RewriteJob,
 }
 
-impl LeasedJob for BucketRewrite<'_> {
+impl SteppedJob for BucketRewrite<'_> {
     type Cursor = RewriteProgress;
     type Claim = JobClaim<RewriteJob>;
 
@@ -137,7 +118,7 @@ impl LeasedJob for BucketRewrite<'_> {
     ) -> Result<(), Interrupted> {
         let catalog = self.worker.objects.catalog();
         catalog
-            .save_rewrite(claim, progress.clone(), checkpoint, self.worker.claimant())
+            .save_rewrite(claim, progress.clone(), checkpoint)
             .await
     }
 }
@@ -164,7 +145,7 @@ impl BucketRewrite<'_> {
             // By an older layout, versions would seem to be in place already.
             coordinator.refresh_layout().await?;
         }
-        // The last turn may have stopped at this version. Try it alone, or each retry would encrypt those after it again.
+        // The last run may have stopped at this version. Try it alone, or each retry would encrypt those after it again.
         let limit = if is_first_step { 1 } else { VERSIONS_PER_STEP };
         let (listed, next) =
             list_objects(coordinator, bucket.reference, progress.after.clone(), limit).await?;

@@ -1,11 +1,12 @@
 //! The background job of tiers. Each tier has its own loops, so a store that is down holds up no other.
 
-use super::queue::{POLL_EVERY, Queue, Worker};
+use super::queue::{POLL_EVERY, Queue};
 use super::sweep::Sweep;
+use super::worker::QueueJob;
 use crate::{Tiers, TransitionFn, metrics};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
-use ringfort_jobs::{Interrupted, Step, report};
+use ringfort_jobs::{report, schedule};
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use ringfort_wire::link::Pulse;
 use std::time::Duration;
@@ -14,8 +15,8 @@ use tokio::time::sleep;
 
 const GAUGES_EVERY: Duration = Duration::from_secs(30);
 
-/// Moves, restores, deletes and sweeps for all tiers, as the process `holder`. Never returns.
-pub async fn run_tiers(tiers: Tiers, transition: TransitionFn, holder: [u8; 16]) {
+/// Moves, restores, deletes and sweeps for all tiers. Never returns.
+pub async fn run_tiers(tiers: Tiers, transition: TransitionFn) {
     let defined = &tiers.stores().arrivals().classes;
     let mut loops = vec![
         follow_definitions(&tiers, defined).boxed(),
@@ -23,7 +24,7 @@ pub async fn run_tiers(tiers: Tiers, transition: TransitionFn, holder: [u8; 16])
         tiers.judge_suspects().boxed(),
     ];
     for tier in TRANSITION_CLASSES {
-        loops.push(while_defined(&tiers, transition, tier, holder, defined.subscribe()).boxed());
+        loops.push(while_defined(&tiers, transition, tier, defined.subscribe()).boxed());
     }
     join_all(loops).await;
 }
@@ -45,22 +46,20 @@ async fn follow_definitions(tiers: &Tiers, defined: &watch::Sender<Vec<String>>)
 async fn while_defined(
     tiers: &Tiers,
     transition: TransitionFn,
-    tier: &str,
-    holder: [u8; 16],
+    tier: &'static str,
     mut defined: watch::Receiver<Vec<String>>,
 ) {
     while until_defined(&mut defined, tier, true).await {
+        let environment = tiers.coordinator().environment();
         let sweep = Sweep {
-            tiers,
+            tiers: tiers.clone(),
             tier,
-            holder,
         };
-        let moves = Worker::new(tiers, transition, tier, Queue::Moves);
-        let restores = Worker::new(tiers, transition, tier, Queue::Restores);
+        let queue_job = |queue| QueueJob::new(tiers.clone(), transition, tier, queue);
         let loops = vec![
-            moves.run().boxed(),
-            restores.run().boxed(),
-            run_sweeps(&sweep).boxed(),
+            schedule(queue_job(Queue::Moves), environment).boxed(),
+            schedule(queue_job(Queue::Restores), environment).boxed(),
+            schedule(sweep, environment).boxed(),
             tiers.delete_garbage(tier).boxed(),
             set_gauges(tiers, tier).boxed(),
         ];
@@ -77,20 +76,6 @@ async fn while_defined(
 async fn until_defined(defined: &mut watch::Receiver<Vec<String>>, tier: &str, is: bool) -> bool {
     let waiting = defined.wait_for(|names| names.iter().any(|name| name == tier) == is);
     waiting.await.is_ok()
-}
-
-async fn run_sweeps(sweep: &Sweep<'_>) {
-    loop {
-        match sweep.take_turn().await {
-            Ok(Step::More) => continue,
-            Ok(Step::Done) | Err(Interrupted::Superseded) => {}
-            Err(Interrupted::Failed(why)) => {
-                tracing::warn!(tier = sweep.tier, %why, "a sweep was interrupted; trying again");
-                report::error(why);
-            }
-        }
-        sleep(POLL_EVERY).await;
-    }
 }
 
 async fn set_gauges(tiers: &Tiers, tier: &str) {

@@ -20,6 +20,7 @@ mod sweep;
 mod tend;
 mod transition;
 mod upload;
+mod worker;
 
 pub use adopt::Adoption;
 pub use definition::TierError;

@@ -3,13 +3,16 @@
 use super::abandoned::Obstacle;
 use super::ledger::{LedgerEntry, NamedVersion, Verdict, bodies_prefix, parse_name};
 use super::leftovers::{Deletion, deletions_prefix};
-use super::queue::{Queue, Task};
+use super::queue::{POLL_EVERY, Queue, Task};
 use super::{TierError, Tiers, Work};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, LedgerRecord, LedgerRegister};
 use ringfort_coordinator::{ReadError, WriteError};
-use ringfort_jobs::{Checkpoint, Claimant, Interrupted, Lease, LeasedJob, Step, report, run_turn};
+use ringfort_jobs::{
+    Backoff, Checkpoint, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
+    SteppedJob, report, run_steps,
+};
 use ringfort_objects::tier_store::TierClient;
 use ringfort_objects::{ATTEMPTS_MAX, System};
 use ringfort_rewrite::scan::{ListedObject, Position, list_objects};
@@ -22,7 +25,6 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-const LEASE_MS: u64 = 20_000;
 const PAGE: usize = 500;
 const AT_ONCE: usize = 16;
 /// While a tier is brought home, the next sweep begins after this time, unless the queue is still long.
@@ -115,34 +117,51 @@ impl Tiers {
     }
 }
 
-/// One gateway's part in the sweeps of one tier.
-pub(super) struct Sweep<'a> {
-    pub(super) tiers: &'a Tiers,
-    pub(super) tier: &'a str,
-    pub(super) holder: [u8; 16],
+/// The shared job that scans one tier.
+pub(super) struct Sweep {
+    pub(super) tiers: Tiers,
+    pub(super) tier: &'static str,
 }
 
-impl Sweep<'_> {
-    /// Takes a turn, if a sweep is due and no other gateway is at it.
-    pub(super) async fn take_turn(&self) -> Result<Step, Interrupted> {
-        let mut register = self.tiers.sweep_record(self.tier).await?;
-        let mut record = register.value().cloned().unwrap_or_default();
-        let is_blocked = self.claimant().is_blocked_by(record.lease);
-        if is_blocked || !self.is_due(&record).await.map_err(interrupted)? {
-            return Ok(Step::Done);
+impl SharedJob for Sweep {
+    type Item = ();
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: Some(POLL_EVERY),
+            at_once: 1,
+            lease: LeaseTerms::lasting(Duration::from_secs(20)),
+            recheck_after: POLL_EVERY,
+            backoff: Backoff::seconds(2, 10),
         }
-        let mut progress = record.running.get_or_insert_default().clone();
-        record.lease = self.claimant().lease();
-        if !register.set(record).await? {
-            return Ok(Step::Done);
-        }
-        report::subject(format!("tier {}", self.tier));
-        let lease = Duration::from_millis(LEASE_MS);
-        run_turn(self, register, &mut progress, lease).await
     }
 
+    fn describe(&self, (): &()) -> String {
+        format!("tier {}", self.tier)
+    }
+
+    async fn list(&self) -> Result<Vec<()>, Interrupted> {
+        Ok(vec![()])
+    }
+
+    async fn run(&self, (): &(), holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let mut register = self.tiers.sweep_record(self.tier).await?;
+        let mut record = register.value().cloned().unwrap_or_default();
+        if !self.is_due(&record).await.map_err(interrupted)? {
+            return Ok(Step::Done);
+        }
+        record.lease = holder.acquire(record.lease)?;
+        let mut progress = record.running.get_or_insert_default().clone();
+        if !register.set(record).await? {
+            return Err(Interrupted::Superseded);
+        }
+        run_steps(self, holder, register, &mut progress).await
+    }
+}
+
+impl Sweep {
     async fn is_due(&self, record: &SweepRecord) -> Result<bool, OperationError> {
-        let (tiers, day) = (self.tiers, self.tiers.objects.lifecycle_day());
+        let (tiers, day) = (&self.tiers, self.tiers.objects.lifecycle_day());
         let (None, Some((last, finished_ms))) = (&record.running, &record.finished) else {
             return Ok(true);
         };
@@ -164,14 +183,6 @@ impl Sweep<'_> {
             .is_draining;
         let queue = (self.tier, Queue::Moves);
         Ok(is_draining && !tiers.due_tasks(queue, None, AT_ONCE).await?.1)
-    }
-
-    fn claimant(&self) -> Claimant {
-        Claimant {
-            holder: self.holder,
-            now_ms: self.tiers.now_ms(),
-            lease_ms: LEASE_MS,
-        }
     }
 
     async fn sweep_page(&self, progress: &mut Progress) -> Result<Step, OperationError> {
@@ -268,7 +279,7 @@ impl Sweep<'_> {
         may_move: bool,
     ) -> Result<(), OperationError> {
         let (tiers, object) = (
-            self.tiers,
+            &self.tiers,
             self.tiers.objects.object(&System, bucket, &listed.key),
         );
         let era = tiers.era()?;
@@ -370,7 +381,7 @@ impl Sweep<'_> {
         id: UploadId,
         size: u64,
     ) -> Result<(Option<RemoteName>, bool), OperationError> {
-        let (tiers, is_draining) = (self.tiers, client.definition.is_draining);
+        let (tiers, is_draining) = (&self.tiers, client.definition.is_draining);
         let era = tiers.era()?;
         let mut register = tiers.entry(self.tier, id, size).await?;
         let Some(entry) = register.value().cloned() else {
@@ -427,7 +438,7 @@ impl Sweep<'_> {
     }
 }
 
-impl LeasedJob for Sweep<'_> {
+impl SteppedJob for Sweep {
     type Cursor = Progress;
     type Claim = LedgerRegister<SweepRecord>;
 
@@ -446,7 +457,7 @@ impl LeasedJob for Sweep<'_> {
         checkpoint: Checkpoint,
     ) -> Result<(), Interrupted> {
         let mut record = claim.value().cloned().unwrap_or_default();
-        record.lease = self.claimant().lease_at(checkpoint);
+        record.lease = checkpoint.lease();
         record.running = Some(progress.clone());
         if checkpoint == Checkpoint::Finish {
             record.finished = record.running.take().zip(Some(self.tiers.now_ms()));

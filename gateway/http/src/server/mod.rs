@@ -61,29 +61,24 @@ impl Gateway {
             let (coordinator, until) = (Arc::clone(&coordinator), until.clone());
             async move { coordinator.watch_nodes(until).await }
         });
-        let (objects, id, day) = (
-            self.objects().clone(),
-            self.id(),
-            self.config().lifecycle_day,
-        );
+        let objects = self.objects().clone();
+        let day = self.config().lifecycle_day;
         let tiers = self.tiers().clone();
         jobs.spawn("lifecycle", shutdown, move || {
-            apply_rules(objects.clone(), tiers.clone(), id, day)
+            apply_rules(objects.clone(), tiers.clone(), day)
         });
         let feeds = self.objects().feeds().clone();
         jobs.spawn("feed", shutdown, move || feeds.clone().run());
         let objects = self.objects().clone();
-        jobs.spawn("rewrite", shutdown, move || {
-            run_rewrites(objects.clone(), id)
-        });
+        jobs.spawn("rewrite", shutdown, move || run_rewrites(objects.clone()));
         let tiers = self.tiers().clone();
         jobs.spawn("tiers", shutdown, move || {
-            run_tiers(tiers.clone(), run_queued_transition, id)
+            run_tiers(tiers.clone(), run_queued_transition)
         });
         let (catalog, objects) = (self.catalog().clone(), self.objects().clone());
         let client = self.config().source_client.clone();
         jobs.spawn("import", shutdown, move || {
-            run_imports(catalog.clone(), objects.clone(), client.clone(), id)
+            run_imports(catalog.clone(), objects.clone(), client.clone())
         });
         let replicator = self.replicator().clone();
         let consumer = Arc::new(replicator.clone());

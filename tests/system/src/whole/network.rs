@@ -92,6 +92,8 @@ struct State {
     liar: Liar,
     /// Requests of these names are carried out, and nobody hears of it.
     unanswered: BTreeSet<&'static str>,
+    /// Requests of these names take this much longer.
+    delays: BTreeMap<&'static str, Duration>,
     /// Whether listings take long, and see little.
     is_list_slow: bool,
     rows_per_page: Option<u32>,
@@ -132,6 +134,7 @@ impl Network {
             carried: Carried::default(),
             liar: Liar::default(),
             unanswered: BTreeSet::new(),
+            delays: BTreeMap::new(),
             is_list_slow: false,
             rows_per_page: None,
             accept_jitter_ms: 0,
@@ -168,6 +171,11 @@ impl Network {
         self.state.lock().unanswered.insert(request);
     }
 
+    /// Requests of this name take longer from now on.
+    pub fn delay(&self, request: &'static str, delay: Duration) {
+        self.state.lock().delays.insert(request, delay);
+    }
+
     /// A listing looks at one row a second from now on, as if there were millions of them.
     pub fn list_slowly(&self) {
         self.state.lock().is_list_slow = true;
@@ -193,6 +201,7 @@ impl Network {
         let mut state = self.state.lock();
         state.cuts.clear();
         state.unanswered.clear();
+        state.delays.clear();
         state.is_list_slow = false;
     }
 
@@ -215,6 +224,7 @@ impl Network {
     fn draw(&self, request: &Request) -> Fate {
         let mut state = self.state.lock();
         let (weather, jitter_ms) = (state.weather, state.accept_jitter_ms);
+        let extra = state.delays.get(request.name()).copied();
         let random = &mut state.random;
         let mut delay = || {
             let is_late = random.chance(weather.late_permille);
@@ -222,6 +232,7 @@ impl Network {
             Duration::from_millis(random.between(0, most_ms))
         };
         let (mut there, back) = (delay(), delay());
+        there += extra.unwrap_or_default();
         if jitter_ms > 0 && matches!(request, Request::Accept(_)) && random.chance(500) {
             there += Duration::from_millis(random.between(0, jitter_ms));
         }

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+use crate::leases::{LongStep, skew_clocks};
 use bytes::Bytes;
 use http::{Method, StatusCode};
 use ringfort_tests::clients::client::{Answer, Client, Request, create_bucket};
@@ -377,5 +378,38 @@ fn rules_get_past_long_runs_of_removed_versions() {
             }
         }
         panic!("it stays");
+    });
+}
+
+#[test]
+fn a_long_step_ends_despite_clocks_and_a_kill() {
+    on_cluster(1, async |cluster| {
+        shorten_days(&cluster);
+        let clients = cluster.clients(1);
+        let mut client = Client::new(&clients, PATIENCE);
+        create_bucket(&clients, "bucket").await.unwrap();
+        put(&mut client, "/bucket/old").await;
+        await_midnight(&cluster, 2).await;
+        cluster.world.network.delay("List", Duration::from_secs(2));
+        skew_clocks(&cluster);
+        let rule =
+            "<Rule><Filter/><Status>Enabled</Status><Expiration><Days>1</Days></Expiration></Rule>";
+        set_rules(&mut client, "/bucket", rule).await;
+        let step = LongStep {
+            cluster: &cluster,
+            job: "lifecycle",
+            item: "bucket",
+            lease: Duration::from_millis(833),
+        };
+
+        step.check(async || {
+            let asked = client
+                .ask(0, Request::new(Method::HEAD, "/bucket/old"))
+                .await;
+            asked
+                .answer
+                .is_ok_and(|it| it.status() == StatusCode::NOT_FOUND)
+        })
+        .await;
     });
 }

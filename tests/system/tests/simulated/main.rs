@@ -6,6 +6,7 @@ mod fragments;
 mod histories;
 mod imports;
 mod keyring;
+mod leases;
 mod lifecycle;
 mod lost_answers;
 mod model;

@@ -15,6 +15,7 @@ pub struct Sink {
     /// Set if it is sometimes slow, and sometimes fails.
     random: Option<Mutex<Random>>,
     is_down: Mutex<bool>,
+    delay_ms: Mutex<u64>,
     events: Mutex<Vec<KeyEvent>>,
     gaps: Mutex<Vec<Gap>>,
 }
@@ -35,6 +36,7 @@ impl Sink {
             kind,
             random,
             is_down: Mutex::default(),
+            delay_ms: Mutex::default(),
             events: Mutex::default(),
             gaps: Mutex::default(),
         })
@@ -43,6 +45,11 @@ impl Sink {
     /// While it is down, each delivery fails after some seconds.
     pub fn set_down(&self, is_down: bool) {
         *self.is_down.lock() = is_down;
+    }
+
+    /// Each delivery takes this long from now on.
+    pub fn set_delay_ms(&self, delay_ms: u64) {
+        *self.delay_ms.lock() = delay_ms;
     }
 
     /// What it has taken, with repetitions.
@@ -66,7 +73,7 @@ impl Consumer for Sink {
     fn deliver<'a>(&'a self, delivery: Delivery<'a>) -> BoxFuture<'a, Result<(), String>> {
         let (takes_ms, fails) = match &self.random {
             _ if *self.is_down.lock() => (8_000, true),
-            None => (0, false),
+            None => (*self.delay_ms.lock(), false),
             Some(random) => {
                 let mut random = random.lock();
                 (random.pick(&[0, 0, 5, 50, 1_500]), random.chance(150))

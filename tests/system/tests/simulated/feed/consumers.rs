@@ -1,6 +1,7 @@
 //! Subscriptions: where they begin and end, and what their status says.
 
 use super::*;
+use crate::leases::{LongStep, skew_clocks};
 use crate::lifecycle::set_day;
 use ringfort_catalog::RewriteAction;
 use ringfort_control::recover::Wanted;
@@ -288,5 +289,23 @@ fn idle_feeds_cost_one_question_a_second_for_each_node() {
             process.line.sent.load(Ordering::Relaxed),
             10 * store.cluster.machines.len()
         );
+    });
+}
+
+#[test]
+fn a_long_step_ends_despite_clocks_and_a_kill() {
+    on_store(Versioning::Enabled, async |store| {
+        let sink = store.subscribe("sink").await;
+        sink.set_delay_ms(20_000);
+        skew_clocks(&store.cluster);
+        let expected = [store.send(0, Method::PUT, "k").await];
+        let step = LongStep {
+            cluster: &store.cluster,
+            job: "feed",
+            item: "subscription",
+            lease: Duration::from_secs(6),
+        };
+
+        step.check(async || named(&sink.events()) == expected).await;
     });
 }

@@ -2,7 +2,7 @@
 
 use super::*;
 use ringfort_feed::{Gap, OUTBOX_MAX, WatchError};
-use ringfort_jobs::Claimant;
+use ringfort_jobs::{Interrupted, LeaseHolder, LeaseTerms};
 use ringfort_wire::environment::WallClock as _;
 
 #[test]
@@ -120,22 +120,17 @@ fn a_batch_in_a_trimmed_place_does_not_count() {
             .observer
             .catalog
             .feed_log(store.bucket().await.reference.id);
-        let claimant = Claimant {
-            holder: [1; 16],
-            now_ms: store.cluster.client_clock.now_ms(),
-            lease_ms: 1_000,
-        };
-        let ahead = Claimant {
-            now_ms: claimant.now_ms + 7_200_000,
-            ..claimant
-        };
-        log.trim(3_600_000, ahead).await.unwrap();
+        let terms = LeaseTerms::lasting(Duration::from_secs(1));
+        let holder = LeaseHolder::new(store.observer.catalog.coordinator().environment(), terms);
+        let now_ms = store.cluster.client_clock.now_ms();
+        let ahead = log.trim(3_600_000, now_ms + 7_200_000, &holder).await;
+        assert_eq!(ahead, Err(Interrupted::Superseded));
         assert_eq!(
             log.first().await,
             Ok(0),
             "a clock that is ahead has trimmed it"
         );
-        log.trim(1, claimant).await.unwrap();
+        log.trim(1, now_ms, &holder).await.unwrap();
         paused.release();
         pass_ms(1_000).await;
         assert_eq!(store.log().await, [late]);

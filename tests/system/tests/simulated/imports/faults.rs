@@ -2,6 +2,7 @@
 
 use super::source::{error, omit};
 use super::*;
+use crate::leases::{LongStep, skew_clocks};
 
 fn is_listing(target: &str) -> bool {
     target.contains("versions")
@@ -377,23 +378,6 @@ fn a_pass_outlasts_crashes_and_outages_and_reports_each_item_once() {
 
 /// To each of the two, the other's lease seems void.
 #[test]
-fn gateways_whose_clocks_differ_let_a_long_transfer_end() {
-    on_stores(false, async |stores| {
-        stores.send("PUT /source/slow", &"x".repeat(30_000)).await;
-        let clock = stores.cluster.gateways.0[1].lock().clock.clone();
-        clock.set_error_ms(-60_000);
-        stores
-            .begin(StartImport {
-                bytes_per_s: Some(1000),
-                ..request()
-            })
-            .await;
-        assert_eq!(stores.settled().await.copied.versions, 1);
-        stores.check_equal().await;
-    });
-}
-
-#[test]
 fn full_disks_pause_a_pass_until_there_is_room() {
     on_stores(true, async |stores| {
         let leave_free = |bytes: u64| {
@@ -418,6 +402,32 @@ fn full_disks_pause_a_pass_until_there_is_room() {
         assert!(!stores.is_open().await);
         leave_free(1 << 30);
         assert_eq!(stores.settled().await.state, ImportState::Done);
+        stores.check_equal().await;
+    });
+}
+
+#[test]
+fn a_long_step_ends_despite_clocks_and_a_kill() {
+    on_stores(false, async |stores| {
+        stores.send("PUT /source/slow", &"x".repeat(30_000)).await;
+        skew_clocks(&stores.cluster);
+        let slow = StartImport {
+            bytes_per_s: Some(1000),
+            ..request()
+        };
+        stores.begin(slow).await;
+        let step = LongStep {
+            cluster: &stores.cluster,
+            job: "import",
+            item: "import",
+            lease: Duration::from_secs(10),
+        };
+
+        step.check(async || {
+            let info = Imports(&stores.catalog()).info(NAME).await;
+            info.is_ok_and(|it| it.state == ImportState::Ready)
+        })
+        .await;
         stores.check_equal().await;
     });
 }

@@ -1,6 +1,7 @@
 //! The status stays true, whatever fails.
 
 use super::*;
+use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::replication::LinkState;
 use ringfort_control::recover::Wanted;
 
@@ -233,4 +234,44 @@ fn a_retry_during_a_copy_sends_the_older_versions_first() {
         here.catch_up().await;
         assert_eq!(there.history().await, here.history().await);
     });
+}
+
+/// The copy of an existing object runs in the job `replication`, and that of a new one in the job `feed`.
+fn check_long_transfer(job: &'static str, item: &'static str) {
+    on_sites(false, async move |here, there| {
+        let request = AddRemote {
+            definition: RemoteDefinition {
+                bandwidth: Some(2_000),
+                ..remote_at("http://other.test")
+            },
+            accounts: Some(vec!["root".to_owned()]),
+            replace: true,
+        };
+        here.replicator()
+            .add_remote("other", request)
+            .await
+            .unwrap();
+        if job == "feed" {
+            here.replicate(rule()).await;
+        }
+        skew_clocks(&here.cluster);
+        let body = "x".repeat(80_000);
+        here.send("PUT /bucket/slow", &body).await;
+        if job == "replication" {
+            here.replicator().add_rule("bucket", &rule()).await.unwrap();
+        }
+        let step = LongStep {
+            cluster: &here.cluster,
+            job,
+            item,
+            lease: Duration::from_secs(15),
+        };
+        step.check(async || there.read("slow").await == body).await;
+    });
+}
+
+#[test]
+fn a_long_step_ends_despite_clocks_and_a_kill() {
+    check_long_transfer("replication", "link");
+    check_long_transfer("feed", "subscription");
 }

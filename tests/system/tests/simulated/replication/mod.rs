@@ -83,6 +83,15 @@ fn rule() -> AddReplication {
     }
 }
 
+fn remote_at(url: &str) -> RemoteDefinition {
+    RemoteDefinition {
+        endpoint: url.to_owned(),
+        access_key: "RFSIMULATION".to_owned(),
+        secret_key: "a-secret-that-all-may-know".to_owned(),
+        ..RemoteDefinition::default()
+    }
+}
+
 fn retention(mode: &str, year: u32) -> String {
     format!(
         "<Retention><Mode>{mode}</Mode><RetainUntilDate>{year}-01-01T00:00:00Z</RetainUntilDate></Retention>"
@@ -138,11 +147,8 @@ impl Site {
     async fn define_remote_at(&self, url: &str, account: &str, allows_version_deletes: bool) {
         let request = AddRemote {
             definition: RemoteDefinition {
-                endpoint: url.to_owned(),
-                access_key: "RFSIMULATION".to_owned(),
-                secret_key: "a-secret-that-all-may-know".to_owned(),
                 allows_version_deletes,
-                ..RemoteDefinition::default()
+                ..remote_at(url)
             },
             accounts: Some(vec![account.to_owned()]),
             replace: true,

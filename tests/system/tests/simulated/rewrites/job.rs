@@ -1,6 +1,7 @@
 //! Whole buckets, rewritten by the gateways' job.
 
 use super::*;
+use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::key_usage::{KeyUsagePage, KeyUsageRequest};
 use ringfort_catalog::{RewriteAction, RewriteProgress};
 use ringfort_kms::KeyName;
@@ -180,5 +181,31 @@ fn a_rewrite_waits_for_its_key_and_never_weakens_sse_kms() {
             store.get(&id).await.header("x-amz-server-side-encryption"),
             Some("aws:kms")
         );
+    });
+}
+
+#[test]
+fn a_long_step_ends_despite_clocks_and_a_kill() {
+    on_store(async |store| {
+        let id = store.put(400_000).await;
+        let network = &store.cluster.world.network;
+        network.delay("StoreChunk", Duration::from_millis(1_500));
+        skew_clocks(&store.cluster);
+        store.start(RewriteAction::Encrypt).await;
+        let step = LongStep {
+            cluster: &store.cluster,
+            job: "rewrite",
+            item: "bucket",
+            lease: Duration::from_secs(20),
+        };
+
+        step.check(async || {
+            let store = Store::open(Arc::clone(&store.cluster)).await;
+            store.catalog.rewrites().await.is_ok_and(|it| it[0].is_done)
+        })
+        .await;
+        let store = Store::open(store.cluster).await;
+        assert!(store.head(&id).await.body.envelope().is_some());
+        assert!(store.get(&id).await.body == body(400_000));
     });
 }

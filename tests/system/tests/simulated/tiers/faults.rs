@@ -4,6 +4,7 @@
 //! store is empty. `RINGFORT_TIER_SEEDS=1..20` runs more seeds.
 
 use super::*;
+use crate::leases::{LongStep, skew_clocks};
 use futures_util::future::join_all;
 use ringfort_tests::clients::document::Element;
 use ringfort_tests::random::{Random, mix};
@@ -158,4 +159,43 @@ async fn operator(store: &Store, mut random: Random, end: Instant) {
 
 fn hold(status: &str) -> String {
     format!("<LegalHold><Status>{status}</Status></LegalHold>")
+}
+
+#[test]
+fn a_long_move_ends_despite_clocks_and_a_kill() {
+    on_store(LONG_DAY_S, async |store| {
+        store.remote.behave(Behaviour::Slow(15_000));
+        skew_clocks(&store.cluster);
+        let version = store.put("k", LARGE, &[IN_TIER]).await;
+        let step = LongStep {
+            cluster: &store.cluster,
+            job: "tiers",
+            item: "task",
+            lease: Duration::from_secs(20),
+        };
+
+        step.check(async || store.head(&version).await.tiered().is_some())
+            .await;
+        store.remote.behave(Behaviour::Works);
+        store.check(&version).await;
+    });
+}
+
+#[test]
+fn a_long_scan_ends_despite_clocks_and_a_kill() {
+    on_store(LONG_DAY_S, async |store| {
+        store.put_in_tier("k", CHUNKED).await;
+        store.remote.behave(Behaviour::Slow(15_000));
+        skew_clocks(&store.cluster);
+        store.tiers().request_sweep(TIER).await.unwrap();
+        let step = LongStep {
+            cluster: &store.cluster,
+            job: "tiers",
+            item: "tier",
+            lease: Duration::from_secs(20),
+        };
+
+        step.check(async || !store.status().await.is_sweeping).await;
+        assert_eq!(store.status().await.last_error, None);
+    });
 }

@@ -1,6 +1,6 @@
-//! One turn at a link, under its lease: a delivery of events, and a step of the retries and of the pass.
+//! One run at a link, under its lease: a delivery of events, and a step of the retries and of the pass.
 //!
-//! A turn ends well only if each of its keys is up to date or parked, and the link's record says so. Only then does the feed's
+//! A run ends well only if each of its keys is up to date or parked, and the link's record says so. Only then does the feed's
 //! cursor move, which is why the time in the status is never too late.
 
 use crate::key::{KeyTask, KeyWork};
@@ -16,54 +16,69 @@ use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_jobs::{Claimant, Lease};
+use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Step};
 use ringfort_remote::RemoteError;
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
 use ringfort_wire::message::ClusterHealthRequest;
+use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::OnceCell;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
-const LEASE_MS: u64 = 15_000;
-const RENEW_EVERY: Duration = Duration::from_secs(4);
-/// A step begins no more keys after this long. A turn with events makes one only if there was none for as long.
+pub(crate) const LEASE: LeaseTerms = LeaseTerms {
+    length: Duration::from_secs(15),
+    renew_every: Duration::from_secs(4),
+};
+/// A step begins no more keys after this long. A run with events makes one only if there was none for as long.
 const STEP_MS: u64 = 2_000;
 const ATTEMPTS_MAX: usize = 3;
-const RETRY_FIRST_MS: u64 = 5_000;
-const RETRY_MAX_MS: u64 = 10 * MINUTE_MS;
+/// The pauses between rounds over the retry queue.
+const RETRY_BACKOFF: Backoff = Backoff::seconds(5, 600);
 const ERROR_CHARS_MAX: usize = 500;
 
 pub(crate) const PAUSED: &str = "it is paused, because a recovery may have lost versions that the target still has: see `ringfort replication compare`, then run `ringfort replication resume`";
 
-/// How a turn has ended.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TurnEnd {
-    /// Another turn is under way.
-    Busy,
-    /// Nothing is left, or the link is gone.
-    Idle,
-    /// A pass or a round of retries goes on.
-    More,
+/// A link's record, as the holder of its lease changes it. Operators change it too, so no write depends on an earlier read.
+struct HeldRecord<'a> {
+    replicator: &'a Replicator,
+    name: &'a LinkName,
+    holder: [u8; 16],
+}
+
+impl HeldRecord<'_> {
+    async fn change(
+        &self,
+        change: impl Fn(&mut LinkRecord) + Send + Sync,
+    ) -> Result<(), Interrupted> {
+        let changed = self.replicator.update(self.name, |record| {
+            (record.lease.holder == self.holder).then(|| change(record))
+        });
+        changed.await?.ok_or(Interrupted::Superseded)
+    }
+}
+
+impl Renew for HeldRecord<'_> {
+    async fn renew(&mut self, lease: Lease) -> Result<(), Interrupted> {
+        self.change(|record| record.lease = lease).await
+    }
 }
 
 impl Replicator {
-    /// Takes a turn at a link of this bucket, if it is free.
-    pub(crate) async fn take_turn(
+    /// Runs a link of this bucket once. `More` means that a pass or a round of retries goes on.
+    pub(crate) async fn run_link(
         &self,
         bucket: &Arc<Bucket>,
         name: &LinkName,
         events: &[KeyEvent],
-    ) -> Result<TurnEnd, ReplicationError> {
+        holder: &LeaseHolder,
+    ) -> Result<Step, Interrupted> {
         let Some(life) = Life::of(bucket, &name.target) else {
-            return Ok(TurnEnd::Idle);
+            return Ok(Step::Done);
         };
-        let holder = self.catalog.coordinator().environment().random_id();
-        let Some((mut progress, was_cut)) = self.claim(name, life, holder).await? else {
-            return Ok(TurnEnd::Busy);
-        };
+        let (mut progress, was_cut) = self.claim(name, life, holder).await?;
         let parked = self.parked(name);
         let work = async {
             if was_cut || progress.parked_keys > 0 || progress.rules.is_none() {
@@ -74,48 +89,43 @@ impl Replicator {
             (progress.parked_keys, progress.parked_since_ms) = parked.summary();
             outcome
         };
-        let outcome = tokio::select! {
-            biased;
-            outcome = work => outcome,
-            // The key's next look settles whatever this cancels.
-            lost = self.keep_lease(name, holder) => return Err(lost),
+        let mut record = HeldRecord {
+            replicator: self,
+            name,
+            holder: holder.id(),
         };
+        // If a lost lease cancels the work on a key, the next look at that key settles it.
+        let outcome = holder.hold(&mut record, work).await?;
         if was_cut || outcome.is_err() {
             progress.doubt(self.now_ms());
         }
         progress.error = outcome.as_ref().err().map(shorten);
-        self.as_holder(name, holder, |record| {
+        let release = |record: &mut LinkRecord| {
             record.lease = Lease::default();
             if record.life == Some(life) {
                 record.progress = progress.clone();
             }
-        })
-        .await?;
+        };
+        record.change(release).await?;
         outcome.inspect_err(|_| counter!(metrics::FAILED).increment(1))?;
         let has_more = progress.pass.is_some() || progress.retry_after.is_some();
-        Ok(if has_more {
-            TurnEnd::More
-        } else {
-            TurnEnd::Idle
-        })
+        Ok(if has_more { Step::More } else { Step::Done })
     }
 
-    /// Returns the progress, and whether the last turn ended without saving it; `None` if the link is busy.
+    /// Returns the progress, and whether the last run ended without saving it.
     async fn claim(
         &self,
         name: &LinkName,
         life: Life,
-        holder: [u8; 16],
-    ) -> Result<Option<(Progress, bool)>, ReplicationError> {
-        let (claimant, era) = (self.claimant(holder), self.era());
+        holder: &LeaseHolder,
+    ) -> Result<(Progress, bool), Interrupted> {
+        let era = self.era();
         self.update(name, |record| {
             record.enter(life, era);
             if record.is_paused(era) {
-                return Err(ReplicationError::invalid(PAUSED));
+                return Err(Interrupted::Failed(PAUSED.to_owned()));
             }
-            if claimant.is_blocked_by(record.lease) {
-                return Ok(None);
-            }
+            let lease = holder.acquire(record.lease)?;
             if std::mem::take(&mut record.wants_copy) {
                 record.progress.rules = None;
             }
@@ -124,38 +134,10 @@ impl Replicator {
                 (progress.retry_ms, progress.retry_rounds) = (0, 0);
                 progress.retry_after = None;
             }
-            let last = std::mem::replace(&mut record.lease, claimant.lease());
-            Ok(Some((record.progress.clone(), last != Lease::default())))
+            let last = std::mem::replace(&mut record.lease, lease);
+            Ok((record.progress.clone(), last != Lease::default()))
         })
         .await?
-    }
-
-    /// Returns only if the lease is lost.
-    async fn keep_lease(&self, name: &LinkName, holder: [u8; 16]) -> ReplicationError {
-        let mut renewed = Instant::now();
-        loop {
-            sleep(RENEW_EVERY).await;
-            let lease = self.claimant(holder).lease();
-            match self.as_holder(name, holder, |it| it.lease = lease).await {
-                Ok(()) => renewed = Instant::now(),
-                Err(ReplicationError::Local(_))
-                    if renewed.elapsed() + RENEW_EVERY < Duration::from_millis(LEASE_MS) => {}
-                Err(error) => return error,
-            }
-        }
-    }
-
-    async fn as_holder(
-        &self,
-        name: &LinkName,
-        holder: [u8; 16],
-        change: impl Fn(&mut LinkRecord) + Send + Sync,
-    ) -> Result<(), ReplicationError> {
-        let changed = self.update(name, |record| {
-            (record.lease.holder == holder).then(|| change(record))
-        });
-        let lost = || ReplicationError::invalid("another gateway has taken over");
-        changed.await?.ok_or_else(lost)
     }
 
     /// Changes a link's record, which it creates if necessary.
@@ -170,14 +152,7 @@ impl Replicator {
         Ok(updated.await?)
     }
 
-    fn claimant(&self, holder: [u8; 16]) -> Claimant {
-        Claimant {
-            holder,
-            now_ms: self.now_ms(),
-            lease_ms: LEASE_MS,
-        }
-    }
-
+    #[boxed]
     async fn work(
         &self,
         bucket: &Arc<Bucket>,
@@ -186,7 +161,7 @@ impl Replicator {
         events: &[KeyEvent],
         progress: &mut Progress,
     ) -> Result<(), ReplicationError> {
-        let turn = Turn {
+        let run = LinkRun {
             replicator: self,
             link: self.open_link(bucket, &name.target).await?,
             life,
@@ -205,21 +180,21 @@ impl Replicator {
             }
         }
         let rules = rules_digest(bucket, &name.target);
-        progress.begin_pass(rules, turn.link.incarnation(), now_ms);
+        progress.begin_pass(rules, run.link.incarnation(), now_ms);
         if progress.parked_keys == 0 {
-            (progress.retry_ms, progress.retry_rounds) = (now_ms + RETRY_FIRST_MS, 0);
+            (progress.retry_ms, progress.retry_rounds) = (now_ms + RETRY_BACKOFF.pause_ms(0), 0);
             progress.retry_after = None;
         }
-        turn.deliver(events, progress).await?;
+        run.deliver(events, progress).await?;
         let is_step_due = events.is_empty() || now_ms.abs_diff(progress.stepped_ms) >= STEP_MS;
         if is_step_due && (progress.pass.is_some() || progress.is_retry_due(now_ms)) {
             if progress.is_retry_due(now_ms) {
-                turn.retry_step(progress).await?;
+                run.retry_step(progress).await?;
             }
-            turn.pass_step(progress).await?;
+            run.pass_step(progress).await?;
             progress.stepped_ms = self.now_ms();
         }
-        if turn.has_doubt.load(Ordering::Relaxed) {
+        if run.has_doubt.load(Ordering::Relaxed) {
             progress.doubt(self.now_ms());
         }
         Ok(())
@@ -246,7 +221,7 @@ impl Replicator {
     }
 }
 
-struct Turn<'a> {
+struct LinkRun<'a> {
     replicator: &'a Replicator,
     link: Link,
     life: Life,
@@ -258,7 +233,7 @@ struct Turn<'a> {
 
 type Done<'a> = BoxFuture<'a, Result<(), ReplicationError>>;
 
-impl Turn<'_> {
+impl LinkRun<'_> {
     async fn deliver(
         &self,
         events: &[KeyEvent],
@@ -316,7 +291,7 @@ impl Turn<'_> {
         });
         let tasks = tasks.collect();
         if step(tasks, &mut progress.retry_after, &mut 0).await? {
-            let delay_ms = (RETRY_FIRST_MS << progress.retry_rounds.min(16)).min(RETRY_MAX_MS);
+            let delay_ms = RETRY_BACKOFF.pause_ms(progress.retry_rounds);
             progress.retry_ms = self.replicator.now_ms() + delay_ms;
             progress.retry_rounds = progress.retry_rounds.saturating_add(1);
             progress.retry_after = None;
@@ -427,7 +402,7 @@ impl Turn<'_> {
         Ok(Some(error))
     }
 
-    /// The feed's time before this turn's events. Unlike their own dates, it does not depend on the writers' clocks.
+    /// The feed's time before this run's events. Unlike their own dates, it does not depend on the writers' clocks.
     async fn delivered_before_ms(&self) -> Result<u64, ReplicationError> {
         let read = || async {
             let status = self

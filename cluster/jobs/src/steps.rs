@@ -1,11 +1,11 @@
-//! One turn at a leased job: steps with pauses between them, while the lease is renewed and the cursor saved.
+//! Work that proceeds in steps from a stored cursor, with pauses between them.
 
-use std::time::Duration;
-use tokio::sync::watch;
-use tokio::time::{Instant, sleep, timeout};
+use crate::{Interrupted, Lease, LeaseHolder, Renew, Step};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep};
 
-/// Work that proceeds in steps from a stored cursor. After a crash or an error, the steps since the last checkpoint are repeated.
-pub trait LeasedJob: Sync {
+/// Work that resumes at a cursor. After a crash or an error, the steps since the last checkpoint are repeated.
+pub trait SteppedJob: Sync {
     /// The position, and the counts so far.
     type Cursor: Clone + Send + Sync;
     /// The job's record as this process last wrote it.
@@ -26,82 +26,83 @@ pub trait LeasedJob: Sync {
     ) -> impl Future<Output = Result<(), Interrupted>> + Send;
 }
 
-/// Whether work is left.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Step {
-    /// There is more.
-    More,
-    /// The job is complete.
-    Done,
-}
-
 /// Why a cursor is saved.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Checkpoint {
-    /// This process continues.
-    Renew,
+    /// This process continues, under this lease.
+    Renew(Lease),
     /// Any process may continue.
     Release,
     /// The job is complete.
     Finish,
 }
 
-/// Why a turn ended early.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Interrupted {
-    /// Another process has taken over, or the job or its bucket has changed.
-    Superseded,
-    /// An error, as a sentence. A later turn tries again.
-    Failed(String),
+impl Checkpoint {
+    /// The lease to store.
+    #[must_use]
+    pub fn lease(self) -> Lease {
+        match self {
+            Self::Renew(lease) => lease,
+            Self::Release | Self::Finish => Lease::default(),
+        }
+    }
 }
 
-/// Works on a job whose lease, of length `lease`, has just been taken. The turn ends with the first step after half that time,
-/// so that a large job does not keep others waiting. A longer step keeps the lease, and is cancelled if the lease is lost.
+/// Works on a job whose lease `holder` has just taken. It releases the lease with the first step after half the lease's length, so
+/// that a large job does not keep others waiting. A longer step keeps the lease, and is cancelled if the lease is lost.
 ///
 /// # Errors
 /// That of a step or a checkpoint.
-pub async fn run_turn<J: LeasedJob>(
+pub async fn run_steps<J: SteppedJob>(
     job: &J,
-    mut claim: J::Claim,
+    holder: &LeaseHolder,
+    claim: J::Claim,
     cursor: &mut J::Cursor,
-    lease: Duration,
 ) -> Result<Step, Interrupted> {
-    let (publish, mut latest) = watch::channel(cursor.clone());
-    let work = async { Ok(run_steps(job, cursor, publish, lease / 2).await) };
-    // It ends only between two checkpoints: cancelling one would leave the claim out of date.
-    let renew = async {
-        while timeout(lease / 4, async { while latest.changed().await.is_ok() {} })
-            .await
-            .is_err()
-        {
-            let cursor = latest.borrow().clone();
-            job.save(&mut claim, &cursor, Checkpoint::Renew).await?;
-        }
-        Ok::<(), Interrupted>(())
-    };
-    let (outcome, ()) = tokio::try_join!(work, renew)?;
+    let latest = &Mutex::new(cursor.clone());
+    let mut record = Record { job, claim, latest };
+    let work = step_for_a_while(job, holder, cursor, latest);
+    let outcome = holder.hold(&mut record, work).await?;
     let checkpoint = if outcome == Ok(Step::Done) {
         Checkpoint::Finish
     } else {
         Checkpoint::Release
     };
-    let saved = job.save(&mut claim, cursor, checkpoint).await;
+    let saved = job.save(&mut record.claim, cursor, checkpoint).await;
     outcome.and_then(|step| saved.map(|()| step))
 }
 
-async fn run_steps<J: LeasedJob>(
+struct Record<'a, J: SteppedJob> {
+    job: &'a J,
+    claim: J::Claim,
+    /// The cursor after the last whole step.
+    latest: &'a Mutex<J::Cursor>,
+}
+
+impl<J: SteppedJob> Renew for Record<'_, J> {
+    async fn renew(&mut self, lease: Lease) -> Result<(), Interrupted> {
+        let cursor = self.latest.lock().clone();
+        self.job
+            .save(&mut self.claim, &cursor, Checkpoint::Renew(lease))
+            .await
+    }
+}
+
+async fn step_for_a_while<J: SteppedJob>(
     job: &J,
+    holder: &LeaseHolder,
     cursor: &mut J::Cursor,
-    publish: watch::Sender<J::Cursor>,
-    length: Duration,
+    latest: &Mutex<J::Cursor>,
 ) -> Result<Step, Interrupted> {
+    let length = holder.terms().length / 2;
     let end = Instant::now() + length;
     while Instant::now() < end {
         let began = Instant::now();
-        if Box::pin(job.step(cursor)).await? == Step::Done {
+        if job.step(cursor).await? == Step::Done {
             return Ok(Step::Done);
         }
-        publish.send_replace(cursor.clone());
+        latest.lock().clone_from(cursor);
+        holder.note_progress();
         // Clients come first: stay idle for half of the time.
         sleep(began.elapsed().min(length)).await;
     }
@@ -110,9 +111,15 @@ async fn run_steps<J: LeasedJob>(
 
 #[cfg(test)]
 mod tests {
-    use super::Checkpoint::{Finish, Release, Renew};
     use super::*;
-    use parking_lot::Mutex;
+    use crate::LeaseTerms;
+    use ringfort_wire::environment::Environment;
+    use std::time::Duration;
+
+    const RENEW: Checkpoint = Checkpoint::Renew(Lease {
+        holder: [0; 16],
+        until_ms: 0,
+    });
 
     struct Counter {
         step_s: u64,
@@ -121,7 +128,7 @@ mod tests {
         saved: Mutex<Vec<(u32, Checkpoint)>>,
     }
 
-    impl LeasedJob for Counter {
+    impl SteppedJob for Counter {
         type Cursor = u32;
         /// How many checkpoints succeed.
         type Claim = u32;
@@ -143,7 +150,9 @@ mod tests {
             checkpoint: Checkpoint,
         ) -> Result<(), Interrupted> {
             *claim = claim.checked_sub(1).ok_or(Interrupted::Superseded)?;
-            self.saved.lock().push((*cursor, checkpoint));
+            let is_renewal = matches!(checkpoint, Checkpoint::Renew(_));
+            let kind = if is_renewal { RENEW } else { checkpoint };
+            self.saved.lock().push((*cursor, kind));
             Ok(())
         }
     }
@@ -159,21 +168,21 @@ mod tests {
             end,
             saved: Mutex::default(),
         };
-        assert_eq!(
-            run_turn(&job, 3, &mut cursor, Duration::from_secs(100)).await,
-            job.end
-        );
+        let terms = LeaseTerms::lasting(Duration::from_secs(100));
+        let holder = LeaseHolder::new(&Environment::os(), terms);
+        holder.acquire(Lease::default()).unwrap();
+        assert_eq!(run_steps(&job, &holder, 3, &mut cursor).await, job.end);
         assert_eq!(*job.saved.lock(), saved);
         cursor
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_turn_works_half_of_its_time_and_then_releases_the_lease() {
+    async fn a_run_works_half_of_its_time_and_then_releases_the_lease() {
         check(
             0,
             7,
             Ok(Step::More),
-            &[(2, Renew), (4, Renew), (4, Release)],
+            &[(2, RENEW), (4, RENEW), (4, Checkpoint::Release)],
         )
         .await;
     }
@@ -184,7 +193,7 @@ mod tests {
             9,
             60,
             Ok(Step::Done),
-            &[(9, Renew), (9, Renew), (10, Finish)],
+            &[(9, RENEW), (9, RENEW), (10, Checkpoint::Finish)],
         )
         .await;
     }
@@ -192,7 +201,7 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_lost_lease_cancels_the_step() {
         assert_eq!(
-            check(0, 500, Err(Interrupted::Superseded), &[(0, Renew); 3]).await,
+            check(0, 500, Err(Interrupted::Superseded), &[(0, RENEW); 3]).await,
             0
         );
     }
@@ -203,7 +212,7 @@ mod tests {
             7,
             1,
             Err(Interrupted::Failed("full".to_owned())),
-            &[(10, Release)],
+            &[(10, Checkpoint::Release)],
         )
         .await;
     }
