@@ -120,6 +120,7 @@ mod tests {
                 "ringfort::process::node=warn",
                 "ringfort_server::node=warn,",
             ),
+            ("ringfort_objects::tier=debug", "ringfort_tiers=debug,"),
             (
                 "ringfort_storage_node=warn",
                 "ringfort_engine::disk=warn,ringfort_engine=warn,",

@@ -89,7 +89,7 @@ pub struct System;
 impl Actor for System {}
 
 /// Acts like [`System`], but its events have this source.
-pub struct SystemFor(pub EventSource);
+pub(crate) struct SystemFor(pub(crate) EventSource);
 
 impl Actor for SystemFor {
     fn event_source(&self) -> EventSource {

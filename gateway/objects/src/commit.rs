@@ -21,7 +21,7 @@ use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
 
 /// What a mutation sees in one round of its proposal.
-pub struct Round<'a, S> {
+pub(crate) struct Round<'a, S> {
     pub(crate) bucket: &'a Bucket,
     pub(crate) row: &'a RowKey,
     pub(crate) seen: &'a Seen<'a, S>,
@@ -31,7 +31,7 @@ pub struct Round<'a, S> {
 }
 
 /// A change to the register of a key or a part.
-pub trait Mutation: Send + Sync {
+pub(crate) trait Mutation: Send + Sync {
     /// The register's value.
     type State: RegisterState + EventHolder;
 
@@ -73,16 +73,16 @@ enum Unwritten<S> {
 }
 
 /// A successful commit.
-pub struct CommitResult<S> {
+pub(crate) struct CommitResult<S> {
     /// What it did.
-    pub outcome: CommitOutcome<S>,
+    pub(crate) outcome: CommitOutcome<S>,
     /// The bucket that it was checked against, if that is newer than the handle's.
-    pub reloaded: Option<Arc<Bucket>>,
+    pub(crate) reloaded: Option<Arc<Bucket>>,
 }
 
 /// Chunks that were stored for a mutation, and that nothing names yet.
 #[derive(Default)]
-pub struct PendingChunks {
+pub(crate) struct PendingChunks {
     pub(crate) body: Option<Body>,
     pub(crate) list: Option<PlacedBody>,
 }
@@ -92,7 +92,7 @@ impl ObjectHandle<'_> {
     ///
     /// # Errors
     /// After `OutcomeUnknown` it may have been applied, once. After any other error it was not.
-    pub async fn commit<M: Mutation>(
+    pub(crate) async fn commit<M: Mutation>(
         &self,
         operation: &OperationContext,
         condition: &WriteCondition,

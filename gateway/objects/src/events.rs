@@ -8,7 +8,7 @@ use ringfort_feed::{OutboxFull, Recorder};
 use ringfort_types::manifest::{KeyState, ObjectHead, PartState};
 
 /// A register's value, which may have an outbox.
-pub trait EventHolder: Sized {
+pub(crate) trait EventHolder: Sized {
     /// Adds the events of a write to the new value.
     ///
     /// # Errors

@@ -101,7 +101,7 @@ impl Objects {
 
     /// How much more buckets and accounts may hold.
     #[must_use]
-    pub fn quotas(&self) -> &Arc<Quotas> {
+    pub(crate) fn quotas(&self) -> &Arc<Quotas> {
         &self.quotas
     }
 

@@ -1,6 +1,6 @@
 //! The object layer: what S3 does to objects, without HTTP.
 //!
-//! [`Objects::object`] gives an [`Actor`] a handle for one key. Every change goes through [`ObjectHandle::commit`] or, for
+//! [`Objects::object`] gives an [`Actor`] a handle for one key. Every change goes through `ObjectHandle::commit` or, for
 //! existing versions, [`ObjectHandle::commit_edit`]. Every body goes through `body`. The caller authorizes.
 //!
 //! Background services live in crates above this one: rewrites, tiers and lifecycle. They change how a version is stored through
@@ -24,7 +24,7 @@ pub mod multipart;
 mod mutation;
 mod pending_put;
 mod put;
-pub mod quota;
+mod quota;
 mod receipt;
 mod relabel;
 mod restore;
@@ -37,19 +37,22 @@ pub mod tier_store;
 pub mod verify;
 mod version_ids;
 
-pub use actor::{Actor, RetryStatus, System, SystemFor};
+pub use actor::{Actor, RetryStatus, System};
 pub use body::{BodySource, BodyTransfer, StreamSource, WrittenBody};
-pub use commit::{CommitOutcome, CommitResult, Mutation, PendingChunks, Round};
+pub use commit::CommitOutcome;
 pub use delete::{DeleteResult, VersionRemoval};
 pub use encryption::{KeyUse, has_customer_key, object_encryption, upload_encryption};
-pub use events::EventHolder;
 pub use get::ObjectVersion;
 pub use handle::{ObjectHandle, Objects};
 pub use invocation::Invocation;
-pub use mutation::{KeyMutation, NewObject, RemovalFilter};
+pub use mutation::{KeyMutation, RemovalFilter};
 pub use pending_put::PendingPut;
 pub use put::{PutOptions, SourceObject};
 pub use receipt::{PutResult, WriteReceipt};
+
+use actor::SystemFor;
+use commit::{CommitResult, Mutation, PendingChunks, Round};
+use mutation::NewObject;
 
 /// How many times an operation starts over because its bucket or its key changed under it.
 pub const ATTEMPTS_MAX: usize = 6;

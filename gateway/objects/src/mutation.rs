@@ -25,7 +25,7 @@ use std::collections::HashSet;
 const CLOCK_SKEW_MS_MAX: u64 = 15 * 60 * 1000;
 
 /// An object that is about to become a version. The commit sets its version, its date and its default retention.
-pub struct NewObject {
+pub(crate) struct NewObject {
     pub(crate) head: ObjectHead,
     pub(crate) inline: Bytes,
 }

@@ -9,14 +9,14 @@ use tokio::time::Instant;
 
 /// How much a write changes the usage.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct UsageDelta {
-    pub objects: i64,
-    pub bytes: i64,
+pub(crate) struct UsageDelta {
+    pub(crate) objects: i64,
+    pub(crate) bytes: i64,
 }
 
 impl UsageDelta {
     /// The growth from a body of `size` bytes.
-    pub fn of_bytes(size: u64) -> Self {
+    pub(crate) fn of_bytes(size: u64) -> Self {
         Self {
             objects: 0,
             bytes: i64::try_from(size).unwrap_or(i64::MAX),
@@ -24,7 +24,7 @@ impl UsageDelta {
     }
 
     /// The growth from a new object.
-    pub fn of_object(size: u64) -> Self {
+    pub(crate) fn of_object(size: u64) -> Self {
         Self {
             objects: 1,
             ..Self::of_bytes(size)

@@ -6,7 +6,7 @@
 
 mod ledger;
 
-pub use ledger::UsageDelta;
+pub(crate) use ledger::UsageDelta;
 
 use crate::metrics;
 use ledger::Ledger;
@@ -67,7 +67,7 @@ struct BucketListing {
 }
 
 /// The quotas that a gateway enforces.
-pub struct Quotas {
+pub(crate) struct Quotas {
     catalog: Catalog,
     held: Mutex<HashMap<QuotaScope, Arc<ScopeUsage>>>,
     accounts: Mutex<HashMap<String, CachedQuota>>,
@@ -85,13 +85,13 @@ struct QuotaLimit {
 
 /// The room that one write reserves. Unless it is [kept](QuotaReservation::keep_if), it is released on drop.
 #[derive(Default)]
-pub struct QuotaReservation {
+pub(crate) struct QuotaReservation {
     limits: Vec<QuotaLimit>,
     taken: Mutex<UsageDelta>,
 }
 
 impl Quotas {
-    pub fn new(catalog: Catalog) -> Arc<Self> {
+    pub(crate) fn new(catalog: Catalog) -> Arc<Self> {
         Arc::new(Self {
             catalog,
             held: Mutex::default(),
@@ -101,7 +101,7 @@ impl Quotas {
     }
 
     /// The room for a write in a bucket.
-    pub async fn reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
+    pub(crate) async fn reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         let mut limits = Vec::new();
         if self.catalog.supports(ExtensionTag::QUOTA) {
             let account = self.of_account(&bucket.owner).await;
@@ -134,7 +134,7 @@ impl Quotas {
     }
 
     /// Like [`Quotas::reservation`], but first refreshes whatever may be stale. Used before refusing a write.
-    pub async fn fresh_reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
+    pub(crate) async fn fresh_reservation(self: &Arc<Self>, bucket: &Bucket) -> QuotaReservation {
         // If the lookup gets no answer, the known quota stands.
         drop(timeout(LOOKUP_TIMEOUT, self.look_up(&bucket.owner)).await);
         let room = self.reservation(bucket).await;
@@ -146,7 +146,7 @@ impl Quotas {
     }
 
     /// Notes a change for which no [`QuotaReservation`] was taken: a deletion.
-    pub fn record(&self, bucket: &Bucket, change: UsageDelta) {
+    pub(crate) fn record(&self, bucket: &Bucket, change: UsageDelta) {
         let held = self.held.lock();
         if held.is_empty() {
             return;
@@ -312,7 +312,7 @@ async fn usage_of(catalog: &Catalog, buckets: &[BucketRef]) -> Option<Usage> {
 
 impl QuotaReservation {
     /// Whether a write fits, as far as is known.
-    pub fn fits(&self, growth: UsageDelta) -> bool {
+    pub(crate) fn fits(&self, growth: UsageDelta) -> bool {
         self.limits.iter().all(|limit| limit.fits(growth))
     }
 
@@ -320,7 +320,7 @@ impl QuotaReservation {
     ///
     /// # Errors
     /// `QuotaExceeded`.
-    pub fn check(&self, growth: UsageDelta) -> Result<(), S3Error> {
+    pub(crate) fn check(&self, growth: UsageDelta) -> Result<(), S3Error> {
         let exceeded = self.limits.iter().find(|limit| !limit.fits(growth));
         exceeded.map_or(Ok(()), |limit| Err(limit.refuse()))
     }
@@ -329,7 +329,7 @@ impl QuotaReservation {
     ///
     /// # Errors
     /// `QuotaExceeded`.
-    pub fn reserve(&self, growth: UsageDelta) -> Result<(), S3Error> {
+    pub(crate) fn reserve(&self, growth: UsageDelta) -> Result<(), S3Error> {
         self.release();
         for (at, limit) in self.limits.iter().enumerate() {
             if !limit.held.ledger.lock().take(limit.quota, growth) {
@@ -344,7 +344,7 @@ impl QuotaReservation {
     }
 
     /// Keeps the room of a write that has happened, or may have.
-    pub fn keep_if<S, R>(&self, done: &Result<Proposed<S, R>, WriteError>) {
+    pub(crate) fn keep_if<S, R>(&self, done: &Result<Proposed<S, R>, WriteError>) {
         let is_written = matches!(
             done,
             Ok(Proposed::Written { .. } | Proposed::AlreadyDone { .. })
@@ -393,14 +393,18 @@ impl QuotaLimit {
 }
 
 /// How much an object of `size` bytes changes its bucket's usage, given what its key holds now.
-pub fn usage_delta(versioning: Versioning, there: Option<&KeyState>, size: u64) -> UsageDelta {
+pub(crate) fn usage_delta(
+    versioning: Versioning,
+    there: Option<&KeyState>,
+    size: u64,
+) -> UsageDelta {
     let mut growth = UsageDelta::of_object(size);
     growth += freed_usage(versioning, there);
     growth
 }
 
 /// The usage that is freed when a new object or a delete marker replaces what a key holds.
-pub fn freed_usage(versioning: Versioning, there: Option<&KeyState>) -> UsageDelta {
+pub(crate) fn freed_usage(versioning: Versioning, there: Option<&KeyState>) -> UsageDelta {
     let goes = |state: &&KeyState| match versioning {
         Versioning::Unversioned => true,
         Versioning::Enabled => false,
