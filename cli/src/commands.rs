@@ -7,6 +7,7 @@ mod bucket;
 mod bucket_restore;
 mod cluster;
 mod config;
+mod definition;
 mod doctor;
 mod feed;
 mod identity;

@@ -112,7 +112,8 @@ def assert_same_versions(source, copy, bucket):
 def test_a_bucket_is_replicated_to_another_ringfort(first, second):
     s3 = first.s3()
     import_data.fill_versions(s3, "photos", AWKWARD_KEYS + PATH_LIKE_KEYS)
-    add_remote(first, "second", second.endpoint, second.keys(), "--bandwidth", "50MiB")
+    add_remote(first, "second", second.endpoint, second.keys(), "--all-accounts")
+    assert add_remote(first, "second", second.endpoint, second.keys(), "--bandwidth", "50MiB", "--replace")["accounts"] is None
     first.ringfort("remote", "test", "second")
     assert second.keys().secret_key not in str(first.ringfort("remote", "list"))
     first.ringfort("replication", "add", "photos", "--to", "second")

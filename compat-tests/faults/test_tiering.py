@@ -215,6 +215,7 @@ def test_a_definition_is_tested_and_offered_only_to_its_accounts(store, remote, 
     other.put_object(Bucket="theirs", Key="a", Body=body(1), StorageClass="GLACIER")
     assert store.ringfort("tier", "sweep", "GLACIER", "--wait")["bodies"] == 0
     store.ringfort(*add(store, remote, "GLACIER", cold, "--replace", "--account", "root,tenant"))
+    assert store.ringfort(*add(store, remote, "GLACIER", cold, "--replace"))["accounts"] == ["root", "tenant"]
     move_everything(other, "theirs", "GLACIER")
     store.ringfort(*add(store, remote, "DEEP_ARCHIVE", cold))
     store.ringfort("tier", "remove", "DEEP_ARCHIVE")

@@ -353,11 +353,8 @@ pub(crate) async fn restore(
                 let what = format!("policy/{}", policy.name);
                 note_made(&caller, made, &policy.account, "CreatePolicy", &what)
             }
-            Ok(BackupEntry::Destination(saved)) => {
-                let made = catalog
-                    .restore_destination(&saved)
-                    .await
-                    .map_err(Into::into);
+            Ok(BackupEntry::Definition(saved)) => {
+                let made = catalog.load_definition(&saved).await.map_err(Into::into);
                 let problem = note_made(
                     &caller,
                     made,

@@ -5,7 +5,7 @@ use axum::extract::{FromRequest, Request};
 use axum::http::{StatusCode, header};
 use axum::response::{IntoResponse, Response};
 use ringfort_admin_api::message::Problem;
-use ringfort_catalog::CatalogError;
+use ringfort_catalog::{CatalogError, DefinitionError};
 use ringfort_coordinator::WriteError;
 use ringfort_ring::level::LevelTooLow;
 use serde::de::DeserializeOwned;
@@ -132,6 +132,24 @@ impl From<CatalogError> for ApiError {
         if status.is_server_error() {
             tracing::warn!(%error, "an admin request failed");
         }
+        Self::new(status, code, error.to_string())
+    }
+}
+
+/// The codes of remotes and tiers. Of these, only a tier is ever `InUse`.
+impl From<DefinitionError> for ApiError {
+    fn from(error: DefinitionError) -> Self {
+        let (status, code) = match error {
+            DefinitionError::Catalog(error) => return error.into(),
+            DefinitionError::Invalid(_) | DefinitionError::Exists(..) => {
+                (StatusCode::BAD_REQUEST, "Invalid")
+            }
+            DefinitionError::NotFound(..) | DefinitionError::NotAllowed(_) => {
+                (StatusCode::NOT_FOUND, "NotFound")
+            }
+            DefinitionError::InUse(_) => (StatusCode::CONFLICT, "TierInUse"),
+            DefinitionError::ProbeFailed(_) => (StatusCode::FAILED_DEPENDENCY, "RemoteFailed"),
+        };
         Self::new(status, code, error.to_string())
     }
 }

@@ -13,7 +13,7 @@ use ringfort_admin_api::kms::{
     KMS_ROTATE_PATH, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus, KmsKeyVersion,
     KmsRotation, KmsSource, MASTER_KEY, RotateKmsKey,
 };
-use ringfort_catalog::DESTINATIONS_PREFIX;
+use ringfort_catalog::DEFINITIONS_PREFIX;
 use ringfort_kms::{Fingerprint, KeyFile, KeyName, KeyVersion, Kms, KmsError, KmsStatus, Source};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -79,7 +79,7 @@ pub(crate) async fn rotate(
     Ok(Json(KmsRotation {
         key,
         lost_access_keys: lost("key/"),
-        lost_destinations: lost(DESTINATIONS_PREFIX),
+        lost_destinations: lost(DEFINITIONS_PREFIX),
         warnings,
     }))
 }

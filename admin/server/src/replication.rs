@@ -13,8 +13,8 @@ use ringfort_admin_api::replication::{
     AddRemote, AddReplication, ChangeLinks, ComparePage, CompareRequest, LinkInfo, LinkList,
     ParkedPage, REMOTES_PATH, REPLICATION_PATH, RemoteInfo, RemoteList,
 };
-use ringfort_catalog::Catalog;
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Catalog, DefinitionKind as _};
 use ringfort_import::SourceClient;
 use ringfort_replication::{ReplicationError, Replicator};
 use serde::Deserialize;
@@ -45,7 +45,9 @@ pub(crate) async fn add_remote(
     Path(name): Path<String>,
     JsonBody(request): JsonBody<AddRemote>,
 ) -> Result<Json<RemoteInfo>, ApiError> {
-    let info = replicator(&state).add_remote(&name, request).await?;
+    let replicator = replicator(&state);
+    replicator.add_remote(&name, request).await?;
+    let info = replicator.remote_info(&name).await?;
     caller.changed("", "AddRemote", &name, &info.endpoint);
     Ok(Json(info))
 }
@@ -56,7 +58,9 @@ pub(crate) async fn test_remote(
     State(state): State<AdminState>,
     Path(name): Path<String>,
 ) -> Result<Json<RemoteInfo>, ApiError> {
-    Ok(Json(replicator(&state).test_remote(&name).await?))
+    let replicator = replicator(&state);
+    replicator.test_definition(&name).await?;
+    Ok(Json(replicator.remote_info(&name).await?))
 }
 
 /// Removes a remote to which no bucket is replicated.
@@ -66,7 +70,7 @@ pub(crate) async fn remove_remote(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<Deleted>, ApiError> {
-    replicator(&state).remove_remote(&name).await?;
+    replicator(&state).remove_definition(&name).await?;
     caller.changed("", "RemoveRemote", &name, "");
     Ok(Json(Deleted { deleted: name }))
 }

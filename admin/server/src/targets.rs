@@ -9,7 +9,7 @@ use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_admin_api::target::{AddTarget, AddedTarget, TargetList, TargetName};
-use ringfort_notify::TargetError;
+use ringfort_catalog::{DefinitionError, DefinitionKind as _};
 use serde::Deserialize;
 use utoipa::IntoParams;
 
@@ -35,7 +35,7 @@ pub(crate) async fn add(
             "the signing secret has quotes or other text before whsec_: give only the secret",
         ));
     }
-    let added = state.notifier.add(&name, request).await?;
+    let added = state.notifier.add(&name, request).await.map_err(refusal)?;
     caller.changed(OPERATORS_ACCOUNT, "AddTarget", &name, &added.address);
     Ok(Json(added))
 }
@@ -46,7 +46,11 @@ pub(crate) async fn test(
     State(state): State<AdminState>,
     Path(name): Path<String>,
 ) -> Result<Json<TargetName>, ApiError> {
-    state.notifier.test(&name).await?;
+    state
+        .notifier
+        .test_definition(&name)
+        .await
+        .map_err(refusal)?;
     Ok(Json(TargetName { name }))
 }
 
@@ -67,22 +71,20 @@ pub(crate) async fn remove(
 ) -> Result<Json<TargetName>, ApiError> {
     let query = query.map_err(|why| ApiError::invalid(why.body_text()))?;
     let force = query.force.unwrap_or(false);
-    state.notifier.remove(&name, force).await?;
+    state.notifier.remove(&name, force).await.map_err(refusal)?;
     caller.changed(OPERATORS_ACCOUNT, "RemoveTarget", &name, "");
     Ok(Json(TargetName { name }))
 }
 
-impl From<TargetError> for ApiError {
-    fn from(error: TargetError) -> Self {
-        let (status, code) = match error {
-            TargetError::Catalog(error) => return error.into(),
-            TargetError::NotFound(_) | TargetError::NotOffered { .. } => {
-                (StatusCode::NOT_FOUND, "NoSuchTarget")
-            }
-            TargetError::Invalid(_) => (StatusCode::BAD_REQUEST, "Invalid"),
-            TargetError::Conflict(_) => (StatusCode::CONFLICT, "TargetConflict"),
-            TargetError::Failed(_) => (StatusCode::FAILED_DEPENDENCY, "TargetFailed"),
-        };
-        Self::new(status, code, error.to_string())
-    }
+/// Targets have error codes of their own.
+fn refusal(error: DefinitionError) -> ApiError {
+    let (status, code) = match error {
+        DefinitionError::NotFound(..) => (StatusCode::NOT_FOUND, "NoSuchTarget"),
+        DefinitionError::Exists(..) | DefinitionError::InUse(_) => {
+            (StatusCode::CONFLICT, "TargetConflict")
+        }
+        DefinitionError::ProbeFailed(_) => (StatusCode::FAILED_DEPENDENCY, "TargetFailed"),
+        _ => return error.into(),
+    };
+    ApiError::new(status, code, error.to_string())
 }

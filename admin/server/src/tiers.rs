@@ -5,7 +5,6 @@ use crate::caller::Caller;
 use crate::error::{ApiError, JsonBody};
 use axum::Json;
 use axum::extract::{Path, State};
-use axum::http::{HeaderMap, HeaderValue, StatusCode};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use ringfort_admin_api::change::{ChangeRequest, WantedChange};
@@ -13,12 +12,10 @@ use ringfort_admin_api::message::Deleted;
 use ringfort_admin_api::tier::{
     AddTier, ChangeTier, TIERS_PATH, TierAction, TierInfo, TierList, TierSettings,
 };
-use ringfort_catalog::{Destination, Offer};
+use ringfort_catalog::{AllowedAccounts, DefinitionError, DefinitionHead, DefinitionKind as _};
 use ringfort_objects::tier_store::TierDefinition;
 use ringfort_ring::class::ClassName;
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
-use ringfort_s3::storage_class::STORAGE_CLASS;
-use ringfort_tiers::TierError;
 use std::time::Duration;
 
 /// `status` and `doctor` must answer even if the catalog cannot be read.
@@ -51,19 +48,20 @@ pub(crate) async fn add(
     Path(name): Path<String>,
     JsonBody(mut request): JsonBody<AddTier>,
 ) -> Result<Json<TierInfo>, ApiError> {
-    let (accounts, may_replace) = (request.accounts.take(), request.replace);
-    if state.tiers.check_name(&name, may_replace).await? {
+    if state.tiers.definitions().get(&name).await?.is_none() {
         refuse_local_class(&state, &name)?;
     }
-    let offer = accounts.map_or(Offer::AllAccounts, Offer::Accounts);
+    let accounts = request.accounts.take().map(AllowedAccounts::from_names);
+    let may_replace = request.replace;
     let definition = definition_of(request)?;
-    let warning = test(&state, &definition).await?;
     let place = format!(
         "{} {}/{}",
         definition.endpoint, definition.bucket, definition.prefix
     );
-    let defined = state.tiers.define(&name, &offer, definition, may_replace);
-    defined.await?;
+    let warning = state
+        .tiers
+        .add_definition(&name, definition, accounts, may_replace)
+        .await?;
     caller.changed("", "AddTier", &name, &place);
     show_with(&state, name, warning).await
 }
@@ -78,10 +76,7 @@ pub(crate) async fn change(
 ) -> Result<Json<TierInfo>, ApiError> {
     let (tiers, mut warning) = (&state.tiers, None);
     match action {
-        TierAction::Test => {
-            let (_, definition) = tiers.open(&name).await?;
-            warning = test(&state, &definition).await?;
-        }
+        TierAction::Test => warning = tiers.test_definition(&name).await?,
         TierAction::Sweep => tiers.request_sweep(&name).await?,
         TierAction::BringHome | TierAction::Resume => {
             let is_coming_home = action == TierAction::BringHome;
@@ -112,7 +107,7 @@ pub(crate) async fn remove(
     caller: Caller,
     Path(name): Path<String>,
 ) -> Result<Json<Deleted>, ApiError> {
-    state.tiers.remove(&name).await?;
+    state.tiers.remove_definition(&name).await?;
     caller.changed("", "RemoveTier", &name, "");
     Ok(Json(Deleted { deleted: name }))
 }
@@ -144,13 +139,13 @@ pub(crate) async fn check_layout_change(
         if !is_local || !TRANSITION_CLASSES.contains(&name.as_str()) {
             continue;
         }
-        match state.tiers.open(name).await {
+        match state.tiers.definitions().open(name).await {
             Ok((_, tier)) if !tier.is_draining => {
                 return Err(ApiError::invalid(format!(
                     "{name} is a tier in another store: choose another class, or first run `ringfort tier bring-home {name}`"
                 )));
             }
-            Ok(_) | Err(TierError::NotFound(_)) => {}
+            Ok(_) | Err(DefinitionError::NotFound(..)) => {}
             Err(error) => return Err(error.into()),
         }
     }
@@ -163,7 +158,7 @@ pub(crate) async fn why_elsewhere(
     name: &str,
     saved: &TierDefinition,
 ) -> Option<String> {
-    match state.tiers.open(name).await {
+    match state.tiers.definitions().open(name).await {
         Ok((_, tier)) if (&tier.bucket, &tier.prefix) == (&saved.bucket, &saved.prefix) => None,
         Ok(_) => Some(format!(
             "this cluster has a tier {name} with another bucket or prefix: remove it, and repeat this"
@@ -217,29 +212,7 @@ fn definition_of(request: AddTier) -> Result<TierDefinition, ApiError> {
     })
 }
 
-/// Returns a warning if a check could not run.
-async fn test(state: &AdminState, tier: &TierDefinition) -> Result<Option<String>, ApiError> {
-    let mut headers = HeaderMap::new();
-    if let Some(class) = &tier.storage_class {
-        let value = HeaderValue::from_str(class).ok();
-        let is_readable = !matches!(class.as_str(), "" | "GLACIER" | "DEEP_ARCHIVE");
-        let why = "the remote storage class must be one that can be read at once, such as STANDARD_IA or GLACIER_IR";
-        let value = value
-            .filter(|_| is_readable)
-            .ok_or_else(|| ApiError::invalid(why))?;
-        headers.insert(STORAGE_CLASS, value);
-    }
-    let store = state.tiers.connect(tier)?;
-    let name = format!(
-        "probe-{}",
-        hex::encode(state.coordinator.environment().random_id())
-    );
-    let probed = store.probe((&tier.bucket, &tier.prefix), &name, &headers);
-    let failed = |why| ApiError::new(StatusCode::FAILED_DEPENDENCY, "RemoteFailed", why);
-    probed.await.map_err(|why| failed(why.to_string()))
-}
-
-async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, TierError> {
+async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, DefinitionError> {
     let known = state.tiers.list().await?;
     let described: Vec<_> = known
         .into_iter()
@@ -250,32 +223,34 @@ async fn describe_all(state: &AdminState) -> Result<Vec<TierInfo>, TierError> {
 }
 
 /// A lost definition must not hide the other tiers. `None` if the tier was removed meanwhile.
-async fn describe_listed(state: &AdminState, name: String) -> Result<Option<TierInfo>, TierError> {
-    let definitions = state.catalog.destinations::<TierDefinition>();
-    let Some((destination, tier)) = definitions.inspect(&name).await? else {
+async fn describe_listed(
+    state: &AdminState,
+    name: String,
+) -> Result<Option<TierInfo>, DefinitionError> {
+    let Some((head, tier)) = state.tiers.definitions().inspect(&name).await? else {
         return Ok(None);
     };
     let definition_error = tier.as_ref().err().cloned();
-    let info = info_of(state, destination, tier.unwrap_or_default()).await?;
+    let info = info_of(state, head, tier.unwrap_or_default()).await?;
     Ok(Some(TierInfo {
         definition_error,
         ..info
     }))
 }
 
-async fn describe(state: &AdminState, name: String) -> Result<TierInfo, TierError> {
-    let (destination, tier) = state.tiers.open(&name).await?;
-    info_of(state, destination, tier).await
+async fn describe(state: &AdminState, name: String) -> Result<TierInfo, DefinitionError> {
+    let (head, tier) = state.tiers.definitions().open(&name).await?;
+    info_of(state, head, tier).await
 }
 
 async fn info_of(
     state: &AdminState,
-    destination: Destination,
+    head: DefinitionHead,
     tier: TierDefinition,
-) -> Result<TierInfo, TierError> {
-    let name = destination.name;
+) -> Result<TierInfo, DefinitionError> {
+    let name = head.name;
     let status = state.tiers.status(&name).await?;
-    let since_ms = status.swept_ms.unwrap_or(destination.defined_ms);
+    let since_ms = status.swept_ms.unwrap_or(head.defined_ms);
     let unswept = Duration::from_millis(state.now_ms().saturating_sub(since_ms));
     // The short days of tests would make every slow sweep overdue.
     let day = state.lifecycle_day.max(Duration::from_hours(1));
@@ -290,10 +265,7 @@ async fn info_of(
             storage_class: tier.storage_class,
             requires_restore: tier.requires_restore,
         },
-        accounts: match destination.offer {
-            Offer::AllAccounts => None,
-            Offer::Accounts(accounts) => Some(accounts),
-        },
+        accounts: head.accounts.into_names(),
         is_coming_home: tier.is_draining,
         bodies: status.bodies,
         bytes: status.bytes,
@@ -309,15 +281,4 @@ async fn info_of(
         unsaved_buckets: status.unsaved_buckets,
         warnings: Vec::new(),
     })
-}
-
-impl From<TierError> for ApiError {
-    fn from(error: TierError) -> Self {
-        match error {
-            TierError::Invalid(why) => Self::invalid(why),
-            TierError::NotFound(why) => Self::new(StatusCode::NOT_FOUND, "NotFound", why),
-            TierError::InUse(why) => Self::new(StatusCode::CONFLICT, "TierInUse", why),
-            TierError::Catalog(error) => error.into(),
-        }
-    }
 }

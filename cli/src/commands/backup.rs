@@ -10,7 +10,7 @@ use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use file::{BackupHeader, BackupWriter, BucketHead, Object, Register, Section};
 use ringfort_admin_api::client::AdminError;
-use ringfort_catalog::{BackupEntry, DESTINATIONS_PREFIX};
+use ringfort_catalog::{BackupEntry, DEFINITIONS_PREFIX};
 use ringfort_kms::SecretKey;
 use ringfort_ring::layout::Layout;
 use ringfort_s3::names::VersionId;
@@ -166,7 +166,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
             .map_err(Failure::failed)?;
         for register in page.registers {
             let record = of_hex(&register.record)?;
-            if (register.name.starts_with("key/") || register.name.starts_with(DESTINATIONS_PREFIX))
+            if (register.name.starts_with("key/") || register.name.starts_with(DEFINITIONS_PREFIX))
                 && let Err(why) = BackupEntry::read(&register.name, &record)
             {
                 anstream::eprintln!(

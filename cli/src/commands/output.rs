@@ -18,13 +18,6 @@ pub(crate) fn print_table(header: &[&str], rows: Vec<Vec<String>>) {
     anstream::println!("{}", table(header, &rows));
 }
 
-/// Says below a table why the definition of a tier or a remote cannot be read.
-pub(crate) fn print_unreadable(name: &str, definition_error: Option<&str>) {
-    if let Some(why) = definition_error {
-        anstream::println!("\n{name} is unreadable: {}", printable(why));
-    }
-}
-
 fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     let mut table = Table::new();
     table

@@ -1,7 +1,8 @@
 //! `ringfort remote`: the other S3 stores to which buckets can be replicated.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, print_json, print_table, print_unreadable, printable};
+use crate::commands::definition::{AccountArgs, account_list, print_removed, print_unreadable};
+use crate::commands::output::{bytes, print_json, print_table, printable};
 use crate::commands::quota::{self, Limit};
 use crate::commands::replication::failure;
 use crate::failure::Failure;
@@ -50,12 +51,8 @@ pub(super) struct StoreArgs {
     /// Further certificate authorities to trust for it, in PEM
     #[arg(long)]
     remote_ca_file: Option<PathBuf>,
-    /// The accounts that may use it
-    #[arg(long, value_delimiter = ',', default_value = "root")]
-    account: Vec<String>,
-    /// Offer it to every account
-    #[arg(long, conflicts_with = "account")]
-    all_accounts: bool,
+    #[command(flatten)]
+    pub(super) accounts: AccountArgs,
 }
 
 #[derive(Args)]
@@ -70,7 +67,7 @@ pub(crate) struct AddArgs {
     /// Let rules replicate the deletion of versions for good
     #[arg(long)]
     allow_version_deletes: bool,
-    /// Replace the whole definition of a remote with this name
+    /// Replace the whole definition of a remote with this name. Its accounts stay, unless you name others
     #[arg(long)]
     replace: bool,
 }
@@ -112,11 +109,7 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
                 .remove_remote(&name)
                 .await
                 .map_err(failure)?;
-            if admin.json {
-                print_json(&removed)?;
-            } else {
-                anstream::println!("removed the remote {}", printable(&name));
-            }
+            print_removed(&admin, "remote", &name, &removed)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -142,11 +135,6 @@ impl StoreArgs {
             ..RemoteDefinition::default()
         })
     }
-
-    /// `None`: all of them.
-    pub(super) fn accounts(&self) -> Option<Vec<String>> {
-        (!self.all_accounts).then(|| self.account.clone())
-    }
 }
 
 impl AddArgs {
@@ -157,7 +145,7 @@ impl AddArgs {
                 allows_version_deletes: self.allow_version_deletes,
                 ..self.store.definition()?
             },
-            accounts: self.store.accounts(),
+            accounts: self.store.accounts.for_request(self.replace),
             replace: self.replace,
         })
     }
@@ -173,7 +161,7 @@ fn show(admin: &AdminArgs, remote: &RemoteInfo, outcome: &str) -> Result<(), Fai
 }
 
 fn row(remote: RemoteInfo) -> Vec<String> {
-    let accounts = remote.accounts.map_or("all".to_owned(), |it| it.join(", "));
+    let accounts = account_list(remote.accounts.as_deref());
     if remote.definition_error.is_some() {
         let cells = [remote.name.as_str(), "UNREADABLE", "?", &accounts, "?", "?"];
         return cells.map(str::to_owned).into();

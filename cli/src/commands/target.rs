@@ -1,6 +1,7 @@
 //! `ringfort target`: the webhooks and brokers that buckets may send events to.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::definition::{AccountArgs, print_removed};
 use crate::commands::output::{print_json, print_table, printable, span};
 use crate::failure::Failure;
 use crate::input::text;
@@ -73,12 +74,8 @@ pub(crate) struct AddArgs {
     /// Further certificate authorities to trust for the target, in PEM
     #[arg(long)]
     target_ca_file: Option<PathBuf>,
-    /// The accounts that may use it [default: unchanged, or root]
-    #[arg(long, value_delimiter = ',')]
-    account: Vec<String>,
-    /// Let every account use it
-    #[arg(long, conflicts_with = "account")]
-    all_accounts: bool,
+    #[command(flatten)]
+    accounts: AccountArgs,
     /// Replace the definition of an existing target. Waiting events go to the new address
     #[arg(long)]
     replace: bool,
@@ -111,10 +108,7 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
         TargetCommand::Remove { name, force, admin } => {
             let removed = admin.client()?.remove_target(&name, force).await;
             let removed = removed.map_err(Failure::failed)?;
-            match admin.json {
-                true => print_json(&removed)?,
-                false => anstream::println!("removed the target {name}"),
-            }
+            print_removed(&admin, "target", &name, &removed)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -123,8 +117,8 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
 async fn add(args: AddArgs) -> Result<(), Failure> {
     let request = AddTarget {
         definition: args.definition()?,
-        accounts: args.account,
-        all_accounts: args.all_accounts,
+        accounts: args.accounts.account,
+        all_accounts: args.accounts.all_accounts,
         replace: args.replace,
     };
     let added = args.admin.client()?.add_target(&args.name, &request).await;

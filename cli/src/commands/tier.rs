@@ -1,9 +1,8 @@
 //! `ringfort tier`: storage classes that live in another S3 store. With `--wait`, exit code 1 if anything is left undone.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{
-    bytes, moment, print_json, print_table, print_unreadable, printable,
-};
+use crate::commands::definition::{account_list, print_removed, print_unreadable};
+use crate::commands::output::{bytes, moment, print_json, print_table, printable};
 use crate::commands::remote::StoreArgs;
 use crate::commands::replication::failure;
 use crate::commands::wait::{self, Progress, Verdict};
@@ -72,7 +71,7 @@ pub(crate) struct AddArgs {
     /// Refuse to read an object until a client has restored it, as AWS does for GLACIER
     #[arg(long)]
     require_restore: bool,
-    /// Replace the whole definition of this tier, for example to change its key
+    /// Replace the whole definition of this tier, for example to change its key. Its accounts stay, unless you name others
     #[arg(long)]
     replace: bool,
 }
@@ -121,11 +120,7 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
         TierCommand::Resume(tier) => act(&tier, TierAction::Resume, false).await?,
         TierCommand::Remove(ClassArgs { class, admin }) => {
             let removed = admin.client()?.remove_tier(&class).await.map_err(failure)?;
-            if admin.json {
-                print_json(&removed)?;
-            } else {
-                anstream::println!("removed the tier {}", printable(&class));
-            }
+            print_removed(&admin, "tier", &class, &removed)?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -146,7 +141,7 @@ impl AddArgs {
             },
             secret_key: store.secret_key,
             ca_pem: store.ca_pem,
-            accounts: self.store.accounts(),
+            accounts: self.store.accounts.for_request(self.replace),
             replace: self.replace,
         })
     }
@@ -242,14 +237,7 @@ fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure
         ("region", settings.region.clone()),
         ("class there", settings.storage_class.clone()),
         ("access key", Some(settings.access_key.clone())),
-        (
-            "accounts",
-            Some(
-                tier.accounts
-                    .as_ref()
-                    .map_or("all".to_owned(), |it| it.join(", ")),
-            ),
-        ),
+        ("accounts", Some(account_list(tier.accounts.as_deref()))),
         ("reads", Some(reads.to_owned())),
         (
             "bodies",

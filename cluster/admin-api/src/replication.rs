@@ -4,7 +4,7 @@ use crate::client::{AdminClient, AdminError, segment};
 use crate::figures::{moment, span};
 use crate::message::Deleted;
 use http::Method;
-use serde::{Deserialize, Serialize};
+use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
 use std::time::Duration;
 use utoipa::ToSchema;
@@ -43,13 +43,24 @@ pub struct RemoteDefinition {
 pub struct AddRemote {
     /// How to reach it.
     pub definition: RemoteDefinition,
-    /// The accounts that may use it; `null`: all. It must be given.
-    #[serde(deserialize_with = "Option::deserialize")]
-    #[schema(required = true)]
-    pub accounts: Option<Vec<String>>,
+    /// The accounts that may use it; `null`: all. Absent: those that may now, or `root` if it is new.
+    #[serde(
+        default,
+        deserialize_with = "present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<Vec<String>>)]
+    pub accounts: Option<Option<Vec<String>>>,
     /// Whether to replace a remote of the same name.
     #[serde(default)]
     pub replace: bool,
+}
+
+/// Tells a field that is `null` from one that is absent, which its default makes `None`.
+pub(crate) fn present<'de, D: Deserializer<'de>, T: Deserialize<'de>>(
+    field: D,
+) -> Result<Option<T>, D::Error> {
+    T::deserialize(field).map(Some)
 }
 
 /// A remote without its secret.
@@ -387,4 +398,24 @@ impl AdminClient {
 
 fn path(bucket: &str, rest: &str) -> String {
     format!("{REPLICATION_PATH}/{}{rest}", segment(bucket))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn absent_accounts_are_neither_all_nor_none() {
+        for accounts in [None, Some(None), Some(Some(Vec::new()))] {
+            let request = AddRemote {
+                definition: RemoteDefinition::default(),
+                accounts: accounts.clone(),
+                replace: true,
+            };
+            let json = serde_json::to_value(&request).unwrap();
+            assert_eq!(json.get("accounts").is_some(), accounts.is_some());
+            let read: AddRemote = serde_json::from_value(json).unwrap();
+            assert_eq!(read.accounts, accounts);
+        }
+    }
 }

@@ -44,10 +44,14 @@ pub struct AddTier {
     pub secret_key: String,
     /// Certificate authorities to trust besides the machine's, in PEM.
     pub ca_pem: Option<String>,
-    /// The accounts that may use it; `null`: all. It must be given.
-    #[serde(deserialize_with = "Option::deserialize")]
-    #[schema(required = true)]
-    pub accounts: Option<Vec<String>>,
+    /// The accounts that may use it; `null`: all. Absent: those that may now, or `root` if it is new.
+    #[serde(
+        default,
+        deserialize_with = "crate::replication::present",
+        skip_serializing_if = "Option::is_none"
+    )]
+    #[schema(value_type = Option<Vec<String>>)]
+    pub accounts: Option<Option<Vec<String>>>,
     /// Whether to replace a tier of the same class.
     #[serde(default)]
     pub replace: bool,

@@ -15,7 +15,7 @@ mod bucket_tags;
 mod buckets;
 mod closed_buckets;
 mod credentials;
-mod destinations;
+mod definitions;
 mod emptiness;
 mod error;
 pub mod failure;
@@ -58,8 +58,9 @@ pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
 pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARDS_MAX};
 pub use closed_buckets::{BucketImport, BucketOrigin};
-pub use destinations::{
-    DESTINATIONS_PREFIX, Definition, Destination, DestinationBackup, Destinations, Offer,
+pub use definitions::{
+    AllowedAccounts, ClientCache, DEFINITIONS_PREFIX, Definition, DefinitionBackup,
+    DefinitionError, DefinitionHead, DefinitionKind, Definitions, NewDefinition,
 };
 pub use error::CatalogError;
 pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StoredProgress};

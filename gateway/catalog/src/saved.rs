@@ -1,7 +1,7 @@
 //! The system bucket's registers as stored in a backup, and what another cluster can restore from them.
 
 use super::buckets::to_bucket;
-use super::destinations::{DESTINATIONS_PREFIX, DestinationBackup};
+use super::definitions::{DEFINITIONS_PREFIX, DefinitionBackup};
 use super::identities::{Entity, Identity, IdentityKind, KeyTerms, ManagedPolicy};
 use super::quota::{self, Quota};
 use super::record::{self, BucketRecord, KeyRecord, SecretRecord};
@@ -29,8 +29,8 @@ pub enum BackupEntry {
     Identity(IdentityKind, Box<Identity>),
     /// A managed policy.
     Policy(Box<ManagedPolicy>),
-    /// A destination that an operator has defined.
-    Destination(Box<DestinationBackup>),
+    /// A target, a remote or a tier.
+    Definition(Box<DefinitionBackup>),
 }
 
 /// A bucket without its contents.
@@ -86,9 +86,9 @@ impl BackupEntry {
             };
             return Ok(Self::Key(Box::new(key), terms, rate_limit));
         }
-        if name.starts_with(DESTINATIONS_PREFIX) {
-            let saved = DestinationBackup::read(name, value)?;
-            return Ok(Self::Destination(Box::new(saved)));
+        if name.starts_with(DEFINITIONS_PREFIX) {
+            let saved = DefinitionBackup::read(name, value)?;
+            return Ok(Self::Definition(Box::new(saved)));
         }
         if let Some(entity) = Entity::read(name, value) {
             return match entity.map_err(|why| why.to_string())? {
@@ -158,7 +158,7 @@ impl Catalog {
                     let bytes = if name.starts_with("key/") {
                         let plain = self.unseal_for_backup::<KeyRecord>(&name, &stored).await?;
                         self.with_bucket_owners(&plain).await?
-                    } else if name.starts_with(DESTINATIONS_PREFIX) {
+                    } else if name.starts_with(DEFINITIONS_PREFIX) {
                         self.unseal_for_backup::<SecretRecord>(&name, &stored)
                             .await?
                     } else {

@@ -31,9 +31,10 @@ const SCHEMES: [(&str, TargetKind, bool, u16); 8] = [
     ("amqps", TargetKind::Amqp, true, 5671),
 ];
 
+/// A target in the catalog.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
-pub(crate) struct StoredTarget(pub(crate) TargetDefinition);
+pub struct StoredTarget(pub TargetDefinition);
 
 #[cfg(test)]
 ringfort_pins::pin_json!(TargetDefinition);

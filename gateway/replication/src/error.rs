@@ -1,7 +1,7 @@
 //! Why replication, or a request about it, has failed.
 
-use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{CatalogError, DefinitionError};
 use ringfort_jobs::Interrupted;
 use ringfort_remote::RemoteError;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -12,7 +12,7 @@ pub enum ReplicationError {
     /// Somebody has to change the request, a setting or an object.
     #[error("{0}")]
     Invalid(String),
-    /// There is no such remote or link.
+    /// There is no such link.
     #[error("{0}")]
     NotFound(String),
     /// The remote has failed or refused.
@@ -44,6 +44,15 @@ impl From<CatalogError> for ReplicationError {
 impl From<ReplicationError> for Interrupted {
     fn from(error: ReplicationError) -> Self {
         Self::Failed(error.to_string())
+    }
+}
+
+impl From<ReplicationError> for DefinitionError {
+    fn from(error: ReplicationError) -> Self {
+        match error {
+            ReplicationError::Local(error) => error.into(),
+            other => Self::Invalid(other.to_string()),
+        }
     }
 }
 

@@ -27,13 +27,12 @@ mod writers;
 pub use error::ReplicationError;
 pub use link::incarnation;
 pub use protocol::receive;
+pub use remotes::StoredRemote;
 
-use parking_lot::Mutex;
-use ringfort_catalog::Catalog;
+use ringfort_catalog::{Catalog, ClientCache};
 use ringfort_import::SourceClient;
 use ringfort_objects::Objects;
 use ringfort_objects::tier_store::TierStores;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// A process's part in replication. Cheap to clone.
@@ -42,8 +41,8 @@ pub struct Replicator {
     catalog: Catalog,
     objects: Objects,
     client: SourceClient,
-    /// By name. All links to a remote share its connections and its limits.
-    remotes: Arc<Mutex<BTreeMap<String, Arc<remotes::Remote>>>>,
+    /// All links to a remote share its connections and its limits.
+    remotes: Arc<ClientCache<remotes::Remote>>,
 }
 
 impl Replicator {

@@ -3,7 +3,10 @@
 use crate::record::{LINKS, LinkName};
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::replication::{AddRemote, RemoteDefinition, RemoteInfo};
-use ringfort_catalog::{Definition, Destination, Destinations, Offer};
+use ringfort_catalog::{
+    AllowedAccounts, CatalogError, Definition, DefinitionError, DefinitionHead, DefinitionKind,
+    Definitions, NewDefinition,
+};
 use ringfort_jobs::RateLimiter;
 use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
 use serde::{Deserialize, Serialize};
@@ -15,15 +18,23 @@ pub(crate) const KEYS_AT_ONCE: usize = 16;
 /// With less for so many transfers, their receiver would take them for stalled.
 const BANDWIDTH_MIN: u64 = 64 << 10;
 
+/// A remote in the catalog.
 #[derive(Serialize, Deserialize)]
 #[serde(transparent)]
-struct Stored(RemoteDefinition);
+pub struct StoredRemote(pub RemoteDefinition);
 
 #[cfg(test)]
 ringfort_pins::pin_json!(RemoteDefinition);
 
-impl Definition for Stored {
+impl Definition for StoredRemote {
     const KIND: &'static str = "remote";
+
+    fn validate(&self, _name: &str) -> Result<(), String> {
+        if self.0.bandwidth.is_some_and(|it| it < BANDWIDTH_MIN) {
+            return Err("the bandwidth must be at least 64 KiB per second".to_owned());
+        }
+        Ok(())
+    }
 }
 
 /// A remote that is ready for use.
@@ -32,74 +43,77 @@ pub(crate) struct Remote {
     pub(crate) definition: RemoteDefinition,
     pub(crate) limiter: Option<RateLimiter>,
     pub(crate) slots: Semaphore,
-    revision: [u8; 16],
+}
+
+impl DefinitionKind for Replicator {
+    type Definition = StoredRemote;
+
+    fn definitions(&self) -> Definitions<'_, StoredRemote> {
+        self.catalog.definitions()
+    }
+
+    async fn probe(&self, remote: &StoredRemote) -> Result<Option<String>, DefinitionError> {
+        let store = self.connect(&remote.0)?;
+        match store.list_buckets().await {
+            Ok(_) => Ok(None),
+            // The signature was right, but the key is limited to some buckets. Garage has this code for a wrong key, too.
+            Err(RemoteError::Refused { code, message, .. })
+                if code == "AccessDenied" && !message.starts_with("Forbidden") =>
+            {
+                Ok(None)
+            }
+            Err(error) => Err(DefinitionError::ProbeFailed(error.to_string())),
+        }
+    }
+
+    /// The links to a remote start a new copy if it may lead to other buckets now.
+    async fn commit(&self, new: NewDefinition<StoredRemote>) -> Result<(), DefinitionError> {
+        // After a change of the master key, the old definition may not open.
+        let old = self.definitions().open(&new.name).await;
+        let is_same_store = old.is_ok_and(|(_, old)| has_same_buckets(&old.0, &new.definition.0));
+        self.definitions().store(&new).await?;
+        if !is_same_store {
+            self.copy_again(&new.name).await?;
+        }
+        Ok(())
+    }
+
+    async fn remove_unused(&self, head: DefinitionHead) -> Result<(), DefinitionError> {
+        let links = self.links().await?;
+        if let Some(link) = links.iter().find(|it| it.remote == head.name) {
+            // The admin API has no code for a remote that is in use.
+            return Err(DefinitionError::Invalid(format!(
+                "the bucket {0} is replicated to it: first run `ringfort replication remove {0} --to {1}`",
+                link.bucket, head.name
+            )));
+        }
+        self.definitions().swap(&head, None).await
+    }
 }
 
 impl Replicator {
     /// Tests a remote, and stores it.
-    pub async fn add_remote(
-        &self,
-        name: &str,
-        request: AddRemote,
-    ) -> Result<RemoteInfo, ReplicationError> {
-        let offer = request.accounts.map_or(Offer::AllAccounts, Offer::Accounts);
-        let (stored, definitions) = (Stored(request.definition), self.definitions());
-        definitions.check(name, &offer, &stored).await?;
-        if stored.0.bandwidth.is_some_and(|it| it < BANDWIDTH_MIN) {
-            let why = "the bandwidth must be at least 64 KiB per second";
-            return Err(ReplicationError::invalid(why));
-        }
-        test(&self.connect(&stored.0)?).await?;
-        if request.replace {
-            // After a change of the master key, the old definition may not open.
-            let before = definitions.open(name).await.ok().flatten();
-            let is_same_store =
-                before.is_some_and(|(_, Stored(it))| has_same_buckets(&it, &stored.0));
-            definitions.put(name, &offer, &stored).await?;
-            if !is_same_store {
-                self.copy_again(name).await?;
-            }
-        } else if !definitions.create(name, &offer, &stored).await? {
-            let why = format!("the remote {name} exists: add --replace to change it");
-            return Err(ReplicationError::Invalid(why));
-        }
-        self.remote_info(name).await
+    pub async fn add_remote(&self, name: &str, request: AddRemote) -> Result<(), DefinitionError> {
+        let accounts = request.accounts.map(AllowedAccounts::from_names);
+        let remote = StoredRemote(request.definition);
+        let added = self.add_definition(name, remote, accounts, request.replace);
+        added.await.map(drop)
+    }
+
+    /// A remote, without its secret.
+    pub async fn remote_info(&self, name: &str) -> Result<RemoteInfo, DefinitionError> {
+        let (head, remote) = self.definitions().open(name).await?;
+        Ok(describe(head, Ok(remote)))
     }
 
     /// All remotes, without their secrets. One whose definition is lost says so.
-    pub async fn list_remotes(&self) -> Result<Vec<RemoteInfo>, ReplicationError> {
+    pub async fn list_remotes(&self) -> Result<Vec<RemoteInfo>, CatalogError> {
         let mut remotes = Vec::new();
         for listed in self.definitions().list().await? {
             let found = self.definitions().inspect(&listed.name).await?;
-            remotes.extend(found.map(|(destination, stored)| match stored {
-                Ok(stored) => describe((destination, stored)),
-                Err(why) => RemoteInfo {
-                    definition_error: Some(why),
-                    ..describe((destination, Stored(RemoteDefinition::default())))
-                },
-            }));
+            remotes.extend(found.map(|(head, remote)| describe(head, remote)));
         }
         Ok(remotes)
-    }
-
-    /// Checks that a remote answers, and accepts its key.
-    pub async fn test_remote(&self, name: &str) -> Result<RemoteInfo, ReplicationError> {
-        let opened = self.open(name).await?;
-        test(&self.connect(&opened.1.0)?).await?;
-        Ok(describe(opened))
-    }
-
-    /// Removes a remote, unless a bucket is replicated to it.
-    pub async fn remove_remote(&self, name: &str) -> Result<(), ReplicationError> {
-        let links = self.links().await?;
-        if let Some(link) = links.iter().find(|it| it.remote == name) {
-            let bucket = &link.bucket;
-            return Err(ReplicationError::Invalid(format!(
-                "the bucket {bucket} is replicated to it: first run `ringfort replication remove {bucket} --to {name}`"
-            )));
-        }
-        let existed = self.definitions().remove(name).await?;
-        existed.then_some(()).ok_or_else(|| no_such_remote(name))
     }
 
     /// A remote that is offered to `account`. The error does not tell whether any other exists.
@@ -108,31 +122,30 @@ impl Replicator {
         name: &str,
         account: &str,
     ) -> Result<Arc<Remote>, ReplicationError> {
-        let found = self.definitions().get(name).await?;
-        let Some(found) = found.filter(|it| it.offer.includes(account)) else {
-            let all = self.definitions().list().await?;
-            let offered = all.iter().filter(|it| it.offer.includes(account));
-            let offered: Vec<_> = offered.map(|it| it.name.as_str()).collect();
-            return Err(ReplicationError::Invalid(format!(
-                "no remote named {name:?} is offered to the account {account}, which has {offered:?}: an operator defines remotes with `ringfort remote add`"
-            )));
+        let connect = |_, StoredRemote(definition)| {
+            Ok(Remote {
+                store: self.connect(&definition)?,
+                limiter: definition.bandwidth.map(RateLimiter::new),
+                slots: Semaphore::new(KEYS_AT_ONCE),
+                definition,
+            })
         };
-        let cached = self.remotes.lock().get(name).cloned();
-        if let Some(cached) = cached.filter(|it| it.revision == found.revision) {
-            return Ok(cached);
+        let remote = self
+            .remotes
+            .current(self.definitions(), name, Some(account), connect);
+        match remote.await {
+            Ok(remote) => Ok(remote),
+            Err(DefinitionError::Catalog(error)) => Err(error.into()),
+            Err(DefinitionError::NotFound(..) | DefinitionError::NotAllowed(_)) => {
+                let all = self.definitions().list().await?;
+                let offered = all.iter().filter(|it| it.accounts.includes(account));
+                let offered: Vec<_> = offered.map(|it| it.name.as_str()).collect();
+                Err(ReplicationError::Invalid(format!(
+                    "no remote named {name:?} is offered to the account {account}, which has {offered:?}: an operator defines remotes with `ringfort remote add`"
+                )))
+            }
+            Err(error) => Err(ReplicationError::Invalid(error.to_string())),
         }
-        let (Destination { revision, .. }, Stored(definition)) = self.open(name).await?;
-        let remote = Arc::new(Remote {
-            store: self.connect(&definition)?,
-            limiter: definition.bandwidth.map(RateLimiter::new),
-            slots: Semaphore::new(KEYS_AT_ONCE),
-            definition,
-            revision,
-        });
-        let mut remotes = self.remotes.lock();
-        // Another link may have been quicker, and the limits must be shared.
-        remotes.retain(|known, it| known != name || it.revision == revision);
-        Ok(Arc::clone(remotes.entry(name.to_owned()).or_insert(remote)))
     }
 
     /// Whether the remote with this name is `remote`, or reaches the same buckets.
@@ -141,8 +154,10 @@ impl Replicator {
         name: &str,
         remote: &Remote,
     ) -> Result<bool, ReplicationError> {
-        let found = self.definitions().open(name).await?;
-        Ok(found.is_some_and(|(_, Stored(it))| has_same_buckets(&it, &remote.definition)))
+        match self.definitions().open(name).await {
+            Err(DefinitionError::Catalog(error)) => Err(error.into()),
+            opened => Ok(opened.is_ok_and(|(_, it)| has_same_buckets(&it.0, &remote.definition))),
+        }
     }
 
     async fn copy_again(&self, remote: &str) -> Result<(), ReplicationError> {
@@ -154,20 +169,7 @@ impl Replicator {
         Ok(())
     }
 
-    async fn remote_info(&self, name: &str) -> Result<RemoteInfo, ReplicationError> {
-        self.open(name).await.map(describe)
-    }
-
-    async fn open(&self, name: &str) -> Result<(Destination, Stored), ReplicationError> {
-        let opened = self.definitions().open(name).await?;
-        opened.ok_or_else(|| no_such_remote(name))
-    }
-
-    fn definitions(&self) -> Destinations<'_, Stored> {
-        self.catalog.destinations()
-    }
-
-    fn connect(&self, definition: &RemoteDefinition) -> Result<RemoteStore, ReplicationError> {
+    fn connect(&self, definition: &RemoteDefinition) -> Result<RemoteStore, DefinitionError> {
         let config = RemoteConfig::new(
             &definition.endpoint,
             definition.region.as_deref(),
@@ -182,7 +184,7 @@ impl Replicator {
             self.client.0.clone(),
             clock,
         )
-        .map_err(|why| ReplicationError::Invalid(why.to_string()))
+        .map_err(|why| DefinitionError::Invalid(why.to_string()))
     }
 }
 
@@ -191,36 +193,17 @@ fn has_same_buckets(one: &RemoteDefinition, other: &RemoteDefinition) -> bool {
     url == other_url && one.access_key == other.access_key
 }
 
-async fn test(store: &RemoteStore) -> Result<(), RemoteError> {
-    match store.list_buckets().await {
-        // The signature was right, but the key is limited to some buckets. Garage has this code for a wrong key, too.
-        Err(RemoteError::Refused { code, message, .. })
-            if code == "AccessDenied" && !message.starts_with("Forbidden") =>
-        {
-            Ok(())
-        }
-        outcome => outcome.map(drop),
-    }
-}
-
-fn describe((destination, Stored(definition)): (Destination, Stored)) -> RemoteInfo {
+fn describe(head: DefinitionHead, remote: Result<StoredRemote, String>) -> RemoteInfo {
+    let definition_error = remote.as_ref().err().cloned();
+    let definition = remote.map(|it| it.0).unwrap_or_default();
     RemoteInfo {
-        name: destination.name,
+        name: head.name,
         endpoint: definition.endpoint,
         region: definition.region,
         access_key: definition.access_key,
         bandwidth: definition.bandwidth,
         allows_version_deletes: definition.allows_version_deletes,
-        accounts: match destination.offer {
-            Offer::AllAccounts => None,
-            Offer::Accounts(accounts) => Some(accounts),
-        },
-        definition_error: None,
+        accounts: head.accounts.into_names(),
+        definition_error,
     }
-}
-
-fn no_such_remote(name: &str) -> ReplicationError {
-    ReplicationError::NotFound(format!(
-        "there is no remote {name:?}: `ringfort remote list` shows them"
-    ))
 }

@@ -23,7 +23,6 @@ mod upload;
 mod worker;
 
 pub use adopt::Adoption;
-pub use definition::TierError;
 pub use job::run_tiers;
 pub use restore::RestoreOutcome;
 pub use status::TierStatus;

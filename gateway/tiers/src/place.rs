@@ -1,11 +1,11 @@
 //! Checks that a tier's new endpoint, bucket or prefix leads to the bodies that versions need.
 
+use super::Tiers;
 use super::ledger::{LedgerEntry, Verdict, bodies_prefix};
-use super::{TierError, Tiers};
 use futures_util::FutureExt as _;
 use futures_util::future::{join_all, try_join_all};
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Destination, Offer};
+use ringfort_catalog::{AllowedAccounts, DefinitionError};
 use ringfort_coordinator::ReadError;
 use ringfort_objects::tier_store::TierDefinition;
 use ringfort_types::manifest::ObjectHead;
@@ -23,7 +23,7 @@ impl Tiers {
         name: &str,
         old: Option<&TierDefinition>,
         new: &TierDefinition,
-    ) -> Result<bool, TierError> {
+    ) -> Result<bool, DefinitionError> {
         let heads = self.sample(name).await?;
         if heads.is_empty() {
             return Ok(false);
@@ -35,7 +35,7 @@ impl Tiers {
             // Samples do not vouch for a copy of everything, so a place that works is not given up.
             let is_moved = (&old.bucket, &old.prefix) != (&new.bucket, &new.prefix);
             if is_moved && at_old.iter().all(Result::is_ok) {
-                return Err(TierError::InUse(format!(
+                return Err(DefinitionError::InUse(format!(
                     "the tier {name} holds objects, so its bucket and prefix must stay: bring it home first"
                 )));
             }
@@ -44,7 +44,7 @@ impl Tiers {
         for (index, found) in at_new.into_iter().enumerate() {
             let was_lost = matches!(at_old.get(index), Some(Err(ReadError::Corrupt(_))));
             if let Some(why) = found.err().filter(|_| !(was_lost && has_any)) {
-                return Err(TierError::Invalid(format!(
+                return Err(DefinitionError::Invalid(format!(
                     "the endpoint, bucket and prefix must lead to the tier's objects, but {why}"
                 )));
             }
@@ -53,7 +53,7 @@ impl Tiers {
     }
 
     /// Whether a version needs any of the store's objects, or a body is on its way in or out.
-    pub(super) async fn is_needed(&self, name: &str) -> Result<bool, TierError> {
+    pub(super) async fn is_needed(&self, name: &str) -> Result<bool, DefinitionError> {
         let (found, is_busy) = self.find_needed(bodies_prefix(name)).await?;
         Ok(found.is_some() || is_busy)
     }
@@ -111,25 +111,21 @@ impl Tiers {
     ) -> Vec<Result<(), ReadError>> {
         let probes: Vec<_> = heads
             .iter()
-            .map(|it| self.probe(name, definition, it).boxed())
+            .map(|it| self.probe_body(name, definition, it).boxed())
             .collect();
         join_all(probes).await
     }
 
     /// Checks that a definition leads to a version's body: every segment has its length, and the last chunk its digest.
-    async fn probe(
+    async fn probe_body(
         &self,
         name: &str,
         definition: &TierDefinition,
         head: &ObjectHead,
     ) -> Result<(), ReadError> {
-        let destination = Destination {
-            name: name.to_owned(),
-            offer: Offer::AllAccounts,
-            defined_ms: 0,
-            revision: [0; 16],
-        };
-        let client = self.stores().new_client(destination, definition.clone());
+        let client =
+            self.stores()
+                .new_client(name.to_owned(), AllowedAccounts::All, definition.clone());
         let client = Arc::new(client.map_err(|why| ReadError::TierUnavailable(why.to_string()))?);
         let Some(body) = head.tiered() else {
             return Ok(());

@@ -1,9 +1,9 @@
 //! What a tier holds, and what waits for it. Any process gives the same answer, because it comes from the ledger.
 
+use super::Tiers;
 use super::ledger::{bodies_prefix, parse_name};
 use super::queue::{Queue, Task};
-use super::{TierError, Tiers};
-use ringfort_catalog::CatalogError;
+use ringfort_catalog::{CatalogError, DefinitionError, DefinitionKind as _};
 
 const PAGE: usize = 1_000;
 /// A larger tier reports the figures of its last sweep.
@@ -38,8 +38,8 @@ pub struct TierStatus {
 
 impl Tiers {
     /// The state of a tier.
-    pub async fn status(&self, name: &str) -> Result<TierStatus, TierError> {
-        self.get(name).await?;
+    pub async fn status(&self, name: &str) -> Result<TierStatus, DefinitionError> {
+        self.definitions().require(name).await?;
         let record = self.sweep_record(name).await?.value().cloned();
         let record = record.unwrap_or_default();
         let (swept, swept_ms) = record.finished.unzip();

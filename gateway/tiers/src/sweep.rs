@@ -4,10 +4,12 @@ use super::abandoned::Obstacle;
 use super::ledger::{LedgerEntry, NamedVersion, Verdict, bodies_prefix, parse_name};
 use super::leftovers::{Deletion, deletions_prefix};
 use super::queue::{POLL_EVERY, Queue, Task};
-use super::{TierError, Tiers, Work};
+use super::{Tiers, Work};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, CatalogError, LedgerRecord, LedgerRegister};
+use ringfort_catalog::{
+    Bucket, CatalogError, DefinitionError, DefinitionKind as _, LedgerRecord, LedgerRegister,
+};
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{
     Backoff, Checkpoint, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
@@ -68,8 +70,8 @@ enum Phase {
 
 impl Tiers {
     /// Makes a sweep begin within seconds. One that is running starts over.
-    pub async fn request_sweep(&self, name: &str) -> Result<(), TierError> {
-        self.get(name).await?;
+    pub async fn request_sweep(&self, name: &str) -> Result<(), DefinitionError> {
+        self.definitions().require(name).await?;
         for _ in 0..ATTEMPTS_MAX {
             let mut register = self.sweep_record(name).await?;
             let record = SweepRecord {
@@ -253,7 +255,7 @@ impl Sweep {
         let era = self.tiers.era()?;
         let takes = |bucket: &Bucket| {
             let is_open = !client.definition.is_draining && !bucket.is_closed();
-            is_open && client.destination.offer.includes(&bucket.owner)
+            is_open && client.accounts.includes(&bucket.owner)
         };
         if let Some(bucket) = bucket.filter(|it| takes(it) || era != Era::default()) {
             let (coordinator, takes) = (self.tiers.coordinator(), takes(&bucket));

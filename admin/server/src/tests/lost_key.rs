@@ -3,43 +3,30 @@
 use super::*;
 use ringfort_admin_api::replication::RemoteDefinition;
 use ringfort_admin_api::target::TargetDefinition;
-use ringfort_catalog::{Definition, Offer};
+use ringfort_catalog::{AllowedAccounts, Definition};
 use ringfort_kms::KeyName;
+use ringfort_notify::StoredTarget;
 use ringfort_objects::tier_store::TierDefinition;
-use serde::{Deserialize, Serialize};
+use ringfort_replication::StoredRemote;
 
 const URL: &str = "https://store.example";
 const LOST: &str = "GLACIER";
 const INTACT: &str = "STANDARD_IA";
 
-#[derive(Serialize, Deserialize)]
-struct Remote(RemoteDefinition);
-
-impl Definition for Remote {
-    const KIND: &'static str = "remote";
-}
-
-#[derive(Serialize, Deserialize)]
-struct Target(TargetDefinition);
-
-impl Definition for Target {
-    const KIND: &'static str = "target";
-}
-
-/// Lists two destinations, of which the first is sealed under the lost key. Checks the field that says so, and returns the other.
+/// Lists two definitions, of which the first is sealed under the lost key. Checks the field that says so, and returns the other.
 async fn list_beside_a_lost_one<T: Definition>(definition: T, error_field: &str) -> Value {
-    let (node, all) = (OneNode::default(), Offer::AllAccounts);
+    let (node, all) = (OneNode::default(), AllowedAccounts::All);
     let (old, new) = (node.catalog_with_keys(&[1]), node.catalog_with_keys(&[2]));
-    old.destinations()
-        .put(LOST, &all, &definition)
+    old.definitions()
+        .create(LOST, &all, &definition)
         .await
         .unwrap();
     new.kms()
         .rotate(&KeyName::master(), None, true)
         .await
         .unwrap();
-    new.destinations()
-        .put(INTACT, &all, &definition)
+    new.definitions()
+        .create(INTACT, &all, &definition)
         .await
         .unwrap();
 
@@ -74,7 +61,7 @@ async fn a_lost_tier_is_listed_with_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_remote_is_listed_with_the_others() {
-    let remote = Remote(RemoteDefinition {
+    let remote = StoredRemote(RemoteDefinition {
         endpoint: URL.to_owned(),
         ..RemoteDefinition::default()
     });
@@ -84,7 +71,7 @@ async fn a_lost_remote_is_listed_with_the_others() {
 
 #[tokio::test(start_paused = true)]
 async fn a_lost_target_is_listed_with_the_others() {
-    let target = Target(TargetDefinition {
+    let target = StoredTarget(TargetDefinition {
         url: URL.to_owned(),
         ..TargetDefinition::default()
     });

@@ -5,7 +5,7 @@ use super::{RestoreArgs, tiered};
 use crate::commands::output::{print_json, printable};
 use crate::failure::Failure;
 use ringfort_admin_api::backup::{RestoreRequest, Restored, RestoredTiered, SavedRegister};
-use ringfort_catalog::DESTINATIONS_PREFIX;
+use ringfort_catalog::DEFINITIONS_PREFIX;
 use serde::Serialize;
 
 const RESTORED_KINDS: [&str; 5] = [
@@ -13,7 +13,7 @@ const RESTORED_KINDS: [&str; 5] = [
     "key/",
     "account/",
     "identity/",
-    DESTINATIONS_PREFIX,
+    DEFINITIONS_PREFIX,
 ];
 
 #[derive(Serialize)]
@@ -40,11 +40,11 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
     let has_named_keys = registers
         .iter()
         .any(|it| it.name.starts_with("kms/") && it.name != "kms/master");
-    let tiers = format!("{DESTINATIONS_PREFIX}tier/");
+    let tiers = format!("{DEFINITIONS_PREFIX}tier/");
     let has_tiers = registers.iter().any(|it| it.name.starts_with(&tiers));
     registers.retain(|it| RESTORED_KINDS.iter().any(|kind| it.name.starts_with(kind)));
     let receives_changes = |register: &SavedRegister| {
-        register.name.starts_with(DESTINATIONS_PREFIX) && !register.name.starts_with(&tiers)
+        register.name.starts_with(DEFINITIONS_PREFIX) && !register.name.starts_with(&tiers)
     };
     let has_receivers = registers.iter().any(receives_changes);
     registers.retain(|it| !(args.trial && receives_changes(it)));

@@ -78,7 +78,7 @@ async fn check_offers(
     bucket: &Bucket,
     lifecycle: &Lifecycle,
 ) -> Result<(), OperationError> {
-    let tiers = request.gateway.catalog().destinations::<TierDefinition>();
+    let tiers = request.gateway.catalog().definitions::<TierDefinition>();
     let enabled = lifecycle.rules.iter().filter(|rule| rule.is_enabled);
     let named: BTreeSet<&String> = enabled
         .flat_map(|rule| &rule.transitions)
@@ -86,7 +86,7 @@ async fn check_offers(
         .collect();
     for class in named {
         let tier = tiers.get(class).await?;
-        if tier.is_some_and(|tier| !tier.offer.includes(&bucket.owner)) {
+        if tier.is_some_and(|tier| !tier.accounts.includes(&bucket.owner)) {
             let why =
                 format!("The storage class {class} is a tier that is not offered to this account.");
             let refused = S3Error::with_message(ErrorCode::InvalidStorageClass, why);

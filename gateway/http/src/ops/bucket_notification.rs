@@ -6,9 +6,9 @@ use crate::exchange::{Response, empty, xml};
 use futures_util::FutureExt as _;
 use futures_util::future::join_all;
 use http::StatusCode;
-use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_notify::{TargetError, TestEvent};
+use ringfort_catalog::{Bucket, DefinitionError};
+use ringfort_notify::TestEvent;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::notification::Notifications;
 use ringfort_s3::xml::notification::{read_notifications, write_notifications};
@@ -90,13 +90,13 @@ fn skips_validation(request: &RequestContext) -> Result<bool, S3Error> {
 }
 
 /// A bucket's owner learns nothing about targets of other accounts, or about the operator's network.
-fn refusal(arn: &str, error: TargetError) -> OperationError {
+fn refusal(arn: &str, error: DefinitionError) -> OperationError {
     let reason = match error {
-        TargetError::Catalog(error) => return error.into(),
-        TargetError::NotFound(_) | TargetError::NotOffered { .. } => {
+        DefinitionError::Catalog(error) => return error.into(),
+        DefinitionError::NotFound(..) | DefinitionError::NotAllowed(_) => {
             "No target of this name is offered to the bucket's account"
         }
-        TargetError::Invalid(_) | TargetError::Conflict(_) | TargetError::Failed(_) => {
+        _ => {
             tracing::warn!(arn, %error, "a bucket's new target failed its test");
             "The target did not acknowledge the test event; an operator can see why with `ringfort target test`"
         }

@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use http::{HeaderMap, HeaderValue};
 use parking_lot::Mutex;
-use ringfort_catalog::{CatalogError, Destination};
+use ringfort_catalog::{AllowedAccounts, CatalogError, DefinitionError, DefinitionHead};
 use ringfort_coordinator::ReadError;
 use ringfort_remote::{ObjectBody, ObjectRef, Payload, RemoteError, RemoteStore, Retention};
 use ringfort_ring::id::{ClusterId, Era};
@@ -41,8 +41,9 @@ const EXPIRY_PAUSE: Duration = Duration::from_secs(60);
 
 /// One revision of a tier's definition, ready for use.
 pub struct TierClient {
-    /// Its name, and the accounts that may use it.
-    pub destination: Destination,
+    name: String,
+    /// Who may send bodies to it.
+    pub accounts: AllowedAccounts,
     /// Where it is, and how it behaves.
     pub definition: TierDefinition,
     store: RemoteStore,
@@ -90,23 +91,19 @@ impl TierStores {
         if !TRANSITION_CLASSES.contains(&name) {
             return Ok(None);
         }
-        let definitions = self.catalog.destinations::<TierDefinition>();
-        let Some(found) = definitions.get(name).await? else {
-            self.shared.clients.lock().remove(name);
-            return Ok(None);
-        };
-        let cached = self.cached_client(name);
-        if let Some(cached) = cached.filter(|it| it.destination.revision == found.revision) {
-            return Ok(Some(cached));
+        let connect = |head: DefinitionHead, tier| self.new_client(head.name, head.accounts, tier);
+        let definitions = self.catalog.definitions();
+        match self
+            .shared
+            .clients
+            .current(definitions, name, None, connect)
+            .await
+        {
+            Ok(client) => Ok(Some(client)),
+            Err(DefinitionError::NotFound(..)) => Ok(None),
+            Err(DefinitionError::Catalog(error)) => Err(error),
+            Err(error) => Err(CatalogError::Invalid(error.to_string())),
         }
-        let Some((found, definition)) = definitions.open(name).await? else {
-            return Ok(None);
-        };
-        let client = self.new_client(found, definition);
-        let client = Arc::new(client.map_err(|why| CatalogError::Invalid(why.to_string()))?);
-        let mut clients = self.shared.clients.lock();
-        clients.insert(name.to_owned(), Arc::clone(&client));
-        Ok(Some(client))
     }
 
     /// The tier that takes an account's bodies of this class, if any does.
@@ -116,7 +113,7 @@ impl TierStores {
         account: &str,
     ) -> Result<Option<Arc<TierClient>>, CatalogError> {
         let found = self.client(class).await?;
-        Ok(found.filter(|it| !it.definition.is_draining && it.destination.offer.includes(account)))
+        Ok(found.filter(|it| !it.definition.is_draining && it.accounts.includes(account)))
     }
 
     /// Whether a tier exists, and is neither being brought home nor removed.
@@ -142,18 +139,20 @@ impl TierStores {
 
     /// The client that this process has used last, without a read.
     pub fn cached_client(&self, name: &str) -> Option<Arc<TierClient>> {
-        self.shared.clients.lock().get(name).cloned()
+        self.shared.clients.last_known(name)
     }
 
     /// A client for a definition that need not be stored. Sends nothing.
     pub fn new_client(
         &self,
-        destination: Destination,
+        name: String,
+        accounts: AllowedAccounts,
         definition: TierDefinition,
-    ) -> Result<TierClient, RemoteError> {
+    ) -> Result<TierClient, DefinitionError> {
         Ok(TierClient {
             store: self.connect(&definition)?,
-            destination,
+            name,
+            accounts,
             definition,
             patient_reads: Semaphore::new(PATIENT_READS),
             health: Mutex::default(),
@@ -165,7 +164,7 @@ impl TierStores {
 impl TierClient {
     /// The storage class.
     pub fn name(&self) -> &str {
-        &self.destination.name
+        &self.name
     }
 
     /// Why the last call has failed, unless the store has answered since.

@@ -1,8 +1,9 @@
 //! What the catalog stores about a tier.
 
 use super::TierStores;
-use ringfort_catalog::Definition;
-use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
+use ringfort_catalog::{Definition, DefinitionError};
+use ringfort_remote::{RemoteConfig, RemoteStore};
+use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -37,6 +38,16 @@ ringfort_pins::pin_json!(TierDefinition);
 
 impl Definition for TierDefinition {
     const KIND: &'static str = "tier";
+
+    fn validate(&self, name: &str) -> Result<(), String> {
+        if TRANSITION_CLASSES.contains(&name) {
+            return Ok(());
+        }
+        let names = TRANSITION_CLASSES.join(", ");
+        Err(format!(
+            "a tier is named after a storage class: choose one of {names}"
+        ))
+    }
 }
 
 impl TierDefinition {
@@ -49,7 +60,7 @@ impl TierDefinition {
 
 impl TierStores {
     /// A client for a store. Sends nothing.
-    pub fn connect(&self, definition: &TierDefinition) -> Result<RemoteStore, RemoteError> {
+    pub fn connect(&self, definition: &TierDefinition) -> Result<RemoteStore, DefinitionError> {
         let config = RemoteConfig::new(
             &definition.endpoint,
             definition.region.as_deref(),
@@ -64,5 +75,6 @@ impl TierStores {
             self.http.clone(),
             clock,
         )
+        .map_err(|why| DefinitionError::Invalid(why.to_string()))
     }
 }

@@ -14,11 +14,9 @@ pub use client::{Download, Piece, TierClient, id_in};
 pub use definition::TierDefinition;
 pub use remote_body::{RemoteBody, SEGMENT_CHUNKS, stored_len};
 
-use parking_lot::Mutex;
-use ringfort_catalog::Catalog;
+use ringfort_catalog::{Catalog, ClientCache};
 use ringfort_coordinator::Coordinator;
 use ringfort_http_client::HttpClient;
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 /// This process's connections to the stores of the tiers. Cheap to clone.
@@ -31,7 +29,7 @@ pub struct TierStores {
 
 #[derive(Default)]
 struct Shared {
-    clients: Mutex<BTreeMap<String, Arc<TierClient>>>,
+    clients: ClientCache<TierClient>,
     arrivals: Arrivals,
 }
 

@@ -150,7 +150,7 @@ impl Site {
                 allows_version_deletes,
                 ..remote_at(url)
             },
-            accounts: Some(vec![account.to_owned()]),
+            accounts: Some(Some(vec![account.to_owned()])),
             replace: true,
         };
         let replicator = self.replicator();

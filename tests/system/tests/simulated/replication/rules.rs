@@ -1,6 +1,7 @@
 //! Rules through S3's API.
 
 use super::*;
+use ringfort_catalog::DefinitionKind as _;
 
 const PUT: &str = "PUT /bucket?replication";
 const VERSIONING: &str =
@@ -108,7 +109,7 @@ fn only_an_operator_lets_two_accounts_write_into_one_copy() {
                     secret_key: "a-secret-that-all-may-know".to_owned(),
                     ..RemoteDefinition::default()
                 },
-                accounts: None,
+                accounts: Some(None),
                 replace: true,
             };
             replicator.add_remote(remote, request).await.unwrap();
@@ -183,14 +184,14 @@ fn only_what_a_rule_selects_is_sent() {
         here.catch_up().await;
         assert_eq!(here.header("out", STATUS).await, "");
         assert_eq!(here.differences().await, []);
-        assert!(here.replicator().remove_remote("other").await.is_err());
+        assert!(here.replicator().remove_definition("other").await.is_err());
 
         here.send("DELETE /bucket?replication", "").await;
         here.send_with("PUT /bucket/in/late", &tagged, "").await;
         pass_seconds(10).await;
         assert_eq!(there.history().await.len(), 1);
         assert_eq!(there.read("in/new").await, "x");
-        here.replicator().remove_remote("other").await.unwrap();
+        here.replicator().remove_definition("other").await.unwrap();
     });
 }
 

@@ -4,9 +4,10 @@ use super::client::{Client, Request, as_root, element, elements, request};
 use bytes::Bytes;
 use parking_lot::Mutex;
 use ringfort_admin_api::target::{AddTarget, TargetDefinition, TargetInfo};
+use ringfort_catalog::DefinitionError;
 use ringfort_catalog::Role;
 use ringfort_http_client::{HttpClient, Limits, ResponseFuture};
-use ringfort_notify::{TargetError, WebhookClient};
+use ringfort_notify::WebhookClient;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -105,7 +106,7 @@ fn with_webhooks(test: impl AsyncFnOnce(Client, Arc<Webhooks>) + Send + 'static)
     });
 }
 
-async fn offer(root: &Client, name: &str, account: &str) -> Result<(), TargetError> {
+async fn offer(root: &Client, name: &str, account: &str) -> Result<(), DefinitionError> {
     let request = AddTarget {
         definition: TargetDefinition {
             url: format!("http://{name}/"),
@@ -303,7 +304,7 @@ fn nothing_is_stored_if_the_test_event_fails() {
         webhooks.behave("down", Behaviour::Refuses);
         assert!(matches!(
             offer(&root, "down", "root").await,
-            Err(TargetError::Failed(_))
+            Err(DefinitionError::ProbeFailed(_))
         ));
         assert_eq!(targets(&root).await.len(), 1);
 

@@ -1,7 +1,7 @@
 //! Who may name a tier in a lifecycle rule.
 
 use super::client::{as_root, element, request};
-use ringfort_catalog::{Offer, Role};
+use ringfort_catalog::{AllowedAccounts, Role};
 use ringfort_objects::tier_store::TierDefinition;
 
 #[test]
@@ -11,9 +11,10 @@ fn a_rule_names_only_tiers_that_are_offered_to_its_account() {
             endpoint: "https://store.invalid".to_owned(),
             ..TierDefinition::default()
         };
-        let (gateway, offer) = (root.gateway(), Offer::Accounts(vec!["root".to_owned()]));
-        let tiers = gateway.catalog().destinations::<TierDefinition>();
-        tiers.create("GLACIER", &offer, &tier).await.unwrap();
+        let gateway = root.gateway();
+        let accounts = AllowedAccounts::Only(vec!["root".to_owned()]);
+        let tiers = gateway.catalog().definitions::<TierDefinition>();
+        tiers.create("GLACIER", &accounts, &tier).await.unwrap();
         let rule = |bucket: &str, status: &str, class: &str| {
             request(&format!("PUT /{bucket}?lifecycle")).body(&format!(
                 "<LifecycleConfiguration><Rule><Filter/><Status>{status}</Status><Transition><Days>9</Days>\

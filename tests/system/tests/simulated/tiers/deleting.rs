@@ -79,8 +79,8 @@ fn a_body_on_its_way_is_spared_and_keeps_its_tier() {
         store.sweep().await;
         pass_seconds(10).await;
         assert!(matches!(
-            store.tiers().remove(TIER).await,
-            Err(TierError::InUse(_))
+            store.tiers().remove_definition(TIER).await,
+            Err(DefinitionError::InUse(_))
         ));
         store.remote.behave(Behaviour::Works);
         store.await_tier(&version, Some(TIER)).await;
@@ -101,11 +101,11 @@ fn a_removal_that_is_paused_at_any_step_takes_no_body_with_it() {
                 .1,
         );
         let (tiers, began) = (other.tiers(), Instant::now());
-        tiers.remove(TIER).await.unwrap();
+        tiers.remove_definition(TIER).await.unwrap();
         let (duration, mut refused) = (began.elapsed(), 0);
         for step in (1..12).step_by(2) {
             store.define(TIER, definition()).await.unwrap();
-            let mut removal = Box::pin(tiers.remove(TIER));
+            let mut removal = tiers.remove_definition(TIER);
             let is_over = timeout(duration * step / 16, &mut removal).await.is_ok();
             pass_seconds(1).await;
             if is_over || store.tiers().set_draining(TIER, false).await.is_err() {
@@ -127,19 +127,19 @@ fn a_removal_that_is_paused_at_any_step_takes_no_body_with_it() {
 fn a_removal_notices_a_body_that_arrives_after_its_first_look() {
     on_store(LONG_DAY_S, async |store| {
         let (tiers, began) = (store.tiers(), Instant::now());
-        tiers.open(TIER).await.unwrap();
+        tiers.definitions().open(TIER).await.unwrap();
         let read = began.elapsed();
         let mut has_reopened = false;
         for reads in 2..5 {
-            let (before, _) = tiers.open(TIER).await.unwrap();
-            let mut removal = Box::pin(tiers.remove(TIER));
+            let (before, _) = tiers.definitions().open(TIER).await.unwrap();
+            let mut removal = tiers.remove_definition(TIER);
             assert!(timeout(read * reads, &mut removal).await.is_err());
             let version = store.put("k", 100, &[IN_TIER]).await;
             pass_seconds(3).await;
             let outcome = removal.await;
             let is_removed = outcome.is_ok();
-            has_reopened |= matches!(outcome, Err(TierError::InUse(_)))
-                && tiers.open(TIER).await.unwrap().0 != before;
+            has_reopened |= matches!(outcome, Err(DefinitionError::InUse(_)))
+                && tiers.definitions().open(TIER).await.unwrap().0 != before;
             store.check(&version).await;
             store.delete(&version).await;
             if is_removed {
@@ -164,16 +164,19 @@ fn a_tier_in_use_keeps_its_place() {
             .await
             .unwrap();
         let version = store.put_in_tier("k", CHUNKED).await;
-        let (gateway, (before, _)) = (store.gateway(), store.tiers().open(TIER).await.unwrap());
+        let (gateway, (before, _)) = (
+            store.gateway(),
+            store.tiers().definitions().open(TIER).await.unwrap(),
+        );
         store.tiers().set_draining(TIER, false).await.unwrap();
-        let definitions = gateway.catalog().destinations::<TierDefinition>();
-        assert!(!definitions.swap(&before, None).await.unwrap());
+        let definitions = gateway.catalog().definitions::<TierDefinition>();
+        definitions.swap(&before, None).await.unwrap_err();
         let moved = store.define(TIER, definition()).await;
-        assert!(matches!(moved, Err(TierError::InUse(_))));
+        assert!(matches!(moved, Err(DefinitionError::InUse(_))));
         let elsewhere = store
             .define(TIER, with("http://empty.test", "other/"))
             .await;
-        assert!(matches!(elsewhere, Err(TierError::Invalid(_))));
+        assert!(matches!(elsewhere, Err(DefinitionError::Invalid(_))));
         store
             .define(TIER, with("http://renamed.test", "other/"))
             .await
@@ -181,7 +184,7 @@ fn a_tier_in_use_keeps_its_place() {
         store.check(&version).await;
         assert!(matches!(
             store.define("COLD", definition()).await,
-            Err(TierError::Invalid(_))
+            Err(DefinitionError::Invalid(_))
         ));
     });
 }
@@ -189,7 +192,7 @@ fn a_tier_in_use_keeps_its_place() {
 #[test]
 fn an_account_without_the_offer_keeps_its_bodies_in_the_cluster() {
     on_store(SHORT_DAY_S, async |store| {
-        let (tiers, nobody) = (store.tiers(), Offer::Accounts(vec!["other".to_owned()]));
+        let nobody = AllowedAccounts::Only(vec!["other".to_owned()]);
         let key = ringfort_catalog::NewKey {
             id: None,
             secret: None,
@@ -201,9 +204,7 @@ fn an_account_without_the_offer_keeps_its_bodies_in_the_cluster() {
         Box::pin(store.gateway().catalog().create_key(key))
             .await
             .unwrap();
-        Box::pin(tiers.define(TIER, &nobody, definition(), true))
-            .await
-            .unwrap();
+        store.define_for(nobody, TIER, definition()).await.unwrap();
         let version = store.put("k", CHUNKED, &[IN_TIER]).await;
         store.sweep().await;
         pass_seconds(3).await;
@@ -225,7 +226,7 @@ fn a_tier_whose_store_is_gone_gets_another_once_its_versions_are_deleted() {
         store.define(TIER, other).await.unwrap();
         store.remote.behave(Behaviour::Works);
         until("no bodies", async || store.status().await.bodies == 0).await;
-        store.tiers().remove(TIER).await.unwrap();
+        store.tiers().remove_definition(TIER).await.unwrap();
     });
 }
 
@@ -248,7 +249,7 @@ fn a_partial_copy_of_the_store_is_refused_and_a_wrong_place_can_be_corrected() {
         let keys = store.remote.keys();
         move_to_copy(&keys[0]);
         let partial = store.define(TIER, copy.clone()).await;
-        assert!(matches!(partial, Err(TierError::Invalid(_))));
+        assert!(matches!(partial, Err(DefinitionError::Invalid(_))));
         keys[1..].iter().for_each(|key| move_to_copy(key));
         store.define(TIER, copy).await.unwrap();
         for version in &versions {
@@ -269,7 +270,7 @@ fn a_move_whose_gateway_has_died_does_not_keep_the_tier() {
         store.restart_gateways().await;
         store.remote.behave(Behaviour::Works);
         store.await_empty_tier().await;
-        store.tiers().remove(TIER).await.unwrap();
+        store.tiers().remove_definition(TIER).await.unwrap();
         store.check(&version).await;
     });
 }
@@ -300,6 +301,6 @@ fn a_copy_of_the_store_with_the_right_lengths_and_wrong_bytes_is_refused() {
             ..definition()
         };
         let refused = store.define(TIER, copy).await;
-        assert!(matches!(refused, Err(TierError::Invalid(_))));
+        assert!(matches!(refused, Err(DefinitionError::Invalid(_))));
     });
 }

@@ -161,8 +161,8 @@ fn a_recovery_that_loses_an_entry_neither_frees_its_body_nor_its_tier() {
         store.restart_gateways().await;
         store.recover_from_the_third_node().await;
         assert!(matches!(
-            store.tiers().remove(TIER).await,
-            Err(TierError::InUse(_))
+            store.tiers().remove_definition(TIER).await,
+            Err(DefinitionError::InUse(_))
         ));
         store.remote.behave(Behaviour::Works);
         store.sweep().await;
@@ -217,8 +217,8 @@ fn a_new_cluster_reads_the_bodies_of_a_backup_and_never_deletes_them() {
         new.remote.behave(Behaviour::Works);
         new.sweep().await;
         assert!(matches!(
-            new.tiers().remove(TIER).await,
-            Err(TierError::InUse(_))
+            new.tiers().remove_definition(TIER).await,
+            Err(DefinitionError::InUse(_))
         ));
         new.check(&versions[0]).await;
         new.delete(&versions[0]).await;

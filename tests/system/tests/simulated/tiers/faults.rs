@@ -84,7 +84,7 @@ async fn run(store: &Store, settings: &Settings, seed: u64) {
         store.delete(&version).await;
     }
     store.await_empty_tier().await;
-    store.tiers().remove(TIER).await.unwrap();
+    store.tiers().remove_definition(TIER).await.unwrap();
 }
 
 /// Returns the versions that must exist, and whether each must be held. The keys are shared with the other clients.

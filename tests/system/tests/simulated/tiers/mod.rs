@@ -12,7 +12,7 @@ mod restores;
 use bytes::Bytes;
 use remote::{Behaviour, Remote};
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, Offer};
+use ringfort_catalog::{AllowedAccounts, Bucket, DefinitionError, DefinitionKind};
 use ringfort_feed::Start;
 use ringfort_gateway::Gateway;
 use ringfort_import::SourceClient;
@@ -25,7 +25,7 @@ use ringfort_tests::model::digest::md5_base64;
 use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::settings::Settings;
-use ringfort_tiers::{RestoreOutcome, TierError, TierStatus, Tiers};
+use ringfort_tiers::{RestoreOutcome, TierStatus, Tiers};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::ObjectHead;
 use std::sync::Arc;
@@ -152,9 +152,24 @@ impl Store {
         self.gateway().tiers().clone()
     }
 
-    async fn define(&self, name: &str, definition: TierDefinition) -> Result<bool, TierError> {
+    async fn define(&self, name: &str, definition: TierDefinition) -> Result<(), DefinitionError> {
+        self.define_for(AllowedAccounts::All, name, definition)
+            .await
+    }
+
+    /// Skips the probe, so that it works while the store is down.
+    async fn define_for(
+        &self,
+        accounts: AllowedAccounts,
+        name: &str,
+        definition: TierDefinition,
+    ) -> Result<(), DefinitionError> {
         let tiers = self.tiers();
-        Box::pin(tiers.define(name, &Offer::AllAccounts, definition, true)).await
+        let new = tiers
+            .definitions()
+            .prepare(name, definition, Some(accounts), true)
+            .await?;
+        tiers.commit(new).await
     }
 
     async fn status(&self) -> TierStatus {

@@ -121,7 +121,7 @@ fn every_kind_of_body_moves_as_ciphertext_and_reads_through() {
         store.send("DELETE /bucket?lifecycle", &[], "").await;
         store.tiers().set_draining(TIER, true).await.unwrap();
         store.await_empty_tier().await;
-        store.tiers().remove(TIER).await.unwrap();
+        store.tiers().remove_definition(TIER).await.unwrap();
         for version in &versions {
             store.check(version).await;
         }

@@ -1,0 +1,47 @@
+//! Makes the client of a target.
+
+use crate::Notifier;
+use crate::definition::{StoredTarget, to_config, trust};
+use ringfort_admin_api::target::TargetDefinition;
+use ringfort_catalog::{DefinitionError, DefinitionKind as _};
+use ringfort_http_client::{HttpClient, PooledClient, Proxies};
+use ringfort_targets::Target;
+use std::fmt;
+use std::sync::Arc;
+
+/// The HTTP client for webhooks. By default each target gets its own, with its certificate authorities.
+#[derive(Clone, Default)]
+pub struct WebhookClient(pub Option<Arc<dyn HttpClient>>);
+
+impl fmt::Debug for WebhookClient {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("WebhookClient").finish_non_exhaustive()
+    }
+}
+
+impl Notifier {
+    /// The client for a target as it is defined now, if `account` may use it.
+    pub async fn client_for(
+        &self,
+        account: &str,
+        name: &str,
+    ) -> Result<Arc<Target>, DefinitionError> {
+        let connect = |_, target: StoredTarget| self.connect(&target.0);
+        let client = self
+            .clients
+            .current(self.definitions(), name, Some(account), connect);
+        client.await
+    }
+
+    /// A client that shares nothing with the others.
+    pub(crate) fn connect(&self, definition: &TargetDefinition) -> Result<Target, DefinitionError> {
+        let config = to_config(definition).map_err(DefinitionError::Invalid)?;
+        // Without a `Trust` of its own, the pool follows changes to the machine's authorities.
+        let trust = definition.ca_pem.as_ref().map(|_| trust(definition));
+        let trust = trust.transpose().map_err(DefinitionError::Invalid)?;
+        let http = self.webhook_client.0.clone();
+        let http =
+            http.unwrap_or_else(|| Arc::new(PooledClient::new(trust, Proxies::FromEnvironment)));
+        Ok(Target::new(config, http))
+    }
+}
