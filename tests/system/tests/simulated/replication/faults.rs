@@ -3,6 +3,7 @@
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::replication::LinkState;
+use ringfort_catalog::DefinitionKind as _;
 use ringfort_control::recover::Wanted;
 
 const NONCURRENT: &str =
@@ -239,18 +240,13 @@ fn a_retry_during_a_copy_sends_the_older_versions_first() {
 /// The copy of an existing object runs in the job `replication`, and that of a new one in the job `feed`.
 fn check_long_transfer(job: &'static str, item: &'static str) {
     on_sites(false, async move |here, there| {
-        let request = AddRemote {
-            definition: RemoteDefinition {
-                bandwidth: Some(2_000),
-                ..remote_at("http://other.test")
-            },
-            accounts: Some(vec!["root".to_owned()]),
-            replace: true,
-        };
-        here.replicator()
-            .add_remote("other", request)
-            .await
-            .unwrap();
+        // An operator could not set so low a bandwidth.
+        let replicator = here.replicator();
+        let remotes = replicator.definitions();
+        let (head, mut remote) = remotes.open("other").await.unwrap();
+        remote.0.bandwidth = Some(2_000);
+        let slow = Some((&head.accounts, &remote));
+        remotes.swap(&head, slow).await.unwrap();
         if job == "feed" {
             here.replicate(rule()).await;
         }
