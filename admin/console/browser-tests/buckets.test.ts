@@ -48,6 +48,19 @@ test("a prefix becomes public and private again, and the editor marks errors", a
   expect(await api("GET", "s3/site", { policy: "" })).toContain("Deny");
 });
 
+test("making a bucket private also covers the ACLs of its objects", async () => {
+  await api("PUT", "s3/acls", {}, undefined, { "x-amz-object-ownership": "ObjectWriter" });
+  await api("PUT", "s3/acls", { "x-key": "open" }, "text", { "x-amz-acl": "public-read" });
+  await signIn();
+  await visit(["buckets", "acls", "policy"]);
+  await see("Single objects may be public");
+  expect((await fetch(`${setup.s3}/acls/open`)).status).toBe(200);
+  await press("Make private");
+  await submit("Make private");
+  await see("This bucket is private");
+  expect((await fetch(`${setup.s3}/acls/open`)).status).toBe(403);
+});
+
 test("editing a rule keeps its transitions, and does not take them for expirations", async () => {
   const rules = `<LifecycleConfiguration><Rule><ID>cold</ID><Filter/><Status>Enabled</Status>
     <NoncurrentVersionTransition><NoncurrentDays>0</NoncurrentDays><StorageClass>GLACIER</StorageClass>

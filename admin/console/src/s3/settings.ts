@@ -128,6 +128,29 @@ export const cors = xmlSetting(
   (rules) => (rules.length > 0 ? { CORSConfiguration: { CORSRule: rules } } : null),
 );
 
+export const BLOCKS = ["BlockPublicPolicy", "RestrictPublicBuckets", "BlockPublicAcls", "IgnorePublicAcls"] as const;
+
+/** The parts of the public access block that are on. */
+export const publicAccessBlock = xmlSetting<string[]>(
+  "publicAccessBlock",
+  "BucketPublicAccessBlock",
+  (root) => BLOCKS.filter((name) => text(root, name).toLowerCase() === "true"),
+  (blocks) =>
+    blocks.length > 0
+      ? { PublicAccessBlockConfiguration: Object.fromEntries(BLOCKS.map((name) => [name, blocks.includes(name)])) }
+      : null,
+);
+
+/** Whether an ACL can make an object public. The bucket's policy status says nothing about objects. */
+export async function honoursPublicAcls(bucket: string): Promise<boolean> {
+  const query = { ownershipControls: "" };
+  const [controls, blocks] = await Promise.all([
+    s3Xml("GET", "GetBucketOwnershipControls", { bucket }, { query }).catch(nullIfUnset),
+    publicAccessBlock.get(bucket),
+  ]);
+  return text(controls, "ObjectOwnership") !== "BucketOwnerEnforced" && !blocks.includes("IgnorePublicAcls");
+}
+
 export const policy: Setting<string> = {
   name: "policy",
   get: async (bucket) =>
