@@ -105,6 +105,18 @@ export async function signIn(key?: [string, string]) {
   await page.getByRole("button", { name: "Sign out" }).waitFor();
 }
 
+/** Drops the cookie, and lets the server answer the next such request as one without a session. */
+export const endSessionAt = (url: RegExp) =>
+  page.route(
+    url,
+    async (route) => {
+      await page.context().clearCookies();
+      const response = await fetch(`${setup.admin}/admin/v1/session`);
+      await route.fulfill({ status: response.status, json: await response.json() });
+    },
+    { times: 1 },
+  );
+
 export async function upload(button: string, files: Parameters<Locator["setInputFiles"]>[0]) {
   const [chooser] = await Promise.all([page.waitForEvent("filechooser"), press(button)]);
   await chooser.setFiles(files);

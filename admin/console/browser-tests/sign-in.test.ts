@@ -1,6 +1,23 @@
 import { expect, test } from "vitest";
 import { policyOf } from "../src/policy/documents";
-import { api, dialog, field, fill, page, press, put, see, setup, shareLink, signIn, visit } from "./browser";
+import {
+  api,
+  dialog,
+  endSessionAt,
+  field,
+  file,
+  fill,
+  follow,
+  page,
+  press,
+  put,
+  see,
+  setup,
+  shareLink,
+  signIn,
+  upload,
+  visit,
+} from "./browser";
 
 test("single sign-on offers the trusted roles, and returns to the view that was asked for", async () => {
   const provider = String(process.env.RINGFORT_OIDC_ISSUER).replace("http://", "");
@@ -32,6 +49,20 @@ test("single sign-on offers the trusted roles, and returns to the view that was 
   expect(await field("Content").inputValue()).toBe("welcome");
   expect(new URL(page.url()).search).toBe("");
   expect(await (await fetch(await shareLink())).text()).toBe("welcome");
+
+  // Signing in again must not leave the page, which holds the files.
+  await iam({ Action: "DeleteRole", RoleName: "guest" });
+  await iam({
+    Action: "AttachRolePolicy",
+    RoleName: "reader",
+    PolicyArn: "arn:aws:iam::aws:policy/AmazonS3FullAccess",
+  });
+  await follow("handbook");
+  await endSessionAt(/x-key=late/);
+  await upload("Upload files", file("late", "text"));
+  await see("to continue 1 upload");
+  await press(`Continue with ${provider}`);
+  await see("1 of 1 file uploaded");
 });
 
 test("a wrong secret is reported, and the keyboard alone creates a bucket", async () => {

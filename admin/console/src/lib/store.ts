@@ -9,6 +9,8 @@ export function createStore<T>(initial: T) {
     return () => listeners.delete(listener);
   };
   return {
+    get: () => value,
+    subscribe,
     set(next: T) {
       value = next;
       for (const listener of listeners) listener();

@@ -3,17 +3,19 @@ import { Brand } from "../shell/Brand";
 import { Form } from "../ui/Form";
 import { Field } from "../ui/fields";
 import { Page } from "../ui/layout";
+import { SessionEnded, SessionUnknown } from "./SignInNotices";
 import { SingleSignOn } from "./SingleSignOn";
 import { signIn } from "./session";
 
-export function SignInPage() {
+export function SignInPage({ unfinished, sessionError }: { unfinished: string; sessionError?: Error }) {
   return (
     <main className="sign-in stack">
       <Brand />
       <div className="card">
         <Page title="Sign in">
-          <SingleSignOn />
-          <Tabs className="stack">
+          {sessionError ? <SessionUnknown error={sessionError} /> : <SessionEnded unfinished={unfinished} />}
+          <SingleSignOn keepsTab={Boolean(unfinished)} />
+          <Tabs className="stack" defaultSelectedKey={sessionError ? "token" : "key"}>
             <TabList className="tabs" aria-label="Method">
               <Tab id="key">Access key</Tab>
               <Tab id="token">Admin token</Tab>

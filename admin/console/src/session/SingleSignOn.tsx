@@ -5,13 +5,22 @@ import { Button } from "../ui/Button";
 import { Failure, Loading } from "../ui/states";
 import { signIn } from "./session";
 
-async function leaveForProvider({ issuer, role }: { issuer: string; role?: string }) {
-  const { url } = await unwrap(
-    admin.POST("/admin/v1/oidc", { body: { issuer, role, redirect_uri: location.origin + location.pathname } }),
-  );
+async function leaveForProvider({ issuer, role }: { issuer: string; role?: string }, keepsTab: boolean) {
   sessionStorage.setItem("issuer", issuer);
   sessionStorage.setItem("view", location.hash);
-  location.assign(url);
+  // Leaving the page would lose its unfinished work. A new tab starts with a copy of the session storage.
+  const tab = keepsTab ? open() : window;
+  if (!tab) throw new Error("The browser blocked the new tab. Allow pop-ups for this site, or sign in in another tab.");
+  if (keepsTab) tab.opener = null;
+  try {
+    const { url } = await unwrap(
+      admin.POST("/admin/v1/oidc", { body: { issuer, role, redirect_uri: location.origin + location.pathname } }),
+    );
+    tab.location.assign(url);
+  } catch (error) {
+    if (keepsTab) tab.close();
+    throw error;
+  }
 }
 
 async function returnFromProvider(reply: URLSearchParams) {
@@ -21,9 +30,11 @@ async function returnFromProvider(reply: URLSearchParams) {
   await signIn({ method: "oidc", code: reply.get("code") ?? "", state: reply.get("state") ?? "", iss });
 }
 
-export function SingleSignOn() {
+export function SingleSignOn({ keepsTab }: { keepsTab: boolean }) {
   const methods = useQuery({ queryKey: ["sign-in"], queryFn: () => unwrap(admin.GET("/admin/v1/sign-in")) });
-  const start = useMutation({ mutationFn: leaveForProvider });
+  const start = useMutation({
+    mutationFn: (choice: { issuer: string; role?: string }) => leaveForProvider(choice, keepsTab),
+  });
   const finish = useMutation({ mutationFn: returnFromProvider });
   useEffect(() => {
     const reply = new URLSearchParams(location.search);

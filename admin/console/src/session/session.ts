@@ -2,6 +2,8 @@ import { createContext, use } from "react";
 import { admin, type Received, type Schemas, unwrap } from "../api/admin";
 import { cache } from "../api/cache";
 import { hasStatus } from "../api/error";
+import { createStore } from "../lib/store";
+import { resumable, type Sessions } from "./resume";
 
 export type Session = Received<"SessionInfo">;
 
@@ -14,6 +16,13 @@ type Right =
   | "SetLimits"
   | "ManageAccounts"
   | "ManageJoinTokens";
+
+const CHANNEL = "ringfort-session";
+
+const lastSession = createStore<{ name: string; isSignedOut?: boolean } | null>(null);
+
+/** Who was last signed in since the page was loaded. */
+export const useLastSession = lastSession.useValue;
 
 export const SessionContext = createContext<Session | null>(null);
 
@@ -30,7 +39,9 @@ export function useSession() {
 
 export async function getSession(): Promise<Session | null> {
   try {
-    return await unwrap(admin.GET("/admin/v1/session"));
+    const session = await unwrap(admin.GET("/admin/v1/session"));
+    lastSession.set({ name: session.name });
+    return session;
   } catch (error) {
     if (hasStatus(error, 401)) return null;
     throw error;
@@ -42,12 +53,60 @@ export async function signIn(body: Schemas["SignIn"]) {
   const session = await getSession();
   if (!session) throw new Error("The browser did not keep the session. Allow cookies for this site.");
   cache.removeQueries({ type: "inactive" });
-  cache.setQueryData(["session"], session);
+  await setSession(session);
+  tellOtherTabs();
 }
 
 export async function signOut() {
-  await unwrap(admin.DELETE("/admin/v1/session"));
-  location.assign(location.pathname);
+  try {
+    await unwrap(admin.DELETE("/admin/v1/session"));
+    location.assign(location.pathname);
+  } catch (error) {
+    // Without a quorum the server fails, but still clears the cookie.
+    if (!(await sessions.hasEnded())) throw error;
+    lastSession.set({ name: "", isSignedOut: true });
+  }
+  tellOtherTabs();
+}
+
+async function setSession(session: Session | null) {
+  // An answer that is on its way may describe the previous cookie.
+  await cache.cancelQueries({ queryKey: ["session"] });
+  cache.setQueryData(["session"], session);
+}
+
+function tellOtherTabs() {
+  const channel = new BroadcastChannel(CHANNEL);
+  channel.postMessage("changed");
+  channel.close();
+}
+
+/** Tabs share the cookie, so each must learn when another signs in or out. */
+export function followOtherTabs() {
+  const channel = new BroadcastChannel(CHANNEL);
+  channel.onmessage = () => cache.refetchQueries({ queryKey: ["session"] });
+  return () => channel.close();
+}
+
+/** The same for every session of one user, role or token. */
+export const identityOf = (session?: Session | null) =>
+  session ? JSON.stringify([session.kind, session.account, session.arn, session.name]) : undefined;
+
+const sessions: Sessions = {
+  identity: () => identityOf(cache.getQueryData<Session>(["session"])),
+  subscribe: (listener) => cache.getQueryCache().subscribe(listener),
+  async hasEnded() {
+    // If the server cannot say, the caller reports its own error.
+    const hasEnded = (await getSession().catch(() => undefined)) === null;
+    if (hasEnded) await setSession(null);
+    return hasEnded;
+  },
+};
+
+/** Ties work to the identity that is signed in now. Each of its runs gets a `Send` for its signal. */
+export function asCurrentIdentity() {
+  const owner = sessions.identity();
+  return (signal: AbortSignal) => resumable(sessions, owner, signal);
 }
 
 /**

@@ -1,39 +1,45 @@
 import { useQuery } from "@tanstack/react-query";
-import { useEffect } from "react";
+import { useEffect, useState } from "react";
 import { useRoute } from "../lib/route";
 import { SignInPage } from "../session/SignInPage";
-import { getSession, SessionContext } from "../session/session";
+import { followOtherTabs, getSession, identityOf, SessionContext } from "../session/session";
 import { DialogHost } from "../ui/Dialog";
-import { Loaded } from "../ui/states";
+import { Loading } from "../ui/states";
 import { ToastHost } from "../ui/Toast";
-import { clearUploads } from "../uploads/queue";
 import { UploadPanel } from "../uploads/UploadPanel";
 import { Brand } from "./Brand";
 import { ErrorBoundary } from "./ErrorBoundary";
 import { Routes } from "./Routes";
 import { Sidebar } from "./Sidebar";
+import { DroppedWork, useUnfinishedWork, useWorkGuards } from "./work";
 
 export function App() {
   const session = useQuery({ queryKey: ["session"], queryFn: getSession });
-  if (session.data === null) return <SignInPage />;
-  if (!session.data)
+  const unfinished = useUnfinishedWork();
+  useWorkGuards(session.data);
+  useEffect(followOtherTabs, []);
+  // A query forgets its error while it tries again, and the form must not vanish meanwhile.
+  const [lastError, setLastError] = useState(session.error);
+  if (session.error && session.error !== lastError) setLastError(session.error);
+
+  if (session.data)
     return (
-      <main className="sign-in stack">
-        <Brand />
-        <Loaded query={session}>{() => null}</Loaded>
-      </main>
+      <SessionContext key={identityOf(session.data)} value={session.data}>
+        <Shell />
+      </SessionContext>
     );
+  if (session.data === null) return <SignInPage unfinished={unfinished} />;
+  if (lastError) return <SignInPage unfinished={unfinished} sessionError={lastError} />;
   return (
-    <SessionContext key={session.data.arn} value={session.data}>
-      <Shell />
-    </SessionContext>
+    <main className="sign-in stack">
+      <Brand />
+      <Loading />
+    </main>
   );
 }
 
 function Shell() {
   const { path } = useRoute();
-  // Uploads must not continue as whoever signs in next.
-  useEffect(() => () => void clearUploads(), []);
   return (
     <div className="shell">
       <Sidebar />
@@ -42,7 +48,10 @@ function Shell() {
           <Routes />
         </ErrorBoundary>
       </main>
-      <UploadPanel />
+      <div className="activity stack tight">
+        <DroppedWork />
+        <UploadPanel />
+      </div>
       <DialogHost />
       <ToastHost />
     </div>

@@ -26,10 +26,10 @@ import { IconButton } from "../ui/Button";
 import { confirmAction } from "../ui/Dialog";
 import { Select } from "../ui/fields";
 import { toast } from "../ui/Toast";
-import { cancelUploads, useUploads } from "../uploads/queue";
 import { Brand } from "./Brand";
 import { useSection } from "./Routes";
 import { toggleTheme } from "./theme";
+import { cancelWork, useUnfinishedWork } from "./work";
 
 export function Sidebar() {
   const { can, kind, name, account } = useSession();
@@ -107,20 +107,20 @@ function AccountPicker({ account, section }: { account: string; section: string 
 }
 
 function SignOutButton() {
-  const isUploading = useUploads().some((upload) => upload.isActive);
-  const leave = () => cancelUploads().then(signOut);
+  const unfinished = useUnfinishedWork();
+  const leave = () => cancelWork().then(signOut);
   const ask = () =>
     confirmAction({
       title: "Sign out?",
       submit: "Sign out",
-      effect: "Uploads that have not finished will be cancelled.",
+      effect: `This cancels ${unfinished}.`,
       onSubmit: leave,
     });
   return (
     <IconButton
       icon={LogOut}
       label="Sign out"
-      onPress={isUploading ? ask : () => leave().catch((error) => toast(messageOf(error)))}
+      onPress={unfinished ? ask : () => leave().catch((error) => toast(messageOf(error)))}
     />
   );
 }

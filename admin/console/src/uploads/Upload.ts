@@ -3,6 +3,7 @@ import { sum } from "../lib/format";
 import { abortUpload, completeUpload, createUpload, partRanges } from "../s3/multipart";
 import { headObject } from "../s3/object";
 import { type HeaderMap, type ObjectRef, s3 } from "../s3/request";
+import type { Send } from "../session/resume";
 
 const PART_BYTES = 8 * 1024 ** 2;
 const PARTS_AT_ONCE = 2;
@@ -18,11 +19,13 @@ export class Upload {
   private etags: string[] = [];
   private progress: number[] = [];
   private controller = new AbortController();
+  private running?: Promise<void>;
 
   constructor(
     readonly object: ObjectRef,
     readonly file: Blob,
     public mayReplace: boolean,
+    private readonly sender: (signal: AbortSignal) => Send,
     private readonly onChange: () => void,
   ) {}
 
@@ -34,7 +37,16 @@ export class Upload {
     return this.state === "waiting" || this.state === "sending" || this.state === "committing";
   }
 
-  async run() {
+  private get send() {
+    return this.sender(this.controller.signal);
+  }
+
+  run() {
+    this.running = this.attempt();
+    return this.running;
+  }
+
+  private async attempt() {
     this.controller = new AbortController();
     this.error = undefined;
     this.enter("sending");
@@ -53,13 +65,15 @@ export class Upload {
   }
 
   async cancel() {
-    if (this.state === "sending") this.controller.abort();
-    else if (this.state !== "done" && this.state !== "committing") await this.discard();
+    if (this.state === "done" || this.state === "committing") return;
+    const isSending = this.state === "sending";
+    this.controller.abort();
+    await (isSending ? this.running : this.discard());
   }
 
   /** Saves sending a file in vain. `If-None-Match` is what protects the object, also from those who may not read it. */
   private async exists() {
-    return (await headObject(this.object).catch(() => null)) !== null;
+    return (await this.send(() => headObject(this.object)).catch(() => null)) !== null;
   }
 
   private get condition(): HeaderMap {
@@ -71,19 +85,22 @@ export class Upload {
   }
 
   private async sendWhole() {
-    await s3("PUT", "PutObject", this.object, {
-      body: this.file,
-      headers: { ...this.contentType, ...this.condition },
-      signal: this.controller.signal,
-      onProgress: (bytes) => {
-        this.progress = [bytes];
-        this.enter(bytes === this.file.size ? "committing" : "sending");
-      },
-    });
+    await this.send(() =>
+      s3("PUT", "PutObject", this.object, {
+        body: this.file,
+        headers: { ...this.contentType, ...this.condition },
+        signal: this.controller.signal,
+        onProgress: (bytes) => {
+          this.progress = [bytes];
+          this.enter(bytes === this.file.size ? "committing" : "sending");
+        },
+      }),
+    );
   }
 
   private async sendParts() {
-    this.uploadId ??= await createUpload(this.object, this.contentType);
+    const uploadId = this.uploadId ?? (await this.send(() => createUpload(this.object, this.contentType)));
+    this.uploadId = uploadId;
     const missing = [...partRanges(this.file.size, PART_BYTES).entries()].filter(([index]) => !this.etags[index]);
     const errors: unknown[] = [];
     const work = async () => {
@@ -96,19 +113,21 @@ export class Upload {
     if (errors.length > 0) throw errors[0];
     this.controller.signal.throwIfAborted();
     this.enter("committing");
-    await completeUpload(this.object, this.uploadId, this.etags, this.condition);
+    await this.send(() => completeUpload(this.object, uploadId, this.etags, this.condition));
   }
 
   private async sendPart(index: number, body: Blob) {
-    const { headers } = await s3("PUT", "PutObject", this.object, {
-      query: { uploadId: this.uploadId, partNumber: String(index + 1) },
-      body,
-      signal: this.controller.signal,
-      onProgress: (bytes) => {
-        this.progress[index] = bytes;
-        this.onChange();
-      },
-    });
+    const { headers } = await this.send(() =>
+      s3("PUT", "PutObject", this.object, {
+        query: { uploadId: this.uploadId, partNumber: String(index + 1) },
+        body,
+        signal: this.controller.signal,
+        onProgress: (bytes) => {
+          this.progress[index] = bytes;
+          this.onChange();
+        },
+      }),
+    );
     this.etags[index] = headers.etag ?? "";
   }
 
@@ -118,7 +137,7 @@ export class Upload {
     this.error = undefined;
     this.enter("cancelled");
     try {
-      if (uploadId) await abortUpload(this.object, uploadId);
+      if (uploadId) await this.send(() => abortUpload(this.object, uploadId));
     } catch (error) {
       this.error = new Error(`The parts that were sent still take up space. ${messageOf(error)}`);
       this.onChange();

@@ -1,5 +1,5 @@
 import { ChevronDown, ChevronUp, X } from "lucide-react";
-import { useEffect, useState } from "react";
+import { useState } from "react";
 import { bytes, count, number, sum } from "../lib/format";
 import { Button, IconButton } from "../ui/Button";
 import { Failure } from "../ui/states";
@@ -13,11 +13,6 @@ export function UploadPanel() {
   const uploads = useUploads();
   const [isExpanded, setExpanded] = useState(true);
   const isActive = uploads.some((upload) => upload.isActive);
-  useEffect(() => {
-    const warn = (event: Event) => isActive && event.preventDefault();
-    addEventListener("beforeunload", warn);
-    return () => removeEventListener("beforeunload", warn);
-  }, [isActive]);
   if (uploads.length === 0) return null;
 
   const unfinished = uploads.filter(({ state }) => state !== "done");

@@ -1,8 +1,9 @@
-// The uploads of this tab. They continue while the user moves between views.
+// The uploads of this tab. They continue while the user moves between views, and wait while nobody is signed in.
 
 import { cache } from "../api/cache";
 import { createStore } from "../lib/store";
 import { versioning } from "../s3/settings";
+import { asCurrentIdentity } from "../session/session";
 import { Upload } from "./Upload";
 
 /** With two parts each, this leaves two of a browser's six connections for the views. */
@@ -22,9 +23,12 @@ let timer: number | undefined;
 export const useUploads = snapshot.useValue;
 
 export async function enqueue(bucket: string, prefix: string, files: PickedFile[]) {
+  const sender = asCurrentIdentity();
   // Replacing loses nothing only if versioning is known to be on.
   const mayReplace = (await versioning.get(bucket).catch(() => "")) === "Enabled";
-  const added = files.map(({ path, file }) => new Upload({ bucket, key: prefix + path }, file, mayReplace, publish));
+  const added = files.map(
+    ({ path, file }) => new Upload({ bucket, key: prefix + path }, file, mayReplace, sender, publish),
+  );
   uploads = uploads.concat(added);
   start(added);
 }

@@ -1,0 +1,58 @@
+// The work that runs in this tab belongs to the identity that began it.
+
+import { X } from "lucide-react";
+import { useEffect, useLayoutEffect, useRef } from "react";
+import { cache } from "../api/cache";
+import { count } from "../lib/format";
+import { createStore } from "../lib/store";
+import { identityOf, type Session } from "../session/session";
+import { IconButton } from "../ui/Button";
+import { cancelUploads, clearUploads, useUploads } from "../uploads/queue";
+
+const dropped = createStore("");
+
+export const cancelWork = () => cancelUploads();
+
+/** Such as "3 uploads", or empty. */
+export function useUnfinishedWork(): string {
+  const uploads = useUploads().filter(({ isActive }) => isActive).length;
+  return uploads > 0 ? count(uploads, "upload") : "";
+}
+
+/** Asks before the tab closes on unfinished work, and drops all of it when someone else signs in. */
+export function useWorkGuards(session: Session | null | undefined) {
+  const unfinished = useUnfinishedWork();
+  useEffect(() => {
+    const warn = (event: Event) => unfinished && event.preventDefault();
+    addEventListener("beforeunload", warn);
+    return () => removeEventListener("beforeunload", warn);
+  }, [unfinished]);
+
+  const identity = identityOf(session);
+  const owner = useRef(identity);
+  useLayoutEffect(() => {
+    if (!identity || identity === owner.current) return;
+    const isFirst = !owner.current;
+    owner.current = identity;
+    if (isFirst) return;
+    dropped.set(unfinished);
+    void clearUploads();
+    // A sign-in in another tab leaves the answers to the previous identity here.
+    void cache.resetQueries({ predicate: ({ queryKey }) => queryKey[0] !== "session" });
+  }, [identity, unfinished]);
+}
+
+export function DroppedWork() {
+  const work = dropped.useValue();
+  return (
+    work && (
+      <div className="card row nowrap" role="status">
+        <p className="grow">
+          Someone else was signed in before, so the console cancelled their {work}. Parts that were sent may still take
+          up space.
+        </p>
+        <IconButton icon={X} label="Close notice" onPress={() => dropped.set("")} />
+      </div>
+    )
+  );
+}
