@@ -14,10 +14,26 @@ const precompress: Plugin = {
   },
 };
 
+/** PDF.js loads its image decoders by name from one folder. Browsers keep assets, so that folder names the version. */
+const pdfDecoders: Plugin = {
+  name: "pdf-decoders",
+  generateBundle() {
+    const folder = "node_modules/pdfjs-dist";
+    const { version } = JSON.parse(readFileSync(`${folder}/package.json`, "utf8"));
+    for (const name of readdirSync(`${folder}/wasm`).filter((name) => /_nowasm_|^LICENSE.*(JBIG2|OPENJPEG)/.test(name)))
+      this.emitFile({
+        type: "asset",
+        fileName: `assets/pdf-${version}/${name}`,
+        source: readFileSync(`${folder}/wasm/${name}`),
+      });
+  },
+};
+
 export default defineConfig({
   // A proxy may serve the console under any path.
   base: "./",
-  plugins: [{ ...locales.vite({ locales: ["en-US"] }), enforce: "pre" }, precompress],
+  plugins: [{ ...locales.vite({ locales: ["en-US"] }), enforce: "pre" }, pdfDecoders, precompress],
+  worker: { format: "es" },
   build: {
     assetsInlineLimit: 0,
     // "use client" in libraries means nothing without server rendering.

@@ -87,7 +87,9 @@ def test_basics():
         run_scenario("basics", cluster)
 
 
-@pytest.mark.parametrize("name", ["objects", "sessions", "buckets", "access", "names", "views", "journey", "nodes"])
+@pytest.mark.parametrize(
+    "name", ["objects", "files", "sessions", "buckets", "access", "names", "views", "journey", "nodes"]
+)
 def test_scenario(name):
     with three_nodes() as cluster:
         run_scenario(name, cluster)

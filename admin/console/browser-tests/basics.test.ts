@@ -40,6 +40,11 @@ test("an administrator stores, shares and restores; a reader learns why it canno
   await submit("Restore");
   expect(await (await fetch(await shareLink())).text()).toBe("first");
 
+  await follow("basics");
+  await choose(NAME, "Copy");
+  await submit("Copy", { "To folder": "copies" });
+  expect(await get("basics", `copies/${NAME}`)).toBe("first");
+
   const reader = await createReader("basic+reader");
   await press("Sign out");
   await signIn(reader);

@@ -162,3 +162,12 @@ export async function api(method: string, path: string, query: Query = {}, body?
 export const put = (bucket: string, key: string, body = key, type = "text/plain") =>
   api("PUT", `s3/${bucket}`, { "x-key": key }, body, { "content-type": type });
 export const get = (bucket: string, key: string) => api("GET", `s3/${bucket}`, { "x-key": key });
+
+export async function openBucket(name: string, keys: string[] = [], headers = {}) {
+  await api("PUT", `s3/${name}`, {}, undefined, headers);
+  for (const key of keys) await put(name, key);
+  await signIn(setup.key);
+  await visit(["buckets", name]);
+}
+
+export const keysOf = async (bucket: string) => (await api("GET", `s3/${bucket}`)).match(/(?<=<Key>)[^<]+/g) ?? [];

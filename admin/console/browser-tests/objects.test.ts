@@ -10,24 +10,16 @@ import {
   fill,
   follow,
   get,
+  keysOf,
+  openBucket,
   page,
   press,
-  put,
   region,
   see,
   setup,
-  signIn,
   submit,
   upload,
-  visit,
 } from "./browser";
-
-async function openBucket(name: string, keys: string[] = [], headers = {}) {
-  await api("PUT", `s3/${name}`, {}, undefined, headers);
-  for (const key of keys) await put(name, key);
-  await signIn(setup.key);
-  await visit(["buckets", name]);
-}
 
 test("a retry sends only the missing part, and cancelling leaves no parts", async () => {
   await openBucket("parts");
@@ -91,12 +83,15 @@ test("pages have addresses, and deleting a folder spares its neighbours", async 
   await see("item-1100");
   await field("Search by prefix").pressSequentially("item-200");
   await see("item-2004");
+  await field("Kind of search").selectOption("Contains");
+  await fill({ "Search by name": "M-100" });
+  await see("Searched all 1,005 names: 10 matches.");
   await follow("pages");
   await field("Select a/").check();
   await press("Delete");
   await see("This deletes 1,005 objects");
   await submit("Delete", { "Type “delete” to confirm": "delete" });
-  expect((await api("GET", "s3/pages")).match(/(?<=<Key>)[^<]+/g)).toEqual(["a.txt", "ab/c"]);
+  expect(await keysOf("pages")).toEqual(["a.txt", "ab/c"]);
 });
 
 test("holds and retention protect a version, and a deleted object comes back", async () => {

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { page, see, signIn, visit } from "./browser";
+import { page, press, see, signIn, visit } from "./browser";
 
 const transfers = () =>
   page.evaluate(() =>
@@ -48,4 +48,12 @@ test("a folder of 100,000 objects costs one page, like one of 1,000", async () =
   }
   for (const [prefix, samples] of Object.entries(times))
     console.log(`${prefix} opens in ${samples.sort((a, b) => a - b).join(", ")} ms`);
+});
+
+test("a search in a large folder says how far it has read", async () => {
+  await signIn();
+  await visit(["buckets", "scale"], { prefix: "large/", match: "name", search: "15000" });
+  await see("Searched only the first 10,000 names: 0 matches.");
+  await press("Read more names");
+  await see("Searched only the first 20,000 names: 1 match.");
 });

@@ -1,5 +1,6 @@
+import { writeFileSync } from "node:fs";
 import { expect, test } from "vitest";
-import { api, endSessionAt, file, get, page, press, see, setup, signIn, upload, visit } from "./browser";
+import { api, endSessionAt, get, page, press, see, setup, signIn, upload, visit } from "./browser";
 import { inspect } from "./inspect";
 
 const LARGE = "x".repeat(9 * 2 ** 20);
@@ -9,7 +10,8 @@ async function interruptUploads(bucket: string) {
   await signIn(setup.key);
   await visit(["buckets", bucket]);
   await endSessionAt(/partNumber=2/);
-  await upload("Upload files", file("large", LARGE));
+  writeFileSync(`${setup.folder}/large`, LARGE);
+  await upload("Upload files", `${setup.folder}/large`);
   await see("to continue 1 upload");
 }
 
@@ -24,12 +26,18 @@ test("an upload waits for its owner to sign in again", async () => {
 
 test("an upload does not continue as someone else", async () => {
   await interruptUploads("dropped");
-  const requests: string[] = [];
-  page.on("request", (request) => request.url().includes("x-key=large") && requests.push(request.url()));
+  // Playwright can report a large request long after it began, so the page itself takes note.
+  const requests = await page.evaluateHandle(() => {
+    const urls: string[] = [];
+    XMLHttpRequest.prototype.open = new Proxy(XMLHttpRequest.prototype.open, {
+      apply: (open, request, words) => urls.push(words[1]) && Reflect.apply(open, request, words),
+    });
+    return urls;
+  });
   await signIn();
   await see("cancelled their 1 upload");
   await see("No objects here");
-  expect(requests).toEqual([]);
+  expect((await requests.jsonValue()).join()).toMatch(/^(?!.*x-key=large).*list-type/);
 });
 
 test("if the cluster cannot check a session, the page says why, and offers to end it or to use the token", async () => {

@@ -48,7 +48,7 @@ function Question({ query }: { query: Query }) {
   const [who, setWho] = useState(query.who ?? "");
   const buckets = useBuckets().data?.map(({ name }) => name);
   async function ask(values: FormValues) {
-    const conditions = values.pairs();
+    const conditions = values.pairs("condition");
     if (conditions.some(([name]) => !name.includes(":")))
       throw new Error("Write condition keys in full, such as `aws:SourceIp`.");
     const fields = ["who", "name", "action", "bucket"].map((name) => [name, values.text(name).trim()]);

@@ -18,3 +18,5 @@ export const hasStatus = (error: unknown, ...statuses: number[]): error is ApiEr
   error instanceof ApiError && statuses.includes(error.status);
 
 export const messageOf = (error: unknown) => (error instanceof Error ? error.message : String(error));
+
+export const asError = (error: unknown) => (error instanceof Error ? error : new Error(String(error)));

@@ -13,7 +13,7 @@ const readForm = (values: FormValues, stored?: LifecycleRule): LifecycleRule => 
   isEnabled: values.has("isEnabled"),
   // A text field drops line breaks.
   prefix: stored?.prefix.replace(/[\r\n]/g, "") === values.text("prefix") ? stored.prefix : values.text("prefix"),
-  tags: values.pairs(),
+  tags: values.pairs("tag"),
   sizeAbove: values.text("sizeAbove"),
   sizeBelow: values.text("sizeBelow"),
   expireDays: values.text("expireDays"),

@@ -7,8 +7,8 @@ import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Badge } from "../ui/status";
 
+const NO_DEFAULT = "No bucket default";
 const NAMES: Record<string, string> = {
-  "": "No bucket default",
   AES256: "SSE-S3: the cluster’s key",
   "aws:kms": "SSE-KMS: a named key",
 };
@@ -29,7 +29,7 @@ export function EncryptionCard({ bucket }: { bucket: string }) {
       <Loaded query={setting}>
         {({ algorithm, key }) => (
           <div className="row">
-            <Badge tone={algorithm ? "good" : "neutral"}>{NAMES[algorithm] ?? algorithm}</Badge>
+            <Badge tone={algorithm ? "good" : "neutral"}>{NAMES[algorithm] ?? (algorithm || NO_DEFAULT)}</Badge>
             <code>{key}</code>
           </div>
         )}
@@ -39,23 +39,44 @@ export function EncryptionCard({ bucket }: { bucket: string }) {
 }
 
 function EditEncryption({ bucket, current }: { bucket: string; current: Awaited<ReturnType<typeof encryption.get>> }) {
-  const [algorithm, setAlgorithm] = useState(current.algorithm);
   return (
     <FormDialog
       title="Default encryption"
       submit="Save"
-      onSubmit={(values) => setDefaultEncryption(bucket, algorithm, values.text("key").trim())}
+      onSubmit={(values) => setDefaultEncryption(bucket, values.text("algorithm"), values.text("key").trim())}
     >
-      <Select
+      <EncryptionFields
         label="Method"
-        options={Object.entries(NAMES)}
+        none={NO_DEFAULT}
+        hint="Objects that are already stored do not change."
+        algorithm={current.algorithm}
+        kmsKey={current.key}
+      />
+    </FormDialog>
+  );
+}
+
+/** The fields `algorithm` and `key`. */
+export function EncryptionFields({
+  label,
+  none,
+  hint,
+  ...initial
+}: Record<"label" | "none" | "hint" | "algorithm" | "kmsKey", string>) {
+  const [algorithm, setAlgorithm] = useState(initial.algorithm);
+  return (
+    <>
+      <Select
+        label={label}
+        name="algorithm"
+        options={[["", none], ...Object.entries(NAMES)]}
         value={algorithm}
         onChange={(event) => setAlgorithm(event.target.value)}
-        hint="Objects that are already stored do not change."
+        hint={hint}
       />
       {algorithm === "aws:kms" && (
-        <Field label="KMS key" name="key" defaultValue={current.key} hint="Leave empty for the default key." />
+        <Field label="KMS key" name="key" defaultValue={initial.kmsKey} hint="Leave empty for the default key." />
       )}
-    </FormDialog>
+    </>
   );
 }

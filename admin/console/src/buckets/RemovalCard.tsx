@@ -1,8 +1,10 @@
 import { href, navigate } from "../lib/route";
-import { useBulkDelete } from "../objects/useBulkDelete";
+import { deleteBatches } from "../objects/DeleteObjects";
 import { listVersions, walk } from "../s3/list";
 import { abortAllUploads } from "../s3/multipart";
 import { s3 } from "../s3/request";
+import type { Task } from "../tasks/Task";
+import { startTask } from "../tasks/TaskViews";
 import { Button } from "../ui/Button";
 import { confirmAction, FormDialog, openDialog } from "../ui/Dialog";
 import { TypeToConfirm } from "../ui/fields";
@@ -39,25 +41,22 @@ export function RemovalCard({ bucket }: { bucket: string }) {
 
 function EmptyBucket({ bucket }: { bucket: string }) {
   const usage = useBucketInfo(bucket).data?.usage;
-  const deletion = useBulkDelete(bucket);
-  async function* everything(signal: AbortSignal) {
-    yield* walk(listVersions, bucket, "", signal);
-    await abortAllUploads(bucket, signal);
+  async function run(task: Task) {
+    await deleteBatches(task, bucket, walk(listVersions, bucket, {}, task));
+    await abortAllUploads(bucket, task);
   }
   return (
     <FormDialog
       title={`Empty ${bucket}?`}
       submit="Empty bucket"
-      done="Bucket emptied"
       isDestructive
-      onSubmit={() => deletion.run(everything)}
+      onSubmit={async () => startTask({ verbs: ["Emptying", "Deleted"], subject: bucket, run })}
     >
       <Notice tone="bad">
         All objects, older versions and unfinished uploads will be lost for good
         {usage && `: about ${describeUsage(usage)}`}. Locked versions stay.
       </Notice>
       <TypeToConfirm word={bucket} />
-      {deletion.status}
     </FormDialog>
   );
 }

@@ -1,75 +1,60 @@
-import { useQuery } from "@tanstack/react-query";
-import { bytes, count, sum } from "../lib/format";
-import { type Entry, listObjects, walk } from "../s3/list";
+import { count } from "../lib/format";
+import type { Entry } from "../s3/list";
+import { deleteObjects } from "../s3/object";
 import { useSetting, versioning } from "../s3/settings";
+import type { Task } from "../tasks/Task";
+import { startTask } from "../tasks/TaskViews";
 import { FormDialog } from "../ui/Dialog";
 import { TypeToConfirm } from "../ui/fields";
 import { Loaded } from "../ui/states";
 import { Notice } from "../ui/status";
-import { useBulkDelete } from "./useBulkDelete";
+import { describeExtent, Names, objectsOf, type SelectionProps, subjectOf, totalOf, useExtent } from "./selection";
 
-const COUNTED_MAX = 2000;
-const NAMES_MAX = 5;
-
-export function DeleteObjects({
-  bucket,
-  entries,
-  onDeleted,
-}: {
-  bucket: string;
-  entries: Entry[];
-  onDeleted: () => void;
-}) {
-  const folders = entries.filter(({ kind }) => kind === "folder");
-  async function* batches(signal: AbortSignal) {
-    yield entries.filter(({ kind }) => kind === "object");
-    for (const { key } of folders) yield* walk(listObjects, bucket, key, signal);
+export async function deleteBatches(task: Task, bucket: string, batches: AsyncIterable<Entry[]>) {
+  for await (const batch of batches) {
+    if (batch.length === 0) continue;
+    task.signal.throwIfAborted();
+    const errors = await task.send(() => deleteObjects(bucket, batch));
+    task.advance({ objects: batch.length - errors.length });
+    for (const error of errors) task.fail(error.request?.key ?? "", error);
   }
-  const extent = useQuery({
-    queryKey: ["extent", bucket, entries],
-    gcTime: 0,
-    queryFn: ({ signal }) => measure(batches(signal)),
-  });
+}
+
+export function DeleteObjects({ bucket, entries, onDone }: SelectionProps) {
+  const batches = objectsOf(bucket, entries);
+  const extent = useExtent([bucket, entries], batches);
   const isRestorable = useSetting(versioning, bucket).data === "Enabled";
-  const deletion = useBulkDelete(bucket);
+  const total = totalOf(extent.data);
+  const start = async () =>
+    startTask(
+      {
+        verbs: ["Deleting", "Deleted"],
+        subject: subjectOf(entries),
+        total: total && { ...total, bytes: 0 },
+        run: (task) => deleteBatches(task, bucket, batches(task)),
+      },
+      onDone,
+    );
   return (
     <FormDialog
       title={`Delete ${count(entries.length, "item")}?`}
       submit="Delete"
-      done="Deleted"
       isDestructive
       isDisabled={!extent.data}
-      onSubmit={() => deletion.run(batches).then(onDeleted)}
+      onSubmit={start}
     >
-      <ul>
-        {entries.slice(0, NAMES_MAX).map(({ key }) => (
-          <li key={key}>
-            <bdi>{key}</bdi>
-          </li>
-        ))}
-        {entries.length > NAMES_MAX && <li className="muted">and {entries.length - NAMES_MAX} more</li>}
-      </ul>
+      <Names entries={entries} />
       <Loaded query={extent}>
         {(amount) => (
           <Notice tone={isRestorable ? "info" : "warn"}>
-            This deletes {amount}.{" "}
+            This deletes {describeExtent(amount)}.{" "}
             {isRestorable
               ? "The bucket keeps versions, which you can restore under “Show deleted”."
               : "You cannot undo this."}
           </Notice>
         )}
       </Loaded>
-      {folders.length > 0 && !isRestorable && <TypeToConfirm word="delete" />}
-      {deletion.status}
+      {entries.some(({ kind }) => kind === "folder") && !isRestorable && <TypeToConfirm word="delete" />}
     </FormDialog>
   );
-}
-
-async function measure(batches: AsyncIterable<Entry[]>): Promise<string> {
-  const sizes: number[] = [];
-  for await (const batch of batches) {
-    sizes.push(...batch.map(({ size }) => size));
-    if (sizes.length >= COUNTED_MAX) break;
-  }
-  return `${sizes.length >= COUNTED_MAX ? "at least " : ""}${count(sizes.length, "object")} (${bytes(sum(sizes))})`;
 }

@@ -2,14 +2,16 @@ import { useQuery } from "@tanstack/react-query";
 import { Download, FileX, Link, Trash2 } from "lucide-react";
 import { bytes, count, dateTime } from "../lib/format";
 import { href, navigate } from "../lib/route";
+import type { Entry } from "../s3/list";
 import { baseName, headObject } from "../s3/object";
 import type { HeaderMap, ObjectRef } from "../s3/request";
 import { objectLock, useSetting, versioning } from "../s3/settings";
-import { Button } from "../ui/Button";
+import { ActionMenu, Button } from "../ui/Button";
 import { openDialog } from "../ui/Dialog";
 import { Card, Facts, Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { Notice } from "../ui/status";
+import { type CopyAction, CopyObjects } from "./CopyObjects";
 import { DeleteObjects } from "./DeleteObjects";
 import { download } from "./download";
 import { LocalCopy } from "./LocalCopy";
@@ -29,14 +31,12 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
     head.data?.["x-amz-object-lock-mode"] ||
     head.data?.["x-amz-object-lock-legal-hold"];
   const size = Number(head.data?.["content-length"] ?? 0);
+  const prefix = parentFolder(key);
+  const entries: Entry[] = [{ kind: "object", key, size, isLatest: true, modified: "" }];
   const remove = () =>
-    openDialog(
-      <DeleteObjects
-        bucket={bucket}
-        entries={[{ kind: "object", key, size, isLatest: true, modified: "" }]}
-        onDeleted={() => navigate(folderHref(bucket, parentFolder(key)))}
-      />,
-    );
+    openDialog(<DeleteObjects bucket={bucket} entries={entries} onDone={() => navigate(folderHref(bucket, prefix))} />);
+  const copy = (action: CopyAction) => () =>
+    openDialog(<CopyObjects {...{ action, bucket, prefix, entries }} onDone={(made) => navigate(objectHref(made))} />);
   return (
     <Page
       title={baseName(key)}
@@ -55,6 +55,12 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
             <Button icon={Download} variant="primary" onPress={() => download(object)}>
               Download
             </Button>
+            {!version && (
+              <ActionMenu
+                label="More actions"
+                actions={{ Rename: copy("Rename"), Copy: copy("Copy"), Move: copy("Move") }}
+              />
+            )}
           </>
         )
       }

@@ -1,38 +1,75 @@
-import { File, FileX, Folder, Trash2 } from "lucide-react";
-import { useState } from "react";
+import { Copy, Download, File, FileX, Folder, FolderInput, History, Trash2, X } from "lucide-react";
+import { type ReactNode, useState } from "react";
 import { bytes, dateTime } from "../lib/format";
 import type { Entry } from "../s3/list";
-import { ActionMenu, Button } from "../ui/Button";
+import { ActionMenu, Button, IconButton } from "../ui/Button";
 import { openDialog } from "../ui/Dialog";
 import { NameLink } from "../ui/layout";
 import { Badge } from "../ui/status";
-import { Table } from "../ui/Table";
+import { type Column, Table } from "../ui/Table";
+import { CopyObjects } from "./CopyObjects";
 import { DeleteObjects } from "./DeleteObjects";
+import { DownloadObjects } from "./DownloadObjects";
 import { download } from "./download";
 import { folderHref, objectHref } from "./links";
+import { RestoreObjects } from "./RestoreObjects";
 import { ShareObject } from "./ShareObject";
+import type { Order } from "./search";
 
 const ICONS = { folder: Folder, object: File, marker: FileX };
+const BULK_ACTIONS = [
+  ["Restore", History],
+  ["Download", Download],
+  ["Copy", Copy],
+  ["Move", FolderInput],
+  ["Delete", Trash2],
+] as const;
 
-export function ObjectTable({
-  bucket,
-  prefix,
-  deleted,
-  entries,
-}: {
+interface Props {
   bucket: string;
   prefix: string;
   deleted?: string;
   entries: Entry[];
-}) {
+  order: Order;
+  onSort: (order: Order) => void;
+}
+
+export function ObjectTable({ bucket, prefix, deleted, entries, order, onSort }: Props) {
   const [keys, setKeys] = useState<string[]>([]);
-  const selectable = entries.filter(({ kind }) => kind !== "marker");
-  const selected = selectable.filter(({ key }) => keys.includes(key));
-  const isAllSelected = selected.length > 0 && selected.length === selectable.length;
+  const selected = entries.filter(({ key }) => keys.includes(key));
+  const isAllSelected = selected.length === entries.length;
   const nameOf = (key: string) => key.slice(prefix.length) || "(no name)";
   const toggle = (key: string) => setKeys(keys.includes(key) ? keys.filter((other) => other !== key) : [...keys, key]);
-  const remove = (chosen: Entry[]) =>
-    openDialog(<DeleteObjects bucket={bucket} entries={chosen} onDeleted={() => setKeys([])} />);
+
+  /** `first` is the order that a first press gives. */
+  function sortBy(first: Order, second: Order): Column<Entry>["sort"] {
+    const direction = order.startsWith("-") ? "descending" : "ascending";
+    return {
+      direction: order === first || order === second ? direction : undefined,
+      onPress: () => onSort(order === first ? second : first),
+    };
+  }
+
+  /** Each action takes those of the entries that it applies to, and is `false` if there are none. */
+  function actionsOn(chosen: Entry[]) {
+    const existing = chosen.filter(({ kind }) => kind !== "marker");
+    const restorable = deleted ? chosen.filter(({ kind }) => kind !== "object") : [];
+    const props = { bucket, prefix, entries: existing, onDone: () => setKeys([]) };
+    const open = (dialog: ReactNode) => existing.length > 0 && (() => openDialog(dialog));
+    const [first] = existing;
+    const object = existing.length === 1 && first?.kind === "object" && { bucket, key: first.key };
+    return {
+      Restore: restorable.length > 0 && (() => openDialog(<RestoreObjects {...props} entries={restorable} />)),
+      Download: object ? () => download(object) : open(<DownloadObjects {...props} />),
+      Share: object && open(<ShareObject object={object} />),
+      Rename: open(<CopyObjects action="Rename" {...props} />),
+      Copy: open(<CopyObjects action="Copy" {...props} />),
+      Move: open(<CopyObjects action="Move" {...props} />),
+      Delete: open(<DeleteObjects {...props} />),
+    };
+  }
+
+  const actions = actionsOn(selected);
   return (
     <>
       <Table
@@ -48,21 +85,21 @@ export function ObjectTable({
                 type="checkbox"
                 aria-label="Select all on this page"
                 checked={isAllSelected}
-                onChange={() => setKeys(isAllSelected ? [] : selectable.map(({ key }) => key))}
+                onChange={() => setKeys(isAllSelected ? [] : entries.map(({ key }) => key))}
               />
             ),
-            cell: ({ key, kind }) =>
-              kind !== "marker" && (
-                <input
-                  type="checkbox"
-                  aria-label={`Select ${nameOf(key)}`}
-                  checked={keys.includes(key)}
-                  onChange={() => toggle(key)}
-                />
-              ),
+            cell: ({ key }) => (
+              <input
+                type="checkbox"
+                aria-label={`Select ${nameOf(key)}`}
+                checked={keys.includes(key)}
+                onChange={() => toggle(key)}
+              />
+            ),
           },
           {
             title: "Name",
+            sort: sortBy("name", "-name"),
             cell: ({ key, kind }) => (
               <NameLink
                 icon={ICONS[kind]}
@@ -73,11 +110,13 @@ export function ObjectTable({
           },
           {
             title: "Size",
+            sort: sortBy("-size", "size"),
             kind: "number",
             cell: ({ kind, size }) => (kind === "marker" ? <Badge>Deleted</Badge> : kind === "object" && bytes(size)),
           },
           {
             title: "Modified",
+            sort: sortBy("-modified", "modified"),
             kind: "number",
             isWideOnly: true,
             cell: ({ modified }) => modified && <span className="muted">{dateTime(modified)}</span>,
@@ -85,29 +124,27 @@ export function ObjectTable({
           {
             title: "Actions",
             kind: "controls",
-            cell: (entry) =>
-              entry.kind !== "marker" && (
-                <ActionMenu
-                  label={`Actions for ${nameOf(entry.key)}`}
-                  actions={{
-                    Download: entry.kind === "object" && (() => download({ bucket, key: entry.key })),
-                    Share:
-                      entry.kind === "object" &&
-                      (() => openDialog(<ShareObject object={{ bucket, key: entry.key }} />)),
-                    Delete: () => remove([entry]),
-                  }}
-                />
-              ),
+            cell: (entry) => <ActionMenu label={`Actions for ${nameOf(entry.key)}`} actions={actionsOn([entry])} />,
           },
         ]}
       />
       {selected.length > 0 && (
         <div className="card selection row">
           <strong>{selected.length} selected</strong>
-          <Button onPress={() => setKeys([])}>Clear</Button>
-          <Button icon={Trash2} variant="danger" onPress={() => remove(selected)}>
-            Delete
-          </Button>
+          <IconButton icon={X} label="Clear" onPress={() => setKeys([])} />
+          {BULK_ACTIONS.map(
+            ([name, icon]) =>
+              actions[name] && (
+                <Button
+                  key={name}
+                  icon={icon}
+                  variant={name === "Delete" ? "danger" : undefined}
+                  onPress={actions[name]}
+                >
+                  {name}
+                </Button>
+              ),
+          )}
         </div>
       )}
     </>

@@ -15,7 +15,7 @@ export function Tags({ object }: { object: ObjectRef }) {
         title="Edit tags"
         submit="Save"
         done="Tags saved"
-        onSubmit={(values) => putTags(object, values.pairs())}
+        onSubmit={(values) => putTags(object, values.pairs("tag"))}
       >
         <p className="muted">Up to 10 tags, of letters, digits, spaces and + - = . _ : / @</p>
         <PairsField noun="tag" initial={tags.data} />

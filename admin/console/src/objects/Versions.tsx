@@ -3,10 +3,11 @@ import { History, Trash2 } from "lucide-react";
 import { useState } from "react";
 import { bytes, dateTime } from "../lib/format";
 import type { Query } from "../lib/route";
+import { copyObject } from "../s3/copy";
 import { type Entry, listVersions } from "../s3/list";
-import { restoreVersion } from "../s3/object";
 import { type ObjectRef, s3 } from "../s3/request";
 import { useSetting, versioning } from "../s3/settings";
+import { startTask } from "../tasks/TaskViews";
 import { Button, IconButton } from "../ui/Button";
 import { confirmAction } from "../ui/Dialog";
 import { Card } from "../ui/layout";
@@ -32,10 +33,22 @@ export function Versions({ object: { bucket, key } }: { object: ObjectRef }) {
     confirmAction({
       title: "Restore this version?",
       submit: "Restore",
-      done: "Version restored",
       isDestructive: !isEnabled,
       effect: `A copy of the version of ${dateTime(modified)} becomes the current object. ${isEnabled ? "All other versions stay." : "While versioning is suspended, this replaces the version “null” for good."}`,
-      onSubmit: () => restoreVersion({ bucket, key, version }, size),
+      onSubmit: async () =>
+        startTask({
+          verbs: ["Restoring", "Restored"],
+          subject: "a version",
+          total: { objects: 1, bytes: size },
+          async run(task) {
+            const onProgress = (bytes: number) => task.advance({ bytes });
+            await copyObject(
+              { source: { bucket, key, version }, destination: { bucket, key }, mayReplace: true, onProgress },
+              task,
+            );
+            task.advance({ objects: 1 });
+          },
+        }),
     });
 
   const remove = ({ version, modified, size, kind, isLatest }: Entry) =>

@@ -3,11 +3,14 @@ import type { ObjectRef } from "../s3/request";
 import { InfoDialog, openDialog } from "../ui/Dialog";
 import { Failure } from "../ui/states";
 
+export const saveAs = (href: string, name = "") =>
+  Object.assign(document.createElement("a"), { href, download: name }).click();
+
 /** Lets the browser stream an object to disk. It asks first, because a failed download gives no reason. */
 export async function download(object: ObjectRef) {
   try {
     if (!(await headObject(object))) throw new Error("This object no longer exists.");
-    Object.assign(document.createElement("a"), { href: downloadUrl(object), download: "" }).click();
+    saveAs(downloadUrl(object));
   } catch (error) {
     if (!(error instanceof Error)) throw error;
     openDialog(

@@ -1,4 +1,5 @@
 import type { Query } from "../lib/route";
+import type { Context } from "../tasks/Task";
 import { s3Xml } from "./request";
 import { all, text } from "./xml";
 
@@ -57,16 +58,27 @@ export async function listVersions(bucket: string, query: Query, signal?: AbortS
   return { entries: readEntries(root), next: text(root, "IsTruncated") === "true" ? next : undefined };
 }
 
+export const FOLDER_PAGE_KEYS = 100;
+const SCAN_PAGES = 10;
+
+export interface FolderRef {
+  bucket: string;
+  prefix: string;
+  hasDeleted?: boolean;
+  /** Lists the objects in subfolders instead of those. */
+  hasSubfolders?: boolean;
+}
+
 /** One page of a folder, with one entry for each name. */
 export async function listFolder(
-  bucket: string,
-  prefix: string,
-  hasDeleted: boolean,
+  { bucket, prefix, hasDeleted, hasSubfolders }: FolderRef,
   cursor: string | undefined,
   signal: AbortSignal,
+  keys = FOLDER_PAGE_KEYS,
 ) {
   const [list, parameter] = hasDeleted ? [listVersions, "key-marker"] : [listObjects, "continuation-token"];
-  const page = await list(bucket, { prefix, delimiter: "/", "max-keys": "100", [parameter]: cursor }, signal);
+  const delimiter = hasSubfolders ? undefined : "/";
+  const page = await list(bucket, { prefix, delimiter, "max-keys": String(keys), [parameter]: cursor }, signal);
   // Without version ids, actions on these entries cannot remove a version for good.
   const entries: Entry[] = page.entries
     .filter((entry) => entry.isLatest)
@@ -74,12 +86,24 @@ export async function listFolder(
   return { entries, cursor: page.next?.[parameter] };
 }
 
-/** Every page under a prefix. It reads one page ahead, so the caller may delete the version that a marker names. */
-export async function* walk(list: typeof listObjects, bucket: string, prefix: string, signal: AbortSignal) {
-  let page: Listing | undefined = await list(bucket, { prefix }, signal);
+/** Up to 10,000 names of a folder. */
+export async function scanFolder(folder: FolderRef, from: string | undefined, signal: AbortSignal) {
+  const scan = await listFolder(folder, from, signal, 1000);
+  for (let pages = 1; pages < SCAN_PAGES && scan.cursor; pages++) {
+    const { entries, cursor } = await listFolder(folder, scan.cursor, signal, 1000);
+    scan.entries.push(...entries);
+    scan.cursor = cursor;
+  }
+  return scan;
+}
+
+/** Every page of a listing. It reads one page ahead, so the caller may delete the version that a marker names. */
+export async function* walk(list: typeof listObjects, bucket: string, query: Query, { send, signal }: Context) {
+  const read = (next?: Query) => send(() => list(bucket, { ...query, ...next }, signal));
+  let page: Listing | undefined = await read();
   while (page) {
     const { entries, next }: Listing = page;
-    page = next && (await list(bucket, { prefix, ...next }, signal));
+    page = next && (await read(next));
     yield entries;
   }
 }

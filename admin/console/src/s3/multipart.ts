@@ -1,4 +1,5 @@
 import { hasStatus } from "../api/error";
+import type { Context } from "../tasks/Task";
 import { decodeKey } from "./list";
 import { type HeaderMap, type ObjectRef, s3, s3Xml } from "./request";
 import { all, text } from "./xml";
@@ -30,18 +31,20 @@ export async function abortUpload(object: ObjectRef, uploadId: string) {
   }
 }
 
-export async function abortAllUploads(bucket: string, signal: AbortSignal) {
+export async function abortAllUploads(bucket: string, { send, signal }: Context) {
   let root: Element;
   do {
-    root = await s3Xml(
-      "GET",
-      "ListBucketMultipartUploads",
-      { bucket },
-      { query: { uploads: "", "encoding-type": "url" }, signal },
+    root = await send(() =>
+      s3Xml(
+        "GET",
+        "ListBucketMultipartUploads",
+        { bucket },
+        { query: { uploads: "", "encoding-type": "url" }, signal },
+      ),
     );
     for (const upload of all(root, "Upload")) {
       signal.throwIfAborted();
-      await abortUpload({ bucket, key: decodeKey(text(upload, "Key")) }, text(upload, "UploadId"));
+      await send(() => abortUpload({ bucket, key: decodeKey(text(upload, "Key")) }, text(upload, "UploadId")));
     }
   } while (text(root, "IsTruncated") === "true");
 }

@@ -1,12 +1,8 @@
 import { ApiError, hasStatus } from "../api/error";
-import { queryString } from "../lib/route";
-import { abortUpload, completeUpload, createUpload, partRanges } from "./multipart";
-import { type HeaderMap, type ObjectRef, s3, s3Url, s3Xml } from "./request";
+import { type HeaderMap, type ObjectRef, s3, s3Stream, s3Url, s3Xml } from "./request";
 import { all, text } from "./xml";
 
 export type Tags = [string, string][];
-
-const COPY_BYTES_MAX = 5 * 1024 ** 3;
 
 export const baseName = (key: string) => key.split("/").findLast(Boolean) ?? key;
 
@@ -43,6 +39,13 @@ export function downloadUrl(object: ObjectRef): string {
     "response-content-encoding": "identity",
   });
 }
+
+/** The bytes as they are stored. */
+export const openObject = (object: ObjectRef, signal: AbortSignal) =>
+  s3Stream(object, { "response-content-encoding": "identity" }, signal).catch(nameCustomerKey);
+
+export const taggingHeader = (tags: Tags): HeaderMap =>
+  tags.length > 0 ? { "x-amz-tagging": tags.map((tag) => tag.map(encodeURIComponent).join("=")).join("&") } : {};
 
 export const readTags = (parent: Element): Tags =>
   all(parent, "Tag").map((tag) => [text(tag, "Key"), text(tag, "Value")]);
@@ -93,42 +96,4 @@ export async function deleteObjects(bucket: string, objects: { key: string; vers
         key: text(error, "Key"),
       }),
   );
-}
-
-const pick = (headers: HeaderMap, names: RegExp) =>
-  Object.fromEntries(Object.entries(headers).filter(([name]) => names.test(name)));
-
-/** Copies a version over the current one. */
-export async function restoreVersion(source: ObjectRef, size: number) {
-  const stored = await headObject(source);
-  if (!stored) throw new Error("This version no longer exists.");
-  const target = { bucket: source.bucket, key: source.key };
-  const from = {
-    "x-amz-copy-source": `${source.bucket}/${encodeURIComponent(source.key)}${queryString({ versionId: source.version })}`,
-  };
-  // A copy inherits neither the storage class nor the encryption.
-  const settings = pick(stored, /^x-amz-(storage-class|server-side-encryption|website-redirect-location)/);
-  if (size <= COPY_BYTES_MAX) {
-    await s3Xml("PUT", "PutObject", target, { headers: { ...from, ...settings } });
-    return;
-  }
-  const uploadId = await createUpload(target, {
-    ...settings,
-    // The proxy replaces this header with its own.
-    ...(stored["x-ringfort-cache-control"] && { "cache-control": stored["x-ringfort-cache-control"] }),
-    ...pick(stored, /^(x-amz-meta-|expires$|content-(type|language|disposition|encoding)$)/),
-    "x-amz-tagging": (await getTags(source)).map((tag) => tag.map(encodeURIComponent).join("=")).join("&"),
-  });
-  try {
-    const etags: string[] = [];
-    for (const [start, end] of partRanges(size, 1024 ** 3)) {
-      const query = { uploadId, partNumber: String(etags.length + 1) };
-      const headers = { ...from, "x-amz-copy-source-range": `bytes=${start}-${end - 1}` };
-      etags.push(text(await s3Xml("PUT", "PutObject", target, { query, headers }), "ETag"));
-    }
-    await completeUpload(target, uploadId, etags);
-  } catch (error) {
-    await abortUpload(target, uploadId);
-    throw error;
-  }
 }

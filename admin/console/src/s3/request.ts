@@ -1,5 +1,6 @@
 import { md5 } from "@noble/hashes/legacy.js";
 import { BASE_URL } from "../api/admin";
+import { noResponse } from "../api/error";
 import { errorOf, type SendOptions, send, xmlOf } from "../api/transport";
 import { type Query, queryString } from "../lib/route";
 import { chosenAccount } from "../session/session";
@@ -50,3 +51,13 @@ export async function s3(
 }
 
 export const s3Xml = async (...request: Parameters<typeof s3>) => xmlOf(await s3(...request));
+
+/** An object's body as a stream, which XMLHttpRequest cannot give. */
+export async function s3Stream(object: ObjectRef, query: Query, signal: AbortSignal) {
+  const response = await fetch(s3Url(object, query), { signal }).catch(() =>
+    Promise.reject(signal.reason ?? noResponse()),
+  );
+  if (response.ok) return response.body ?? new Blob().stream();
+  const reply = { status: response.status, headers: Object.fromEntries(response.headers), body: await response.text() };
+  throw errorOf(reply, { action: "s3:GetObject", bucket: object.bucket, key: object.key });
+}

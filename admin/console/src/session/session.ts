@@ -17,7 +17,7 @@ type Right =
   | "ManageAccounts"
   | "ManageJoinTokens";
 
-const CHANNEL = "ringfort-session";
+let otherTabs: BroadcastChannel | undefined;
 
 const lastSession = createStore<{ name: string; isSignedOut?: boolean } | null>(null);
 
@@ -54,7 +54,7 @@ export async function signIn(body: Schemas["SignIn"]) {
   if (!session) throw new Error("The browser did not keep the session. Allow cookies for this site.");
   cache.removeQueries({ type: "inactive" });
   await setSession(session);
-  tellOtherTabs();
+  otherTabs?.postMessage("changed");
 }
 
 export async function signOut() {
@@ -66,7 +66,7 @@ export async function signOut() {
     if (!(await sessions.hasEnded())) throw error;
     lastSession.set({ name: "", isSignedOut: true });
   }
-  tellOtherTabs();
+  otherTabs?.postMessage("changed");
 }
 
 async function setSession(session: Session | null) {
@@ -75,15 +75,10 @@ async function setSession(session: Session | null) {
   cache.setQueryData(["session"], session);
 }
 
-function tellOtherTabs() {
-  const channel = new BroadcastChannel(CHANNEL);
-  channel.postMessage("changed");
-  channel.close();
-}
-
 /** Tabs share the cookie, so each must learn when another signs in or out. */
 export function followOtherTabs() {
-  const channel = new BroadcastChannel(CHANNEL);
+  const channel = new BroadcastChannel("ringfort-session");
+  otherTabs = channel;
   channel.onmessage = () => cache.refetchQueries({ queryKey: ["session"] });
   return () => channel.close();
 }

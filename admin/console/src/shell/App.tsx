@@ -3,6 +3,7 @@ import { useEffect, useState } from "react";
 import { useRoute } from "../lib/route";
 import { SignInPage } from "../session/SignInPage";
 import { followOtherTabs, getSession, identityOf, SessionContext } from "../session/session";
+import { TaskPanel } from "../tasks/TaskViews";
 import { DialogHost } from "../ui/Dialog";
 import { Loading } from "../ui/states";
 import { ToastHost } from "../ui/Toast";
@@ -50,6 +51,7 @@ function Shell() {
       </main>
       <div className="activity stack tight">
         <DroppedWork />
+        <TaskPanel />
         <UploadPanel />
       </div>
       <DialogHost />

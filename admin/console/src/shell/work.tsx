@@ -6,17 +6,20 @@ import { cache } from "../api/cache";
 import { count } from "../lib/format";
 import { createStore } from "../lib/store";
 import { identityOf, type Session } from "../session/session";
+import { clearTasks, stopTasks, useTasks } from "../tasks/list";
 import { IconButton } from "../ui/Button";
+import { clearOptions } from "../uploads/options";
 import { cancelUploads, clearUploads, useUploads } from "../uploads/queue";
 
 const dropped = createStore("");
 
-export const cancelWork = () => cancelUploads();
+export const cancelWork = () => Promise.all([cancelUploads(), stopTasks()]);
 
-/** Such as "3 uploads", or empty. */
+/** Such as "3 uploads and 1 task", or empty. */
 export function useUnfinishedWork(): string {
   const uploads = useUploads().filter(({ isActive }) => isActive).length;
-  return uploads > 0 ? count(uploads, "upload") : "";
+  const tasks = useTasks().filter(({ isActive }) => isActive).length;
+  return [uploads && count(uploads, "upload"), tasks && count(tasks, "task")].filter(Boolean).join(" and ");
 }
 
 /** Asks before the tab closes on unfinished work, and drops all of it when someone else signs in. */
@@ -37,6 +40,8 @@ export function useWorkGuards(session: Session | null | undefined) {
     if (isFirst) return;
     dropped.set(unfinished);
     void clearUploads();
+    clearOptions();
+    clearTasks();
     // A sign-in in another tab leaves the answers to the previous identity here.
     void cache.resetQueries({ predicate: ({ queryKey }) => queryKey[0] !== "session" });
   }, [identity, unfinished]);

@@ -14,7 +14,7 @@ let serial = 0;
 
 export const openDialog = (dialog: ReactNode) => current.set(<Fragment key={++serial}>{dialog}</Fragment>);
 
-function closeDialog() {
+export function closeDialog() {
   serial++;
   current.set(null);
 }
@@ -56,7 +56,9 @@ export function FormDialog({ title, onSubmit, ...form }: FormProps & { title: st
   }
   return (
     <Dialog className="stack">
-      <Heading slot="title">{title}</Heading>
+      <Heading slot="title">
+        <bdi>{title}</bdi>
+      </Heading>
       <Form {...form} onSubmit={submit} onCancel={closeDialog} onSuccess={() => isOpen() && closeDialog()} />
     </Dialog>
   );

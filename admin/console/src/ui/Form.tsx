@@ -11,9 +11,9 @@ export class FormValues extends FormData {
     return String(this.get(name) ?? "");
   }
 
-  pairs(): [string, string][] {
-    const values = this.getAll("pair-value");
-    return this.getAll("pair-name").map((name, index) => [String(name), String(values[index])]);
+  pairs(noun: string): [string, string][] {
+    const values = this.getAll(`${noun}-value`);
+    return this.getAll(`${noun}-name`).map((name, index) => [String(name), String(values[index])]);
   }
 }
 

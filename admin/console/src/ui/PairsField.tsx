@@ -2,7 +2,7 @@ import { Plus, X } from "lucide-react";
 import { useState } from "react";
 import { Button, IconButton } from "./Button";
 
-/** A list of names with values, such as tags. `FormValues.pairs` reads it. */
+/** A list of names with values, such as tags. `FormValues.pairs` reads it by its noun. */
 export function PairsField({ noun, initial = [] }: { noun: string; initial?: [string, string][] }) {
   const [rows, setRows] = useState(initial.map(([name, value], id) => ({ id, name, value })));
   const add = () => setRows([...rows, { id: (rows.at(-1)?.id ?? 0) + 1, name: "", value: "" }]);
@@ -12,7 +12,7 @@ export function PairsField({ noun, initial = [] }: { noun: string; initial?: [st
         <div key={row.id} className="row nowrap">
           <input
             className="input"
-            name="pair-name"
+            name={`${noun}-name`}
             required
             placeholder="Name"
             aria-label={`Name of ${noun} ${index + 1}`}
@@ -20,7 +20,7 @@ export function PairsField({ noun, initial = [] }: { noun: string; initial?: [st
           />
           <input
             className="input"
-            name="pair-value"
+            name={`${noun}-value`}
             placeholder="Value"
             aria-label={`Value of ${noun} ${index + 1}`}
             defaultValue={row.value}

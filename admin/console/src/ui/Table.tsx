@@ -1,4 +1,4 @@
-import { ChevronLeft, ChevronRight, SearchX } from "lucide-react";
+import { ArrowDown, ArrowUp, ChevronLeft, ChevronRight, SearchX } from "lucide-react";
 import { type ReactNode, useState } from "react";
 import { Button } from "./Button";
 import { Search } from "./fields";
@@ -11,6 +11,8 @@ export interface Column<T> {
   header?: ReactNode;
   kind?: "number" | "controls";
   isWideOnly?: boolean;
+  /** Makes the title a button. `direction` is set on the column that orders the rows. */
+  sort?: { direction?: "ascending" | "descending"; onPress: () => void };
 }
 
 interface Props<T> {
@@ -29,10 +31,8 @@ export function Table<T>({ label, rows, rowKey, columns }: Props<T>) {
         <thead>
           <tr>
             {shown.map((column) => (
-              <th key={column.title} className={classOf(column)}>
-                {column.header ?? (
-                  <span className={column.kind === "controls" ? "visually-hidden" : ""}>{column.title}</span>
-                )}
+              <th key={column.title} className={classOf(column)} aria-sort={column.sort?.direction}>
+                {column.header ?? <ColumnTitle column={column} />}
               </th>
             ))}
           </tr>
@@ -50,6 +50,16 @@ export function Table<T>({ label, rows, rowKey, columns }: Props<T>) {
         </tbody>
       </table>
     </div>
+  );
+}
+
+function ColumnTitle<T>({ column: { title, kind, sort } }: { column: Column<T> }) {
+  if (!sort) return <span className={kind === "controls" ? "visually-hidden" : ""}>{title}</span>;
+  return (
+    <button type="button" className="sort" onClick={sort.onPress}>
+      {title}
+      {sort.direction && (sort.direction === "ascending" ? <ArrowUp /> : <ArrowDown />)}
+    </button>
   );
 }
 

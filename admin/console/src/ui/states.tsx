@@ -1,4 +1,4 @@
-import type { UseQueryResult } from "@tanstack/react-query";
+import type { UseInfiniteQueryResult, UseQueryResult } from "@tanstack/react-query";
 import type { LucideIcon } from "lucide-react";
 import type { ReactNode } from "react";
 import { ApiError, hasStatus } from "../api/error";
@@ -52,7 +52,13 @@ export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void
 }
 
 /** The loading, failed and loaded states of a query. Data that could not be reloaded stays, below the error. */
-export function Loaded<T>({ query, children }: { query: UseQueryResult<T>; children: (value: T) => ReactNode }) {
+export function Loaded<T>({
+  query,
+  children,
+}: {
+  query: UseQueryResult<T> | UseInfiniteQueryResult<T>;
+  children: (value: T) => ReactNode;
+}) {
   if (query.isPending) return <Loading />;
   const isGone = hasStatus(query.error, 403, 404);
   return (

@@ -1,4 +1,4 @@
-import { hasStatus, messageOf } from "../api/error";
+import { asError, hasStatus, messageOf } from "../api/error";
 import { sum } from "../lib/format";
 import { abortUpload, completeUpload, createUpload, partRanges } from "../s3/multipart";
 import { headObject } from "../s3/object";
@@ -15,7 +15,11 @@ export class Upload {
   /** `committing`: the server has every byte, so it is too late to cancel. `exists`: the user must allow a replacement. */
   state: "waiting" | "sending" | "committing" | "done" | "exists" | "failed" | "cancelled" = "waiting";
   error?: Error;
+  /** The user's options, as headers. */
+  options: HeaderMap = {};
   private uploadId?: string;
+  /** The options with which `uploadId` began. */
+  private begunWith = "";
   private etags: string[] = [];
   private progress: number[] = [];
   private controller = new AbortController();
@@ -59,7 +63,7 @@ export class Upload {
       if (hasStatus(error, 412)) return this.enter("exists");
       // A lifecycle rule or another client has aborted the upload.
       if (hasStatus(error, 404)) this.forgetParts();
-      this.error = error instanceof Error ? error : new Error(String(error));
+      this.error = asError(error);
       this.enter("failed");
     }
   }
@@ -80,15 +84,15 @@ export class Upload {
     return this.mayReplace ? {} : { "if-none-match": "*" };
   }
 
-  private get contentType(): HeaderMap {
-    return { "content-type": this.file.type || "application/octet-stream" };
+  private get headers(): HeaderMap {
+    return { "content-type": this.file.type || "application/octet-stream", ...this.options };
   }
 
   private async sendWhole() {
     await this.send(() =>
       s3("PUT", "PutObject", this.object, {
         body: this.file,
-        headers: { ...this.contentType, ...this.condition },
+        headers: { ...this.headers, ...this.condition },
         signal: this.controller.signal,
         onProgress: (bytes) => {
           this.progress = [bytes];
@@ -99,7 +103,10 @@ export class Upload {
   }
 
   private async sendParts() {
-    const uploadId = this.uploadId ?? (await this.send(() => createUpload(this.object, this.contentType)));
+    // Parts keep the options with which their upload began.
+    if (this.begunWith !== JSON.stringify(this.options)) await this.abortParts();
+    this.begunWith = JSON.stringify(this.options);
+    const uploadId = this.uploadId ?? (await this.send(() => createUpload(this.object, this.headers)));
     this.uploadId = uploadId;
     const missing = [...partRanges(this.file.size, PART_BYTES).entries()].filter(([index]) => !this.etags[index]);
     const errors: unknown[] = [];
@@ -132,16 +139,21 @@ export class Upload {
   }
 
   private async discard() {
-    const { uploadId } = this;
-    this.forgetParts();
+    const aborted = this.abortParts();
     this.error = undefined;
     this.enter("cancelled");
     try {
-      if (uploadId) await this.send(() => abortUpload(this.object, uploadId));
+      await aborted;
     } catch (error) {
       this.error = new Error(`The parts that were sent still take up space. ${messageOf(error)}`);
       this.onChange();
     }
+  }
+
+  private async abortParts() {
+    const { uploadId } = this;
+    this.forgetParts();
+    if (uploadId) await this.send(() => abortUpload(this.object, uploadId));
   }
 
   private forgetParts() {

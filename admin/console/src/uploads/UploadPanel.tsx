@@ -1,11 +1,13 @@
 import { ChevronDown, ChevronUp, X } from "lucide-react";
 import { useState } from "react";
+import { hasStatus } from "../api/error";
 import { bytes, count, number, sum } from "../lib/format";
 import { Button, IconButton } from "../ui/Button";
 import { Failure } from "../ui/states";
 import { Bar } from "../ui/status";
 import { cancelUploads, clearUploads, start, useUploads } from "./queue";
 import type { Upload } from "./Upload";
+import { editUploadOptions } from "./UploadOptions";
 
 const ROWS_MAX = 30;
 
@@ -17,6 +19,7 @@ export function UploadPanel() {
 
   const unfinished = uploads.filter(({ state }) => state !== "done");
   const failed = uploads.filter(({ state }) => state === "failed");
+  const denied = failed.find(({ error }) => hasStatus(error, 400, 403));
   const existing = uploads.filter(({ state }) => state === "exists");
   const sent = sum(uploads.map((upload) => upload.sentBytes));
   const total = sum(uploads.map((upload) => upload.file.size));
@@ -50,6 +53,7 @@ export function UploadPanel() {
           ))}
         </ul>
       )}
+      {denied && <Button onPress={() => editUploadOptions(denied.object.bucket)}>Change upload options</Button>}
       {failed.length > 1 && <Button onPress={() => start(failed)}>Retry {count(failed.length, "file")}</Button>}
       {existing.length > 1 && (
         <Button variant="danger" onPress={() => start(existing)}>

@@ -2,8 +2,10 @@
 
 import { cache } from "../api/cache";
 import { createStore } from "../lib/store";
+import { throttled } from "../lib/throttled";
 import { versioning } from "../s3/settings";
 import { asCurrentIdentity } from "../session/session";
+import { headersOf, optionsOf } from "./options";
 import { Upload } from "./Upload";
 
 /** With two parts each, this leaves two of a browser's six connections for the views. */
@@ -18,7 +20,7 @@ const snapshot = createStore<Upload[]>([]);
 const waiting = new Set<Upload>();
 let uploads: Upload[] = [];
 let workers = 0;
-let timer: number | undefined;
+const publish = throttled(() => snapshot.set([...uploads]));
 
 export const useUploads = snapshot.useValue;
 
@@ -33,11 +35,12 @@ export async function enqueue(bucket: string, prefix: string, files: PickedFile[
   start(added);
 }
 
-/** Starts uploads, or tries them again. One that found its name taken now replaces the object. */
+/** Starts uploads, or tries them again, with the options that are chosen now. One whose name was taken replaces the object. */
 export function start(chosen: Upload[]) {
   for (const upload of chosen) {
     if (["sending", "committing", "done"].includes(upload.state)) continue;
     upload.mayReplace ||= upload.state === "exists";
+    upload.options = headersOf(optionsOf(upload.object.bucket));
     upload.state = "waiting";
     waiting.add(upload);
   }
@@ -64,12 +67,4 @@ async function work() {
   // A first load that is under way may have missed the upload, and invalidating alone would not restart it.
   await cache.cancelQueries({ queryKey: ["folder"] });
   await cache.invalidateQueries({ queryKey: ["folder"] });
-}
-
-function publish() {
-  if (timer) return;
-  timer = window.setTimeout(() => {
-    timer = undefined;
-    snapshot.set([...uploads]);
-  }, 150);
 }

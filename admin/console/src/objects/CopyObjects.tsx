@@ -1,0 +1,138 @@
+import { useQuery } from "@tanstack/react-query";
+import { useState } from "react";
+import { useBuckets } from "../buckets/queries";
+import { useDebounced } from "../lib/useDebounced";
+import { copyObject, moveObject } from "../s3/copy";
+import { listFolder, listObjects, walk } from "../s3/list";
+import type { ObjectRef } from "../s3/request";
+import type { Task } from "../tasks/Task";
+import { startTask } from "../tasks/TaskViews";
+import { FormDialog } from "../ui/Dialog";
+import type { FormValues } from "../ui/Form";
+import { Checkbox, Field } from "../ui/fields";
+import { Loaded } from "../ui/states";
+import { Notice } from "../ui/status";
+import { parentFolder } from "./links";
+import { folderPrefix, ownName, type Placement, placeAll, placeAs, refuseOverlap } from "./placement";
+import { describeExtent, Names, objectsOf, type SelectionProps, subjectOf, totalOf, useExtent } from "./selection";
+
+const ACTIONS = {
+  Copy: { verbs: ["Copying", "Copied"], act: copyObject },
+  Move: { verbs: ["Moving", "Moved"], act: moveObject },
+  Rename: { verbs: ["Renaming", "Renamed"], act: moveObject },
+} as const;
+
+export type CopyAction = keyof typeof ACTIONS;
+
+interface Props extends Omit<SelectionProps, "onDone"> {
+  action: CopyAction;
+  /** The folder in which the entries were selected. */
+  prefix: string;
+  /** Gets the new place of the first entry. */
+  onDone?: (first: ObjectRef) => void;
+}
+
+const isBucketName = (name: string) => /^[a-z0-9][\w.-]*$/i.test(name);
+
+export function CopyObjects({ action, bucket, prefix, entries, onDone }: Props) {
+  const { verbs, act } = ACTIONS[action];
+  const extent = useExtent([bucket, entries], objectsOf(bucket, entries));
+  const only = entries.length === 1 ? entries[0] : undefined;
+  const home = only ? only.key.slice(0, -ownName(only.key).length) : prefix;
+
+  async function start(values: FormValues) {
+    const toBucket = values.text("bucket").trim() || bucket;
+    const typed = action === "Rename" ? home : values.text("folder");
+    const folder = typed === home ? home : folderPrefix(typed);
+    const placements = only ? [placeAs(only, folder, values.text("name"))] : placeAll(entries, prefix, folder);
+    if (toBucket === bucket) refuseOverlap(placements);
+    const run = (task: Task) =>
+      task.forEach(placeObjects(task, bucket, placements), ({ key, to }) =>
+        act(
+          {
+            source: { bucket, key },
+            destination: { bucket: toBucket, key: to },
+            mayReplace: values.has("replace"),
+            onProgress: (bytes) => task.advance({ bytes }),
+          },
+          task,
+        ),
+      );
+    startTask({ verbs: [...verbs], subject: subjectOf(entries), total: totalOf(extent.data), run }, () =>
+      onDone?.({ bucket: toBucket, key: placements[0]?.to ?? "" }),
+    );
+  }
+
+  return (
+    <FormDialog title={`${action} ${subjectOf(entries)}`} submit={action} isDisabled={!extent.data} onSubmit={start}>
+      {!only && <Names entries={entries} />}
+      {action !== "Rename" && <Destination initialBucket={bucket} initialFolder={home} />}
+      {only && (
+        <Field
+          label="Name"
+          name="name"
+          isRequired
+          autoFocus={action === "Rename"}
+          defaultValue={only.kind === "folder" ? ownName(only.key).slice(0, -1) : ownName(only.key)}
+        />
+      )}
+      <Checkbox
+        name="replace"
+        label="Replace objects of the same name"
+        hint="Without this, such objects are skipped and listed. A replaced object is lost, unless its bucket keeps versions."
+      />
+      <Loaded query={extent}>
+        {(amount) => (
+          <Notice tone="info">
+            The server copies {describeExtent(amount)}
+            {action !== "Copy" && ", and deletes each original once its copy is stored"}. Older versions, locks and ACLs
+            are not copied.
+          </Notice>
+        )}
+      </Loaded>
+    </FormDialog>
+  );
+}
+
+/** The objects, with those of each folder in its stead. */
+async function* placeObjects(task: Task, bucket: string, placements: Placement[]) {
+  yield placements.filter(({ kind }) => kind === "object");
+  for (const folder of placements.filter(({ kind }) => kind === "folder"))
+    for await (const batch of walk(listObjects, bucket, { prefix: folder.key }, task))
+      yield placeAll(batch, folder.key, folder.to);
+}
+
+/** The suggestions are only a help: someone who may not list a bucket may still write to it. */
+function Destination({ initialBucket, initialFolder }: { initialBucket: string; initialFolder: string }) {
+  const [bucket, setBucket] = useState(initialBucket);
+  const [folder, setFolder] = useState(initialFolder);
+  const buckets = useBuckets().data?.map(({ name }) => name);
+  const [listed, prefix] = [useDebounced(bucket), useDebounced(parentFolder(folder))];
+  const folders = useQuery({
+    queryKey: ["subfolders", listed, prefix],
+    enabled: listed === initialBucket || Boolean(buckets?.includes(listed)),
+    queryFn: ({ signal }) => listFolder({ bucket: listed, prefix }, undefined, signal),
+    select: ({ entries }) => entries.flatMap(({ kind, key }) => (kind === "folder" ? key : [])),
+  });
+  return (
+    <div className="fields">
+      <Field
+        label="To bucket"
+        name="bucket"
+        value={bucket}
+        onChange={setBucket}
+        suggestions={buckets ?? []}
+        validate={(name) => (isBucketName(name.trim()) ? null : "This is not the name of a bucket.")}
+      />
+      <Field
+        label="To folder"
+        name="folder"
+        autoFocus
+        placeholder="The top of the bucket"
+        value={folder}
+        onChange={setFolder}
+        suggestions={folders.data ?? []}
+      />
+    </div>
+  );
+}

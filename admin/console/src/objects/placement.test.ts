@@ -1,0 +1,26 @@
+import { expect, test } from "vitest";
+import { folderPrefix, ownName, placeAll, placeAs, refuseOverlap } from "./placement";
+
+const item = (key: string) => ({ key, kind: key.endsWith("/") ? ("folder" as const) : ("object" as const) });
+const check = (keys: string[], prefix: string, folder: string) => () =>
+  refuseOverlap(placeAll(keys.map(item), prefix, folder));
+
+test("names and typed folders", () => {
+  expect(["a/b", "a/b/", "a", "a//"].map(ownName)).toEqual(["b", "b/", "a", "/"]);
+  expect(["", "/", "a", "/a/b/"].map(folderPrefix)).toEqual(["", "", "a/", "a/b/"]);
+  expect(placeAs(item("a/b/"), "a/", "c").to).toBe("a/c/");
+  expect(() => placeAs(item("a"), "", "b/")).toThrow("slash");
+});
+
+test("nothing goes where something is still to be read", () => {
+  expect(check(["a"], "", "")).toThrow("already there");
+  expect(check(["a/"], "", "a/b/")).toThrow("into itself");
+  expect(check(["a/a/"], "a/", "")).toThrow("overlaps");
+  expect(check(["x", "d/x"], "", "d/")).toThrow("overlaps");
+});
+
+test("a name that only begins like a folder's is no overlap", () => {
+  expect(check(["a/", "b"], "", "ab/")).not.toThrow();
+  expect(check(["a/b/"], "a/", "")).not.toThrow();
+  expect(() => refuseOverlap([placeAs(item("a"), "", "ab")])).not.toThrow();
+});
