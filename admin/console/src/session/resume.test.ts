@@ -31,6 +31,13 @@ test.each([UNAUTHORISED, noResponse()])("a request waits for its owner to sign i
   expect(await result).toBe("stored");
 });
 
+test("a refusal that arrives after the next sign-in does not fail the request", async () => {
+  const { identity, result } = sendFailing(UNAUTHORISED, false);
+  identity.set(undefined);
+  identity.set("ann");
+  expect(await result).toBe("stored");
+});
+
 test("a request is never sent as someone else", async () => {
   const { identity, request, result, ended } = sendFailing(UNAUTHORISED, true);
   await ended();

@@ -22,15 +22,25 @@ export function resumable(sessions: Sessions, owner: string | undefined, signal:
     for (;;) {
       while (sessions.identity() === undefined) await nextChange(sessions, signal);
       if (sessions.identity() !== owner) throw new Error("Someone else has signed in.");
+      // A slow request can learn that its session ended when the next one has already begun.
+      let hasLapsed = false;
+      const unsubscribe = sessions.subscribe(() => {
+        hasLapsed ||= sessions.identity() !== owner;
+      });
       try {
         return await request();
       } catch (error) {
         // A browser reports no response if the server refuses a large body without reading it.
-        if (hasStatus(error, 401, 0) && (await sessions.hasEnded())) continue;
+        if (hasStatus(error, 401, 0)) {
+          if (!hasLapsed) await sessions.hasEnded();
+          if (hasLapsed) continue;
+        }
         // A response to HEAD has no code.
         const pause = hasStatus(error, 503) && ["SlowDown", ""].includes(error.code) && pauses.shift();
         if (!pause || signal.aborted) throw error;
         await new Promise((resolve) => setTimeout(resolve, pause));
+      } finally {
+        unsubscribe();
       }
     }
   };

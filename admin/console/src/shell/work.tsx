@@ -33,12 +33,17 @@ export function useWorkGuards(session: Session | null | undefined) {
 
   const identity = identityOf(session);
   const owner = useRef(identity);
+  // Work fails as soon as someone else signs in, which can be before the next render.
+  const ownersWork = useRef(unfinished);
   useLayoutEffect(() => {
-    if (!identity || identity === owner.current) return;
+    if (!identity || identity === owner.current) {
+      ownersWork.current = unfinished;
+      return;
+    }
     const isFirst = !owner.current;
     owner.current = identity;
     if (isFirst) return;
-    dropped.set(unfinished);
+    dropped.set(ownersWork.current);
     void clearUploads();
     clearOptions();
     clearTasks();
