@@ -1,20 +1,23 @@
 import { href, queryString } from "../lib/route";
 import { ObjectBrowser } from "../objects/ObjectBrowser";
-import { useIsPublic, useSetting, versioning } from "../s3/settings";
+import { useSetting, versioning } from "../s3/settings";
 import { useSession } from "../session/session";
 import { Page } from "../ui/layout";
 import { Badge } from "../ui/status";
 import { CorsTab } from "./CorsTab";
+import { EventsTab } from "./EventsTab";
 import { LifecycleTab } from "./LifecycleTab";
 import { PolicyTab } from "./PolicyTab";
 import { describeUsage, useBucketInfo } from "./queries";
 import { SettingsTab } from "./SettingsTab";
+import { Traits } from "./Traits";
 
 const TABS = [
   { id: "objects", label: "Objects", View: ObjectBrowser },
   { id: "settings", label: "Settings", View: SettingsTab },
   { id: "policy", label: "Policy", View: PolicyTab },
   { id: "lifecycle", label: "Lifecycle", View: LifecycleTab },
+  { id: "events", label: "Events", View: EventsTab },
   { id: "cors", label: "CORS", View: CorsTab },
 ] as const;
 
@@ -23,7 +26,6 @@ export function BucketPage({ bucket, tab }: { bucket: string; tab?: string }) {
   const { account, kind } = useSession();
   const { usage, owner = account } = useBucketInfo(bucket).data ?? {};
   const versions = useSetting(versioning, bucket).data;
-  const isPublic = useIsPublic(bucket).data;
   return (
     <Page
       title={bucket}
@@ -40,8 +42,7 @@ export function BucketPage({ bucket, tab }: { bucket: string; tab?: string }) {
           {owner !== account && kind === "token" && (
             <a href={queryString({ account: owner }) + location.hash}>Switch to {owner}</a>
           )}
-          {versions === "Enabled" && <Badge tone="accent">Versioned</Badge>}
-          {isPublic && <Badge tone="warn">Public</Badge>}
+          <Traits bucket={bucket} />
         </>
       }
     >

@@ -6,6 +6,7 @@ import { Form } from "../ui/Form";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { PublicAccess } from "./PublicAccess";
+import { PublicAccessBlockCard } from "./PublicAccessBlockCard";
 
 export function PolicyTab({ bucket }: { bucket: string }) {
   const setting = useSetting(policy, bucket);
@@ -42,6 +43,7 @@ export function PolicyTab({ bucket }: { bucket: string }) {
           )}
         </Loaded>
       </Card>
+      <PublicAccessBlockCard bucket={bucket} />
     </>
   );
 }

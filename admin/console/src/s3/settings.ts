@@ -2,8 +2,9 @@
 
 import { useQuery } from "@tanstack/react-query";
 import { hasStatus } from "../api/error";
+import { readTags, tagElements } from "./object";
 import { s3, s3Xml } from "./request";
-import { all, text, texts, type XmlTree } from "./xml";
+import { all, text, texts, treeOf, type XmlTree } from "./xml";
 
 export interface Setting<T> {
   name: string;
@@ -128,6 +129,39 @@ export const cors = xmlSetting(
   (rules) => (rules.length > 0 ? { CORSConfiguration: { CORSRule: rules } } : null),
 );
 
+export const bucketTags = xmlSetting(
+  "tagging",
+  "BucketTagging",
+  (root) => (root ? readTags(root) : []),
+  (tags) => (tags.length > 0 ? { Tagging: { TagSet: { Tag: tagElements(tags) } } } : null),
+);
+
+const readWebsite = (root: Element) => ({
+  index: text(root, "IndexDocument > Suffix"),
+  error: text(root, "ErrorDocument > Key"),
+  host: text(root, "RedirectAllRequestsTo > HostName"),
+  protocol: text(root, "RedirectAllRequestsTo > Protocol"),
+  rules: all(root, "RoutingRule").map(treeOf),
+});
+
+export type Website = ReturnType<typeof readWebsite>;
+
+export const website = xmlSetting(
+  "website",
+  "BucketWebsite",
+  (root) => root && readWebsite(root),
+  (site) =>
+    site && {
+      WebsiteConfiguration: site.host
+        ? { RedirectAllRequestsTo: { HostName: site.host, Protocol: site.protocol || undefined } }
+        : {
+            IndexDocument: { Suffix: site.index },
+            ErrorDocument: site.error ? { Key: site.error } : undefined,
+            RoutingRules: site.rules.length > 0 ? { RoutingRule: site.rules } : undefined,
+          },
+    },
+);
+
 export const BLOCKS = ["BlockPublicPolicy", "RestrictPublicBuckets", "BlockPublicAcls", "IgnorePublicAcls"] as const;
 
 /** The parts of the public access block that are on. */
@@ -169,6 +203,17 @@ export function useIsPublic(bucket: string) {
         nullIfUnset,
       );
       return text(root, "IsPublic").toLowerCase() === "true";
+    },
+  });
+}
+
+export function useIsReplicated(bucket: string) {
+  return useQuery({
+    queryKey: ["replicated", bucket],
+    async queryFn() {
+      const query = { replication: "" };
+      const root = await s3Xml("GET", "GetReplicationConfiguration", { bucket }, { query }).catch(nullIfUnset);
+      return texts(root, "Rule > Status").includes("Enabled");
     },
   });
 }

@@ -29,6 +29,16 @@ export function parseXml(source: string): Element | null {
   return parsed.querySelector("parsererror") ? null : parsed.documentElement;
 }
 
+/** An element's content as `writeXml` takes it, to keep what a form does not show. */
+export function treeOf(parent: Element): XmlTree {
+  const tree: Record<string, XmlValue[]> = {};
+  for (const child of parent.children) {
+    const value = child.children.length > 0 ? treeOf(child) : (child.textContent ?? "");
+    tree[child.localName] = [...(tree[child.localName] ?? []), value];
+  }
+  return tree;
+}
+
 export const all = (parent: Element | null, selector: string) => [...(parent?.querySelectorAll(selector) ?? [])];
 
 export const text = (parent: Element | null, selector: string) => parent?.querySelector(selector)?.textContent ?? "";
