@@ -350,7 +350,7 @@ where
 mod tests {
     use super::*;
     use ringfort_admin_api::client::AdminClient;
-    use ringfort_admin_api::message::{ClusterStatus, STATUS_PATH};
+    use ringfort_admin_api::message::{ClusterStatus, GetStatus};
     use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
     const ANY_PORT: SocketAddr =
@@ -379,8 +379,8 @@ mod tests {
             "{ready}"
         );
         let client = AdminClient::new(&format!("http://{address}"), "any").unwrap();
-        let asked = spawn_boxed(async move { client.status().await });
-        assert!(ask(address, STATUS_PATH).await.contains(STARTING));
+        let asked = spawn_boxed(async move { client.call(GetStatus {}).await });
+        assert!(ask(address, "/admin/v1/status").await.contains(STARTING));
         admin.show(Router::new().fallback(async || Json(ClusterStatus::default())));
         // Whoever asked too early has waited.
         assert_eq!(asked.await.unwrap().unwrap(), ClusterStatus::default());

@@ -1,16 +1,14 @@
 //! Backs up and restores metadata. Every value is read from a quorum, as a client would read it.
 
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::{AdminState, quotas, rate_limits};
-use axum::Json;
-use axum::extract::{Path, State};
 use axum::http::StatusCode;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_admin_api::backup::{
-    ObjectPage, PageRequest, RegisterPage, RestoreRequest, Restored, SavedLayout, SavedObject,
-    SavedRegister, first_batch_len,
+    GetBackupLayout, ObjectPage, PostBackupLoad, PostBackupObjects, PostBackupRegisters,
+    RegisterPage, Restored, SavedLayout, SavedObject, SavedRegister, first_batch_len,
 };
 use ringfort_catalog::{
     BackupEntry, Bucket, BucketBackup, Catalog, CatalogError, CreateOutcome, IdentityError,
@@ -32,9 +30,11 @@ const READS_AT_ONCE: usize = 16;
 /// How often a page starts over because its bucket's settings have changed.
 const ATTEMPTS_MAX: usize = 16;
 
-/// Exports the layout.
-#[utoipa::path(get, path = "/admin/v1/backup/layout", responses((status = 200, body = SavedLayout)))]
-pub(crate) async fn layout(State(state): State<AdminState>) -> Result<Json<SavedLayout>, ApiError> {
+pub(crate) async fn layout(
+    state: AdminState,
+    _: Caller,
+    _: GetBackupLayout,
+) -> Result<SavedLayout, ApiError> {
     let coordinator = &state.coordinator;
     let layout = coordinator.layout().ok_or_else(|| {
         ApiError::new(
@@ -50,23 +50,21 @@ pub(crate) async fn layout(State(state): State<AdminState>) -> Result<Json<Saved
             error.to_string(),
         )
     })?;
-    Ok(Json(SavedLayout {
+    Ok(SavedLayout {
         cluster_id: layout.cluster.to_string(),
         release: env!("CARGO_PKG_VERSION").to_owned(),
         at_ms: coordinator.environment().now_ms(),
         era: layout.era.0,
         version: layout.version,
         layout: hex::encode(bytes),
-    }))
+    })
 }
 
-/// Exports a page of buckets, users and keys, secrets included.
-#[utoipa::path(post, path = "/admin/v1/backup/registers", request_body = PageRequest,
-    responses((status = 200, body = RegisterPage)))]
 pub(crate) async fn registers(
-    State(state): State<AdminState>,
-    JsonBody(page): JsonBody<PageRequest>,
-) -> Result<Json<RegisterPage>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    PostBackupRegisters { body: page }: PostBackupRegisters,
+) -> Result<RegisterPage, ApiError> {
     let catalog = &state.catalog;
     let (found, mut next) = catalog.save_registers(page.after.as_deref(), PAGE).await?;
     let mut registers: Vec<SavedRegister> = found
@@ -83,17 +81,14 @@ pub(crate) async fn registers(
         next = registers.last().map(|last| last.name.clone());
     }
     tracing::info!("system records, including the secrets of access keys, were read for a backup");
-    Ok(Json(RegisterPage { registers, next }))
+    Ok(RegisterPage { registers, next })
 }
 
-/// Exports a page of a bucket's object metadata.
-#[utoipa::path(post, path = "/admin/v1/backup/objects/{name}", request_body = PageRequest,
-    responses((status = 200, body = ObjectPage)))]
 pub(crate) async fn objects(
-    State(state): State<AdminState>,
-    Path(name): Path<String>,
-    JsonBody(page): JsonBody<PageRequest>,
-) -> Result<Json<ObjectPage>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    PostBackupObjects { name, body: page }: PostBackupObjects,
+) -> Result<ObjectPage, ApiError> {
     let name = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
     if page.after.is_none() {
         keep_reminder_if(state.tiers.stores().begin_backup(&name).await);
@@ -110,7 +105,7 @@ pub(crate) async fn objects(
                     noted = state.tiers.stores().end_backup(&name).await;
                 }
                 keep_reminder_if(noted);
-                return Ok(Json(read));
+                return Ok(read);
             }
         }
     }
@@ -321,14 +316,11 @@ async fn rows(
     ))
 }
 
-/// Restores buckets, users and keys.
-#[utoipa::path(post, path = "/admin/v1/backup/restore", request_body = RestoreRequest,
-    responses((status = 200, body = Restored)))]
 pub(crate) async fn restore(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(request): JsonBody<RestoreRequest>,
-) -> Result<Json<Restored>, ApiError> {
+    PostBackupLoad { body: request }: PostBackupLoad,
+) -> Result<Restored, ApiError> {
     let catalog = &state.catalog;
     let (mut restored, mut known) = (Restored::default(), KnownIds::default());
     for register in request.registers {
@@ -392,7 +384,7 @@ pub(crate) async fn restore(
         problems = restored.problems.len(),
         "restored buckets and access keys from a backup"
     );
-    Ok(Json(restored))
+    Ok(restored)
 }
 
 fn in_text(ballot: Ballot) -> String {

@@ -2,14 +2,10 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::State;
+use crate::error::ApiError;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_admin_api::backup::{
-    RESTORE_TIERED_PATH, RestoreTiered, RestoredTiered, SavedHistory,
-};
+use ringfort_admin_api::backup::{PostTieredLoad, RestoredTiered, SavedHistory};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_objects::{ATTEMPTS_MAX, ObjectHandle, Objects, System};
@@ -20,14 +16,11 @@ use ringfort_types::manifest::{KeyState, ObjectHead};
 
 const KEYS_AT_ONCE: usize = 16;
 
-/// Restores versions whose bodies are in tiers.
-#[utoipa::path(post, path = RESTORE_TIERED_PATH, request_body = RestoreTiered,
-    responses((status = 200, body = RestoredTiered)))]
 pub(crate) async fn restore_tiered(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(request): JsonBody<RestoreTiered>,
-) -> Result<Json<RestoredTiered>, ApiError> {
+    PostTieredLoad { body: request }: PostTieredLoad,
+) -> Result<RestoredTiered, ApiError> {
     let name = BucketName::parse(&request.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
     let objects = state.objects();
     for _ in 0..ATTEMPTS_MAX {
@@ -46,7 +39,7 @@ pub(crate) async fn restore_tiered(
             Ok(outcomes) => {
                 let mut total = RestoredTiered::default();
                 outcomes.into_iter().for_each(|it| total.add(it));
-                return Ok(Json(total));
+                return Ok(total);
             }
             Err(OperationError::BucketChanged) => {}
             Err(OperationError::Catalog(error)) => return Err(error.into()),

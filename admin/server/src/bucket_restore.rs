@@ -2,10 +2,8 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::State;
-use ringfort_admin_api::bucket_restore::{BucketRestorePage, BucketRestoreRequest};
+use crate::error::ApiError;
+use ringfort_admin_api::bucket_restore::{BucketRestorePage, PostBucketRewind};
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::ATTEMPTS_MAX;
@@ -19,14 +17,11 @@ const SEARCH_BUDGET: Duration = Duration::from_secs(60);
 const TOO_EARLY: &str =
     "no version is that old, so the restore would hide every object: choose a later time";
 
-/// Restores a page of a bucket's keys to a point in time.
-#[utoipa::path(post, path = "/admin/v1/bucket-restore", request_body = BucketRestoreRequest,
-    responses((status = 200, body = BucketRestorePage)))]
 pub(crate) async fn page(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(request): JsonBody<BucketRestoreRequest>,
-) -> Result<Json<BucketRestorePage>, ApiError> {
+    PostBucketRewind { body: request }: PostBucketRewind,
+) -> Result<BucketRestorePage, ApiError> {
     let name = &request.bucket;
     let objects = state.objects();
     for _ in 0..ATTEMPTS_MAX {
@@ -51,7 +46,7 @@ pub(crate) async fn page(
             );
         }
         match objects.restore_page(&bucket, &request, PAGE_BUDGET).await {
-            Ok(page) => return Ok(Json(page)),
+            Ok(page) => return Ok(page),
             Err(OperationError::BucketChanged) => {}
             Err(error) => return Err(ApiError::unavailable(error.describe())),
         }

@@ -2,42 +2,37 @@
 
 use crate::AdminState;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::quotas::{self, usage_of};
 use crate::rate_limits;
-use axum::Json;
-use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use ringfort_admin_api::message::{BucketInfo, BucketList, CreateBucket};
+use ringfort_admin_api::message::{BucketInfo, BucketList, GetBucket, GetBuckets, PostBucket};
 use ringfort_admin_api::quota::UsageInfo;
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError, CreateOutcome, Sharing};
 use ringfort_s3::names::BucketName;
 use std::sync::Arc;
 
-/// Lists buckets with their usage and limits.
-#[utoipa::path(get, path = "/admin/v1/buckets", responses((status = 200, body = BucketList)))]
 pub(crate) async fn list(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-) -> Result<Json<BucketList>, ApiError> {
+    _: GetBuckets,
+) -> Result<BucketList, ApiError> {
     let mut buckets = state.catalog.list_buckets().await?;
     buckets.retain(|bucket| caller.may_read(&bucket.owner));
     let references: Vec<_> = buckets.iter().map(|bucket| bucket.reference).collect();
     let usage = usage_of(&state.coordinator, &references).await;
     let buckets = buckets.iter().zip(usage);
-    Ok(Json(BucketList {
+    Ok(BucketList {
         buckets: buckets.map(|(it, usage)| to_info(it, usage)).collect(),
-    }))
+    })
 }
 
-/// Creates a bucket with a chosen number of shards.
-#[utoipa::path(post, path = "/admin/v1/buckets", request_body = CreateBucket, responses((status = 201, body = BucketInfo)))]
 pub(crate) async fn create(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(request): JsonBody<CreateBucket>,
-) -> Result<(StatusCode, Json<BucketInfo>), ApiError> {
+    PostBucket { body: request }: PostBucket,
+) -> Result<BucketInfo, ApiError> {
     let owner = request.owner.as_deref().unwrap_or(DEFAULT_ACCOUNT);
     caller.require_for(Right::ManageAccounts, owner)?;
     let name = BucketName::parse(&request.name).map_err(|_| {
@@ -53,7 +48,7 @@ pub(crate) async fn create(
         .catalog
         .create_sharded_bucket(&name, owner, request.shards, &sharing);
     match Box::pin(created).await? {
-        CreateOutcome::New(bucket) => Ok((StatusCode::CREATED, Json(to_info(&bucket, None)))),
+        CreateOutcome::New(bucket) => Ok(to_info(&bucket, None)),
         CreateOutcome::AlreadyYours(_) | CreateOutcome::Exists => Err(ApiError::new(
             StatusCode::CONFLICT,
             "BucketAlreadyExists",
@@ -62,15 +57,14 @@ pub(crate) async fn create(
     }
 }
 
-/// Shows a bucket's usage and limits.
-#[utoipa::path(get, path = "/admin/v1/buckets/{name}", responses((status = 200, body = BucketInfo)))]
 pub(crate) async fn info(
-    State(state): State<AdminState>,
-    Path(name): Path<String>,
-) -> Result<Json<BucketInfo>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    GetBucket { name }: GetBucket,
+) -> Result<BucketInfo, ApiError> {
     let bucket = find(&state, &name).await?;
     let usage = usage_of(&state.coordinator, &[bucket.reference]).await;
-    Ok(Json(to_info(&bucket, usage.into_iter().next().flatten())))
+    Ok(to_info(&bucket, usage.into_iter().next().flatten()))
 }
 
 pub(crate) async fn find(state: &AdminState, name: &str) -> Result<Arc<Bucket>, ApiError> {

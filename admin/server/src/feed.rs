@@ -2,13 +2,10 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::feed::{
-    ChangeFeed, EventInfo, EventPage, FeedInfo, LAG_SHOWN_MS, SubscriptionInfo,
+    EventInfo, EventPage, FeedInfo, GetEvents, GetFeed, LAG_SHOWN_MS, PutFeed, SubscriptionInfo,
 };
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{CatalogError, FeedState};
@@ -17,10 +14,8 @@ use ringfort_s3::event::event_name;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::replication::ReplicationTarget;
 use ringfort_types::event::KeyEvent;
-use serde::Deserialize;
 use std::cmp::Reverse;
 use std::time::Duration;
-use utoipa::IntoParams;
 
 const RETENTION_S_MAX: u64 = 366 * 24 * 60 * 60;
 /// How long a request waits for events.
@@ -28,13 +23,11 @@ const WAIT: Duration = Duration::from_secs(3);
 /// How many subscriptions the cluster's status names.
 const BEHIND_SHOWN_MAX: usize = 20;
 
-/// Shows a bucket's feed and its subscriptions.
-#[utoipa::path(get, path = "/admin/v1/buckets/{name}/feed", operation_id = "show_feed", responses((status = 200, body = FeedInfo)))]
 pub(crate) async fn show(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-) -> Result<Json<FeedInfo>, ApiError> {
+    GetFeed { name }: GetFeed,
+) -> Result<FeedInfo, ApiError> {
     let mut info = info(&state, &name).await?;
     if !caller.has(Right::ReadCluster) {
         // Errors name the operator's servers, topics and exchanges.
@@ -46,18 +39,17 @@ pub(crate) async fn show(
             "delivery is failing; an operator can see why".clone_into(error);
         }
     }
-    Ok(Json(info))
+    Ok(info)
 }
 
-/// Turns a bucket's feed on or off, or sets its retention.
-#[utoipa::path(put, path = "/admin/v1/buckets/{name}/feed", operation_id = "change_feed", request_body = ChangeFeed,
-    responses((status = 200, body = FeedInfo)))]
 pub(crate) async fn change(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(request): JsonBody<ChangeFeed>,
-) -> Result<Json<FeedInfo>, ApiError> {
+    PutFeed {
+        name,
+        body: request,
+    }: PutFeed,
+) -> Result<FeedInfo, ApiError> {
     if request
         .retention_s
         .is_some_and(|it| !(1..=RETENTION_S_MAX).contains(&it))
@@ -82,24 +74,14 @@ pub(crate) async fn change(
         info.retention_s
     );
     caller.changed(&bucket.owner, "SetBucketFeed", &name, &value);
-    Ok(Json(info))
+    Ok(info)
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct EventsQuery {
-    /// A cursor, `now` (the default) or `oldest`. The last two keep the feed on for as long as it is read.
-    from: Option<String>,
-}
-
-/// Reads the next events of a bucket's feed. With a cursor, it waits a few seconds for some.
-#[utoipa::path(get, path = "/admin/v1/buckets/{name}/events", params(EventsQuery), responses((status = 200, body = EventPage)))]
 pub(crate) async fn events(
-    State(state): State<AdminState>,
-    Path(name): Path<String>,
-    query: Result<Query<EventsQuery>, QueryRejection>,
-) -> Result<Json<EventPage>, ApiError> {
-    let Query(query) = query.map_err(|why| ApiError::invalid(why.body_text()))?;
+    state: AdminState,
+    _: Caller,
+    GetEvents { name, query }: GetEvents,
+) -> Result<EventPage, ApiError> {
     let (start, wait) = match query.from.as_deref() {
         None | Some("now") => (Start::Now, Duration::ZERO),
         Some("oldest") => (Start::Oldest, Duration::ZERO),
@@ -117,10 +99,10 @@ pub(crate) async fn events(
     }
     let mut watch = state.feeds.watch(&name, start).await?;
     let events = watch.next(wait).await?;
-    Ok(Json(EventPage {
+    Ok(EventPage {
         events: events.into_iter().map(event_info).collect(),
         cursor: watch.cursor().to_string(),
-    }))
+    })
 }
 
 /// The subscriptions that fail or lag, the worst first.

@@ -2,13 +2,14 @@
 
 use crate::AdminState;
 use crate::bad_disks::bad_disks;
+use crate::caller::Caller;
+use crate::error::ApiError;
 use crate::status;
-use axum::Json;
-use axum::extract::{Extension, State};
+use axum::extract::Extension;
 use ringfort_admin_api::doctor::{diagnose, foreign_caller};
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::health::{
-    ControlState, Diagnosis, DiskHealthState, FeatureState, ReplicationState,
+    ControlState, Diagnosis, DiskHealthState, FeatureState, GetDiagnosis, ReplicationState,
 };
 use ringfort_admin_api::layout::standing_name;
 use ringfort_admin_api::message::{ClusterStatus, NodeState};
@@ -319,31 +320,27 @@ pub(crate) async fn paused_moves(layout: &Arc<Layout>) -> Option<u64> {
     counted.await.ok()
 }
 
-/// Lists problems and their remedies.
-#[utoipa::path(get, path = "/admin/v1/doctor", responses((status = 200, body = Diagnosis)))]
 pub(crate) async fn doctor(
-    State(state): State<AdminState>,
-    foreign: Option<Extension<Arc<ForeignCalls>>>,
-) -> Json<Diagnosis> {
+    (state, foreign): (AdminState, Option<Extension<Arc<ForeignCalls>>>),
+    _: Caller,
+    _: GetDiagnosis,
+) -> Result<Diagnosis, ApiError> {
     let caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
-    let (status, jobs) = tokio::join!(
-        status::gather(&state),
-        crate::jobs::list(State(state.clone()))
-    );
+    let (status, jobs) = tokio::join!(status::gather(&state), crate::jobs::gather(&state));
     let mut findings = Vec::from_iter(caller.map(foreign_caller));
     findings.extend(diagnose(&status));
     // The records of keys need a quorum, and its loss is reported already.
     if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
         findings.extend(crate::kms::findings(state.catalog.kms()).await);
         // Jobs are unknown only without a layout.
-        if let Ok(Json(jobs)) = jobs {
+        if let Ok(jobs) = jobs {
             crate::kms_gateways::diagnose(&jobs, &mut findings);
             ringfort_admin_api::doctor::diagnose_jobs(&jobs, &mut findings);
         }
         findings.extend(crate::kms::secrets_on_disk(&state).await);
         findings.sort_by_key(|finding| !finding.is_problem);
     }
-    Json(Diagnosis {
+    Ok(Diagnosis {
         findings,
         release: status.release,
         replication: status.replication,

@@ -2,12 +2,11 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::{Path, State};
+use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::identity::{
-    Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList, InlinePolicy, PolicyInfo,
+    GetIdentities, Holder, IdentityChange, IdentityChanged, IdentityInfo, IdentityList,
+    InlinePolicy, PolicyInfo, PostIdentityChange,
 };
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::{
@@ -31,12 +30,11 @@ impl From<IdentityError> for ApiError {
     }
 }
 
-/// Lists an account's users, groups and managed policies.
-#[utoipa::path(get, path = "/admin/v1/identities/{account}", responses((status = 200, body = IdentityList)))]
 pub(crate) async fn list(
-    State(state): State<AdminState>,
-    Path(account): Path<String>,
-) -> Result<Json<IdentityList>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    GetIdentities { account }: GetIdentities,
+) -> Result<IdentityList, ApiError> {
     let catalog = &state.catalog;
     let users = catalog.identities(&account, IdentityKind::User).await?;
     let groups = catalog.identities(&account, IdentityKind::Group).await?;
@@ -49,7 +47,7 @@ pub(crate) async fn list(
         let groups = &groups_by_id;
         move |identity| to_info(kind, identity, groups)
     };
-    Ok(Json(IdentityList {
+    Ok(IdentityList {
         account_id: account_id(&account),
         account,
         users: users.into_iter().map(to_info(IdentityKind::User)).collect(),
@@ -58,7 +56,7 @@ pub(crate) async fn list(
             .map(to_info(IdentityKind::Group))
             .collect(),
         policies: policies.into_iter().map(policy_info).collect(),
-    }))
+    })
 }
 
 /// `groups`: the names of all groups, by id.
@@ -100,15 +98,14 @@ fn policy_info(policy: ManagedPolicy) -> PolicyInfo {
     }
 }
 
-/// Changes a user, a group or a managed policy.
-#[utoipa::path(post, path = "/admin/v1/identities/{account}", request_body = IdentityChange,
-    responses((status = 200, body = IdentityChanged)))]
 pub(crate) async fn change(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(account): Path<String>,
-    JsonBody(change): JsonBody<IdentityChange>,
-) -> Result<Json<IdentityChanged>, ApiError> {
+    PostIdentityChange {
+        account,
+        body: change,
+    }: PostIdentityChange,
+) -> Result<IdentityChanged, ApiError> {
     let catalog = &state.catalog;
     if account != OPERATORS_ACCOUNT && !catalog.has_account(&account).await? {
         return Err(ApiError::new(
@@ -122,7 +119,7 @@ pub(crate) async fn change(
     let (action, done) = apply(catalog, &account, &change).await?;
     let (what, value) = in_audit_log(&change);
     caller.changed(&account, action, &what, value);
-    Ok(Json(IdentityChanged { account, done }))
+    Ok(IdentityChanged { account, done })
 }
 
 /// Applies the change. Returns AWS's name for it, and a description of what was done.

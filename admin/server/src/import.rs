@@ -1,70 +1,46 @@
 //! Starts, follows and ends imports. The gateways do the copying.
 
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::{AdminState, status};
-use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
 use axum::http::StatusCode;
 use ringfort_admin_api::import::{
-    ImportAction, ImportConsent, ImportInfo, ImportList, ImportReport, StartImport,
+    GetImport, GetImportReport, GetImports, ImportConsent, ImportInfo, ImportList, ImportReport,
+    PostImportAction, PutImport,
 };
 use ringfort_admin_api::message::DiskState;
 use ringfort_admin_api::rights::Right;
 use ringfort_import::{ImportError, Imports, SourceClient};
 use ringfort_ring::pool::ChunkHome;
-use serde::Deserialize;
-use utoipa::IntoParams;
 
-/// Lists imports.
-#[utoipa::path(get, path = "/admin/v1/imports", responses((status = 200, body = ImportList)))]
-pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<ImportList>, ApiError> {
-    Ok(Json(ImportList {
+pub(crate) async fn list(
+    state: AdminState,
+    _: Caller,
+    _: GetImports,
+) -> Result<ImportList, ApiError> {
+    Ok(ImportList {
         imports: Imports(&state.catalog).list().await?,
-    }))
-}
-
-/// Shows an import.
-#[utoipa::path(get, path = "/admin/v1/imports/{name}", responses((status = 200, body = ImportInfo)))]
-pub(crate) async fn show(
-    State(state): State<AdminState>,
-    Path(name): Path<String>,
-) -> Result<Json<ImportInfo>, ApiError> {
-    Ok(Json(Imports(&state.catalog).info(&name).await?))
-}
-
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ConsentQuery {
-    /// Codes from the report, separated by commas: the deletions that this pass may make.
-    allow_deletions: Option<String>,
-    /// Likewise, the policies and ACLs that may make buckets public.
-    allow_public: Option<String>,
-}
-
-fn consent(query: Result<Query<ConsentQuery>, QueryRejection>) -> Result<ImportConsent, ApiError> {
-    let Query(query) = query.map_err(|why| ApiError::invalid(why.body_text()))?;
-    let codes = |list: Option<String>| -> Vec<String> {
-        let list = list.unwrap_or_default();
-        list.split_terminator(',').map(str::to_owned).collect()
-    };
-    Ok(ImportConsent {
-        deletions: codes(query.allow_deletions),
-        public: codes(query.allow_public),
     })
 }
 
-/// Starts an import. Identities also need `admin:ManageAccounts`.
-#[utoipa::path(put, path = "/admin/v1/imports/{name}", params(ConsentQuery), request_body = StartImport, responses((status = 200, body = ImportInfo)))]
+pub(crate) async fn show(
+    state: AdminState,
+    _: Caller,
+    GetImport { name }: GetImport,
+) -> Result<ImportInfo, ApiError> {
+    Ok(Imports(&state.catalog).info(&name).await?)
+}
+
 pub(crate) async fn start(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    query: Result<Query<ConsentQuery>, QueryRejection>,
-    JsonBody(request): JsonBody<StartImport>,
-) -> Result<Json<ImportInfo>, ApiError> {
-    let consent = consent(query)?;
+    PutImport {
+        name,
+        query,
+        body: request,
+    }: PutImport,
+) -> Result<ImportInfo, ApiError> {
+    let consent = ImportConsent::from(query);
     if !request.no_identities {
         caller.require(Right::ManageAccounts)?;
     }
@@ -80,47 +56,35 @@ pub(crate) async fn start(
         .await?;
     let detail = format!("{}{}", info.source, consent.query());
     caller.changed(&info.account, "StartImport", &name, &detail);
-    Ok(Json(info))
+    Ok(info)
 }
 
-/// Makes another pass, or finishes or cancels an import.
-#[utoipa::path(post, path = "/admin/v1/imports/{name}", params(ConsentQuery), request_body = ImportAction, responses((status = 200, body = ImportInfo)))]
 pub(crate) async fn change(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    query: Result<Query<ConsentQuery>, QueryRejection>,
-    JsonBody(action): JsonBody<ImportAction>,
-) -> Result<Json<ImportInfo>, ApiError> {
-    let consent = consent(query)?;
+    PostImportAction {
+        name,
+        query,
+        body: action,
+    }: PostImportAction,
+) -> Result<ImportInfo, ApiError> {
+    let consent = ImportConsent::from(query);
     let info = Imports(&state.catalog)
         .change(&name, action, &consent)
         .await?;
     let detail = format!("{action:?}{}", consent.query());
     caller.changed(&info.account, "ChangeImport", &name, &detail);
-    Ok(Json(info))
+    Ok(info)
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct ReportQuery {
-    /// From 0.
-    page: Option<u64>,
-}
-
-/// Shows a page of what the current or last pass has not carried over.
-#[utoipa::path(get, path = "/admin/v1/imports/{name}/report", params(ReportQuery), responses((status = 200, body = ImportReport)))]
 pub(crate) async fn report(
-    State(state): State<AdminState>,
-    Path(name): Path<String>,
-    query: Result<Query<ReportQuery>, QueryRejection>,
-) -> Result<Json<ImportReport>, ApiError> {
-    let query = query.map_err(|why| ApiError::invalid(why.body_text()))?;
-    Ok(Json(
-        Imports(&state.catalog)
-            .report(&name, query.page.unwrap_or(0))
-            .await?,
-    ))
+    state: AdminState,
+    _: Caller,
+    GetImportReport { name, query }: GetImportReport,
+) -> Result<ImportReport, ApiError> {
+    Ok(Imports(&state.catalog)
+        .report(&name, query.page.unwrap_or(0))
+        .await?)
 }
 
 /// The room for STANDARD objects if the disks fill evenly; `None` unless every node answers.

@@ -1,12 +1,11 @@
 //! Lists the background jobs of all processes. It needs no quorum, and names each process whose jobs are unknown.
 
 use crate::AdminState;
+use crate::caller;
 use crate::error::ApiError;
 use crate::health::name_of;
-use axum::Json;
-use axum::extract::State;
 use ringfort_admin_api::figures::span;
-use ringfort_admin_api::jobs::{JobError, JobInfo, JobList, JobProgress, ProcessJobs};
+use ringfort_admin_api::jobs::{GetJobs, JobError, JobInfo, JobList, JobProgress, ProcessJobs};
 use ringfort_coordinator::JOB_REPORT_EVERY;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::error::{CallError, NodeErrorCode};
@@ -18,9 +17,16 @@ use std::collections::BTreeSet;
 /// A gateway that has missed this many reports counts as unreachable.
 const MISSED_REPORTS_MAX: u64 = 3;
 
-/// Lists the background jobs of all processes, with their progress and last errors.
-#[utoipa::path(get, path = "/admin/v1/jobs", responses((status = 200, body = JobList)))]
-pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<JobList>, ApiError> {
+pub(crate) async fn list(
+    state: AdminState,
+    _: caller::Caller,
+    _: GetJobs,
+) -> Result<JobList, ApiError> {
+    gather(&state).await
+}
+
+/// Asks all processes for their jobs.
+pub(crate) async fn gather(state: &AdminState) -> Result<JobList, ApiError> {
     let coordinator = state.catalog.coordinator();
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let (replies, releases) = tokio::join!(
@@ -43,7 +49,7 @@ pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<JobList
     let mut processes = nodes(replies, |id| name_of(&layout, id));
     processes.sort_by(|one, other| one.name.cmp(&other.name));
     processes.extend(gateways(reports, callers.collect()));
-    Ok(Json(JobList { processes }))
+    Ok(JobList { processes })
 }
 
 fn nodes(

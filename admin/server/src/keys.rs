@@ -2,25 +2,22 @@
 
 use crate::AdminState;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::rate_limits;
-use axum::Json;
-use axum::extract::{Path, State};
 use axum::http::StatusCode;
-use ringfort_admin_api::identity::KeyStatus;
-use ringfort_admin_api::message::{CreateKey, CreatedKey, Deleted, KeyInfo, KeyList, KeyRole};
+use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
+use ringfort_admin_api::message::{
+    CreatedKey, DeleteKey, Deleted, GetKeys, KeyInfo, KeyList, KeyRole, PostKey,
+};
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role, SharedLimit};
 use ringfort_policy::Policy;
 
-/// Creates an access key and returns its secret.
-#[utoipa::path(post, path = "/admin/v1/keys", request_body = CreateKey,
-    responses((status = 201, body = CreatedKey)))]
 pub(crate) async fn create(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(request): JsonBody<CreateKey>,
-) -> Result<(StatusCode, Json<CreatedKey>), ApiError> {
+    PostKey { body: request }: PostKey,
+) -> Result<CreatedKey, ApiError> {
     let catalog = &state.catalog;
     let account = request
         .owner
@@ -83,48 +80,41 @@ pub(crate) async fn create(
         owner: key.owner,
         buckets: key.buckets,
     };
-    Ok((StatusCode::CREATED, Json(created)))
+    Ok(created)
 }
 
-/// Lists access keys, without their secrets.
-#[utoipa::path(get, path = "/admin/v1/keys", responses((status = 200, body = KeyList)))]
 pub(crate) async fn list(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-) -> Result<Json<KeyList>, ApiError> {
+    _: GetKeys,
+) -> Result<KeyList, ApiError> {
     let mut keys = state.catalog.list_keys().await?;
     keys.retain(|key| caller.may_read(&key.owner));
     keys.sort_by(|a, b| a.id.cmp(&b.id));
-    Ok(Json(KeyList {
+    Ok(KeyList {
         keys: keys.into_iter().map(to_info).collect(),
-    }))
+    })
 }
 
-/// Revokes an access key.
-#[utoipa::path(delete, path = "/admin/v1/keys/{id}", responses((status = 200, body = Deleted)))]
 pub(crate) async fn delete(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(id): Path<String>,
-) -> Result<Json<Deleted>, ApiError> {
+    DeleteKey { id }: DeleteKey,
+) -> Result<Deleted, ApiError> {
     let catalog = state.catalog;
     authorize_change(&catalog, &caller, &id).await?;
     let account = account_unless_last(&catalog, &id).await?;
     catalog.delete_any_key(&id).await?;
     tracing::info!(access_key = %id, "deleted an access key");
     caller.changed(&account, "DeleteAccessKey", &id, "");
-    Ok(Json(Deleted { deleted: id }))
+    Ok(Deleted { deleted: id })
 }
 
-/// Enables or disables an access key.
-#[utoipa::path(put, path = "/admin/v1/keys/{id}", request_body = KeyStatus,
-    responses((status = 200, body = KeyStatus)))]
 pub(crate) async fn set_status(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(id): Path<String>,
-    JsonBody(status): JsonBody<KeyStatus>,
-) -> Result<Json<KeyStatus>, ApiError> {
+    PutKeyStatus { id, body: status }: PutKeyStatus,
+) -> Result<KeyStatus, ApiError> {
     let catalog = state.catalog;
     authorize_change(&catalog, &caller, &id).await?;
     let account = if status.is_active {
@@ -142,7 +132,7 @@ pub(crate) async fn set_status(
         "Inactive"
     };
     caller.changed(&account.unwrap_or_default(), "UpdateAccessKey", &id, word);
-    Ok(Json(status))
+    Ok(status)
 }
 
 /// An account's administrator cannot create keys without end.

@@ -1,17 +1,15 @@
 //! Lists, creates, rotates, exports and imports encryption keys.
 
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::{AdminState, kms_gateways};
-use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
 use ringfort_admin_api::doctor::{diagnose_keys, keys_unchecked, no_master_key, secret_on_disk};
 use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::kms::{
-    CreateKmsKey, KMS_EXPORT_PATH, KMS_EXPORTED_PATH, KMS_IMPORT_PATH, KMS_KEYS_PATH,
-    KMS_ROTATE_PATH, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus, KmsKeyVersion,
-    KmsRotation, KmsSource, MASTER_KEY, RotateKmsKey,
+    GetKmsKeys, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus, KmsKeyVersion,
+    KmsRotation, KmsSource, MASTER_KEY, PostKmsExport, PostKmsExported, PostKmsImport, PostKmsKey,
+    PostKmsRotation,
 };
 use ringfort_catalog::DEFINITIONS_PREFIX;
 use ringfort_kms::{Fingerprint, KeyFile, KeyName, KeyVersion, Kms, KmsError, KmsStatus, Source};
@@ -22,36 +20,31 @@ use std::time::Duration;
 const DOCTOR_TIMEOUT: Duration = Duration::from_secs(6);
 const FILE_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Lists the generations of all KMS keys.
-#[utoipa::path(get, path = KMS_KEYS_PATH, responses((status = 200, body = KmsKeyList)))]
-pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<KmsKeyList>, ApiError> {
+pub(crate) async fn list(
+    state: AdminState,
+    _: Caller,
+    _: GetKmsKeys,
+) -> Result<KmsKeyList, ApiError> {
     let status = state.catalog.kms().status().await?;
-    Ok(Json(to_list(
-        status,
-        &state.catalog.count_credentials().await?,
-    )))
+    Ok(to_list(status, &state.catalog.count_credentials().await?))
 }
 
-/// Creates a KMS key.
-#[utoipa::path(post, path = KMS_KEYS_PATH, request_body = CreateKmsKey, responses((status = 200, body = KmsKeyVersion)))]
 pub(crate) async fn create(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(wanted): JsonBody<CreateKmsKey>,
-) -> Result<Json<KmsKeyVersion>, ApiError> {
+    PostKmsKey { body: wanted }: PostKmsKey,
+) -> Result<KmsKeyVersion, ApiError> {
     let (name, source) = (KeyName::parse(&wanted.name)?, wanted.source.map(to_source));
     let key = to_version(&state.catalog.kms().create(&name, source).await?);
     caller.changed("", "CreateKmsKey", &key.name, &key.fingerprint);
-    Ok(Json(key))
+    Ok(key)
 }
 
-/// Adds a generation to a KMS key. For the master key, also seals all credentials again.
-#[utoipa::path(post, path = KMS_ROTATE_PATH, request_body = RotateKmsKey, responses((status = 200, body = KmsRotation)))]
 pub(crate) async fn rotate(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(wanted): JsonBody<RotateKmsKey>,
-) -> Result<Json<KmsRotation>, ApiError> {
+    PostKmsRotation { body: wanted }: PostKmsRotation,
+) -> Result<KmsRotation, ApiError> {
     let catalog = &state.catalog;
     let (name, source) = (KeyName::parse(&wanted.name)?, wanted.source.map(to_source));
     let warnings = match wanted.skip_gateway_check {
@@ -76,20 +69,19 @@ pub(crate) async fn rotate(
         let names = unreadable.iter().filter_map(|it| it.strip_prefix(prefix));
         names.map(str::to_owned).collect()
     };
-    Ok(Json(KmsRotation {
+    Ok(KmsRotation {
         key,
         lost_access_keys: lost("key/"),
         lost_destinations: lost(DEFINITIONS_PREFIX),
         warnings,
-    }))
+    })
 }
 
-/// Returns the secrets of all built-in KMS keys.
-#[utoipa::path(post, path = KMS_EXPORT_PATH, responses((status = 200, body = KmsKeyFile)))]
 pub(crate) async fn export(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-) -> Result<Json<KmsKeyFile>, ApiError> {
+    _: PostKmsExport,
+) -> Result<KmsKeyFile, ApiError> {
     let file = state.catalog.kms().export().await?;
     if file.0.is_empty() {
         let why =
@@ -97,38 +89,34 @@ pub(crate) async fn export(
         return Err(ApiError::new(StatusCode::CONFLICT, "NoBuiltInKeys", why));
     }
     caller.changed("", "ExportKmsKeys", "", &file.0.len().to_string());
-    Ok(Json(KmsKeyFile {
+    Ok(KmsKeyFile {
         text: file.to_text(),
-    }))
+    })
 }
 
-/// Records that an export was saved.
-#[utoipa::path(post, path = KMS_EXPORTED_PATH, request_body = KmsExported, responses((status = 200, body = KmsExported)))]
 pub(crate) async fn confirm_export(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(saved): JsonBody<KmsExported>,
-) -> Result<Json<KmsExported>, ApiError> {
+    PostKmsExported { body: saved }: PostKmsExported,
+) -> Result<KmsExported, ApiError> {
     let fingerprints = saved.fingerprints.iter().cloned().collect();
     state.catalog.kms().mark_exported(&fingerprints).await?;
     caller.changed("", "ConfirmKmsExport", "", &fingerprints.len().to_string());
-    Ok(Json(saved))
+    Ok(saved)
 }
 
-/// Adds keys to the built-in key store.
-#[utoipa::path(post, path = KMS_IMPORT_PATH, request_body = KmsKeyFile, responses((status = 200, body = KmsImported)))]
 pub(crate) async fn import(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(file): JsonBody<KmsKeyFile>,
-) -> Result<Json<KmsImported>, ApiError> {
+    PostKmsImport { body: file }: PostKmsImport,
+) -> Result<KmsImported, ApiError> {
     let file = KeyFile::parse(&file.text).map_err(KmsError::Invalid)?;
     let added = state.catalog.kms().import(&file).await?;
     caller.changed("", "ImportKmsKeys", "", &added.to_string());
-    Ok(Json(KmsImported {
+    Ok(KmsImported {
         added,
         total: file.0.len(),
-    }))
+    })
 }
 
 /// What `doctor` says about the keys.

@@ -2,7 +2,6 @@
 
 use crate::error::ApiError;
 use crate::{AdminState, jobs};
-use axum::extract::State;
 use axum::http::StatusCode;
 use ringfort_admin_api::doctor::{gateway_lacks_key, key_files_differ, vault_token_fails};
 use ringfort_admin_api::health::Finding;
@@ -53,7 +52,7 @@ pub(crate) async fn check(
     let deadline = Instant::now() + REPORTED_WITHIN;
     loop {
         let is_last = Instant::now() >= deadline;
-        let found = shortfall(&jobs::list(State(state.clone())).await?.0, &need);
+        let found = shortfall(&jobs::gather(state).await?, &need);
         if found.lacking.is_empty() {
             let warning = |why| format!("make sure that every gateway can get the new key: {why}");
             return Ok(found.unchecked.into_iter().map(warning).collect());

@@ -1,13 +1,11 @@
 //! Shows the layout, previews changes and applies them.
 
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::{AdminState, tiers};
-use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin_api::change::{ChangeRequest, short_id};
-use ringfort_admin_api::layout::{Changed, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
+use ringfort_admin_api::change::{PostLayoutChange, PostLayoutPlan, short_id};
+use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::{LayoutChange, apply};
 use ringfort_ring::id::{DiskId, NodeId};
@@ -45,20 +43,20 @@ pub fn by_the_control_set(coordinator: Arc<Coordinator>) -> ChangeLayout {
     })
 }
 
-/// Shows the layout.
-#[utoipa::path(get, path = "/admin/v1/layout", responses((status = 200, body = LayoutState)))]
-pub(crate) async fn show(State(state): State<AdminState>) -> Result<Json<LayoutState>, ApiError> {
+pub(crate) async fn show(
+    state: AdminState,
+    _: Caller,
+    _: GetLayout,
+) -> Result<LayoutState, ApiError> {
     let layout = current(&state)?;
     off_thread(move || LayoutState::new(&layout)).await
 }
 
-/// Shows what a layout change would move.
-#[utoipa::path(post, path = "/admin/v1/layout/plan", request_body = ChangeRequest,
-    responses((status = 200, body = LayoutPlan)))]
 pub(crate) async fn plan(
-    State(state): State<AdminState>,
-    JsonBody(request): JsonBody<ChangeRequest>,
-) -> Result<Json<LayoutPlan>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    PostLayoutPlan { body: request }: PostLayoutPlan,
+) -> Result<LayoutPlan, ApiError> {
     let layout = current(&state)?;
     tiers::check_layout_change(&state, &request).await?;
     let next = if request.changes.is_empty() {
@@ -94,14 +92,11 @@ pub(crate) async fn plan(
     .await
 }
 
-/// Changes the layout.
-#[utoipa::path(post, path = "/admin/v1/layout/changes", request_body = ChangeRequest,
-    responses((status = 200, body = Changed)))]
 pub(crate) async fn change(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(request): JsonBody<ChangeRequest>,
-) -> Result<Json<Changed>, ApiError> {
+    PostLayoutChange { body: request }: PostLayoutChange,
+) -> Result<Changed, ApiError> {
     let layout = current(&state)?;
     let change = request.resolve(&layout).map_err(invalid)?;
     tiers::check_layout_change(&state, &request).await?;
@@ -120,7 +115,7 @@ pub(crate) async fn change(
         &format!("version {version}"),
         &serde_json::json!(request.changes).to_string(),
     );
-    Ok(Json(Changed { version }))
+    Ok(Changed { version })
 }
 
 fn current(state: &AdminState) -> Result<Arc<Layout>, ApiError> {
@@ -144,9 +139,9 @@ fn refused(why: String) -> ApiError {
 /// Runs `think` off the threads that serve requests: a large layout takes a second to compute.
 async fn off_thread<T: Send + 'static>(
     think: impl FnOnce() -> T + Send + 'static,
-) -> Result<Json<T>, ApiError> {
+) -> Result<T, ApiError> {
     match spawn_blocking(think).await {
-        Ok(answer) => Ok(Json(answer)),
+        Ok(answer) => Ok(answer),
         Err(error) => Err(ApiError::new(
             StatusCode::INTERNAL_SERVER_ERROR,
             "Failed",

@@ -3,12 +3,11 @@
 use crate::AdminState;
 use crate::buckets::find;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::policy::allows;
-use axum::Json;
-use axum::extract::{Path, State};
 use ringfort_admin_api::lifecycle::{
-    LifecycleRule, LifecycleRules, LifecycleTransition, PreviewGroup, PreviewPage, PreviewRequest,
+    GetLifecycle, LifecycleRule, LifecycleRules, LifecycleTransition, PostLifecyclePreview,
+    PreviewGroup, PreviewPage,
 };
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError};
@@ -24,35 +23,33 @@ use tokio::time::Instant;
 /// A page ends after this long, well before its client times out.
 const PAGE_BUDGET: Duration = Duration::from_secs(2);
 
-/// Lists a bucket's lifecycle rules.
-#[utoipa::path(get, path = "/admin/v1/buckets/{name}/lifecycle", responses((status = 200, body = LifecycleRules)))]
 pub(crate) async fn rules(
-    State(state): State<AdminState>,
-    Path(name): Path<String>,
-) -> Result<Json<LifecycleRules>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    GetLifecycle { name }: GetLifecycle,
+) -> Result<LifecycleRules, ApiError> {
     let bucket = find(&state, &name).await?;
     let rules = bucket.lifecycle.iter().flat_map(|it| &it.rules);
-    Ok(Json(LifecycleRules {
+    Ok(LifecycleRules {
         rules: rules.map(to_info).collect(),
-    }))
+    })
 }
 
-/// Counts what the lifecycle rules will remove, one page at a time.
-#[utoipa::path(post, path = "/admin/v1/buckets/{name}/lifecycle/preview", request_body = PreviewRequest,
-    responses((status = 200, body = PreviewPage)))]
 pub(crate) async fn preview(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(request): JsonBody<PreviewRequest>,
-) -> Result<Json<PreviewPage>, ApiError> {
+    PostLifecyclePreview {
+        name,
+        body: request,
+    }: PostLifecyclePreview,
+) -> Result<PreviewPage, ApiError> {
     let bucket = find(&state, &name).await?;
     let draft = request
         .document
         .map(|document| parse_draft(&state, &caller, &bucket, &document))
         .transpose()?;
     let Some(lifecycle) = draft.as_ref().or(bucket.lifecycle.as_deref()) else {
-        return Ok(Json(PreviewPage::default()));
+        return Ok(PreviewPage::default());
     };
     let survey = ExpiryScan {
         coordinator: &state.coordinator,
@@ -74,10 +71,10 @@ pub(crate) async fn preview(
         match page.next {
             Some(next) if began.elapsed() < PAGE_BUDGET => place = next,
             next => {
-                return Ok(Json(PreviewPage {
+                return Ok(PreviewPage {
                     groups: groups.finish(),
                     next: next.map(|place| hex::encode(place.encode())),
-                }));
+                });
             }
         }
     }

@@ -2,10 +2,13 @@
 
 use crate::auth::CSRF_HEADER;
 use crate::auth::rule::Rule;
-use crate::routes;
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::{AdminState, routes};
 use axum::Json;
 use ringfort_access::query_api::Action;
 use ringfort_access::{iam, sts};
+use ringfort_admin_api::endpoints;
 use ringfort_admin_api::message::Problem;
 use ringfort_s3::configuration::Configuration;
 use ringfort_s3::operation::Operation;
@@ -30,14 +33,22 @@ pub(crate) async fn show() -> Json<&'static Value> {
     Json(&DOCUMENT)
 }
 
-/// Lists the operations of S3, IAM and STS.
-#[utoipa::path(get, path = "/admin/v1/operations", responses((status = 200, body = Operations)))]
-pub(crate) async fn operations() -> Json<Operations> {
+endpoints! {
+    /// Lists the operations of S3, IAM and STS.
+    pub(crate) GetOperations: GET "/admin/v1/operations",
+        response: Operations;
+}
+
+pub(crate) async fn operations(
+    _: AdminState,
+    _: Caller,
+    _: GetOperations,
+) -> Result<Operations, ApiError> {
     let names = |actions: &[Action]| actions.iter().map(|action| action.0).collect();
     let settings = Configuration::all()
         .iter()
         .flat_map(|setting| [Some(setting.operation), setting.put, setting.delete]);
-    Json(Operations {
+    Ok(Operations {
         s3: Operation::served()
             .map(Operation::name)
             .chain(settings.flatten())

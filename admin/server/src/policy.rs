@@ -3,16 +3,16 @@
 use crate::AdminState;
 use crate::buckets;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::s3::token_key;
-use axum::Json;
-use axum::extract::{Path, State};
 use axum::http::{HeaderMap, StatusCode};
 use ringfort_access::authorization::identity::{self, IdentityDecision, StatementPosition};
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, decide, granted, request_to,
 };
-use ringfort_admin_api::policy::{ExplainRequest, ExplainedStatement, Explanation};
+use ringfort_admin_api::policy::{
+    ExplainRequest, ExplainedStatement, Explanation, PostExplain, PostExplainSelf,
+};
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{AccessKey, Bucket, CatalogError, IdentityKind, IdentityRef, NamedPolicy};
 use ringfort_policy::{Effect, Policy, Request, Statement, Verdict};
@@ -20,15 +20,14 @@ use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::sigv4::SignatureInfo;
 use std::sync::Arc;
 
-/// Explains whether a request would be allowed.
-#[utoipa::path(post, path = "/admin/v1/buckets/{name}/policy/explain", request_body = ExplainRequest,
-    responses((status = 200, body = Explanation)))]
 pub(crate) async fn explain(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(request): JsonBody<ExplainRequest>,
-) -> Result<Json<Explanation>, ApiError> {
+    PostExplain {
+        name,
+        body: request,
+    }: PostExplain,
+) -> Result<Explanation, ApiError> {
     let bucket = buckets::find(&state, &name).await?;
     let requester = match (&request.access_key, &request.user) {
         (None, None) => None,
@@ -58,21 +57,17 @@ pub(crate) async fn explain(
         now_ms: state.now_ms(),
         region: &bucket.region,
     };
-    evaluate(&facts, &bucket, &request, true).map(Json)
+    evaluate(&facts, &bucket, &request, true)
 }
 
-/// Explains whether the caller's own request would be allowed.
-///
-/// The statements of the bucket's policy appear only if the caller may read that policy. Others can give only the `s3:` conditions
-/// that a request could set.
-#[utoipa::path(post, path = "/admin/v1/buckets/{name}/policy/explain-self", request_body = ExplainRequest,
-    responses((status = 200, body = Explanation)))]
 pub(crate) async fn explain_self(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(request): JsonBody<ExplainRequest>,
-) -> Result<Json<Explanation>, ApiError> {
+    PostExplainSelf {
+        name,
+        body: request,
+    }: PostExplainSelf,
+) -> Result<Explanation, ApiError> {
     if request.access_key.is_some() || request.user.is_some() {
         return Err(ApiError::invalid(
             "this route explains the caller's own requests: give no access key or user",
@@ -95,7 +90,7 @@ pub(crate) async fn explain_self(
             "trying conditions other than s3:… needs s3:GetBucketPolicy",
         ));
     }
-    evaluate(&facts, &bucket, &request, shows_policy).map(Json)
+    evaluate(&facts, &bucket, &request, shows_policy)
 }
 
 /// Whether the requester has an S3 permission for the bucket itself.

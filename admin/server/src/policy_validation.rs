@@ -2,16 +2,15 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::State;
+use crate::error::ApiError;
+use ringfort_admin_api::endpoints;
 use ringfort_catalog::CatalogError;
 use ringfort_policy::{Policy, PolicyError};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 /// A policy to check.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ValidatePolicy {
     kind: PolicyKind,
@@ -21,7 +20,7 @@ pub(crate) struct ValidatePolicy {
 }
 
 /// What a policy is for.
-#[derive(Clone, Copy, PartialEq, Deserialize, ToSchema)]
+#[derive(Clone, Copy, PartialEq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "lowercase")]
 enum PolicyKind {
     Bucket,
@@ -66,13 +65,17 @@ impl From<PolicyError> for PolicyDiagnostic {
     }
 }
 
-/// Checks a policy without storing it.
-#[utoipa::path(post, path = "/admin/v1/policy/validate", request_body = ValidatePolicy, responses((status = 200, body = PolicyValidation)))]
+endpoints! {
+    /// Checks a policy without storing it.
+    pub(crate) PostPolicyValidation: POST "/admin/v1/policy/validate",
+        body: ValidatePolicy, response: PolicyValidation;
+}
+
 pub(crate) async fn validate(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(request): JsonBody<ValidatePolicy>,
-) -> Result<Json<PolicyValidation>, ApiError> {
+    PostPolicyValidation { body: request }: PostPolicyValidation,
+) -> Result<PolicyValidation, ApiError> {
     let parsed = match (request.kind, &request.bucket) {
         (PolicyKind::Bucket, Some(bucket)) => Policy::parse(&request.document, bucket),
         (PolicyKind::Bucket, None) => {
@@ -84,10 +87,10 @@ pub(crate) async fn validate(
     let policy = match parsed {
         Ok(policy) => policy,
         Err(error) => {
-            return Ok(Json(PolicyValidation {
+            return Ok(PolicyValidation {
                 errors: vec![error.into()],
                 ..PolicyValidation::default()
-            }));
+            });
         }
     };
     let is_public = request.kind == PolicyKind::Bucket && policy.is_public();
@@ -114,7 +117,7 @@ pub(crate) async fn validate(
             .to_string();
         Some(PolicyError { message, ..syntax })
     });
-    Ok(Json(PolicyValidation {
+    Ok(PolicyValidation {
         errors: diagnostics
             .unsafe_statement
             .into_iter()
@@ -124,5 +127,5 @@ pub(crate) async fn validate(
             .collect(),
         warnings: diagnostics.warnings.into_iter().map(Into::into).collect(),
         is_public,
-    }))
+    })
 }

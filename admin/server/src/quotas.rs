@@ -2,10 +2,10 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::{Path, State};
-use ringfort_admin_api::quota::{AccountInfo, AccountList, QuotaInfo, UsageInfo};
+use crate::error::ApiError;
+use ringfort_admin_api::quota::{
+    AccountInfo, AccountList, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
+};
 use ringfort_catalog::{Catalog, Quota};
 use ringfort_coordinator::{BucketRef, Coordinator};
 use ringfort_ring::level::LevelTooLow;
@@ -19,47 +19,44 @@ use tokio::time::{Instant, sleep};
 const USAGE_TIMEOUT: Duration = Duration::from_secs(5);
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
 
-/// Sets a bucket's quota.
-#[utoipa::path(put, path = "/admin/v1/buckets/{name}/quota", request_body = QuotaInfo,
-    responses((status = 200, body = QuotaInfo)))]
 pub(crate) async fn set_of_bucket(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(request): JsonBody<QuotaInfo>,
-) -> Result<Json<QuotaInfo>, ApiError> {
+    PutBucketQuota {
+        name,
+        body: request,
+    }: PutBucketQuota,
+) -> Result<QuotaInfo, ApiError> {
     check_level(&state.catalog)?;
     let bucket = state.catalog.require_bucket(&name).await?;
     let quota = of_info(request);
     state.catalog.set_bucket_quota(&bucket, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
     caller.changed(&bucket.owner, "SetBucketQuota", name.as_str(), &value);
-    Ok(Json(request))
+    Ok(request)
 }
 
-/// Sets an account's quota.
-#[utoipa::path(put, path = "/admin/v1/accounts/{name}/quota", request_body = QuotaInfo,
-    responses((status = 200, body = QuotaInfo)))]
 pub(crate) async fn set_of_account(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(account): Path<String>,
-    JsonBody(request): JsonBody<QuotaInfo>,
-) -> Result<Json<QuotaInfo>, ApiError> {
+    PutAccountQuota {
+        name: account,
+        body: request,
+    }: PutAccountQuota,
+) -> Result<QuotaInfo, ApiError> {
     check_level(&state.catalog)?;
     let quota = of_info(request);
     state.catalog.set_account_quota(&account, quota).await?;
     let value = in_words(quota.objects, "objects", quota.bytes);
     caller.changed(&account, "SetAccountQuota", &account, &value);
-    Ok(Json(request))
+    Ok(request)
 }
 
-/// Lists accounts with their usage and quotas.
-#[utoipa::path(get, path = "/admin/v1/accounts", responses((status = 200, body = AccountList)))]
 pub(crate) async fn accounts(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-) -> Result<Json<AccountList>, ApiError> {
+    _: GetAccounts,
+) -> Result<AccountList, ApiError> {
     let catalog = &state.catalog;
     let mut accounts: BTreeMap<String, AccountInfo> = BTreeMap::new();
     let of = |accounts: &mut BTreeMap<String, AccountInfo>, name: &str| {
@@ -99,9 +96,9 @@ pub(crate) async fn accounts(
         });
         accounts.insert(bucket.owner.clone(), account);
     }
-    Ok(Json(AccountList {
+    Ok(AccountList {
         accounts: accounts.into_values().collect(),
-    }))
+    })
 }
 
 /// How much each bucket holds; `None`: the nodes are still counting.

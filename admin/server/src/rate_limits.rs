@@ -2,24 +2,21 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::quotas::in_words;
-use axum::Json;
-use axum::extract::{Path, State};
-use ringfort_admin_api::rate_limit::RateLimitInfo;
+use ringfort_admin_api::rate_limit::{PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo};
 use ringfort_catalog::{Catalog, RateLimit};
 use ringfort_ring::level::LevelTooLow;
 use ringfort_types::form::ExtensionTag;
 
-/// Sets a bucket's rate limit.
-#[utoipa::path(put, path = "/admin/v1/buckets/{name}/limit", request_body = RateLimitInfo,
-    responses((status = 200, body = RateLimitInfo)))]
 pub(crate) async fn set_of_bucket(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(request): JsonBody<RateLimitInfo>,
-) -> Result<Json<RateLimitInfo>, ApiError> {
+    PutBucketRateLimit {
+        name,
+        body: request,
+    }: PutBucketRateLimit,
+) -> Result<RateLimitInfo, ApiError> {
     let catalog = &state.catalog;
     check_level(catalog)?;
     let bucket = catalog.require_bucket(&name).await?;
@@ -27,24 +24,20 @@ pub(crate) async fn set_of_bucket(
     catalog.set_bucket_rate_limit(&bucket, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
     caller.changed(&bucket.owner, "SetBucketLimit", name.as_str(), &value);
-    Ok(Json(request))
+    Ok(request)
 }
 
-/// Sets an access key's rate limit.
-#[utoipa::path(put, path = "/admin/v1/keys/{id}/limit", request_body = RateLimitInfo,
-    responses((status = 200, body = RateLimitInfo)))]
 pub(crate) async fn set_of_key(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(id): Path<String>,
-    JsonBody(request): JsonBody<RateLimitInfo>,
-) -> Result<Json<RateLimitInfo>, ApiError> {
+    PutKeyRateLimit { id, body: request }: PutKeyRateLimit,
+) -> Result<RateLimitInfo, ApiError> {
     check_level(&state.catalog)?;
     let limit = of_info(request);
     let account = state.catalog.set_key_rate_limit(&id, limit).await?;
     let value = in_words(limit.requests, "requests", limit.bytes);
     caller.changed(&account, "SetAccessKeyLimit", &id, &value);
-    Ok(Json(request))
+    Ok(request)
 }
 
 /// Refuses rate limits until the cluster can store them.

@@ -1,12 +1,15 @@
 //! Gives up lost data for good. The implementation is passed in: only a storage node can do it.
 
 use crate::AdminState;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
+use crate::caller::Caller;
+use crate::error::ApiError;
 use axum::extract::FromRequestParts;
 use axum::http::StatusCode;
 use axum::http::request::Parts;
-use ringfort_admin_api::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
+use ringfort_admin_api::recovery::{
+    GetRecoveries, PostRecovery, PostRecoveryPlan, RecoveryDone, RecoveryHistory, RecoveryPlan,
+    RecoveryRequest,
+};
 use ringfort_wire::task::spawn_boxed;
 use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
@@ -38,29 +41,27 @@ impl FromRequestParts<AdminState> for Recoverer {
     }
 }
 
-/// Lists earlier recoveries.
-#[utoipa::path(get, path = "/admin/v1/recovery", responses((status = 200, body = RecoveryHistory)))]
-pub(crate) async fn history(Recoverer(recover): Recoverer) -> Json<RecoveryHistory> {
-    Json(recover.history())
+pub(crate) async fn history(
+    Recoverer(recover): Recoverer,
+    _: Caller,
+    _: GetRecoveries,
+) -> Result<RecoveryHistory, ApiError> {
+    Ok(recover.history())
 }
 
-/// Shows what a recovery would give up.
-#[utoipa::path(post, path = "/admin/v1/recovery/plan", request_body = RecoveryRequest,
-    responses((status = 200, body = RecoveryPlan)))]
 pub(crate) async fn plan(
     Recoverer(recover): Recoverer,
-    JsonBody(request): JsonBody<RecoveryRequest>,
-) -> Result<Json<RecoveryPlan>, ApiError> {
-    recover.plan(request).await.map(Json).map_err(refused)
+    _: Caller,
+    PostRecoveryPlan { body: request }: PostRecoveryPlan,
+) -> Result<RecoveryPlan, ApiError> {
+    recover.plan(request).await.map_err(refused)
 }
 
-/// Gives up lost data for good.
-#[utoipa::path(post, path = "/admin/v1/recovery", request_body = RecoveryRequest,
-    responses((status = 200, body = RecoveryDone)))]
 pub(crate) async fn carry_out(
     Recoverer(recover): Recoverer,
-    JsonBody(request): JsonBody<RecoveryRequest>,
-) -> Result<Json<RecoveryDone>, ApiError> {
+    _: Caller,
+    PostRecovery { body: request }: PostRecovery,
+) -> Result<RecoveryDone, ApiError> {
     if request.confirm.as_deref() != Some(recover.cluster_id().as_str()) {
         return Err(refused(
             "giving up is final: confirm it with the cluster's id (--confirm)".to_owned(),
@@ -71,7 +72,7 @@ pub(crate) async fn carry_out(
     let done = doing.await.unwrap_or_else(|_| {
         Err("the recovery was interrupted: run the same command again to finish it".to_owned())
     });
-    done.map(Json).map_err(refused)
+    done.map_err(refused)
 }
 
 fn refused(why: String) -> ApiError {

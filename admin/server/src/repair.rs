@@ -1,19 +1,20 @@
 //! Starts a repair on all nodes, and shows its progress.
 
 use crate::AdminState;
+use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::health::name_of;
-use axum::Json;
-use axum::extract::State;
 use axum::http::StatusCode;
-use ringfort_admin_api::health::{NodeRepairState, RepairStarted, RepairState};
+use ringfort_admin_api::health::{
+    GetRepair, NodeRepairState, PostRepair, RepairStarted, RepairState,
+};
 use ringfort_wire::message::{RepairStatusRequest, StartRepairRequest};
 
-/// Starts comparing all replicas.
-#[utoipa::path(post, path = "/admin/v1/repair", responses((status = 202, body = RepairStarted)))]
 pub(crate) async fn start_repair(
-    State(state): State<AdminState>,
-) -> Result<(StatusCode, Json<RepairStarted>), ApiError> {
+    state: AdminState,
+    _: Caller,
+    _: PostRepair,
+) -> Result<RepairStarted, ApiError> {
     let coordinator = &state.coordinator;
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let replies = coordinator.ask_all_nodes(&StartRepairRequest {}).await;
@@ -31,14 +32,14 @@ pub(crate) async fn start_repair(
             "no node answers",
         ));
     }
-    Ok((StatusCode::ACCEPTED, Json(RepairStarted { nodes })))
+    Ok(RepairStarted { nodes })
 }
 
-/// Shows the progress and findings of a repair.
-#[utoipa::path(get, path = "/admin/v1/repair", responses((status = 200, body = RepairState)))]
 pub(crate) async fn show_repair(
-    State(state): State<AdminState>,
-) -> Result<Json<RepairState>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    _: GetRepair,
+) -> Result<RepairState, ApiError> {
     let coordinator = &state.coordinator;
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let replies = coordinator.ask_all_nodes(&RepairStatusRequest {}).await;
@@ -67,7 +68,7 @@ pub(crate) async fn show_repair(
             },
         }
     });
-    Ok(Json(RepairState {
+    Ok(RepairState {
         nodes: nodes.collect(),
-    }))
+    })
 }

@@ -2,40 +2,37 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::{Path, State};
+use crate::error::ApiError;
 use axum::http::StatusCode;
 use futures_util::TryStreamExt as _;
-use ringfort_admin_api::key_usage::{KeyUsagePage, KeyUsageRequest};
-use ringfort_admin_api::relocation::{RelocationPage, RelocationRequest};
+use ringfort_admin_api::key_usage::{KeyUsagePage, PostKeyUsage};
+use ringfort_admin_api::relocation::{PostRelocationPreview, RelocationPage};
 use ringfort_admin_api::rewrite::{
-    RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite,
+    DeleteRewrite, GetRewrites, PostRewrite, RewriteInfo, RewriteKind, RewriteList, RewriteState,
 };
 use ringfort_catalog::{Bucket, CatalogError, RewriteAction, RewriteJob};
 use ringfort_rewrite::{key_usage_page, relocation_page};
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_s3::names::BucketName;
 
-/// Lists the latest rewrite of each bucket.
-#[utoipa::path(get, path = "/admin/v1/rewrites", responses((status = 200, body = RewriteList)))]
-pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<RewriteList>, ApiError> {
+pub(crate) async fn list(
+    state: AdminState,
+    _: Caller,
+    _: GetRewrites,
+) -> Result<RewriteList, ApiError> {
     let jobs = state.catalog.rewrites().await?;
     let rewrites = jobs.into_iter().map(|job| describe(&state, job)).collect();
-    Ok(Json(RewriteList {
+    Ok(RewriteList {
         rewrites,
         warnings: Vec::new(),
-    }))
+    })
 }
 
-/// Starts to rewrap, encrypt or relocate existing objects.
-#[utoipa::path(post, path = "/admin/v1/rewrites", request_body = StartRewrite,
-    responses((status = 200, body = RewriteList)))]
 pub(crate) async fn start(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(request): JsonBody<StartRewrite>,
-) -> Result<Json<RewriteList>, ApiError> {
+    PostRewrite { body: request }: PostRewrite,
+) -> Result<RewriteList, ApiError> {
     let catalog = &state.catalog;
     let action = match request.action {
         RewriteKind::Rewrap => RewriteAction::Rewrap,
@@ -95,16 +92,14 @@ pub(crate) async fn start(
             message,
         ));
     }
-    Ok(Json(started))
+    Ok(started)
 }
 
-/// Cancels a bucket's rewrite, or forgets a finished one. What it has rewritten stays so.
-#[utoipa::path(delete, path = "/admin/v1/rewrites/{name}", responses((status = 200, body = RewriteList)))]
 pub(crate) async fn cancel(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-) -> Result<Json<RewriteList>, ApiError> {
+    DeleteRewrite { name }: DeleteRewrite,
+) -> Result<RewriteList, ApiError> {
     if !state.catalog.cancel_rewrite(parse(&name)?.as_str()).await? {
         let message = "the bucket has no rewrite: `ringfort rewrite status` lists them";
         return Err(ApiError::new(
@@ -114,29 +109,23 @@ pub(crate) async fn cancel(
         ));
     }
     caller.changed("", "CancelRewrite", &name, "");
-    list(State(state)).await
+    list(state, caller, GetRewrites {}).await
 }
 
-/// Counts a page of versions and uploads by the key that they need.
-#[utoipa::path(post, path = "/admin/v1/key-usage", request_body = KeyUsageRequest,
-    responses((status = 200, body = KeyUsagePage)))]
 pub(crate) async fn key_usage(
-    State(state): State<AdminState>,
-    JsonBody(request): JsonBody<KeyUsageRequest>,
-) -> Result<Json<KeyUsagePage>, ApiError> {
-    Ok(Json(key_usage_page(&state.catalog, &request).await?))
+    state: AdminState,
+    _: Caller,
+    PostKeyUsage { body: request }: PostKeyUsage,
+) -> Result<KeyUsagePage, ApiError> {
+    Ok(key_usage_page(&state.catalog, &request).await?)
 }
 
-/// Counts a page of the versions that a relocation would move.
-#[utoipa::path(post, path = "/admin/v1/relocation-preview", request_body = RelocationRequest,
-    responses((status = 200, body = RelocationPage)))]
 pub(crate) async fn preview_relocation(
-    State(state): State<AdminState>,
-    JsonBody(request): JsonBody<RelocationRequest>,
-) -> Result<Json<RelocationPage>, ApiError> {
-    Ok(Json(
-        Box::pin(relocation_page(&state.catalog, &request)).await?,
-    ))
+    state: AdminState,
+    _: Caller,
+    PostRelocationPreview { body: request }: PostRelocationPreview,
+) -> Result<RelocationPage, ApiError> {
+    Ok(Box::pin(relocation_page(&state.catalog, &request)).await?)
 }
 
 /// What may surprise an operator who encrypts this bucket.

@@ -2,25 +2,23 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::{Path, State};
-use axum::http::StatusCode;
+use crate::error::ApiError;
 use ringfort_admin_api::message::Deleted;
-use ringfort_admin_api::role::{RoleInfo, RoleList, RolePolicy};
+use ringfort_admin_api::role::{
+    DeleteRole, GetRole, GetRoles, PostRole, RoleInfo, RoleList, RolePolicy,
+};
 use ringfort_catalog::{Identity, IdentityKind, IdentityRef, NewIdentity, RoleTerms};
 
 const KIND: IdentityKind = IdentityKind::Role;
 
-/// Creates a role.
-#[utoipa::path(post, path = "/admin/v1/roles/{account}", request_body = RoleInfo,
-    responses((status = 201, body = RoleInfo)))]
 pub(crate) async fn create(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(account): Path<String>,
-    JsonBody(request): JsonBody<RoleInfo>,
-) -> Result<(StatusCode, Json<RoleInfo>), ApiError> {
+    PostRole {
+        account,
+        body: request,
+    }: PostRole,
+) -> Result<RoleInfo, ApiError> {
     let catalog = &state.catalog;
     let new = NewIdentity {
         name: request.name,
@@ -44,43 +42,39 @@ pub(crate) async fn create(
     let role = created.await?;
     let what = format!("role/{}", role.name);
     caller.changed(&account, "CreateRole", &what, &trust);
-    Ok((StatusCode::CREATED, Json(to_info(role)?)))
+    to_info(role)
 }
 
-/// Lists an account's roles.
-#[utoipa::path(get, path = "/admin/v1/roles/{account}", responses((status = 200, body = RoleList)))]
 pub(crate) async fn list(
-    State(state): State<AdminState>,
-    Path(account): Path<String>,
-) -> Result<Json<RoleList>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    GetRoles { account }: GetRoles,
+) -> Result<RoleList, ApiError> {
     let roles = state.catalog.identities(&account, KIND).await?;
     let roles = roles.into_iter().map(to_info);
-    Ok(Json(RoleList {
+    Ok(RoleList {
         roles: roles.collect::<Result<_, _>>()?,
-    }))
+    })
 }
 
-/// Shows a role.
-#[utoipa::path(get, path = "/admin/v1/roles/{account}/{name}", responses((status = 200, body = RoleInfo)))]
 pub(crate) async fn show(
-    State(state): State<AdminState>,
-    Path((account, name)): Path<(String, String)>,
-) -> Result<Json<RoleInfo>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    GetRole { account, name }: GetRole,
+) -> Result<RoleInfo, ApiError> {
     let role = state.catalog.identity(&account, KIND, &name).await?;
-    Ok(Json(to_info(role)?))
+    to_info(role)
 }
 
-/// Deletes a role and ends its sessions.
-#[utoipa::path(delete, path = "/admin/v1/roles/{account}/{name}", responses((status = 200, body = Deleted)))]
 pub(crate) async fn delete(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path((account, name)): Path<(String, String)>,
-) -> Result<Json<Deleted>, ApiError> {
+    DeleteRole { account, name }: DeleteRole,
+) -> Result<Deleted, ApiError> {
     let catalog = &state.catalog;
     catalog.purge_identity(&account, KIND, &name).await?;
     caller.changed(&account, "DeleteRole", &format!("role/{name}"), "");
-    Ok(Json(Deleted { deleted: name }))
+    Ok(Deleted { deleted: name })
 }
 
 fn to_info(role: Identity) -> Result<RoleInfo, ApiError> {

@@ -2,19 +2,21 @@
 
 use crate::auth::authenticate;
 use crate::auth::rule::Rule;
-use crate::caller::Client;
+use crate::caller::{Caller, Client};
 use crate::error::{ApiError, BodyLimit};
+use crate::handler::{BoundHandler, bind};
 use crate::{AdminState, layers};
 use axum::error_handling::HandleErrorLayer;
-use axum::extract::{DefaultBodyLimit, State};
+use axum::extract::{DefaultBodyLimit, FromRequestParts, State};
 use axum::middleware::{from_fn, from_fn_with_state};
 use axum::{BoxError, Extension, Router};
 use ringfort_admin_api::bucket_restore::BUCKET_RESTORE_TIMEOUT;
+use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_kms::KeyFile;
+use serde::Serialize;
 use std::time::Duration;
 use tower::ServiceBuilder;
 use tower::limit::GlobalConcurrencyLimitLayer;
-use utoipa_axum::router::UtoipaMethodRouter;
 
 /// How many requests to one operator route run at once; the others wait. Most of these routes call every node.
 const CONCURRENT_REQUESTS_MAX: usize = 16;
@@ -57,7 +59,7 @@ impl Limits {
 
 pub(crate) struct Route {
     pub(crate) rule: Rule,
-    pub(crate) handler: UtoipaMethodRouter<AdminState>,
+    pub(crate) handler: BoundHandler,
     limits: Limits,
 }
 
@@ -65,21 +67,35 @@ pub(crate) struct Route {
 pub(crate) struct RouteTable(pub(crate) Vec<Route>);
 
 impl RouteTable {
-    pub(crate) fn add(self, rule: Rule, handler: UtoipaMethodRouter<AdminState>) -> Self {
-        self.add_with(Limits::DEFAULT, rule, handler)
+    /// Adds the endpoint that the handler takes as its third argument. See [`bind`].
+    pub(crate) fn add<Context, E, Answer>(
+        self,
+        rule: Rule,
+        handler: impl Fn(Context, Caller, E) -> Answer + Copy + Send + Sync + 'static,
+    ) -> Self
+    where
+        Context: FromRequestParts<AdminState> + Send,
+        E: Endpoint<Response: Serialize> + Send,
+        Answer: Future<Output = Result<E::Response, ApiError>> + Send,
+    {
+        self.add_plain(rule, bind(handler))
     }
 
-    pub(crate) fn add_with(
-        mut self,
-        limits: Limits,
-        rule: Rule,
-        handler: UtoipaMethodRouter<AdminState>,
-    ) -> Self {
+    /// Adds an ordinary handler of axum with `#[utoipa::path]`, for a route that is public, sets cookies or speaks no JSON.
+    pub(crate) fn add_plain(mut self, rule: Rule, handler: BoundHandler) -> Self {
         self.0.push(Route {
             rule,
             handler,
-            limits,
+            limits: Limits::DEFAULT,
         });
+        self
+    }
+
+    /// Sets the limits of the route that was added last.
+    pub(crate) fn with(mut self, limits: Limits) -> Self {
+        if let Some(route) = self.0.last_mut() {
+            route.limits = limits;
+        }
         self
     }
 

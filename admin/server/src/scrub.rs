@@ -1,21 +1,22 @@
 //! Starts a scrub, in which every node reads its disks back, and shows its progress.
 
 use crate::AdminState;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::State;
+use crate::caller::Caller;
+use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::message::{
-    DiskScrubState, NodeScrubState, ScrubPassState, ScrubStarted, ScrubState, StartScrub,
+    DiskScrubState, GetScrub, NodeScrubState, PostScrub, ScrubPassState, ScrubStarted, ScrubState,
     StartedPass,
 };
 use ringfort_coordinator::Coordinator;
 use ringfort_wire::message::{DiskScrub, ScrubPass, ScrubStatusRequest, StartScrubRequest};
 use std::collections::BTreeMap;
 
-/// Shows the progress and findings of scrubs.
-#[utoipa::path(get, path = "/admin/v1/scrub", responses((status = 200, body = ScrubState)))]
-pub(crate) async fn show(State(state): State<AdminState>) -> Result<Json<ScrubState>, ApiError> {
+pub(crate) async fn show(
+    state: AdminState,
+    _: Caller,
+    _: GetScrub,
+) -> Result<ScrubState, ApiError> {
     let coordinator = &state.coordinator;
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     let replies = coordinator.ask_all_nodes(&ScrubStatusRequest {}).await;
@@ -35,18 +36,16 @@ pub(crate) async fn show(State(state): State<AdminState>) -> Result<Json<ScrubSt
             },
         }
     });
-    Ok(Json(ScrubState {
+    Ok(ScrubState {
         nodes: nodes.collect(),
-    }))
+    })
 }
 
-/// Starts a scrub.
-#[utoipa::path(post, path = "/admin/v1/scrub", request_body = StartScrub,
-    responses((status = 202, body = ScrubStarted)))]
 pub(crate) async fn start(
-    State(state): State<AdminState>,
-    JsonBody(wanted): JsonBody<StartScrub>,
-) -> Result<(StatusCode, Json<ScrubStarted>), ApiError> {
+    state: AdminState,
+    _: Caller,
+    PostScrub { body: wanted }: PostScrub,
+) -> Result<ScrubStarted, ApiError> {
     let coordinator = &state.coordinator;
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
     if wanted.rate_mib == Some(0) {
@@ -103,7 +102,7 @@ pub(crate) async fn start(
         passes,
         not_on: silent,
     };
-    Ok((StatusCode::ACCEPTED, Json(started)))
+    Ok(started)
 }
 
 /// The scrubs of all disks whose nodes answer, by disk.

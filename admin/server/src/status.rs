@@ -1,11 +1,11 @@
 //! The cluster's state: the layout, what each node reports now, and what that means for the partitions.
 
+use crate::caller::Caller;
+use crate::error::ApiError;
 use crate::{AdminState, health, scrub};
-use axum::Json;
-use axum::extract::State;
 use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::message::{
-    ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
+    ClusterStatus, DiskState, GarbageState, GatewayState, GetStatus, NodeState, PartitionsStatus,
 };
 use ringfort_coordinator::{Coordinator, is_standard, replicas_on};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
@@ -18,10 +18,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
 
-/// Shows the state of nodes, disks and partitions.
-#[utoipa::path(get, path = "/admin/v1/status", responses((status = 200, body = ClusterStatus)))]
-pub(crate) async fn status(State(state): State<AdminState>) -> Json<ClusterStatus> {
-    Json(gather(&state).await)
+pub(crate) async fn status(
+    state: AdminState,
+    _: Caller,
+    _: GetStatus,
+) -> Result<ClusterStatus, ApiError> {
+    Ok(gather(&state).await)
 }
 
 /// Asks all nodes, and builds the status from those that answer.

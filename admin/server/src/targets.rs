@@ -2,32 +2,31 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::rejection::QueryRejection;
-use axum::extract::{Path, Query, State};
+use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
-use ringfort_admin_api::target::{AddTarget, AddedTarget, TargetList, TargetName};
+use ringfort_admin_api::target::{
+    AddedTarget, DeleteTarget, GetTargets, PostTargetTest, PutTarget, TargetList, TargetName,
+};
 use ringfort_catalog::{DefinitionError, DefinitionKind as _};
-use serde::Deserialize;
-use utoipa::IntoParams;
 
-/// Lists targets, with their lag and errors.
-#[utoipa::path(get, path = "/admin/v1/targets", responses((status = 200, body = TargetList)))]
-pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<TargetList>, ApiError> {
+pub(crate) async fn list(
+    state: AdminState,
+    _: Caller,
+    _: GetTargets,
+) -> Result<TargetList, ApiError> {
     let targets = state.notifier.list(&state.feeds).await?;
-    Ok(Json(TargetList { targets }))
+    Ok(TargetList { targets })
 }
 
-/// Sends a test event to a target, and stores its definition if it acknowledges.
-#[utoipa::path(put, path = "/admin/v1/targets/{name}", request_body = AddTarget, responses((status = 200, body = AddedTarget)))]
 pub(crate) async fn add(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(request): JsonBody<AddTarget>,
-) -> Result<Json<AddedTarget>, ApiError> {
+    PutTarget {
+        name,
+        body: request,
+    }: PutTarget,
+) -> Result<AddedTarget, ApiError> {
     // It would count as a key of its own, and the receiver would reject every signature.
     let secret = request.definition.signing_secret.as_deref();
     if secret.is_some_and(|it| it.find("whsec_").is_some_and(|at| at > 0)) {
@@ -37,43 +36,31 @@ pub(crate) async fn add(
     }
     let added = state.notifier.add(&name, request).await.map_err(refusal)?;
     caller.changed(OPERATORS_ACCOUNT, "AddTarget", &name, &added.address);
-    Ok(Json(added))
+    Ok(added)
 }
 
-/// Sends a test event to a target.
-#[utoipa::path(post, path = "/admin/v1/targets/{name}/test", responses((status = 200, body = TargetName)))]
 pub(crate) async fn test(
-    State(state): State<AdminState>,
-    Path(name): Path<String>,
-) -> Result<Json<TargetName>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    PostTargetTest { name }: PostTargetTest,
+) -> Result<TargetName, ApiError> {
     state
         .notifier
         .test_definition(&name)
         .await
         .map_err(refusal)?;
-    Ok(Json(TargetName { name }))
+    Ok(TargetName { name })
 }
 
-#[derive(Deserialize, IntoParams)]
-#[into_params(parameter_in = Query)]
-pub(crate) struct RemoveQuery {
-    /// Removes it even if buckets use it.
-    force: Option<bool>,
-}
-
-/// Removes a target.
-#[utoipa::path(delete, path = "/admin/v1/targets/{name}", params(RemoveQuery), responses((status = 200, body = TargetName)))]
 pub(crate) async fn remove(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    query: Result<Query<RemoveQuery>, QueryRejection>,
-) -> Result<Json<TargetName>, ApiError> {
-    let query = query.map_err(|why| ApiError::invalid(why.body_text()))?;
+    DeleteTarget { name, query }: DeleteTarget,
+) -> Result<TargetName, ApiError> {
     let force = query.force.unwrap_or(false);
     state.notifier.remove(&name, force).await.map_err(refusal)?;
     caller.changed(OPERATORS_ACCOUNT, "RemoveTarget", &name, "");
-    Ok(Json(TargetName { name }))
+    Ok(TargetName { name })
 }
 
 /// Targets have error codes of their own.

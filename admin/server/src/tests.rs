@@ -1,5 +1,6 @@
 //! The whole router over a cluster of one node in memory.
 
+mod endpoints;
 mod limits;
 mod lost_key;
 mod rights;

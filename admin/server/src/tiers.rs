@@ -2,15 +2,14 @@
 
 use crate::AdminState;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::{Path, State};
+use crate::error::ApiError;
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use ringfort_admin_api::change::{ChangeRequest, WantedChange};
 use ringfort_admin_api::message::Deleted;
 use ringfort_admin_api::tier::{
-    AddTier, ChangeTier, TIERS_PATH, TierAction, TierInfo, TierList, TierSettings,
+    AddTier, ChangeTier, DeleteTier, GetTier, GetTiers, PostTierAction, PutTier, TierAction,
+    TierInfo, TierList, TierSettings,
 };
 use ringfort_catalog::{AllowedAccounts, DefinitionError, DefinitionHead, DefinitionKind as _};
 use ringfort_objects::tier_store::TierDefinition;
@@ -24,30 +23,27 @@ const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 const SWEEP_OVERDUE_DAYS: u32 = 3;
 const PREFIX_BYTES_MAX: usize = 512;
 
-/// Lists tiers.
-#[utoipa::path(get, path = TIERS_PATH, responses((status = 200, body = TierList)))]
-pub(crate) async fn list(State(state): State<AdminState>) -> Result<Json<TierList>, ApiError> {
+pub(crate) async fn list(state: AdminState, _: Caller, _: GetTiers) -> Result<TierList, ApiError> {
     let tiers = describe_all(&state).await?;
-    Ok(Json(TierList { tiers }))
+    Ok(TierList { tiers })
 }
 
-/// Shows a tier.
-#[utoipa::path(get, path = "/admin/v1/tiers/{name}", responses((status = 200, body = TierInfo)))]
 pub(crate) async fn show(
-    State(state): State<AdminState>,
-    Path(name): Path<String>,
-) -> Result<Json<TierInfo>, ApiError> {
-    Ok(Json(describe(&state, name).await?))
+    state: AdminState,
+    _: Caller,
+    GetTier { name }: GetTier,
+) -> Result<TierInfo, ApiError> {
+    Ok(describe(&state, name).await?)
 }
 
-/// Tests and defines a tier.
-#[utoipa::path(put, path = "/admin/v1/tiers/{name}", request_body = AddTier, responses((status = 200, body = TierInfo)))]
 pub(crate) async fn add(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(mut request): JsonBody<AddTier>,
-) -> Result<Json<TierInfo>, ApiError> {
+    PutTier {
+        name,
+        body: mut request,
+    }: PutTier,
+) -> Result<TierInfo, ApiError> {
     if state.tiers.definitions().get(&name).await?.is_none() {
         refuse_local_class(&state, &name)?;
     }
@@ -66,14 +62,14 @@ pub(crate) async fn add(
     show_with(&state, name, warning).await
 }
 
-/// Tests or sweeps a tier, brings it home, or calls that off.
-#[utoipa::path(post, path = "/admin/v1/tiers/{name}", request_body = ChangeTier, responses((status = 200, body = TierInfo)))]
 pub(crate) async fn change(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-    JsonBody(ChangeTier { action }): JsonBody<ChangeTier>,
-) -> Result<Json<TierInfo>, ApiError> {
+    PostTierAction {
+        name,
+        body: ChangeTier { action },
+    }: PostTierAction,
+) -> Result<TierInfo, ApiError> {
     let (tiers, mut warning) = (&state.tiers, None);
     match action {
         TierAction::Test => warning = tiers.test_definition(&name).await?,
@@ -94,22 +90,20 @@ async fn show_with(
     state: &AdminState,
     name: String,
     warning: Option<String>,
-) -> Result<Json<TierInfo>, ApiError> {
+) -> Result<TierInfo, ApiError> {
     let mut info = describe(state, name).await?;
     info.warnings.extend(warning);
-    Ok(Json(info))
+    Ok(info)
 }
 
-/// Removes a tier that holds nothing.
-#[utoipa::path(delete, path = "/admin/v1/tiers/{name}", responses((status = 200, body = Deleted)))]
 pub(crate) async fn remove(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    Path(name): Path<String>,
-) -> Result<Json<Deleted>, ApiError> {
+    DeleteTier { name }: DeleteTier,
+) -> Result<Deleted, ApiError> {
     state.tiers.remove_definition(&name).await?;
     caller.changed("", "RemoveTier", &name, "");
-    Ok(Json(Deleted { deleted: name }))
+    Ok(Deleted { deleted: name })
 }
 
 /// The tiers for the cluster's status, or why they cannot be read now.

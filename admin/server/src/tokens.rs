@@ -1,11 +1,12 @@
 //! Join tokens. The control members, which hold the cluster's authority, create and revoke them.
 
 use crate::AdminState;
-use crate::error::{ApiError, JsonBody};
-use axum::Json;
-use axum::extract::State;
+use crate::caller::Caller;
+use crate::error::ApiError;
 use axum::http::StatusCode;
-use ringfort_admin_api::message::{CreateToken, CreatedToken, Deleted, RevokeToken, TokenRole};
+use ringfort_admin_api::message::{
+    CreatedToken, Deleted, PostToken, PostTokenRevocation, TokenRole,
+};
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::transport::BoxFuture;
 use std::sync::Arc;
@@ -43,32 +44,28 @@ impl AdminState {
     }
 }
 
-/// Creates a join token.
-#[utoipa::path(post, path = "/admin/v1/tokens", request_body = CreateToken,
-    responses((status = 201, body = CreatedToken)))]
 pub(crate) async fn create(
-    State(state): State<AdminState>,
-    JsonBody(request): JsonBody<CreateToken>,
-) -> Result<(StatusCode, Json<CreatedToken>), ApiError> {
+    state: AdminState,
+    _: Caller,
+    PostToken { body: request }: PostToken,
+) -> Result<CreatedToken, ApiError> {
     let issue = state.join_tokens()?.issue;
     let (role, valid_for) = (request.role, request.valid_for_s.map(Duration::from_secs));
     let drawn = spawn_blocking(move || issue(role, valid_for)).await;
     let token = drawn
         .unwrap_or_else(|_| Err("the token could not be created".to_owned()))
         .map_err(refusal)?;
-    Ok((StatusCode::CREATED, Json(CreatedToken { token, role })))
+    Ok(CreatedToken { token, role })
 }
 
-/// Revokes a join token.
-#[utoipa::path(post, path = "/admin/v1/tokens/revoked", request_body = RevokeToken,
-    responses((status = 200, body = Deleted)))]
 pub(crate) async fn revoke(
-    State(state): State<AdminState>,
-    JsonBody(request): JsonBody<RevokeToken>,
-) -> Result<Json<Deleted>, ApiError> {
+    state: AdminState,
+    _: Caller,
+    PostTokenRevocation { body: request }: PostTokenRevocation,
+) -> Result<Deleted, ApiError> {
     let revoke = state.join_tokens()?.revoke;
     revoke(request.token).await.map_err(refusal)?;
     // Do not echo the token: answers end up in logs.
     let deleted = "the join token".to_owned();
-    Ok(Json(Deleted { deleted }))
+    Ok(Deleted { deleted })
 }

@@ -1,10 +1,11 @@
 //! The whole cluster's recent S3 traffic, for graphs.
 
 use crate::AdminState;
-use axum::Json;
-use axum::extract::State;
+use crate::caller::Caller;
+use crate::error::ApiError;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
+use ringfort_admin_api::endpoints;
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::level::Level;
 use ringfort_wire::message::{
@@ -73,9 +74,13 @@ impl TrafficReporter {
     }
 }
 
-/// Shows recent S3 traffic.
-#[utoipa::path(get, path = "/admin/v1/traffic", responses((status = 200, body = Traffic)))]
-pub(crate) async fn show(State(state): State<AdminState>) -> Json<Traffic> {
+endpoints! {
+    /// Shows recent S3 traffic.
+    pub(crate) GetTraffic: GET "/admin/v1/traffic",
+        response: Traffic;
+}
+
+pub(crate) async fn show(state: AdminState, _: Caller, _: GetTraffic) -> Result<Traffic, ApiError> {
     // Reports for later intervals may still be on their way.
     let end = state.now_ms().saturating_sub(CALL_TIMEOUT_MS) / TRAFFIC_INTERVAL_MS;
     let mut histories = ask_control_set(&state.coordinator, ReadTrafficRequest {}).await;
@@ -84,7 +89,7 @@ pub(crate) async fn show(State(state): State<AdminState>) -> Json<Traffic> {
         histories.push(state.traffic.0.lock().clone());
     }
     let intervals = end.saturating_sub(TRAFFIC_INTERVALS)..end;
-    Json(Traffic {
+    Ok(Traffic {
         interval_s: TRAFFIC_INTERVAL_MS / 1_000,
         is_cluster_wide,
         samples: intervals

@@ -9,7 +9,11 @@ use crate::commands::output::{bytes, moment, print_json};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use file::{BackupHeader, BackupWriter, BucketHead, Object, Register, Section};
+use ringfort_admin_api::backup::{
+    GetBackupLayout, PageRequest, PostBackupObjects, PostBackupRegisters,
+};
 use ringfort_admin_api::client::AdminError;
+use ringfort_admin_api::message::GetBuckets;
 use ringfort_catalog::{BackupEntry, DEFINITIONS_PREFIX};
 use ringfort_kms::SecretKey;
 use ringfort_ring::layout::Layout;
@@ -148,7 +152,10 @@ pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
 async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
     let key = args.seal.key()?;
     let client = args.admin.client()?;
-    let about = client.backup_layout().await.map_err(Failure::failed)?;
+    let about = client
+        .call(GetBackupLayout {})
+        .await
+        .map_err(Failure::failed)?;
     let mut writer = BackupWriter::begin(&args.output, key.clone())?;
     writer.section(&Section::About(BackupHeader {
         cluster_id: about.cluster_id,
@@ -161,7 +168,9 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
     let mut after = None;
     loop {
         let page = client
-            .backup_registers(after.as_deref())
+            .call(PostBackupRegisters {
+                body: PageRequest { after },
+            })
             .await
             .map_err(Failure::failed)?;
         for register in page.registers {
@@ -185,7 +194,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
             None => break,
         }
     }
-    let list = client.list_buckets().await.map_err(Failure::failed)?;
+    let list = client.call(GetBuckets {}).await.map_err(Failure::failed)?;
     for bucket in list.buckets {
         writer.section(&Section::Bucket(BucketHead {
             name: bucket.name.clone(),
@@ -193,7 +202,9 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
         }))?;
         let mut after = None;
         loop {
-            let page = match client.backup_objects(&bucket.name, after.as_deref()).await {
+            let name = bucket.name.clone();
+            let body = PageRequest { after };
+            let page = match client.call(PostBackupObjects { name, body }).await {
                 // It was deleted after the listing, so it has no objects left to save.
                 Err(AdminError::Refused { problem, .. }) if problem.code == "NoSuchBucket" => break,
                 page => page.map_err(Failure::failed)?,

@@ -9,7 +9,7 @@ use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::message::CreateBucket;
+use ringfort_admin_api::message::{CreateBucket, GetBucket, GetBuckets, PostBucket};
 use std::process::ExitCode;
 
 /// What to do with buckets.
@@ -84,7 +84,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     };
     let client = args.admin.client()?;
     let bucket = client
-        .create_bucket(&request)
+        .call(PostBucket { body: request })
         .await
         .map_err(Failure::failed)?;
     if args.admin.json {
@@ -101,7 +101,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
     let list = admin
         .client()?
-        .list_buckets()
+        .call(GetBuckets {})
         .await
         .map_err(Failure::failed)?;
     if admin.json {
@@ -130,10 +130,11 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
 }
 
 async fn info(args: &InfoArgs) -> Result<(), Failure> {
+    let name = args.name.clone();
     let bucket = args
         .admin
         .client()?
-        .bucket(&args.name)
+        .call(GetBucket { name })
         .await
         .map_err(Failure::failed)?;
     if args.admin.json {

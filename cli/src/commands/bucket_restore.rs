@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use clap::Args;
 use indicatif::ProgressBar;
 use ringfort_admin_api::bucket_restore::{
-    BucketRestorePage, BucketRestoreRequest, KeyChange, UnrestoredKey,
+    BucketRestorePage, BucketRestoreRequest, KeyChange, PostBucketRewind, UnrestoredKey,
 };
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_s3::time::{iso8601, parse_iso8601};
@@ -90,7 +90,8 @@ async fn restore_pages(
     // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new_spinner();
     loop {
-        let mut page = client.restore_bucket(&request).await?;
+        let body = request.clone();
+        let mut page = client.call(PostBucketRewind { body }).await?;
         page.undo_ms = page.undo_ms.filter(|_| summary.undo_to.is_none());
         if !args.admin.json {
             bar.suspend(|| print_page(&page, args.preview));

@@ -8,9 +8,11 @@ use crate::folder::{self, RootKey};
 use crate::secrets;
 use crate::settings::{DurationArg, listen_at};
 use clap::{Args, Subcommand, ValueEnum};
-use ringfort_admin_api::change::{ChangeRequest, WantedChange};
+use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, WantedChange};
 use ringfort_admin_api::layout::Changed;
-use ringfort_admin_api::message::{CreateToken, TokenRole};
+use ringfort_admin_api::message::{
+    CreateToken, GetStatus, PostToken, PostTokenRevocation, RevokeToken, TokenRole,
+};
 use ringfort_admin_server::hash_token;
 use ringfort_control::authority::{Authority, ClusterPlan, Member, check_code, check_sizes};
 use ringfort_control::token::JoinToken;
@@ -352,7 +354,7 @@ async fn token(args: TokenArgs) -> Result<ExitCode, Failure> {
     let created = args
         .admin
         .client()?
-        .create_token(wanted)
+        .call(PostToken { body: wanted })
         .await
         .map_err(Failure::failed)?;
     if args.admin.json {
@@ -366,7 +368,14 @@ async fn token(args: TokenArgs) -> Result<ExitCode, Failure> {
 async fn revoke_token(args: RevokeArgs) -> Result<ExitCode, Failure> {
     let token = member::token(args.join.as_deref(), args.join_file.as_deref(), false)?;
     let token = token.ok_or_else(|| Failure::usage("no token: give --join or --join-file"))?;
-    let revoked = args.admin.client()?.revoke_token(token.to_string()).await;
+    let body = RevokeToken {
+        token: token.to_string(),
+    };
+    let revoked = args
+        .admin
+        .client()?
+        .call(PostTokenRevocation { body })
+        .await;
     let revoked = revoked.map_err(Failure::failed)?;
     if args.admin.json {
         print_json(&revoked)?;
@@ -378,7 +387,7 @@ async fn revoke_token(args: RevokeArgs) -> Result<ExitCode, Failure> {
 
 async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<ExitCode, Failure> {
     let (client, id) = (args.admin.client()?, args.id.trim().to_ascii_lowercase());
-    let status = client.status().await.map_err(Failure::failed)?;
+    let status = client.call(GetStatus {}).await.map_err(Failure::failed)?;
     let mut changed = Changed {
         version: status.layout_version,
     };
@@ -388,7 +397,7 @@ async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<ExitCode, Fai
             node_bytes_per_s: None,
         };
         changed = client
-            .change_layout(&request)
+            .call(PostLayoutChange { body: request })
             .await
             .map_err(Failure::failed)?;
         if !status.gateways.iter().any(|gateway| gateway.id == id) {

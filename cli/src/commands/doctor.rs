@@ -5,7 +5,7 @@ use crate::commands::output::print_json;
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::doctor::confirmed;
-use ringfort_admin_api::health::{Diagnosis, Finding};
+use ringfort_admin_api::health::{Diagnosis, Finding, GetDiagnosis};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -22,10 +22,16 @@ pub(crate) struct DoctorArgs {
 /// Runs the command.
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
-    let mut diagnosis = client.doctor().await.map_err(Failure::failed)?;
+    let mut diagnosis = client
+        .call(GetDiagnosis {})
+        .await
+        .map_err(Failure::failed)?;
     if diagnosis.findings.iter().any(|finding| finding.may_pass) {
         tokio::time::sleep(SECOND_LOOK).await;
-        let second = client.doctor().await.map_err(Failure::failed)?;
+        let second = client
+            .call(GetDiagnosis {})
+            .await
+            .map_err(Failure::failed)?;
         diagnosis = Diagnosis {
             findings: confirmed(&diagnosis.findings, second.findings.clone()),
             ..second

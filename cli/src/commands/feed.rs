@@ -7,7 +7,9 @@ use crate::failure::Failure;
 use crate::settings::DurationArg;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::AdminError;
-use ringfort_admin_api::feed::{ChangeFeed, EventInfo, FeedInfo, SubscriptionInfo};
+use ringfort_admin_api::feed::{
+    ChangeFeed, EventInfo, EventsQuery, FeedInfo, GetEvents, GetFeed, PutFeed, SubscriptionInfo,
+};
 use ringfort_s3::time::iso8601;
 use std::io::{ErrorKind, Write as _};
 use std::time::Duration;
@@ -78,9 +80,10 @@ pub(crate) async fn run(command: FeedCommand) -> Result<(), Failure> {
         FeedCommand::Status(args) => (args, None),
     };
     let client = args.admin.client()?;
-    let info = match &change {
-        Some(change) => client.change_feed(&args.name, change).await,
-        None => client.feed(&args.name).await,
+    let name = args.name.clone();
+    let info = match change {
+        Some(body) => client.call(PutFeed { name, body }).await,
+        None => client.call(GetFeed { name }).await,
     };
     let info = info.map_err(Failure::failed)?;
     if args.admin.json {
@@ -142,10 +145,14 @@ pub(crate) fn print_subscriptions(subscriptions: &[SubscriptionInfo]) {
 /// Runs `bucket watch`. Once it has begun, it waits out outages, and fails rather than skip an event.
 pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
     let client = args.admin.client()?;
-    let mut page = client
-        .events(&args.name, &args.from)
-        .await
-        .map_err(Failure::failed)?;
+    let events = |from: &str| {
+        let name = args.name.clone();
+        let query = EventsQuery {
+            from: Some(from.to_owned()),
+        };
+        client.call(GetEvents { name, query })
+    };
+    let mut page = events(&args.from).await.map_err(Failure::failed)?;
     let mut left = args.count.unwrap_or(u64::MAX);
     anstream::eprintln!("Watching {}. Stop with Ctrl-C.", printable(&args.name));
     loop {
@@ -160,7 +167,7 @@ pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
                 return Ok(());
             }
         }
-        let request = || client.events(&args.name, &page.cursor);
+        let request = || events(&page.cursor);
         let announce = |error: &AdminError| anstream::eprintln!("{error}; trying again");
         let next = wait::outlast(Duration::MAX, request, announce).await;
         page = next.map_err(Failure::failed)?;

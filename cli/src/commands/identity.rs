@@ -5,7 +5,9 @@ use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::failure::Failure;
 use crate::input::text;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::identity::{IdentityChange, IdentityInfo, IdentityList};
+use ringfort_admin_api::identity::{
+    GetIdentities, IdentityChange, IdentityInfo, IdentityList, PostIdentityChange,
+};
 use std::path::Path;
 use std::process::ExitCode;
 
@@ -68,7 +70,8 @@ pub(crate) struct MemberArgs {
 impl AccountArgs {
     /// The users, groups and managed policies of the account.
     pub(crate) async fn list(&self) -> Result<IdentityList, Failure> {
-        let listed = self.admin.client()?.identities(&self.account).await;
+        let account = self.account.clone();
+        let listed = self.admin.client()?.call(GetIdentities { account }).await;
         listed.map_err(Failure::failed)
     }
 }
@@ -152,7 +155,13 @@ pub(crate) async fn change(
     change: &IdentityChange,
 ) -> Result<ExitCode, Failure> {
     let client = account.admin.client()?;
-    let changed = client.change_identity(&account.account, change).await;
+    let body = change.clone();
+    let changed = client
+        .call(PostIdentityChange {
+            account: account.account.clone(),
+            body,
+        })
+        .await;
     let changed = changed.map_err(Failure::failed)?;
     match account.admin.json {
         true => print_json(&changed)?,

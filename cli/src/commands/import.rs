@@ -9,7 +9,10 @@ use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure, INCOMPLETE};
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::AdminError;
-use ringfort_admin_api::import::{ImportAction, ImportConsent, ImportInfo, ImportState};
+use ringfort_admin_api::import::{
+    ConsentQuery, GetImport, ImportAction, ImportConsent, ImportInfo, ImportState,
+    PostImportAction, PutImport,
+};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -100,32 +103,33 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
         },
         Status { .. } | Report(_) | Cancel { .. } => ImportConsent::default(),
     };
+    let query = ConsentQuery::from(consent);
+    let act = |body| {
+        client.call(PostImportAction {
+            name: name.clone(),
+            query: query.clone(),
+            body,
+        })
+    };
     let info = match command {
         Start { ref source, .. } => {
-            client
-                .start_import(name, &source.request()?, &consent)
-                .await
+            let start = PutImport {
+                name: name.clone(),
+                query,
+                body: source.request()?,
+            };
+            client.call(start).await
         }
-        Sync(_) => {
-            client
-                .change_import(name, ImportAction::Sync, &consent)
-                .await
-        }
-        Finish { force, .. } => {
-            client
-                .change_import(name, ImportAction::Finish { force }, &consent)
-                .await
-        }
-        Status { .. } | Report(_) => client.import(name).await,
+        Sync(_) => act(ImportAction::Sync).await,
+        Finish { force, .. } => act(ImportAction::Finish { force }).await,
+        Status { .. } | Report(_) => client.call(GetImport { name: name.clone() }).await,
         Cancel {
             keep_buckets,
             delete_buckets,
             ..
         } => {
             let delete_buckets = (keep_buckets || delete_buckets).then_some(delete_buckets);
-            client
-                .change_import(name, ImportAction::Cancel { delete_buckets }, &consent)
-                .await
+            act(ImportAction::Cancel { delete_buckets }).await
         }
     };
     let mut info = info.map_err(|error| match error {
@@ -137,7 +141,11 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
     })?;
     if waits {
         let awaited = info.clone();
-        let request = || client.import(&awaited.name);
+        let request = || {
+            client.call(GetImport {
+                name: awaited.name.clone(),
+            })
+        };
         info = wait::until(args.admin.json, Some(info), request, |info| {
             assess(info, &awaited)
         })

@@ -5,7 +5,7 @@ use crate::commands::output::{bytes, print_json, print_table, printable, span};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::client::AdminError;
-use ringfort_admin_api::jobs::{JobInfo, JobProgress};
+use ringfort_admin_api::jobs::{GetJobs, JobInfo, JobProgress};
 use std::process::ExitCode;
 
 /// Which jobs to show.
@@ -20,7 +20,12 @@ pub(crate) struct JobsArgs {
 
 /// Runs the command.
 pub(crate) async fn run(args: JobsArgs) -> Result<ExitCode, Failure> {
-    let mut list = args.admin.client()?.jobs().await.map_err(needs_upgrade)?;
+    let mut list = args
+        .admin
+        .client()?
+        .call(GetJobs {})
+        .await
+        .map_err(needs_upgrade)?;
     for process in &mut list.processes {
         process
             .jobs

@@ -8,8 +8,8 @@ use crate::failure::Failure;
 use crate::secrets;
 use crate::settings::DurationArg;
 use clap::{Args, Subcommand, ValueEnum};
-use ringfort_admin_api::identity::KeyStatus;
-use ringfort_admin_api::message::{CreateKey, KeyInfo, KeyRole};
+use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
+use ringfort_admin_api::message::{CreateKey, DeleteKey, GetKeys, KeyInfo, KeyRole, PostKey};
 use ringfort_wire::environment::Environment;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -127,7 +127,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
     let created = args
         .admin
         .client()?
-        .create_key(&wanted)
+        .call(PostKey { body: wanted })
         .await
         .map_err(Failure::failed)?;
     if args.admin.json {
@@ -149,7 +149,11 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
 }
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin.client()?.list_keys().await.map_err(Failure::failed)?;
+    let list = admin
+        .client()?
+        .call(GetKeys {})
+        .await
+        .map_err(Failure::failed)?;
     if admin.json {
         return print_json(&list);
     }
@@ -187,10 +191,11 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
 }
 
 async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
+    let id = args.access_key.clone();
     let deleted = args
         .admin
         .client()?
-        .delete_key(&args.access_key)
+        .call(DeleteKey { id })
         .await
         .map_err(Failure::failed)?;
     if args.admin.json {
@@ -203,7 +208,8 @@ async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
 async fn set_active(args: &DeleteArgs, is_active: bool) -> Result<(), Failure> {
     let client = args.admin.client()?;
     let status = KeyStatus { is_active };
-    let set = client.set_key_status(&args.access_key, status).await;
+    let id = args.access_key.clone();
+    let set = client.call(PutKeyStatus { id, body: status }).await;
     let status = set.map_err(Failure::failed)?;
     if args.admin.json {
         return print_json(&status);

@@ -7,7 +7,7 @@ use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use clap::Args;
 use indicatif::ProgressBar;
-use ringfort_admin_api::key_usage::{KeyUsage, KeyUsageRequest};
+use ringfort_admin_api::key_usage::{KeyUsage, KeyUsageRequest, PostKeyUsage};
 use std::process::ExitCode;
 
 /// What to count.
@@ -27,12 +27,13 @@ pub(crate) async fn run(args: KeyUsageArgs) -> Result<ExitCode, Failure> {
         bucket: args.bucket,
         cursor: None,
     };
-    let mut all = client.key_usage(&request).await.map_err(needs_upgrade)?;
+    let ask = |body| client.call(PostKeyUsage { body });
+    let mut all = ask(request.clone()).await.map_err(needs_upgrade)?;
     // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new_spinner();
     request.cursor = all.next.take();
     while request.cursor.is_some() {
-        let page = retry_outages(|| client.key_usage(&request)).await?;
+        let page = retry_outages(|| ask(request.clone())).await?;
         for usage in page.usage {
             bar.inc(usage.versions);
             all.add(usage);

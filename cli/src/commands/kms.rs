@@ -6,7 +6,8 @@ use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::kms::{
-    CreateKmsKey, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsSource, MASTER_KEY,
+    CreateKmsKey, GetKmsKeys, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsSource,
+    MASTER_KEY, PostKmsExport, PostKmsExported, PostKmsImport, PostKmsKey, PostKmsRotation,
     RotateKmsKey,
 };
 use ringfort_control::file::{self, Secrecy};
@@ -104,7 +105,7 @@ fn source(text: &str) -> Result<KmsSource, &'static str> {
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
     let list = admin
         .client()?
-        .list_kms_keys()
+        .call(GetKmsKeys {})
         .await
         .map_err(Failure::failed)?;
     if admin.json {
@@ -183,7 +184,7 @@ async fn create(
     let wanted = CreateKmsKey { name, source };
     let key = admin
         .client()?
-        .create_kms_key(&wanted)
+        .call(PostKmsKey { body: wanted })
         .await
         .map_err(Failure::failed)?;
     if admin.json {
@@ -203,7 +204,9 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
     let rotation = args
         .admin
         .client()?
-        .rotate_kms_key(&wanted)
+        .call(PostKmsRotation {
+            body: wanted.clone(),
+        })
         .await
         .map_err(Failure::failed)?;
     for warning in &rotation.warnings {
@@ -262,7 +265,10 @@ async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure>
         }
     }
     let client = admin.client()?;
-    let keys = client.export_kms_keys().await.map_err(Failure::failed)?;
+    let keys = client
+        .call(PostKmsExport {})
+        .await
+        .map_err(Failure::failed)?;
     file::write_durably(&output, keys.text.as_bytes(), Secrecy::Secret).map_err(Failure::failed)?;
     // Only what reads back counts as exported.
     let keys = read_keys(&output)?.0;
@@ -273,7 +279,9 @@ async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure>
             .collect(),
     };
     client
-        .confirm_kms_export(&saved)
+        .call(PostKmsExported {
+            body: saved.clone(),
+        })
         .await
         .map_err(Failure::failed)?;
     if admin.json {
@@ -302,7 +310,7 @@ async fn import(ImportArgs { file, admin }: ImportArgs) -> Result<(), Failure> {
     };
     let imported = admin
         .client()?
-        .import_kms_keys(&keys)
+        .call(PostKmsImport { body: keys })
         .await
         .map_err(Failure::failed)?;
     if admin.json {

@@ -15,9 +15,10 @@ use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use control::{ControlConstraints, control_for};
 use moves::until_moved;
-use ringfort_admin_api::change::{ChangeRequest, WantedChange};
+use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
 use ringfort_admin_api::client::AdminClient;
-use ringfort_admin_api::message::NodeState;
+use ringfort_admin_api::layout::GetLayout;
+use ringfort_admin_api::message::{GetStatus, NodeState};
 use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -172,7 +173,7 @@ fn without_all(name: &str) -> &str {
 
 /// The nodes that do not respond. One that has just joined may need a moment.
 async fn silent_nodes(client: &AdminClient, is_json: bool) -> Result<Vec<NodeState>, Failure> {
-    let request = || client.status();
+    let request = || client.call(GetStatus {});
     wait::until(is_json, None, request, |status| {
         let mut silent = status.nodes;
         silent.retain(|node| !node.is_reachable && node.watch.standing != "out");
@@ -198,7 +199,7 @@ async fn complete(
     let Some(replicas) = changes.replicas.filter(|_| changes.control.is_empty()) else {
         return Ok(());
     };
-    let layout = client.layout().await.map_err(Failure::failed)?;
+    let layout = client.call(GetLayout {}).await.map_err(Failure::failed)?;
     let silent = silent_nodes(client, is_json).await?;
     let weighed = changes.weight.iter().filter(|weight| weight.1.0 > 0);
     let used = changes.used.iter().map(|name| without_all(name));
@@ -257,7 +258,11 @@ fn only(change: WantedChange) -> ChangeRequest {
 }
 
 async fn show(admin: &AdminArgs) -> Result<(), Failure> {
-    let layout = admin.client()?.layout().await.map_err(Failure::failed)?;
+    let layout = admin
+        .client()?
+        .call(GetLayout {})
+        .await
+        .map_err(Failure::failed)?;
     if admin.json {
         return print_json(&layout);
     }
@@ -277,8 +282,9 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
     }
     let client = args.admin.client()?;
     complete(&args.changes, &mut request, &client, args.admin.json).await?;
+    let body = request.clone();
     let plan = client
-        .plan_layout(&request)
+        .call(PostLayoutPlan { body })
         .await
         .map_err(Failure::failed)?;
     if args.admin.json {
@@ -305,7 +311,8 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     }
     let client = args.admin.client()?;
     complete(&args.changes, &mut request, &client, args.admin.json).await?;
-    let plan = client.plan_layout(&request).await;
+    let body = request.clone();
+    let plan = client.call(PostLayoutPlan { body }).await;
     if args.yes {
         // The process that is asked may know an older layout, and is not the one that judges the change.
         for warning in plan.iter().flat_map(|plan| &plan.warnings) {
@@ -341,8 +348,9 @@ fn is_agreed() -> Result<bool, Failure> {
 
 async fn change(admin: &AdminArgs, request: &ChangeRequest, said: &str) -> Result<(), Failure> {
     let client = admin.client()?;
+    let body = request.clone();
     let changed = client
-        .change_layout(request)
+        .call(PostLayoutChange { body })
         .await
         .map_err(Failure::failed)?;
     if admin.json {

@@ -5,7 +5,8 @@ use crate::commands::output::{bytes, moment, print_json, print_table};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::lifecycle::{
-    LifecycleRule, LifecycleRules, LifecycleTransition, PreviewGroup,
+    GetLifecycle, LifecycleRule, LifecycleRules, LifecycleTransition, PostLifecyclePreview,
+    PreviewGroup, PreviewRequest,
 };
 use serde::Serialize;
 use std::collections::BTreeMap;
@@ -32,13 +33,22 @@ struct Preview {
 pub(crate) async fn run(args: &LifecycleArgs) -> Result<(), Failure> {
     let client = args.admin.client()?;
     if !args.preview {
-        let rules = client.lifecycle(&args.name).await;
+        let rules = client
+            .call(GetLifecycle {
+                name: args.name.clone(),
+            })
+            .await;
         return show_rules(args, &rules.map_err(Failure::failed)?);
     }
     let mut merged: BTreeMap<(Option<u64>, String, String), (u64, u64)> = BTreeMap::new();
     let mut place = None;
     loop {
-        let page = client.preview_lifecycle(&args.name, place).await;
+        let name = args.name.clone();
+        let body = PreviewRequest {
+            place,
+            document: None,
+        };
+        let page = client.call(PostLifecyclePreview { name, body }).await;
         let page = page.map_err(Failure::failed)?;
         for group in page.groups {
             let key = (group.at_ms, group.rule, group.what);

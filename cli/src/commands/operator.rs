@@ -6,8 +6,10 @@ use crate::commands::output::{print_json, print_table};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::identity::{IdentityChange, InlinePolicy};
-use ringfort_admin_api::message::{CreateKey, CreatedKey, KeyRole};
+use ringfort_admin_api::identity::{
+    GetIdentities, IdentityChange, InlinePolicy, PostIdentityChange,
+};
+use ringfort_admin_api::message::{CreateKey, CreatedKey, KeyRole, PostKey};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use serde_json::json;
 use std::process::ExitCode;
@@ -96,19 +98,24 @@ async fn grant(
     name: &str,
     rights: &[&str],
 ) -> Result<Option<CreatedKey>, AdminError> {
-    let users = client.identities(OPERATORS_ACCOUNT).await?.users;
+    let users = client
+        .call(GetIdentities {
+            account: OPERATORS_ACCOUNT.to_owned(),
+        })
+        .await?
+        .users;
+    let change = |body| {
+        client.call(PostIdentityChange {
+            account: OPERATORS_ACCOUNT.to_owned(),
+            body,
+        })
+    };
     let existing = users
         .iter()
         .find(|user| user.name.eq_ignore_ascii_case(name));
     if existing.is_none() {
-        client
-            .change_identity(
-                OPERATORS_ACCOUNT,
-                &IdentityChange::CreateUser {
-                    name: name.to_owned(),
-                },
-            )
-            .await?;
+        let name = name.to_owned();
+        change(IdentityChange::CreateUser { name }).await?;
     }
     let statement = json!({ "Effect": "Allow", "Action": rights, "Resource": "*" });
     let policy = IdentityChange::SetUserPolicy {
@@ -116,7 +123,7 @@ async fn grant(
         name: POLICY_NAME.to_owned(),
         document: json!({ "Version": "2012-10-17", "Statement": statement }).to_string(),
     };
-    client.change_identity(OPERATORS_ACCOUNT, &policy).await?;
+    change(policy).await?;
     if existing.is_some_and(|user| !user.access_keys.is_empty()) {
         return Ok(None);
     }
@@ -131,7 +138,7 @@ async fn grant(
         expires_ms: None,
         policy: None,
     };
-    client.create_key(&key).await.map(Some)
+    client.call(PostKey { body: key }).await.map(Some)
 }
 
 async fn list(account: &AccountArgs) -> Result<ExitCode, Failure> {

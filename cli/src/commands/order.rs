@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use parking_lot::Mutex;
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::message::NodeState;
+use ringfort_admin_api::message::{GetStatus, NodeState};
 use std::time::Duration;
 use tokio::time::{Instant, sleep_until};
 
@@ -34,7 +34,7 @@ impl Order {
         }
         // Uptimes are whole seconds. Asking on the second also reveals a restart in the order's first second.
         sleep_until(self.sent_at + Duration::from_secs(age_s)).await;
-        let nodes = client.status().await?.nodes;
+        let nodes = client.call(GetStatus {}).await?.nodes;
         *self.checked_s.lock() = self.sent_at.elapsed().as_secs();
         Ok(Restarts::among(nodes, age_s))
     }

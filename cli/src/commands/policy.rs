@@ -6,7 +6,7 @@ use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::identity::{Holder, IdentityChange};
-use ringfort_admin_api::policy::{ExplainRequest, ExplainedStatement};
+use ringfort_admin_api::policy::{ExplainRequest, ExplainedStatement, PostExplain};
 use ringfort_policy::Policy;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -177,7 +177,13 @@ async fn explain(args: ExplainArgs) -> Result<ExitCode, Failure> {
         conditions: args.conditions,
     };
     let client = args.admin.client()?;
-    let explained = client.explain_policy(bucket, &request).await;
+    let name = bucket.to_owned();
+    let explained = client
+        .call(PostExplain {
+            name,
+            body: request,
+        })
+        .await;
     let explained = explained.map_err(Failure::failed)?;
     if args.admin.json {
         print_json(&explained)?;

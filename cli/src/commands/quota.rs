@@ -4,7 +4,10 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, print_json, print_table, printable};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::quota::{AccountInfo, QuotaInfo, UsageInfo};
+use ringfort_admin_api::message::GetBucket;
+use ringfort_admin_api::quota::{
+    AccountInfo, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
+};
 use std::process::ExitCode;
 
 /// What to do with accounts.
@@ -41,12 +44,13 @@ pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
         AccountCommand::List(admin) => list(&admin).await?,
         AccountCommand::Quota(args) => {
             let client = args.admin.client()?;
-            let accounts = client.list_accounts().await.map_err(Failure::failed)?;
+            let accounts = client.call(GetAccounts {}).await.map_err(Failure::failed)?;
             let mut accounts = accounts.accounts.into_iter();
             let there = accounts.find(|account| account.name == args.name);
             let now = there.map(|account| account.quota).unwrap_or_default();
             if let Some(wanted) = args.wanted(now) {
-                let set = client.set_account_quota(&args.name, &wanted).await;
+                let name = args.name.clone();
+                let set = client.call(PutAccountQuota { name, body: wanted }).await;
                 set.map_err(Failure::failed)?;
             }
             show(&args, now)?;
@@ -58,16 +62,22 @@ pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
 /// Runs `ringfort bucket quota`.
 pub(crate) async fn run_of_bucket(args: &QuotaArgs) -> Result<(), Failure> {
     let client = args.admin.client()?;
-    let bucket = client.bucket(&args.name).await.map_err(Failure::failed)?;
+    let bucket = client
+        .call(GetBucket {
+            name: args.name.clone(),
+        })
+        .await
+        .map_err(Failure::failed)?;
     if let Some(wanted) = args.wanted(bucket.quota) {
-        let set = client.set_bucket_quota(&args.name, &wanted).await;
+        let name = args.name.clone();
+        let set = client.call(PutBucketQuota { name, body: wanted }).await;
         set.map_err(Failure::failed)?;
     }
     show(args, bucket.quota)
 }
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin.client()?.list_accounts().await;
+    let list = admin.client()?.call(GetAccounts {}).await;
     let list = list.map_err(Failure::failed)?;
     if admin.json {
         return print_json(&list);

@@ -5,7 +5,8 @@ use crate::commands::output::{bytes, print_json, printable};
 use crate::commands::quota::{Limit, count, size};
 use crate::failure::Failure;
 use clap::Args;
-use ringfort_admin_api::rate_limit::RateLimitInfo;
+use ringfort_admin_api::message::{GetBucket, GetKeys};
+use ringfort_admin_api::rate_limit::{PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo};
 
 /// Whose limit, and what it becomes.
 #[derive(Args)]
@@ -28,7 +29,7 @@ pub(crate) struct RateLimitArgs {
 /// Runs `ringfort key limit`.
 pub(crate) async fn run_of_key(args: &RateLimitArgs) -> Result<(), Failure> {
     let client = args.admin.client()?;
-    let keys = client.list_keys().await.map_err(Failure::failed)?.keys;
+    let keys = client.call(GetKeys {}).await.map_err(Failure::failed)?.keys;
     let key = keys.iter().find(|key| key.access_key == args.name);
     let members = keys
         .iter()
@@ -40,7 +41,8 @@ pub(crate) async fn run_of_key(args: &RateLimitArgs) -> Result<(), Failure> {
         .map(|key| key.rate_limit)
         .ok_or_else(|| Failure::failed("there is no such access key: `ringfort key list`"))?;
     if let Some(wanted) = args.wanted(now) {
-        let set = client.set_key_rate_limit(&args.name, &wanted).await;
+        let id = args.name.clone();
+        let set = client.call(PutKeyRateLimit { id, body: wanted }).await;
         set.map_err(Failure::failed)?;
     }
     show(args, now)?;
@@ -63,9 +65,15 @@ pub(crate) async fn run_of_key(args: &RateLimitArgs) -> Result<(), Failure> {
 /// Runs `ringfort bucket limit`.
 pub(crate) async fn run_of_bucket(args: &RateLimitArgs) -> Result<(), Failure> {
     let client = args.admin.client()?;
-    let bucket = client.bucket(&args.name).await.map_err(Failure::failed)?;
+    let bucket = client
+        .call(GetBucket {
+            name: args.name.clone(),
+        })
+        .await
+        .map_err(Failure::failed)?;
     if let Some(wanted) = args.wanted(bucket.rate_limit) {
-        let set = client.set_bucket_rate_limit(&args.name, &wanted).await;
+        let name = args.name.clone();
+        let set = client.call(PutBucketRateLimit { name, body: wanted }).await;
         set.map_err(Failure::failed)?;
     }
     show(args, bucket.rate_limit)

@@ -6,7 +6,10 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{moment, print_json};
 use crate::failure::Failure;
 use clap::Args;
-use ringfort_admin_api::recovery::{RecoveryDone, RecoveryHistory, RecoveryPlan, RecoveryRequest};
+use ringfort_admin_api::recovery::{
+    GetRecoveries, PostRecovery, PostRecoveryPlan, RecoveryDone, RecoveryHistory, RecoveryPlan,
+    RecoveryRequest,
+};
 use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 
@@ -41,7 +44,10 @@ pub(crate) struct RecoverArgs {
 pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     if args.history {
-        let history = client.recoveries().await.map_err(Failure::failed)?;
+        let history = client
+            .call(GetRecoveries {})
+            .await
+            .map_err(Failure::failed)?;
         match args.admin.json {
             true => print_json(&history)?,
             false => print_history(&history),
@@ -56,7 +62,9 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
     };
     if args.confirm.is_none() || args.dry_run {
         let plan = client
-            .plan_recovery(&wanted)
+            .call(PostRecoveryPlan {
+                body: wanted.clone(),
+            })
             .await
             .map_err(Failure::failed)?;
         match args.admin.json {
@@ -83,7 +91,10 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         }
         wanted.confirm = Some(plan.cluster_id);
     }
-    let done = client.recover(&wanted).await.map_err(Failure::failed)?;
+    let done = client
+        .call(PostRecovery { body: wanted })
+        .await
+        .map_err(Failure::failed)?;
     match args.admin.json {
         true => print_json(&done)?,
         false => print_done(&done),

@@ -9,7 +9,9 @@ use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::replication::{AddRemote, RemoteDefinition, RemoteInfo};
+use ringfort_admin_api::replication::{
+    AddRemote, DeleteRemote, GetRemotes, PostRemoteTest, PutRemote, RemoteDefinition, RemoteInfo,
+};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -77,15 +79,25 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
     match command {
         RemoteCommand::Add(args) => {
             let (NameArgs { name, admin }, request) = (&args.remote, args.request()?);
-            let added = admin.client()?.add_remote(name, &request).await;
+            let added = admin
+                .client()?
+                .call(PutRemote {
+                    name: name.clone(),
+                    body: request,
+                })
+                .await;
             show(admin, &added.map_err(failure)?, "was tested and defined")?;
         }
         RemoteCommand::Test(NameArgs { name, admin }) => {
-            let tested = admin.client()?.test_remote(&name).await.map_err(failure)?;
+            let tested = admin
+                .client()?
+                .call(PostRemoteTest { name })
+                .await
+                .map_err(failure)?;
             show(&admin, &tested, "answers, and accepts its key")?;
         }
         RemoteCommand::List(admin) => {
-            let list = admin.client()?.remotes().await.map_err(failure)?;
+            let list = admin.client()?.call(GetRemotes {}).await.map_err(failure)?;
             if admin.json {
                 print_json(&list)?;
             } else {
@@ -106,7 +118,7 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
         RemoteCommand::Remove(NameArgs { name, admin }) => {
             let removed = admin
                 .client()?
-                .remove_remote(&name)
+                .call(DeleteRemote { name: name.clone() })
                 .await
                 .map_err(failure)?;
             print_removed(&admin, "remote", &name, &removed)?;

@@ -7,7 +7,7 @@ use crate::commands::output::print_json;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
-use ringfort_admin_api::health::{NodeRepairState, RepairState};
+use ringfort_admin_api::health::{GetRepair, NodeRepairState, PostRepair, RepairState};
 use serde::Serialize;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -48,7 +48,7 @@ struct RepairReport {
 pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     let order = Order::begin();
-    let started = client.start_repair().await.map_err(Failure::failed)?;
+    let started = client.call(PostRepair {}).await.map_err(Failure::failed)?;
     if args.no_wait {
         if args.admin.json {
             print_json(&started)?;
@@ -62,7 +62,12 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
         }
         return Ok(ExitCode::SUCCESS);
     }
-    let request = || async { Ok((order.restarts(&client).await?, client.repair().await?)) };
+    let request = || async {
+        Ok((
+            order.restarts(&client).await?,
+            client.call(GetRepair {}).await?,
+        ))
+    };
     let outcome = wait::until(args.admin.json, None, request, |(restarts, state)| {
         assess(look(&state, &started.nodes), &restarts)
     })

@@ -7,9 +7,11 @@ use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::message::GetStatus;
 use ringfort_admin_api::replication::{
-    AddReplication, ChangeLinks, CompareRequest, DifferenceKind, LinkAction, LinkInfo, LinkList,
-    LinkState, ParkedKeyInfo,
+    AddReplication, ChangeLinks, CompareRequest, DifferenceKind, GetBucketLinks, GetLinks,
+    GetRetryQueue, LinkAction, LinkInfo, LinkList, LinkState, ParkedKeyInfo, PostComparison,
+    PostLinkAction, PostReplicationRule, RetryQueueQuery,
 };
 use serde::Serialize;
 use serde_json::json;
@@ -121,7 +123,13 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
     };
     let (client, target) = (args.admin.client()?, args.to);
     let request = ChangeLinks { action, target };
-    let changed = client.change_links(&args.bucket, &request).await;
+    let bucket = args.bucket;
+    let changed = client
+        .call(PostLinkAction {
+            bucket,
+            body: request,
+        })
+        .await;
     show(&args.admin, &changed.map_err(failure)?)
 }
 
@@ -137,7 +145,13 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
         kms_key: args.kms_key,
     };
     let client = args.admin.client()?;
-    let added = client.add_replication(&args.bucket, &request).await;
+    let bucket = args.bucket;
+    let added = client
+        .call(PostReplicationRule {
+            bucket,
+            body: request,
+        })
+        .await;
     show(&args.admin, &added.map_err(failure)?)
 }
 
@@ -170,13 +184,21 @@ struct LinkReport {
     parked: Vec<ParkedKeyInfo>,
 }
 
+/// The links of one bucket, or of all.
+async fn links(client: &AdminClient, bucket: Option<&str>) -> Result<LinkList, AdminError> {
+    match bucket.map(str::to_owned) {
+        Some(bucket) => client.call(GetBucketLinks { bucket }).await,
+        None => client.call(GetLinks {}).await,
+    }
+}
+
 async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<ExitCode, Failure> {
     let client = admin.client()?;
-    let mut list = client.links(bucket).await.map_err(failure)?;
+    let mut list = links(&client, bucket).await.map_err(failure)?;
     if wait {
         // The cluster's clock counts, not this machine's.
-        let began_ms = client.status().await.map_err(failure)?.at_ms;
-        let request = || client.links(bucket);
+        let began_ms = client.call(GetStatus {}).await.map_err(failure)?.at_ms;
+        let request = || links(&client, bucket);
         list = wait::until(admin.json, Some(list), request, |list| {
             assess(list, began_ms)
         })
@@ -226,7 +248,12 @@ fn assess(list: LinkList, began_ms: u64) -> Verdict<LinkList> {
 async fn parked_keys(client: &AdminClient, link: &LinkInfo) -> Result<Vec<ParkedKeyInfo>, Failure> {
     let (mut keys, mut next) = (Vec::new(), (link.parked_keys > 0).then(String::new));
     while let Some(after) = next {
-        let page = match client.parked_keys(link, &after).await {
+        let bucket = link.bucket.clone();
+        let query = RetryQueueQuery {
+            target: link.target(),
+            after: Some(after),
+        };
+        let page = match client.call(GetRetryQueue { bucket, query }).await {
             Err(AdminError::Refused { status: 403, .. }) => break,
             page => page.map_err(failure)?,
         };
@@ -240,7 +267,9 @@ async fn parked_keys(client: &AdminClient, link: &LinkInfo) -> Result<Vec<Parked
 async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     let mut links = client
-        .links(Some(&args.bucket))
+        .call(GetBucketLinks {
+            bucket: args.bucket.clone(),
+        })
         .await
         .map_err(failure)?
         .links;
@@ -258,7 +287,13 @@ async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
         };
         let (mut keys, mut faults, mut differences) = (0, 0_u64, Vec::new());
         loop {
-            let page = client.compare_replica(&args.bucket, &request).await;
+            let body = request.clone();
+            let page = client
+                .call(PostComparison {
+                    bucket: args.bucket.clone(),
+                    body,
+                })
+                .await;
             let page = page.map_err(failure)?;
             for difference in page.differences {
                 faults += u64::from(difference.kind.is_fault());

@@ -6,9 +6,10 @@ use crate::commands::output::{bytes, moment, print_json, print_table};
 use crate::commands::wait::{self, Progress, Verdict, retry_outages};
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
-use ringfort_admin_api::relocation::{RelocationPage, RelocationRequest};
+use ringfort_admin_api::relocation::{PostRelocationPreview, RelocationPage, RelocationRequest};
 use ringfort_admin_api::rewrite::{
-    RewriteInfo, RewriteKind, RewriteList, RewriteState, StartRewrite,
+    DeleteRewrite, GetRewrites, PostRewrite, RewriteInfo, RewriteKind, RewriteList, RewriteState,
+    StartRewrite,
 };
 use std::collections::BTreeSet;
 use std::process::ExitCode;
@@ -105,9 +106,10 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         }
         RewriteCommand::Status(args) => (None, args),
         RewriteCommand::Cancel { bucket, admin } => {
+            let name = bucket.clone();
             let left = admin
                 .client()?
-                .cancel_rewrite(&bucket)
+                .call(DeleteRewrite { name })
                 .await
                 .map_err(needs_upgrade)?;
             if admin.json {
@@ -119,9 +121,9 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         }
     };
     let client = args.admin.client()?;
-    let list = match &start {
-        Some(start) => client.start_rewrite(start).await,
-        None => client.rewrites().await,
+    let list = match start {
+        Some(body) => client.call(PostRewrite { body }).await,
+        None => client.call(GetRewrites {}).await,
     };
     let mut list = list.map_err(needs_upgrade)?;
     for warning in &list.warnings {
@@ -129,7 +131,7 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
     }
     if args.wait {
         let awaited = list.rewrites.iter().map(identity).collect();
-        let request = || async { Ok(client.rewrites().await?.rewrites) };
+        let request = || async { Ok(client.call(GetRewrites {}).await?.rewrites) };
         list.rewrites = wait::until(args.admin.json, Some(list.rewrites), request, |rewrites| {
             assess(rewrites, &awaited)
         })
@@ -156,14 +158,11 @@ async fn preview_relocation(admin: &AdminArgs, bucket: Option<String>) -> Result
             cursor: None,
         },
     );
-    let mut total = client
-        .preview_relocation(&request)
-        .await
-        .map_err(needs_upgrade)?;
+    let ask = |body| client.call(PostRelocationPreview { body });
+    let mut total = ask(request.clone()).await.map_err(needs_upgrade)?;
     while total.next.is_some() {
         request.cursor = total.next;
-        let RelocationPage { groups, next } =
-            retry_outages(|| client.preview_relocation(&request)).await?;
+        let RelocationPage { groups, next } = retry_outages(|| ask(request.clone())).await?;
         total.next = next;
         groups.into_iter().for_each(|group| total.add(group));
     }

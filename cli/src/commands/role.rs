@@ -7,7 +7,7 @@ use crate::commands::policy::read_identity_policy;
 use crate::failure::Failure;
 use crate::settings::DurationArg;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::role::{RoleInfo, RolePolicy};
+use ringfort_admin_api::role::{DeleteRole, GetRole, GetRoles, PostRole, RoleInfo, RolePolicy};
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -52,12 +52,12 @@ pub(crate) async fn run(command: RoleCommand) -> Result<ExitCode, Failure> {
         RoleCommand::List(args) => list(&args).await?,
         RoleCommand::Show(NameArgs { name, account }) => {
             let AccountArgs { account, admin } = account;
-            let found = admin.client()?.role(&account, &name).await;
+            let found = admin.client()?.call(GetRole { account, name }).await;
             show(&admin, &found.map_err(Failure::failed)?)?;
         }
         RoleCommand::Delete(NameArgs { name, account }) => {
             let AccountArgs { account, admin } = account;
-            let deleted = admin.client()?.delete_role(&account, &name).await;
+            let deleted = admin.client()?.call(DeleteRole { account, name }).await;
             let deleted = deleted.map_err(Failure::failed)?;
             if admin.json {
                 print_json(&deleted)?;
@@ -89,12 +89,20 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         policies: policies.collect::<Result<_, Failure>>()?,
         attached: Vec::new(),
     };
-    let created = admin.client()?.create_role(&wanted).await;
+    let account = wanted.account.clone();
+    let created = admin
+        .client()?
+        .call(PostRole {
+            account,
+            body: wanted,
+        })
+        .await;
     show(&admin, &created.map_err(Failure::failed)?)
 }
 
 async fn list(args: &AccountArgs) -> Result<(), Failure> {
-    let list = args.admin.client()?.list_roles(&args.account).await;
+    let account = args.account.clone();
+    let list = args.admin.client()?.call(GetRoles { account }).await;
     let list = list.map_err(Failure::failed)?;
     if args.admin.json {
         return print_json(&list);

@@ -8,7 +8,7 @@ use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::message::{
-    DiskScrubState, ScrubPassState, ScrubState, StartScrub, StartedPass,
+    DiskScrubState, GetScrub, PostScrub, ScrubPassState, ScrubState, StartScrub, StartedPass,
 };
 use serde::Serialize;
 use std::process::ExitCode;
@@ -51,7 +51,10 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
         is_mending,
     };
     let order = Order::begin();
-    let started = client.start_scrub(&wanted).await.map_err(Failure::failed)?;
+    let started = client
+        .call(PostScrub { body: wanted })
+        .await
+        .map_err(Failure::failed)?;
     let is_on_all = started.not_on.is_empty();
     if !is_on_all {
         anstream::eprintln!(
@@ -76,7 +79,12 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
         anstream::println!("started; `ringfort status` shows the progress");
         return Ok(code(true));
     }
-    let request = || async { Ok((order.restarts(&client).await?, client.scrub().await?)) };
+    let request = || async {
+        Ok((
+            order.restarts(&client).await?,
+            client.call(GetScrub {}).await?,
+        ))
+    };
     let ended = wait::until(args.admin.json, None, request, |(restarts, state)| {
         assess(&state, &started.passes, &restarts)
     })

@@ -8,7 +8,7 @@ use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::health::{ControlState, ReplicationState};
 use ringfort_admin_api::layout::LayoutPlan;
-use ringfort_admin_api::message::{ClusterStatus, DiskState, GatewayState, NodeState};
+use ringfort_admin_api::message::{ClusterStatus, DiskState, GatewayState, GetStatus, NodeState};
 use std::process::ExitCode;
 
 /// Whom to ask.
@@ -21,7 +21,7 @@ pub(crate) struct StatusArgs {
 /// Runs the command.
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
-    let status = client.status().await.map_err(Failure::failed)?;
+    let status = client.call(GetStatus {}).await.map_err(Failure::failed)?;
     if args.admin.json {
         print_json(&status)?;
     } else {

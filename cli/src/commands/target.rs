@@ -7,7 +7,10 @@ use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
-use ringfort_admin_api::target::{AddTarget, SaslMechanism, TargetDefinition, TargetInfo};
+use ringfort_admin_api::target::{
+    AddTarget, DeleteTarget, GetTargets, PostTargetTest, PutTarget, RemoveQuery, SaslMechanism,
+    TargetDefinition, TargetInfo,
+};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
@@ -98,7 +101,10 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
         TargetCommand::Add(args) => add(*args).await?,
         TargetCommand::List(admin) => list(&admin).await?,
         TargetCommand::Test { name, admin } => {
-            let tested = admin.client()?.test_target(&name).await;
+            let tested = admin
+                .client()?
+                .call(PostTargetTest { name: name.clone() })
+                .await;
             let tested = tested.map_err(Failure::failed)?;
             match admin.json {
                 true => print_json(&tested)?,
@@ -106,7 +112,14 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
             }
         }
         TargetCommand::Remove { name, force, admin } => {
-            let removed = admin.client()?.remove_target(&name, force).await;
+            let query = RemoveQuery { force: Some(force) };
+            let removed = admin
+                .client()?
+                .call(DeleteTarget {
+                    name: name.clone(),
+                    query,
+                })
+                .await;
             let removed = removed.map_err(Failure::failed)?;
             print_removed(&admin, "target", &name, &removed)?;
         }
@@ -121,7 +134,15 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
         all_accounts: args.accounts.all_accounts,
         replace: args.replace,
     };
-    let added = args.admin.client()?.add_target(&args.name, &request).await;
+    let name = args.name.clone();
+    let added = args
+        .admin
+        .client()?
+        .call(PutTarget {
+            name,
+            body: request,
+        })
+        .await;
     let added = added.map_err(Failure::failed)?;
     if args.admin.json {
         return print_json(&added);
@@ -178,7 +199,11 @@ fn secret(file: Option<&Path>, variable: &str) -> Result<Option<String>, Failure
 }
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin.client()?.targets().await.map_err(Failure::failed)?;
+    let list = admin
+        .client()?
+        .call(GetTargets {})
+        .await
+        .map_err(Failure::failed)?;
     if admin.json {
         return print_json(&list);
     }

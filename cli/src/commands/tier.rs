@@ -8,7 +8,10 @@ use crate::commands::replication::failure;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::tier::{AddTier, TierAction, TierInfo, TierSettings, WAITING_MAX, waiting};
+use ringfort_admin_api::tier::{
+    AddTier, ChangeTier, DeleteTier, GetTier, GetTiers, PostTierAction, PutTier, TierAction,
+    TierInfo, TierSettings, WAITING_MAX, waiting,
+};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -81,7 +84,13 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
     match command {
         TierCommand::Add(args) => {
             let (ClassArgs { class, admin }, request) = (&args.tier, args.request()?);
-            let added = admin.client()?.add_tier(class, &request).await;
+            let added = admin
+                .client()?
+                .call(PutTier {
+                    name: class.clone(),
+                    body: request,
+                })
+                .await;
             let added = added.map_err(failure)?;
             let outcome = if added.warnings.is_empty() {
                 "was tested and defined"
@@ -91,7 +100,7 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
             show(admin, &added, outcome)?;
         }
         TierCommand::List(admin) => {
-            let list = admin.client()?.tiers().await.map_err(failure)?;
+            let list = admin.client()?.call(GetTiers {}).await.map_err(failure)?;
             if admin.json {
                 print_json(&list)?;
             } else {
@@ -111,7 +120,11 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
             }
         }
         TierCommand::Show(ClassArgs { class, admin }) => {
-            let tier = admin.client()?.tier(&class).await.map_err(failure)?;
+            let tier = admin
+                .client()?
+                .call(GetTier { name: class })
+                .await
+                .map_err(failure)?;
             show(&admin, &tier, "")?;
         }
         TierCommand::Test(tier) => act(&tier, TierAction::Test, false).await?,
@@ -119,7 +132,12 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
         TierCommand::BringHome(args) => act(&args.tier, TierAction::BringHome, args.wait).await?,
         TierCommand::Resume(tier) => act(&tier, TierAction::Resume, false).await?,
         TierCommand::Remove(ClassArgs { class, admin }) => {
-            let removed = admin.client()?.remove_tier(&class).await.map_err(failure)?;
+            let name = class.clone();
+            let removed = admin
+                .client()?
+                .call(DeleteTier { name })
+                .await
+                .map_err(failure)?;
             print_removed(&admin, "tier", &class, &removed)?;
         }
     }
@@ -149,14 +167,18 @@ impl AddArgs {
 
 async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Failure> {
     let client = args.admin.client()?;
+    let body = ChangeTier { action };
     let mut tier = client
-        .change_tier(&args.class, action)
+        .call(PostTierAction {
+            name: args.class.clone(),
+            body,
+        })
         .await
         .map_err(failure)?;
     if waits {
         let name = tier.name.clone();
         let mut before = tier.clone();
-        let request = || client.tier(&name);
+        let request = || client.call(GetTier { name: name.clone() });
         tier = wait::until(args.admin.json, Some(tier), request, |tier| {
             let before = std::mem::replace(&mut before, tier.clone());
             assess(tier, &before, action)

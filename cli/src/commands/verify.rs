@@ -8,7 +8,7 @@ use crate::failure::{FAILED, Failure};
 use clap::Args;
 use indicatif::ProgressBar;
 use ringfort_admin_api::client::{AdminClient, AdminError};
-use ringfort_admin_api::verify::{VerifyPage, VerifyReport, VerifyRequest};
+use ringfort_admin_api::verify::{PostVerify, VerifyPage, VerifyReport, VerifyRequest};
 use serde::Serialize;
 use std::process::ExitCode;
 use std::time::Duration;
@@ -139,12 +139,16 @@ async fn next_page(
     client: &AdminClient,
     request: &VerifyRequest,
 ) -> Result<VerifyPage, StopReason> {
+    let ask = || {
+        let body = request.clone();
+        client.call(PostVerify { body })
+    };
     if request.cursor.is_none() {
-        return Ok(client.verify(request).await?);
+        return Ok(ask().await?);
     }
     let began = Instant::now();
     loop {
-        let page = wait::outlast(STALL_TIMEOUT, || client.verify(request), |_| ()).await?;
+        let page = wait::outlast(STALL_TIMEOUT, ask, |_| ()).await?;
         if page.next != request.cursor {
             return Ok(page);
         }

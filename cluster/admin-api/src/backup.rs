@@ -1,21 +1,33 @@
 //! The pages of a metadata backup, and the messages that restore it.
 
-use crate::client::{AdminClient, AdminError, segment};
-use http::Method;
+use crate::client::{AdminClient, AdminError, REMOTE_TIMEOUT};
+use crate::endpoint::Endpoint as _;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
 
-/// The path of the layout as a backup has it.
-pub const BACKUP_LAYOUT_PATH: &str = "/admin/v1/backup/layout";
-/// The path of the system bucket's registers: POST, for names are no paths.
-pub const BACKUP_REGISTERS_PATH: &str = "/admin/v1/backup/registers";
-/// The path of a bucket's objects.
-pub const BACKUP_OBJECTS_PATH: &str = "/admin/v1/backup/objects";
-/// The path that brings registers back.
-pub const RESTORE_PATH: &str = "/admin/v1/backup/restore";
-/// The path that brings back versions whose bodies are in tiers.
-pub const RESTORE_TIERED_PATH: &str = "/admin/v1/backup/restore-tiered";
+endpoints! {
+    /// Exports the layout.
+    pub GetBackupLayout: GET "/admin/v1/backup/layout",
+        response: SavedLayout;
+
+    /// Exports a page of buckets, users and keys, secrets included.
+    pub PostBackupRegisters: POST "/admin/v1/backup/registers",
+        body: PageRequest, response: RegisterPage;
+
+    /// Exports a page of a bucket's object metadata.
+    pub PostBackupObjects(name): POST "/admin/v1/backup/objects/{name}",
+        body: PageRequest, response: ObjectPage;
+
+    /// Restores buckets, users and keys.
+    pub PostBackupLoad: POST "/admin/v1/backup/restore",
+        body: RestoreRequest, response: Restored;
+
+    /// Restores versions whose bodies are in tiers.
+    pub PostTieredLoad: POST "/admin/v1/backup/restore-tiered",
+        body: RestoreTiered, response: RestoredTiered, timeout: REMOTE_TIMEOUT;
+}
 
 /// Registers travel in batches, both ways, because a cluster has any number of them. A batch ends with the register that takes it
 /// past this size.
@@ -189,75 +201,20 @@ impl RestoredTiered {
 }
 
 impl AdminClient {
-    /// Brings back versions whose bodies are in tiers. Safe to repeat.
+    /// Loads buckets and access keys from a backup, batch by batch. Safe to repeat.
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn restore_tiered(
-        &self,
-        wanted: &RestoreTiered,
-    ) -> Result<RestoredTiered, AdminError> {
-        self.patient()
-            .call(Method::POST, RESTORE_TIERED_PATH, Some(wanted))
-            .await
-    }
-
-    /// The layout.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn backup_layout(&self) -> Result<SavedLayout, AdminError> {
-        self.call(Method::GET, BACKUP_LAYOUT_PATH, None::<&()>)
-            .await
-    }
-
-    /// A page of the system bucket's registers. They hold secrets.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn backup_registers(&self, after: Option<&str>) -> Result<RegisterPage, AdminError> {
-        let page = PageRequest {
-            after: after.map(str::to_owned),
-        };
-        self.call(Method::POST, BACKUP_REGISTERS_PATH, Some(&page))
-            .await
-    }
-
-    /// A page of a bucket's objects.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn backup_objects(
-        &self,
-        bucket: &str,
-        after: Option<&str>,
-    ) -> Result<ObjectPage, AdminError> {
-        let page = PageRequest {
-            after: after.map(str::to_owned),
-        };
-        let path = format!("{BACKUP_OBJECTS_PATH}/{}", segment(bucket));
-        self.call(Method::POST, &path, Some(&page)).await
-    }
-
-    /// Brings buckets and access keys back, batch by batch. Safe to repeat.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn restore(&self, wanted: &RestoreRequest) -> Result<Restored, AdminError> {
-        let (mut total, mut left) = (Restored::default(), wanted.registers.as_slice());
+    pub async fn load_backup(&self, mut left: &[SavedRegister]) -> Result<Restored, AdminError> {
+        let mut total = Restored::default();
         loop {
             let (batch, rest) = left.split_at(first_batch_len(left));
-            let request = RestoreRequest {
+            let body = RestoreRequest {
                 registers: batch.to_vec(),
             };
             // Each record takes a few rounds of its own.
-            let mut client = self.clone();
-            client.timeout += Duration::from_secs(batch.len() as u64);
-            total.add(
-                client
-                    .call(Method::POST, RESTORE_PATH, Some(&request))
-                    .await?,
-            );
+            let timeout = PostBackupLoad::TIMEOUT + Duration::from_secs(batch.len() as u64);
+            total.add(self.call_within(timeout, PostBackupLoad { body }).await?);
             if rest.is_empty() {
                 return Ok(total);
             }

@@ -1,13 +1,15 @@
 //! Restores a versioned bucket to a point in time, a page of keys at a time.
 
-use crate::client::{AdminClient, AdminError};
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
 
-/// `POST` restores one page.
-pub const BUCKET_RESTORE_PATH: &str = "/admin/v1/bucket-restore";
+endpoints! {
+    /// Restores a page of a bucket's keys to a point in time.
+    pub PostBucketRewind: POST "/admin/v1/bucket-restore",
+        body: BucketRestoreRequest, response: BucketRestorePage, timeout: BUCKET_RESTORE_TIMEOUT;
+}
 
 /// A page takes seconds, unless it has to copy a huge object.
 pub const BUCKET_RESTORE_TIMEOUT: Duration = Duration::from_hours(48);
@@ -66,21 +68,4 @@ pub struct UnrestoredKey {
     /// Whether its version of that time is gone, or may be. Repeating the restore does not help then.
     #[serde(default)]
     pub is_version_gone: bool,
-}
-
-impl AdminClient {
-    /// Restores a page of keys.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn restore_bucket(
-        &self,
-        request: &BucketRestoreRequest,
-    ) -> Result<BucketRestorePage, AdminError> {
-        let mut client = self.clone();
-        client.timeout = BUCKET_RESTORE_TIMEOUT;
-        client
-            .call(Method::POST, BUCKET_RESTORE_PATH, Some(request))
-            .await
-    }
 }

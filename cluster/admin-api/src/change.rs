@@ -3,6 +3,8 @@
 //! A node is named by its name or id, a disk by its id or the beginning of it (8 digits or more, as `ringfort status`
 //! shows them).
 
+use crate::endpoints;
+use crate::layout::{Changed, LayoutPlan};
 use ringfort_ring::change::{Change, Drained, LayoutChange};
 use ringfort_ring::class::{ClassName, ClassRule, STANDARD};
 use ringfort_ring::code::Code;
@@ -12,10 +14,15 @@ use ringfort_ring::level::Level;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of a preview.
-pub const LAYOUT_PLAN_PATH: &str = "/admin/v1/layout/plan";
-/// The path of changes.
-pub const LAYOUT_CHANGES_PATH: &str = "/admin/v1/layout/changes";
+endpoints! {
+    /// Shows what a layout change would move.
+    pub PostLayoutPlan: POST "/admin/v1/layout/plan",
+        body: ChangeRequest, response: LayoutPlan;
+
+    /// Changes the layout.
+    pub PostLayoutChange: POST "/admin/v1/layout/changes",
+        body: ChangeRequest, response: Changed;
+}
 
 /// Changes, all of them or none.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,19 +1,12 @@
 //! A client of the admin API: one connection per call, bounded in time and size. It never uses a proxy, which could read the token.
 
-use crate::change::{ChangeRequest, LAYOUT_CHANGES_PATH, LAYOUT_PLAN_PATH};
-use crate::health::{DOCTOR_PATH, Diagnosis, REPAIR_PATH, RepairStarted, RepairState};
-use crate::layout::{Changed, LAYOUT_PATH, LayoutPlan, LayoutState};
-use crate::message::{
-    BUCKETS_PATH, BucketInfo, BucketList, ClusterStatus, CreateBucket, CreateKey, CreateToken,
-    CreatedKey, CreatedToken, Deleted, KEYS_PATH, KeyList, Problem, RevokeToken, SCRUB_PATH,
-    STARTING, STATUS_PATH, ScrubStarted, ScrubState, StartScrub, TOKEN_REVOKED_PATH, TOKENS_PATH,
-};
+use crate::endpoint::{EncodedRequest, Endpoint};
+use crate::message::{Problem, STARTING};
 use bytes::Bytes;
-use http::{Method, Request, Uri, header};
+use http::{Request, Uri, header};
 use ringfort_http_client::{HttpClient, HttpError, Limits, PooledClient, Proxies};
 use ringfort_tls::Trust;
 use ringfort_wire::task::boxed;
-use serde::Serialize;
 use serde::de::DeserializeOwned;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,6 +14,9 @@ use std::time::Duration;
 /// The longest answer lists a full account: 5,000 users, 300 groups and 1,500 policies. Each has 21 KiB of policies, which
 /// escapes can double, and the names of 200 groups and policies.
 const ANSWER_MAX_BYTES: usize = (5_000 + 300 + 1_500) * (2 * (21 << 10) + 200 * 160);
+
+/// For requests that wait for another store, which is retried for up to three minutes.
+pub(crate) const REMOTE_TIMEOUT: Duration = Duration::from_mins(5);
 
 /// Between two tries at a process that is starting.
 const AGAIN_AFTER: Duration = Duration::from_millis(200);
@@ -82,7 +78,6 @@ pub struct AdminClient {
     endpoint: String,
     authority: String,
     token: String,
-    pub(crate) timeout: Duration,
     is_secure: bool,
     http: Arc<dyn HttpClient>,
 }
@@ -118,7 +113,6 @@ impl AdminClient {
             endpoint: endpoint.trim_end_matches('/').to_owned(),
             authority: format!("{}:{port}", authority.host()),
             token: token.to_owned(),
-            timeout: Duration::from_secs(30),
             is_secure,
             http: Arc::new(PooledClient::new(None, Proxies::Never)),
         })
@@ -137,184 +131,48 @@ impl AdminClient {
         self
     }
 
-    /// The cluster's state.
+    /// Sends a request to its endpoint, and returns the response.
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn status(&self) -> Result<ClusterStatus, AdminError> {
-        self.call(Method::GET, STATUS_PATH, None::<&()>).await
+    pub async fn call<E>(&self, endpoint: E) -> Result<E::Response, AdminError>
+    where
+        E: Endpoint<Response: DeserializeOwned>,
+    {
+        self.call_within(E::TIMEOUT, endpoint).await
     }
 
-    /// What is wrong and what to do.
+    /// Like [`Self::call`], for a request whose duration depends on its size.
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn doctor(&self) -> Result<Diagnosis, AdminError> {
-        self.call(Method::GET, DOCTOR_PATH, None::<&()>).await
-    }
-
-    /// Begins comparisons of all replicas.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn start_repair(&self) -> Result<RepairStarted, AdminError> {
-        self.call(Method::POST, REPAIR_PATH, None::<&()>).await
-    }
-
-    /// How far they are, and what they found.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn repair(&self) -> Result<RepairState, AdminError> {
-        self.call(Method::GET, REPAIR_PATH, None::<&()>).await
-    }
-
-    /// Begins scrubs.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn start_scrub(&self, wanted: &StartScrub) -> Result<ScrubStarted, AdminError> {
-        self.call(Method::POST, SCRUB_PATH, Some(wanted)).await
-    }
-
-    /// How far scrubs are, and what they found.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn scrub(&self) -> Result<ScrubState, AdminError> {
-        self.call(Method::GET, SCRUB_PATH, None::<&()>).await
-    }
-
-    /// Makes an access key.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn create_key(&self, key: &CreateKey) -> Result<CreatedKey, AdminError> {
-        self.call(Method::POST, KEYS_PATH, Some(key)).await
-    }
-
-    /// The access keys, without secrets.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn list_keys(&self) -> Result<KeyList, AdminError> {
-        self.call(Method::GET, KEYS_PATH, None::<&()>).await
-    }
-
-    /// Deletes an access key; when it returns, no gateway takes it any more.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn delete_key(&self, id: &str) -> Result<Deleted, AdminError> {
-        let path = format!("{KEYS_PATH}/{}", segment(id));
-        self.call(Method::DELETE, &path, None::<&()>).await
-    }
-
-    /// Creates a bucket.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn create_bucket(&self, bucket: &CreateBucket) -> Result<BucketInfo, AdminError> {
-        self.call(Method::POST, BUCKETS_PATH, Some(bucket)).await
-    }
-
-    /// The buckets.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn list_buckets(&self) -> Result<BucketList, AdminError> {
-        self.call(Method::GET, BUCKETS_PATH, None::<&()>).await
-    }
-
-    /// One bucket.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn bucket(&self, name: &str) -> Result<BucketInfo, AdminError> {
-        let path = format!("{BUCKETS_PATH}/{}", segment(name));
-        self.call(Method::GET, &path, None::<&()>).await
-    }
-
-    /// Makes a join token worth nothing.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn revoke_token(&self, token: String) -> Result<Deleted, AdminError> {
-        self.call(
-            Method::POST,
-            TOKEN_REVOKED_PATH,
-            Some(&RevokeToken { token }),
-        )
-        .await
-    }
-
-    /// Makes a join token. Only the nodes of the control set can.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn create_token(&self, wanted: CreateToken) -> Result<CreatedToken, AdminError> {
-        self.call(Method::POST, TOKENS_PATH, Some(&wanted)).await
-    }
-
-    /// The layout.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn layout(&self) -> Result<LayoutState, AdminError> {
-        self.call(Method::GET, LAYOUT_PATH, None::<&()>).await
-    }
-
-    /// Previews layout changes without making them.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn plan_layout(&self, wanted: &ChangeRequest) -> Result<LayoutPlan, AdminError> {
-        self.call(Method::POST, LAYOUT_PLAN_PATH, Some(wanted))
-            .await
-    }
-
-    /// Changes the layout.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn change_layout(&self, wanted: &ChangeRequest) -> Result<Changed, AdminError> {
-        self.call(Method::POST, LAYOUT_CHANGES_PATH, Some(wanted))
-            .await
-    }
-
-    pub(crate) async fn call<T: DeserializeOwned>(
+    pub async fn call_within<E>(
         &self,
-        method: Method,
-        path: &str,
-        body: Option<&impl Serialize>,
-    ) -> Result<T, AdminError> {
-        let body = match body {
-            Some(body) => serde_json::to_vec(body).map_err(|error| self.foreign(error))?,
-            None => Vec::new(),
-        };
-        let answer = self.call_encoded(method, path, body).await?;
+        timeout: Duration,
+        endpoint: E,
+    ) -> Result<E::Response, AdminError>
+    where
+        E: Endpoint<Response: DeserializeOwned>,
+    {
+        let request = endpoint.encode().map_err(|error| self.foreign(error))?;
+        let answer = self.send(&request, timeout).await?;
         serde_json::from_slice(&answer).map_err(|error| self.foreign(error))
     }
 
     #[boxed]
-    async fn call_encoded(
-        &self,
-        method: Method,
-        path: &str,
-        body: Vec<u8>,
-    ) -> Result<Bytes, AdminError> {
+    async fn send(&self, request: &EncodedRequest, timeout: Duration) -> Result<Bytes, AdminError> {
         let began = tokio::time::Instant::now();
         let exchange = async {
             // A process that starts is waited for; then it says for what it waits.
             loop {
-                let answer = self.exchange(method.clone(), path, body.clone()).await?;
-                if began.elapsed() > self.timeout / 2 || !is_starting(&answer.1) {
+                let answer = self.exchange(request, timeout).await?;
+                if began.elapsed() > timeout / 2 || !is_starting(&answer.1) {
                     return Ok(answer);
                 }
                 tokio::time::sleep(AGAIN_AFTER).await;
             }
         };
-        let (status, bytes) = match tokio::time::timeout(self.timeout, exchange).await {
+        let (status, bytes) = match tokio::time::timeout(timeout, exchange).await {
             Ok(answer) => answer?,
             Err(_) => return Err(self.unreachable("timed out")),
         };
@@ -329,19 +187,21 @@ impl AdminClient {
 
     async fn exchange(
         &self,
-        method: Method,
-        path: &str,
-        body: Vec<u8>,
+        request: &EncodedRequest,
+        timeout: Duration,
     ) -> Result<(u16, Bytes), AdminError> {
         let scheme = if self.is_secure { "https" } else { "http" };
         let request = Request::builder()
-            .method(method)
-            .uri(format!("{scheme}://{}{path}", self.authority))
+            .method(request.method.clone())
+            .uri(format!(
+                "{scheme}://{}{}",
+                self.authority, request.path_and_query
+            ))
             // The server limits the age of a connection, so a reused one could end in the middle of a call.
             .header(header::CONNECTION, "close")
             .header(header::AUTHORIZATION, format!("Bearer {}", self.token))
             .header(header::CONTENT_TYPE, "application/json")
-            .body(Bytes::from(body))
+            .body(Bytes::from(request.body.clone()))
             // A token with a line break in it, for one.
             .map_err(|_| AdminError::Refused {
                 status: 401,
@@ -352,7 +212,7 @@ impl AdminClient {
                 },
             })?;
         let limits = Limits {
-            timeout: self.timeout,
+            timeout,
             body_bytes_max: ANSWER_MAX_BYTES,
         };
         match self.http.send(request, limits).await {
@@ -393,24 +253,6 @@ impl AdminClient {
     }
 }
 
-/// A path segment, percent-encoded (RFC 3986, 2.3).
-pub(crate) fn segment(text: &str) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-            encoded.push(char::from(byte));
-        } else {
-            encoded.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    // `.` and `..` would be taken for a walk.
-    match encoded.as_str() {
-        "." => "%2E".to_owned(),
-        ".." => "%2E%2E".to_owned(),
-        _ => encoded,
-    }
-}
-
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
@@ -445,13 +287,6 @@ mod tests {
             (secure.authority.as_str(), secure.is_secure()),
             ("admin:443", true)
         );
-    }
-
-    #[test]
-    fn a_name_stays_one_segment() {
-        assert_eq!(segment("a/../b?c"), "a%2F..%2Fb%3Fc");
-        assert_eq!(segment(".."), "%2E%2E");
-        assert_eq!(segment("AKIA-1_2.3~"), "AKIA-1_2.3~");
     }
 
     #[test]

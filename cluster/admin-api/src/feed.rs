@@ -1,10 +1,22 @@
 //! A bucket's change feed: its settings, its subscriptions and its events.
 
-use crate::client::{AdminClient, AdminError, segment};
-use crate::message::BUCKETS_PATH;
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
+
+endpoints! {
+    /// Shows a bucket's feed and its subscriptions.
+    pub GetFeed(name): GET "/admin/v1/buckets/{name}/feed",
+        response: FeedInfo;
+
+    /// Turns a bucket's feed on or off, or sets its retention.
+    pub PutFeed(name): PUT "/admin/v1/buckets/{name}/feed",
+        body: ChangeFeed, response: FeedInfo;
+
+    /// Reads the next events of a bucket's feed. With a cursor, it waits a few seconds for some.
+    pub GetEvents(name): GET "/admin/v1/buckets/{name}/events",
+        query: EventsQuery, response: EventPage;
+}
 
 /// A subscription that lags by this much is shown in the cluster's status.
 pub const LAG_SHOWN_MS: u64 = 60_000;
@@ -93,39 +105,10 @@ pub struct EventInfo {
     pub cursor: String,
 }
 
-impl AdminClient {
-    /// Shows a bucket's feed.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn feed(&self, bucket: &str) -> Result<FeedInfo, AdminError> {
-        let path = format!("{BUCKETS_PATH}/{}/feed", segment(bucket));
-        self.call(Method::GET, &path, None::<&()>).await
-    }
-
-    /// Changes it.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn change_feed(
-        &self,
-        bucket: &str,
-        change: &ChangeFeed,
-    ) -> Result<FeedInfo, AdminError> {
-        let path = format!("{BUCKETS_PATH}/{}/feed", segment(bucket));
-        self.call(Method::PUT, &path, Some(change)).await
-    }
-
-    /// Reads its events from a cursor on, or from `now` or `oldest`.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn events(&self, bucket: &str, from: &str) -> Result<EventPage, AdminError> {
-        let path = format!(
-            "{BUCKETS_PATH}/{}/events?from={}",
-            segment(bucket),
-            segment(from)
-        );
-        self.call(Method::GET, &path, None::<&()>).await
-    }
+/// Where a read of events starts.
+#[derive(Clone, Debug, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct EventsQuery {
+    /// A cursor, `now` (the default) or `oldest`. The last two keep the feed on for as long as it is read.
+    pub from: Option<String>,
 }

@@ -1,14 +1,24 @@
 //! The cluster's health, as the admin API reports it: each node's state, and which data lacks replicas. Fields
 //! are only ever added.
 
+use crate::endpoints;
 use crate::figures::{bytes, moment, span};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of comparisons of all replicas: GET shows them, POST begins one.
-pub const REPAIR_PATH: &str = "/admin/v1/repair";
-/// The path of what is wrong and what to do.
-pub const DOCTOR_PATH: &str = "/admin/v1/doctor";
+endpoints! {
+    /// Lists problems and their remedies.
+    pub GetDiagnosis: GET "/admin/v1/doctor",
+        response: Diagnosis;
+
+    /// Shows the progress and findings of a repair.
+    pub GetRepair: GET "/admin/v1/repair",
+        response: RepairState;
+
+    /// Starts comparing all replicas.
+    pub PostRepair: POST "/admin/v1/repair",
+        response: RepairStarted, status: ACCEPTED;
+}
 
 /// Whether everything is on all its replicas.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,13 +1,22 @@
 //! Users, groups and managed policies of accounts.
 
-use crate::client::{AdminClient, AdminError, segment};
-use crate::message::KEYS_PATH;
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// Followed by an account: GET shows its users, groups and policies, POST changes one.
-pub const IDENTITIES_PATH: &str = "/admin/v1/identities";
+endpoints! {
+    /// Enables or disables an access key.
+    pub PutKeyStatus(id): PUT "/admin/v1/keys/{id}",
+        body: KeyStatus, response: KeyStatus;
+
+    /// Lists an account's users, groups and managed policies.
+    pub GetIdentities(account): GET "/admin/v1/identities/{account}",
+        response: IdentityList;
+
+    /// Changes a user, a group or a managed policy.
+    pub PostIdentityChange(account): POST "/admin/v1/identities/{account}",
+        body: IdentityChange, response: IdentityChanged;
+}
 
 /// The users, groups and managed policies of an account.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -171,43 +180,6 @@ pub struct IdentityChanged {
 pub struct KeyStatus {
     /// Whether it can.
     pub is_active: bool,
-}
-
-impl AdminClient {
-    /// The users, groups and managed policies of an account.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn identities(&self, account: &str) -> Result<IdentityList, AdminError> {
-        let path = format!("{IDENTITIES_PATH}/{}", segment(account));
-        self.call(Method::GET, &path, None::<&()>).await
-    }
-
-    /// Changes one of them. When it returns, every gateway goes by it.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn change_identity(
-        &self,
-        account: &str,
-        change: &IdentityChange,
-    ) -> Result<IdentityChanged, AdminError> {
-        let path = format!("{IDENTITIES_PATH}/{}", segment(account));
-        self.call(Method::POST, &path, Some(change)).await
-    }
-
-    /// Switches an access key on or off. When it returns, every gateway goes by it.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn set_key_status(
-        &self,
-        id: &str,
-        status: KeyStatus,
-    ) -> Result<KeyStatus, AdminError> {
-        let path = format!("{KEYS_PATH}/{}", segment(id));
-        self.call(Method::PUT, &path, Some(&status)).await
-    }
 }
 
 #[cfg(test)]

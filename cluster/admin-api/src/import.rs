@@ -1,11 +1,31 @@
 //! Imports, which copy buckets with their history from another S3 store.
 
-use crate::client::{AdminClient, AdminError, segment};
-use http::Method;
+use crate::endpoint::segment;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-const IMPORTS_PATH: &str = "/admin/v1/imports";
+endpoints! {
+    /// Lists imports.
+    pub GetImports: GET "/admin/v1/imports",
+        response: ImportList;
+
+    /// Shows an import.
+    pub GetImport(name): GET "/admin/v1/imports/{name}",
+        response: ImportInfo;
+
+    /// Starts an import. Identities also need `admin:ManageAccounts`.
+    pub PutImport(name): PUT "/admin/v1/imports/{name}",
+        query: ConsentQuery, body: StartImport, response: ImportInfo;
+
+    /// Makes another pass, or finishes or cancels an import.
+    pub PostImportAction(name): POST "/admin/v1/imports/{name}",
+        query: ConsentQuery, body: ImportAction, response: ImportInfo;
+
+    /// Shows a page of what the current or last pass has not carried over.
+    pub GetImportReport(name): GET "/admin/v1/imports/{name}/report",
+        query: ReportQuery, response: ImportReport;
+}
 
 /// The largest export of MinIO that a request may carry.
 pub const EXPORT_BYTES_MAX: usize = 8 << 20;
@@ -77,7 +97,7 @@ pub struct ImportConsent {
 }
 
 impl ImportConsent {
-    /// As a request's query, with its `?`; empty if nothing is allowed.
+    /// For the audit log: as a request's query, with its `?`; empty if nothing is allowed.
     #[must_use]
     pub fn query(&self) -> String {
         let mut query = String::new();
@@ -91,6 +111,39 @@ impl ImportConsent {
             }
         }
         query
+    }
+}
+
+/// An [`ImportConsent`] in a request.
+#[derive(Clone, Debug, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ConsentQuery {
+    /// Codes from the report, separated by commas: the deletions that this pass may make.
+    allow_deletions: Option<String>,
+    /// Likewise, the policies and ACLs that may make buckets public.
+    allow_public: Option<String>,
+}
+
+impl From<ImportConsent> for ConsentQuery {
+    fn from(consent: ImportConsent) -> Self {
+        let list = |codes: Vec<String>| (!codes.is_empty()).then(|| codes.join(","));
+        Self {
+            allow_deletions: list(consent.deletions),
+            allow_public: list(consent.public),
+        }
+    }
+}
+
+impl From<ConsentQuery> for ImportConsent {
+    fn from(query: ConsentQuery) -> Self {
+        let codes = |list: Option<String>| -> Vec<String> {
+            let list = list.unwrap_or_default();
+            list.split_terminator(',').map(str::to_owned).collect()
+        };
+        Self {
+            deletions: codes(query.allow_deletions),
+            public: codes(query.allow_public),
+        }
     }
 }
 
@@ -232,53 +285,10 @@ pub struct ImportReport {
     pub next_page: Option<u64>,
 }
 
-impl AdminClient {
-    /// An import.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn import(&self, name: &str) -> Result<ImportInfo, AdminError> {
-        self.call(Method::GET, &path(name), None::<&()>).await
-    }
-
-    /// Starts an import.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn start_import(
-        &self,
-        name: &str,
-        request: &StartImport,
-        consent: &ImportConsent,
-    ) -> Result<ImportInfo, AdminError> {
-        let path = path(name) + &consent.query();
-        self.call(Method::PUT, &path, Some(request)).await
-    }
-
-    /// Continues, finishes or cancels an import.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn change_import(
-        &self,
-        name: &str,
-        action: ImportAction,
-        consent: &ImportConsent,
-    ) -> Result<ImportInfo, AdminError> {
-        let path = path(name) + &consent.query();
-        self.call(Method::POST, &path, Some(&action)).await
-    }
-
-    /// A page of an import's report, from 0.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn import_report(&self, name: &str, page: u64) -> Result<ImportReport, AdminError> {
-        let path = format!("{}/report?page={page}", path(name));
-        self.call(Method::GET, &path, None::<&()>).await
-    }
-}
-
-fn path(name: &str) -> String {
-    format!("{IMPORTS_PATH}/{}", segment(name))
+/// Selects a page of a report.
+#[derive(Clone, Debug, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct ReportQuery {
+    /// From 0.
+    pub page: Option<u64>,
 }

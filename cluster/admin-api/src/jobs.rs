@@ -1,12 +1,14 @@
 //! The background jobs of all processes.
 
-use crate::client::{AdminClient, AdminError};
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// `GET` lists the jobs.
-pub const JOBS_PATH: &str = "/admin/v1/jobs";
+endpoints! {
+    /// Lists the background jobs of all processes, with their progress and last errors.
+    pub GetJobs: GET "/admin/v1/jobs",
+        response: JobList;
+}
 
 /// The background jobs of the cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -69,14 +71,4 @@ pub struct JobError {
     pub message: String,
     /// How many seconds ago.
     pub s_ago: u64,
-}
-
-impl AdminClient {
-    /// The background jobs of all processes.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn jobs(&self) -> Result<JobList, AdminError> {
-        self.call(Method::GET, JOBS_PATH, None::<&()>).await
-    }
 }

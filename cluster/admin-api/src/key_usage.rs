@@ -1,12 +1,14 @@
 //! What still needs each encryption key, a page at a time.
 
-use crate::client::{AdminClient, AdminError};
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// `POST` counts one page.
-pub const KEY_USAGE_PATH: &str = "/admin/v1/key-usage";
+endpoints! {
+    /// Counts a page of versions and uploads by the key that they need.
+    pub PostKeyUsage: POST "/admin/v1/key-usage",
+        body: KeyUsageRequest, response: KeyUsagePage;
+}
 
 /// Which page to count.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -70,15 +72,5 @@ impl KeyUsagePage {
             }
             None => self.usage.push(more),
         }
-    }
-}
-
-impl AdminClient {
-    /// Counts one page.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn key_usage(&self, request: &KeyUsageRequest) -> Result<KeyUsagePage, AdminError> {
-        self.call(Method::POST, KEY_USAGE_PATH, Some(request)).await
     }
 }

@@ -1,21 +1,38 @@
 //! Encryption keys.
 
-use crate::client::{AdminClient, AdminError};
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
 
-/// GET lists the keys, POST creates one.
-pub const KMS_KEYS_PATH: &str = "/admin/v1/kms/keys";
-/// POST adds a generation to a key.
-pub const KMS_ROTATE_PATH: &str = "/admin/v1/kms/rotate";
-/// POST returns the built-in keys.
-pub const KMS_EXPORT_PATH: &str = "/admin/v1/kms/export";
-/// POST records that an export was saved.
-pub const KMS_EXPORTED_PATH: &str = "/admin/v1/kms/exported";
-/// POST adds built-in keys.
-pub const KMS_IMPORT_PATH: &str = "/admin/v1/kms/import";
+/// For a request that reads or writes thousands of records. A new master key, for one, rewrites every access key.
+const MANY_RECORDS_TIMEOUT: Duration = Duration::from_secs(330);
+
+endpoints! {
+    /// Lists the generations of all KMS keys.
+    pub GetKmsKeys: GET "/admin/v1/kms/keys",
+        response: KmsKeyList;
+
+    /// Creates a KMS key.
+    pub PostKmsKey: POST "/admin/v1/kms/keys",
+        body: CreateKmsKey, response: KmsKeyVersion;
+
+    /// Adds a generation to a KMS key. For the master key, also seals all credentials again.
+    pub PostKmsRotation: POST "/admin/v1/kms/rotate",
+        body: RotateKmsKey, response: KmsRotation, timeout: MANY_RECORDS_TIMEOUT;
+
+    /// Returns the secrets of all built-in KMS keys.
+    pub PostKmsExport: POST "/admin/v1/kms/export",
+        response: KmsKeyFile, timeout: MANY_RECORDS_TIMEOUT;
+
+    /// Records that an export was saved.
+    pub PostKmsExported: POST "/admin/v1/kms/exported",
+        body: KmsExported, response: KmsExported, timeout: MANY_RECORDS_TIMEOUT;
+
+    /// Adds keys to the built-in key store.
+    pub PostKmsImport: POST "/admin/v1/kms/import",
+        body: KmsKeyFile, response: KmsImported, timeout: MANY_RECORDS_TIMEOUT;
+}
 
 /// The name of the key for SSE-S3 and credentials.
 pub const MASTER_KEY: &str = "master";
@@ -171,70 +188,4 @@ pub struct KmsImported {
     pub added: usize,
     /// Generations in the file.
     pub total: usize,
-}
-
-impl AdminClient {
-    /// Lists the keys.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn list_kms_keys(&self) -> Result<KmsKeyList, AdminError> {
-        self.call(Method::GET, KMS_KEYS_PATH, None::<&()>).await
-    }
-
-    /// Creates a key.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn create_kms_key(&self, wanted: &CreateKmsKey) -> Result<KmsKeyVersion, AdminError> {
-        self.call(Method::POST, KMS_KEYS_PATH, Some(wanted)).await
-    }
-
-    /// Rotates a key.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn rotate_kms_key(&self, wanted: &RotateKmsKey) -> Result<KmsRotation, AdminError> {
-        // A new master key rewrites every access key.
-        self.for_many_records()
-            .call(Method::POST, KMS_ROTATE_PATH, Some(wanted))
-            .await
-    }
-
-    /// Fetches the built-in keys.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn export_kms_keys(&self) -> Result<KmsKeyFile, AdminError> {
-        self.for_many_records()
-            .call(Method::POST, KMS_EXPORT_PATH, None::<&()>)
-            .await
-    }
-
-    /// Records that they were saved.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn confirm_kms_export(&self, saved: &KmsExported) -> Result<KmsExported, AdminError> {
-        self.for_many_records()
-            .call(Method::POST, KMS_EXPORTED_PATH, Some(saved))
-            .await
-    }
-
-    /// Adds built-in keys.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn import_kms_keys(&self, file: &KmsKeyFile) -> Result<KmsImported, AdminError> {
-        self.for_many_records()
-            .call(Method::POST, KMS_IMPORT_PATH, Some(file))
-            .await
-    }
-
-    /// The same client, with time for a request that reads or writes thousands of records.
-    fn for_many_records(&self) -> Self {
-        let mut client = self.clone();
-        client.timeout += Duration::from_secs(300);
-        client
-    }
 }

@@ -1,6 +1,7 @@
 //! The layout, and the effects of changing it, as the admin API shows them. Fields are only ever added.
 
 use crate::capacity::{CapacityState, code_warnings};
+use crate::endpoints;
 use crate::figures::bytes;
 use ringfort_ring::assign::shares;
 use ringfort_ring::id::DiskId;
@@ -9,8 +10,11 @@ use ringfort_ring::plan::{Preview, Standing, standing};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of the layout.
-pub const LAYOUT_PATH: &str = "/admin/v1/layout";
+endpoints! {
+    /// Shows the layout.
+    pub GetLayout: GET "/admin/v1/layout",
+        response: LayoutState;
+}
 
 /// The default bytes per second into a node: what storage nodes allow moves that only balance.
 pub const NODE_BYTES_PER_S: u64 = 64 << 20;

@@ -1,7 +1,8 @@
-//! Messages and client of the admin API.
+//! Endpoints, messages and client of the admin API.
 //!
-//! The API is JSON over HTTP under `/admin/v1/`, with its own listener and its own bearer token. Every
-//! refusal is an [`message::Problem`]. Left out: the handlers (gateway) and how a table looks (cli).
+//! The API is JSON over HTTP under `/admin/v1/`, with its own listener and its own bearer token. Each module declares its routes with
+//! [`endpoints!`], beside their types. Every refusal is a [`message::Problem`]. Left out: the handlers (admin/server) and how a
+//! table looks (cli).
 
 pub mod backup;
 pub mod bucket_restore;
@@ -9,6 +10,7 @@ pub mod capacity;
 pub mod change;
 pub mod client;
 pub mod doctor;
+pub mod endpoint;
 pub mod feed;
 pub mod figures;
 pub mod health;

@@ -1,15 +1,18 @@
 //! A bucket's lifecycle rules, and what they will remove.
 
-use crate::client::{AdminClient, AdminError, segment};
-use crate::message::BUCKETS_PATH;
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What follows a bucket's path for its rules.
-pub const LIFECYCLE_PATH: &str = "lifecycle";
-/// What follows it for a preview.
-pub const PREVIEW_PATH: &str = "lifecycle/preview";
+endpoints! {
+    /// Lists a bucket's lifecycle rules.
+    pub GetLifecycle(name): GET "/admin/v1/buckets/{name}/lifecycle",
+        response: LifecycleRules;
+
+    /// Counts what the lifecycle rules will remove, one page at a time.
+    pub PostLifecyclePreview(name): POST "/admin/v1/buckets/{name}/lifecycle/preview",
+        body: PreviewRequest, response: PreviewPage;
+}
 
 /// The rules of a bucket.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -98,32 +101,4 @@ pub struct PreviewGroup {
     pub count: u64,
     /// Their bytes.
     pub bytes: u64,
-}
-
-impl AdminClient {
-    /// The lifecycle rules of a bucket.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn lifecycle(&self, bucket: &str) -> Result<LifecycleRules, AdminError> {
-        let path = format!("{BUCKETS_PATH}/{}/{LIFECYCLE_PATH}", segment(bucket));
-        self.call(Method::GET, &path, None::<&()>).await
-    }
-
-    /// A page of what the rules of a bucket will remove.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn preview_lifecycle(
-        &self,
-        bucket: &str,
-        place: Option<String>,
-    ) -> Result<PreviewPage, AdminError> {
-        let path = format!("{BUCKETS_PATH}/{}/{PREVIEW_PATH}", segment(bucket));
-        let request = PreviewRequest {
-            place,
-            document: None,
-        };
-        self.call(Method::POST, &path, Some(&request)).await
-    }
 }

@@ -6,18 +6,11 @@ mod scrub;
 mod status;
 mod tokens;
 
-pub use buckets::{BUCKETS_PATH, BucketInfo, BucketList, CreateBucket};
-pub use keys::{CreateKey, CreatedKey, KEYS_PATH, KeyInfo, KeyList, KeyRole};
-pub use scrub::{
-    DiskScrubState, NodeScrubState, SCRUB_PATH, ScrubPassState, ScrubStarted, ScrubState,
-    StartScrub, StartedPass,
-};
-pub use status::{
-    ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus, STATUS_PATH,
-};
-pub use tokens::{
-    CreateToken, CreatedToken, RevokeToken, TOKEN_REVOKED_PATH, TOKENS_PATH, TokenRole,
-};
+pub use buckets::*;
+pub use keys::*;
+pub use scrub::*;
+pub use status::*;
+pub use tokens::*;
 
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;

@@ -1,13 +1,21 @@
 //! Who may do what with a bucket, and why.
 
-use crate::client::{AdminClient, AdminError, segment};
-use crate::message::BUCKETS_PATH;
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// What follows a bucket's path for an explanation.
-pub const EXPLAIN_PATH: &str = "policy/explain";
+endpoints! {
+    /// Explains whether the caller's own request would be allowed.
+    ///
+    /// The statements of the bucket's policy appear only if the caller may read that policy. Others can give only the `s3:` conditions
+    /// that a request could set.
+    pub PostExplainSelf(name): POST "/admin/v1/buckets/{name}/policy/explain-self",
+        body: ExplainRequest, response: Explanation;
+
+    /// Explains whether a request would be allowed.
+    pub PostExplain(name): POST "/admin/v1/buckets/{name}/policy/explain",
+        body: ExplainRequest, response: Explanation;
+}
 
 /// A request to be explained. Nothing is done.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -57,19 +65,4 @@ pub struct ExplainedStatement {
     pub applies: bool,
     /// Why it is not.
     pub mismatch: Option<String>,
-}
-
-impl AdminClient {
-    /// Explains who may do what with a bucket.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn explain_policy(
-        &self,
-        bucket: &str,
-        request: &ExplainRequest,
-    ) -> Result<Explanation, AdminError> {
-        let path = format!("{BUCKETS_PATH}/{}/{EXPLAIN_PATH}", segment(bucket));
-        self.call(Method::POST, &path, Some(request)).await
-    }
 }

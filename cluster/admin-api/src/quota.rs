@@ -1,15 +1,22 @@
 //! The usage and quotas of buckets and accounts.
 
-use crate::client::{AdminClient, AdminError, segment};
-use crate::message::BUCKETS_PATH;
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of the accounts.
-pub const ACCOUNTS_PATH: &str = "/admin/v1/accounts";
-/// What follows the path of a bucket or an account: PUT sets its quota.
-pub const QUOTA_PATH: &str = "quota";
+endpoints! {
+    /// Lists accounts with their usage and quotas.
+    pub GetAccounts: GET "/admin/v1/accounts",
+        response: AccountList;
+
+    /// Sets an account's quota.
+    pub PutAccountQuota(name): PUT "/admin/v1/accounts/{name}/quota",
+        body: QuotaInfo, response: QuotaInfo;
+
+    /// Sets a bucket's quota.
+    pub PutBucketQuota(name): PUT "/admin/v1/buckets/{name}/quota",
+        body: QuotaInfo, response: QuotaInfo;
+}
 
 /// Objects and bytes.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -50,40 +57,4 @@ pub struct AccountInfo {
 pub struct AccountList {
     /// By name.
     pub accounts: Vec<AccountInfo>,
-}
-
-impl AdminClient {
-    /// The accounts that have buckets, access keys or a quota.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn list_accounts(&self) -> Result<AccountList, AdminError> {
-        self.call(Method::GET, ACCOUNTS_PATH, None::<&()>).await
-    }
-
-    /// Gives a bucket a quota in place of the one that it has; answers the new one.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn set_bucket_quota(
-        &self,
-        bucket: &str,
-        quota: &QuotaInfo,
-    ) -> Result<QuotaInfo, AdminError> {
-        let path = format!("{BUCKETS_PATH}/{}/{QUOTA_PATH}", segment(bucket));
-        self.call(Method::PUT, &path, Some(quota)).await
-    }
-
-    /// Gives an account a quota in place of the one that it has; answers the new one.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn set_account_quota(
-        &self,
-        account: &str,
-        quota: &QuotaInfo,
-    ) -> Result<QuotaInfo, AdminError> {
-        let path = format!("{ACCOUNTS_PATH}/{}/{QUOTA_PATH}", segment(account));
-        self.call(Method::PUT, &path, Some(quota)).await
-    }
 }

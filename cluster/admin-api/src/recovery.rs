@@ -1,17 +1,25 @@
 //! Permanently giving up what is lost: the plan and its execution.
 
 use crate::change::{node_named, what_named};
-use crate::client::{AdminClient, AdminError};
-use http::Method;
+use crate::endpoints;
 use ringfort_ring::id::{DiskId, NodeId};
 use ringfort_ring::layout::Layout;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of recoveries: GET shows those that were, POST carries one out.
-pub const RECOVERY_PATH: &str = "/admin/v1/recovery";
-/// The path that says what a recovery would come to.
-pub const RECOVERY_PLAN_PATH: &str = "/admin/v1/recovery/plan";
+endpoints! {
+    /// Lists earlier recoveries.
+    pub GetRecoveries: GET "/admin/v1/recovery",
+        response: RecoveryHistory;
+
+    /// Shows what a recovery would give up.
+    pub PostRecoveryPlan: POST "/admin/v1/recovery/plan",
+        body: RecoveryRequest, response: RecoveryPlan;
+
+    /// Gives up lost data for good.
+    pub PostRecovery: POST "/admin/v1/recovery",
+        body: RecoveryRequest, response: RecoveryDone;
+}
 
 /// What is to be given up.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -146,35 +154,5 @@ impl RecoveryRequest {
             .map(|name| node_named(layout, name))
             .collect();
         Ok((nodes, disks, control?))
-    }
-}
-
-impl AdminClient {
-    /// The effects of giving up. Nothing is done.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn plan_recovery(
-        &self,
-        wanted: &RecoveryRequest,
-    ) -> Result<RecoveryPlan, AdminError> {
-        self.call(Method::POST, RECOVERY_PLAN_PATH, Some(wanted))
-            .await
-    }
-
-    /// Gives up.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn recover(&self, wanted: &RecoveryRequest) -> Result<RecoveryDone, AdminError> {
-        self.call(Method::POST, RECOVERY_PATH, Some(wanted)).await
-    }
-
-    /// What was given up before, as the node that is asked has it.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn recoveries(&self) -> Result<RecoveryHistory, AdminError> {
-        self.call(Method::GET, RECOVERY_PATH, None::<&()>).await
     }
 }

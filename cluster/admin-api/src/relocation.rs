@@ -1,9 +1,14 @@
 //! The preview of a rewrite that relocates bodies.
 
-use crate::client::{AdminClient, AdminError};
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
+
+endpoints! {
+    /// Counts a page of the versions that a relocation would move.
+    pub PostRelocationPreview: POST "/admin/v1/relocation-preview",
+        body: RelocationRequest, response: RelocationPage;
+}
 
 /// Asks for a page of the preview.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -58,19 +63,5 @@ impl RelocationPage {
         group.bytes += more.bytes;
         group.disk_bytes_before += more.disk_bytes_before;
         group.disk_bytes_after += more.disk_bytes_after;
-    }
-}
-
-impl AdminClient {
-    /// A page of what a relocation would move.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn preview_relocation(
-        &self,
-        request: &RelocationRequest,
-    ) -> Result<RelocationPage, AdminError> {
-        self.call(Method::POST, "/admin/v1/relocation-preview", Some(request))
-            .await
     }
 }

@@ -1,21 +1,54 @@
 //! Remotes, and the replication of buckets to them.
 
-use crate::client::{AdminClient, AdminError, segment};
+use crate::client::REMOTE_TIMEOUT;
+use crate::endpoints;
 use crate::figures::{moment, span};
 use crate::message::Deleted;
-use http::Method;
 use serde::{Deserialize, Deserializer, Serialize};
 use std::collections::BTreeMap;
-use std::time::Duration;
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-/// `GET` lists the remotes.
-pub const REMOTES_PATH: &str = "/admin/v1/remotes";
-/// `GET` lists the links.
-pub const REPLICATION_PATH: &str = "/admin/v1/replication";
+endpoints! {
+    /// Lists remotes.
+    pub GetRemotes: GET "/admin/v1/remotes",
+        response: RemoteList;
 
-/// For requests that wait for a remote, which is retried for up to three minutes.
-const REMOTE_TIMEOUT: Duration = Duration::from_mins(5);
+    /// Tests and defines a remote.
+    pub PutRemote(name): PUT "/admin/v1/remotes/{name}",
+        body: AddRemote, response: RemoteInfo, timeout: REMOTE_TIMEOUT;
+
+    /// Checks that a remote answers, and accepts its key.
+    pub PostRemoteTest(name): POST "/admin/v1/remotes/{name}/test",
+        response: RemoteInfo, timeout: REMOTE_TIMEOUT;
+
+    /// Removes a remote to which no bucket is replicated.
+    pub DeleteRemote(name): DELETE "/admin/v1/remotes/{name}",
+        response: Deleted;
+
+    /// Shows the replication of all buckets.
+    pub GetLinks: GET "/admin/v1/replication",
+        response: LinkList;
+
+    /// Shows the replication of a bucket.
+    pub GetBucketLinks(bucket): GET "/admin/v1/replication/{bucket}",
+        response: LinkList;
+
+    /// Replicates a bucket: creates the target, enables versioning on both sides, and adds a rule.
+    pub PostReplicationRule(bucket): POST "/admin/v1/replication/{bucket}/rules",
+        body: AddReplication, response: LinkList, timeout: REMOTE_TIMEOUT;
+
+    /// Retries, resumes, repeats or ends a bucket's replication.
+    pub PostLinkAction(bucket): POST "/admin/v1/replication/{bucket}",
+        body: ChangeLinks, response: LinkList;
+
+    /// Shows a page of the keys that keep failing.
+    pub GetRetryQueue(bucket): GET "/admin/v1/replication/{bucket}/parked",
+        query: RetryQueueQuery, response: ParkedPage;
+
+    /// Compares a page of a bucket's keys with its copy.
+    pub PostComparison(bucket): POST "/admin/v1/replication/{bucket}/compare",
+        body: CompareRequest, response: ComparePage, timeout: REMOTE_TIMEOUT;
+}
 
 /// How to reach another S3 store. It is stored as JSON, so new fields need defaults.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
@@ -284,120 +317,14 @@ impl DifferenceKind {
     }
 }
 
-impl AdminClient {
-    /// Tests and defines a remote.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn add_remote(
-        &self,
-        name: &str,
-        request: &AddRemote,
-    ) -> Result<RemoteInfo, AdminError> {
-        let path = format!("{REMOTES_PATH}/{}", segment(name));
-        self.patient().call(Method::PUT, &path, Some(request)).await
-    }
-
-    /// All remotes.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn remotes(&self) -> Result<RemoteList, AdminError> {
-        self.call(Method::GET, REMOTES_PATH, None::<&()>).await
-    }
-
-    /// Tests a remote.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn test_remote(&self, name: &str) -> Result<RemoteInfo, AdminError> {
-        let path = format!("{REMOTES_PATH}/{}/test", segment(name));
-        self.patient().call(Method::POST, &path, None::<&()>).await
-    }
-
-    /// Removes a remote.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn remove_remote(&self, name: &str) -> Result<Deleted, AdminError> {
-        let path = format!("{REMOTES_PATH}/{}", segment(name));
-        self.call(Method::DELETE, &path, None::<&()>).await
-    }
-
-    /// The links of one bucket, or of all.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn links(&self, bucket: Option<&str>) -> Result<LinkList, AdminError> {
-        let path = bucket.map_or(REPLICATION_PATH.to_owned(), |it| path(it, ""));
-        self.call(Method::GET, &path, None::<&()>).await
-    }
-
-    /// Adds a rule, and returns the bucket's links.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn add_replication(
-        &self,
-        bucket: &str,
-        request: &AddReplication,
-    ) -> Result<LinkList, AdminError> {
-        self.patient()
-            .call(Method::POST, &path(bucket, "/rules"), Some(request))
-            .await
-    }
-
-    /// Carries out an action, and returns the bucket's links.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn change_links(
-        &self,
-        bucket: &str,
-        request: &ChangeLinks,
-    ) -> Result<LinkList, AdminError> {
-        self.call(Method::POST, &path(bucket, ""), Some(request))
-            .await
-    }
-
-    /// A page of a link's parked keys.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn parked_keys(
-        &self,
-        link: &LinkInfo,
-        after: &str,
-    ) -> Result<ParkedPage, AdminError> {
-        let (target, after) = (segment(&link.target()), segment(after));
-        let rest = format!("/parked?target={target}&after={after}");
-        self.call(Method::GET, &path(&link.bucket, &rest), None::<&()>)
-            .await
-    }
-
-    /// Compares a page of keys.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn compare_replica(
-        &self,
-        bucket: &str,
-        request: &CompareRequest,
-    ) -> Result<ComparePage, AdminError> {
-        self.patient()
-            .call(Method::POST, &path(bucket, "/compare"), Some(request))
-            .await
-    }
-
-    pub(crate) fn patient(&self) -> Self {
-        let mut client = self.clone();
-        client.timeout = REMOTE_TIMEOUT;
-        client
-    }
-}
-
-fn path(bucket: &str, rest: &str) -> String {
-    format!("{REPLICATION_PATH}/{}{rest}", segment(bucket))
+/// Selects a page of a link's retry queue.
+#[derive(Clone, Debug, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RetryQueueQuery {
+    /// `REMOTE/BUCKET`.
+    pub target: String,
+    /// The `next` of the previous page.
+    pub after: Option<String>,
 }
 
 #[cfg(test)]

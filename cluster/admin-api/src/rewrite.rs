@@ -1,12 +1,22 @@
 //! Rewrites, which rewrap, encrypt or move the existing objects of a bucket in the background.
 
-use crate::client::{AdminClient, AdminError, segment};
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// `GET` lists rewrites, `POST` starts them, and `DELETE` with a bucket's name cancels one.
-pub const REWRITES_PATH: &str = "/admin/v1/rewrites";
+endpoints! {
+    /// Lists the latest rewrite of each bucket.
+    pub GetRewrites: GET "/admin/v1/rewrites",
+        response: RewriteList;
+
+    /// Starts to rewrap, encrypt or relocate existing objects.
+    pub PostRewrite: POST "/admin/v1/rewrites",
+        body: StartRewrite, response: RewriteList;
+
+    /// Cancels a bucket's rewrite, or forgets a finished one. What it has rewritten stays so.
+    pub DeleteRewrite(name): DELETE "/admin/v1/rewrites/{name}",
+        response: RewriteList;
+}
 
 /// What a rewrite does. Only `relocate` changes objects with SSE-C.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -80,31 +90,4 @@ pub struct RewriteInfo {
     pub failed: u64,
     /// Why it last skipped one, or had to pause.
     pub last_error: Option<String>,
-}
-
-impl AdminClient {
-    /// The latest rewrite of each bucket.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn rewrites(&self) -> Result<RewriteList, AdminError> {
-        self.call(Method::GET, REWRITES_PATH, None::<&()>).await
-    }
-
-    /// Starts rewrites, and returns them.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn start_rewrite(&self, request: &StartRewrite) -> Result<RewriteList, AdminError> {
-        self.call(Method::POST, REWRITES_PATH, Some(request)).await
-    }
-
-    /// Cancels a bucket's rewrite, and returns the remaining ones.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn cancel_rewrite(&self, bucket: &str) -> Result<RewriteList, AdminError> {
-        let path = format!("{REWRITES_PATH}/{}", segment(bucket));
-        self.call(Method::DELETE, &path, None::<&()>).await
-    }
 }

@@ -1,13 +1,27 @@
 //! Roles that can be assumed.
 
-use crate::client::{AdminClient, AdminError, segment};
+use crate::endpoints;
 use crate::message::Deleted;
-use http::Method;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of the roles; behind it, an account, and the name of one.
-pub const ROLES_PATH: &str = "/admin/v1/roles";
+endpoints! {
+    /// Lists an account's roles.
+    pub GetRoles(account): GET "/admin/v1/roles/{account}",
+        response: RoleList;
+
+    /// Shows a role.
+    pub GetRole(account, name): GET "/admin/v1/roles/{account}/{name}",
+        response: RoleInfo;
+
+    /// Creates a role.
+    pub PostRole(account): POST "/admin/v1/roles/{account}",
+        body: RoleInfo, response: RoleInfo, status: CREATED;
+
+    /// Deletes a role and ends its sessions.
+    pub DeleteRole(account, name): DELETE "/admin/v1/roles/{account}/{name}",
+        response: Deleted;
+}
 
 /// A role of an account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -51,49 +65,4 @@ pub struct RolePolicy {
 pub struct RoleList {
     /// By name.
     pub roles: Vec<RoleInfo>,
-}
-
-fn path_of(account: &str) -> String {
-    format!("{ROLES_PATH}/{}", segment(account))
-}
-
-fn path_of_one(account: &str, name: &str) -> String {
-    format!("{}/{}", path_of(account), segment(name))
-}
-
-impl AdminClient {
-    /// Makes a role; its ARN and its time are up to the cluster.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn create_role(&self, role: &RoleInfo) -> Result<RoleInfo, AdminError> {
-        let path = path_of(&role.account);
-        self.call(Method::POST, &path, Some(role)).await
-    }
-
-    /// The roles of an account.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn list_roles(&self, account: &str) -> Result<RoleList, AdminError> {
-        self.call(Method::GET, &path_of(account), None::<&()>).await
-    }
-
-    /// One role.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn role(&self, account: &str, name: &str) -> Result<RoleInfo, AdminError> {
-        self.call(Method::GET, &path_of_one(account, name), None::<&()>)
-            .await
-    }
-
-    /// Deletes a role with its policies. Answers once its sessions have ended.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn delete_role(&self, account: &str, name: &str) -> Result<Deleted, AdminError> {
-        self.call(Method::DELETE, &path_of_one(account, name), None::<&()>)
-            .await
-    }
 }

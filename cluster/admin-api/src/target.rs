@@ -1,11 +1,26 @@
 //! The targets of event notifications.
 
-use crate::client::{AdminClient, AdminError, segment};
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
-use utoipa::ToSchema;
+use utoipa::{IntoParams, ToSchema};
 
-const TARGETS_PATH: &str = "/admin/v1/targets";
+endpoints! {
+    /// Lists targets, with their lag and errors.
+    pub GetTargets: GET "/admin/v1/targets",
+        response: TargetList;
+
+    /// Sends a test event to a target, and stores its definition if it acknowledges.
+    pub PutTarget(name): PUT "/admin/v1/targets/{name}",
+        body: AddTarget, response: AddedTarget;
+
+    /// Sends a test event to a target.
+    pub PostTargetTest(name): POST "/admin/v1/targets/{name}/test",
+        response: TargetName;
+
+    /// Removes a target.
+    pub DeleteTarget(name): DELETE "/admin/v1/targets/{name}",
+        query: RemoveQuery, response: TargetName;
+}
 
 /// Where a target is, and how to log in. The cluster stores it in this form. It holds secrets, so it has no `Debug`.
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
@@ -140,46 +155,10 @@ pub struct TargetName {
     pub name: String,
 }
 
-impl AdminClient {
-    /// All targets.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn targets(&self) -> Result<TargetList, AdminError> {
-        self.call(Method::GET, TARGETS_PATH, None::<&()>).await
-    }
-
-    /// Tests and stores a target.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn add_target(
-        &self,
-        name: &str,
-        request: &AddTarget,
-    ) -> Result<AddedTarget, AdminError> {
-        self.call(Method::PUT, &path(name), Some(request)).await
-    }
-
-    /// Sends a test event to a target.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn test_target(&self, name: &str) -> Result<TargetName, AdminError> {
-        let path = format!("{}/test", path(name));
-        self.call(Method::POST, &path, None::<&()>).await
-    }
-
-    /// Removes a target; with `force`, even if buckets use it.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn remove_target(&self, name: &str, force: bool) -> Result<TargetName, AdminError> {
-        let path = format!("{}?force={force}", path(name));
-        self.call(Method::DELETE, &path, None::<&()>).await
-    }
-}
-
-fn path(name: &str) -> String {
-    format!("{TARGETS_PATH}/{}", segment(name))
+/// How to remove a target.
+#[derive(Clone, Debug, Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub struct RemoveQuery {
+    /// Removes it even if buckets use it.
+    pub force: Option<bool>,
 }

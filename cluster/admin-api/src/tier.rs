@@ -1,14 +1,34 @@
 //! Tiers: storage classes whose bodies live in another S3 store.
 
-use crate::client::{AdminClient, AdminError, segment};
+use crate::client::REMOTE_TIMEOUT;
+use crate::endpoints;
 use crate::figures::bytes;
 use crate::message::Deleted;
-use http::Method;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// `GET` lists the tiers.
-pub const TIERS_PATH: &str = "/admin/v1/tiers";
+endpoints! {
+    /// Lists tiers.
+    pub GetTiers: GET "/admin/v1/tiers",
+        response: TierList;
+
+    /// Shows a tier.
+    pub GetTier(name): GET "/admin/v1/tiers/{name}",
+        response: TierInfo;
+
+    /// Tests and defines a tier.
+    pub PutTier(name): PUT "/admin/v1/tiers/{name}",
+        body: AddTier, response: TierInfo, timeout: REMOTE_TIMEOUT;
+
+    /// Tests or sweeps a tier, brings it home, or calls that off.
+    pub PostTierAction(name): POST "/admin/v1/tiers/{name}",
+        body: ChangeTier, response: TierInfo, timeout: REMOTE_TIMEOUT;
+
+    /// Removes a tier that holds nothing.
+    pub DeleteTier(name): DELETE "/admin/v1/tiers/{name}",
+        response: Deleted, timeout: REMOTE_TIMEOUT;
+}
+
 /// A tier counts no more waiting work than this.
 pub const WAITING_MAX: u64 = 1_000;
 
@@ -179,61 +199,4 @@ pub fn waiting(count: u64) -> String {
 pub struct TierList {
     /// By name.
     pub tiers: Vec<TierInfo>,
-}
-
-impl AdminClient {
-    /// Tests and defines a tier.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn add_tier(&self, name: &str, request: &AddTier) -> Result<TierInfo, AdminError> {
-        self.patient()
-            .call(Method::PUT, &path(name), Some(request))
-            .await
-    }
-
-    /// All tiers.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn tiers(&self) -> Result<TierList, AdminError> {
-        self.call(Method::GET, TIERS_PATH, None::<&()>).await
-    }
-
-    /// One tier.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn tier(&self, name: &str) -> Result<TierInfo, AdminError> {
-        self.call(Method::GET, &path(name), None::<&()>).await
-    }
-
-    /// Carries out a test, or starts another action.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn change_tier(
-        &self,
-        name: &str,
-        action: TierAction,
-    ) -> Result<TierInfo, AdminError> {
-        let request = ChangeTier { action };
-        self.patient()
-            .call(Method::POST, &path(name), Some(&request))
-            .await
-    }
-
-    /// Removes an empty tier.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn remove_tier(&self, name: &str) -> Result<Deleted, AdminError> {
-        self.patient()
-            .call(Method::DELETE, &path(name), None::<&()>)
-            .await
-    }
-}
-
-fn path(name: &str) -> String {
-    format!("{TIERS_PATH}/{}", segment(name))
 }

@@ -1,13 +1,15 @@
 //! Checks that every version of every object can be read, a page at a time.
 
-use crate::client::{AdminClient, AdminError};
-use http::Method;
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use utoipa::ToSchema;
 
-/// `POST` checks one page.
-pub const VERIFY_PATH: &str = "/admin/v1/verify";
+endpoints! {
+    /// Checks that a page of versions can be read.
+    pub PostVerify: POST "/admin/v1/verify",
+        body: VerifyRequest, response: VerifyPage, timeout: PAGE_TIMEOUT;
+}
 
 /// A page takes seconds, unless its reads have to run into their own timeouts.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
@@ -90,17 +92,5 @@ impl VerifyReport {
     #[must_use]
     pub fn is_clean(&self) -> bool {
         self.unreadable.is_empty() && self.unchecked.is_empty() && self.wrong_parity.is_empty()
-    }
-}
-
-impl AdminClient {
-    /// Checks a page of versions.
-    ///
-    /// # Errors
-    /// See [`AdminError`].
-    pub async fn verify(&self, request: &VerifyRequest) -> Result<VerifyPage, AdminError> {
-        let mut client = self.clone();
-        client.timeout = PAGE_TIMEOUT;
-        client.call(Method::POST, VERIFY_PATH, Some(request)).await
     }
 }

@@ -4,7 +4,7 @@ use super::*;
 use crate::listen::AdminListener;
 use axum::{Json, Router};
 use ringfort_admin_api::client::AdminClient;
-use ringfort_admin_api::message::ClusterStatus;
+use ringfort_admin_api::message::{ClusterStatus, GetStatus};
 use ringfort_tls::{SelfSigned, Trust};
 use tempfile::TempDir;
 
@@ -137,12 +137,19 @@ async fn the_admin_listener_speaks_tls_and_tells_those_who_do_not() {
     let admin = AdminListener::open(listener, Some(tls.acceptor()), "begins", stops);
     admin.show(Router::new().fallback(async || Json(ClusterStatus::default())));
     let client = |scheme| AdminClient::new(&format!("{scheme}://{address}"), "any").unwrap();
-    let plain = client("http").status().await.unwrap_err().to_string();
+    let plain = client("http")
+        .call(GetStatus {})
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(plain.contains("https://"), "{plain}");
     let trust = |pem: &str| Trust::only(pem.as_bytes()).unwrap();
     let trusting = client("https").trusting(trust(&made.authority));
-    assert_eq!(trusting.status().await.unwrap(), ClusterStatus::default());
+    assert_eq!(
+        trusting.call(GetStatus {}).await.unwrap(),
+        ClusterStatus::default()
+    );
     let stranger = client("https").trusting(trust(&certificate("127.0.0.1").authority));
-    let refusal = stranger.status().await.unwrap_err().to_string();
+    let refusal = stranger.call(GetStatus {}).await.unwrap_err().to_string();
     assert!(refusal.contains("--ca-file"), "{refusal}");
 }

@@ -14,12 +14,8 @@ const UNPINNED: &[&str] = &[
     "cluster/admin-api/src/",
     "admin/server/src/auth/oidc.rs StartOidc",
     "admin/server/src/auth/sign_in.rs",
-    "admin/server/src/feed.rs",
-    "admin/server/src/import.rs",
     "admin/server/src/policy_validation.rs",
-    "admin/server/src/replication.rs",
     "admin/server/src/s3/",
-    "admin/server/src/targets.rs",
     // Settings, whose keys are the flags.
     "server/src/gateway.rs",
     "server/src/node/settings.rs",

@@ -9,6 +9,7 @@ use axum::extract::State;
 use axum::http::StatusCode;
 use axum::response::{IntoResponse, Response};
 use axum::{Extension, Json};
+use ringfort_admin_api::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -113,10 +114,18 @@ pub(crate) async fn create(
     Ok((cookie, Extension(caller), Json(info)).into_response())
 }
 
-/// Describes the caller.
-#[utoipa::path(get, path = "/admin/v1/session", responses((status = 200, body = SessionInfo)))]
-pub(crate) async fn show(State(state): State<AdminState>, caller: Caller) -> Json<SessionInfo> {
-    Json(describe(&state, &caller))
+endpoints! {
+    /// Describes the caller.
+    pub(crate) GetSession: GET "/admin/v1/session",
+        response: SessionInfo;
+}
+
+pub(crate) async fn show(
+    state: AdminState,
+    caller: Caller,
+    _: GetSession,
+) -> Result<SessionInfo, ApiError> {
+    Ok(describe(&state, &caller))
 }
 
 /// Signs out. The cookie is cleared even if the cluster cannot record that.

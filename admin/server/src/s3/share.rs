@@ -3,12 +3,11 @@
 use super::signer::{Mode, encode, object_path, sign_request};
 use crate::auth::session::expiry_of;
 use crate::caller::Caller;
-use crate::error::{ApiError, JsonBody};
+use crate::error::ApiError;
 use crate::{AdminState, buckets, keys};
-use axum::Json;
-use axum::extract::State;
 use axum::http::header::HOST;
 use axum::http::{Request, Uri};
+use ringfort_admin_api::endpoints;
 use ringfort_catalog::AccessKey;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
@@ -21,7 +20,7 @@ const LIFETIME_MAX_S: u64 = 7 * 86_400;
 const NAME_BYTES_MAX: usize = 1024;
 
 /// The object to share.
-#[derive(Deserialize, ToSchema)]
+#[derive(Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub(crate) struct ShareRequest {
     bucket: String,
@@ -43,13 +42,17 @@ pub(crate) struct ShareLink {
     signed_by: String,
 }
 
-/// Creates an expiring link to an object.
-#[utoipa::path(post, path = "/admin/v1/share", request_body = ShareRequest, responses((status = 200, body = ShareLink)))]
+endpoints! {
+    /// Creates an expiring link to an object.
+    pub(crate) PostShare: POST "/admin/v1/share",
+        body: ShareRequest, response: ShareLink;
+}
+
 pub(crate) async fn create(
-    State(state): State<AdminState>,
+    state: AdminState,
     caller: Caller,
-    JsonBody(share): JsonBody<ShareRequest>,
-) -> Result<Json<ShareLink>, ApiError> {
+    PostShare { body: share }: PostShare,
+) -> Result<ShareLink, ApiError> {
     share.validate()?;
     let (scheme, host) = parse_endpoint(&share.endpoint).ok_or_else(|| {
         ApiError::invalid(
@@ -97,14 +100,14 @@ pub(crate) async fn create(
         &object,
         &format!("{} s, signed by {}", share.expires_s, key.id),
     );
-    Ok(Json(ShareLink {
+    Ok(ShareLink {
         url: format!(
             "{scheme}://{host}{path}?{}",
             request.uri().query().unwrap_or_default()
         ),
         expires_ms: expiry_of(&key).min((now_ms / 1_000 + share.expires_s) * 1_000),
         signed_by: key.id.clone(),
-    }))
+    })
 }
 
 impl ShareRequest {

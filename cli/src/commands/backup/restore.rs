@@ -4,7 +4,7 @@ use super::file::{self, Section};
 use super::{RestoreArgs, tiered};
 use crate::commands::output::{print_json, printable};
 use crate::failure::Failure;
-use ringfort_admin_api::backup::{RestoreRequest, Restored, RestoredTiered, SavedRegister};
+use ringfort_admin_api::backup::{Restored, RestoredTiered, SavedRegister};
 use ringfort_catalog::DEFINITIONS_PREFIX;
 use serde::Serialize;
 
@@ -49,7 +49,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
     let has_receivers = registers.iter().any(receives_changes);
     registers.retain(|it| !(args.trial && receives_changes(it)));
     let client = args.admin.client()?;
-    let restored = client.restore(&RestoreRequest { registers }).await;
+    let restored = client.load_backup(&registers).await;
     let mut outcome = Outcome {
         restored: restored.map_err(Failure::failed)?,
         tiered: None,

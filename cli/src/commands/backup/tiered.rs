@@ -3,7 +3,7 @@
 use super::file::{self, Object, Section};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
-use ringfort_admin_api::backup::{RestoreTiered, RestoredTiered, SavedHistory};
+use ringfort_admin_api::backup::{PostTieredLoad, RestoreTiered, RestoredTiered, SavedHistory};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_catalog::BackupEntry;
 use ringfort_kms::SecretKey;
@@ -37,7 +37,8 @@ pub(super) async fn restore(
             continue;
         }
         let send = || async {
-            match client.restore_tiered(&batch).await {
+            let body = batch.clone();
+            match client.call(PostTieredLoad { body }).await {
                 Err(AdminError::Refused {
                     status: 400 | 404,
                     problem,

@@ -5,7 +5,9 @@ use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use anstream::{eprintln, println};
 use ringfort_admin_api::client::AdminClient;
-use ringfort_admin_api::import::{ImportAmount, ImportInfo, ImportItem, ImportState};
+use ringfort_admin_api::import::{
+    GetImportReport, ImportAmount, ImportInfo, ImportItem, ImportState, ReportQuery,
+};
 use serde::Serialize;
 
 /// Only `report` and `--json` show more.
@@ -119,7 +121,13 @@ async fn for_items(
 ) -> Result<(), Failure> {
     let mut next = Some(0);
     while let Some(page) = next.filter(|_| count > 0) {
-        let report = retry_outages(|| client.import_report(&info.name, page)).await?;
+        let report = retry_outages(|| {
+            client.call(GetImportReport {
+                name: info.name.clone(),
+                query: ReportQuery { page: Some(page) },
+            })
+        })
+        .await?;
         for (item, left) in report.items.into_iter().zip((0..count).rev()) {
             visit(item);
             count = left;

@@ -3,7 +3,7 @@
 use crate::commands::output::{bytes, span};
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
-use ringfort_admin_api::change::ChangeRequest;
+use ringfort_admin_api::change::{ChangeRequest, PostLayoutPlan};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::layout::{LayoutPlan, no_room};
 use std::time::Duration;
@@ -17,7 +17,7 @@ pub(crate) async fn left(client: &AdminClient) -> Result<LayoutPlan, AdminError>
         changes: Vec::new(),
         node_bytes_per_s: None,
     };
-    client.plan_layout(&nothing_new).await
+    client.call(PostLayoutPlan { body: nothing_new }).await
 }
 
 /// Waits until nothing is left to move.

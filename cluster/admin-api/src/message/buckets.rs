@@ -1,12 +1,24 @@
 //! What the admin API says about buckets.
 
+use crate::endpoints;
 use crate::quota::{QuotaInfo, UsageInfo};
 use crate::rate_limit::RateLimitInfo;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of the buckets.
-pub const BUCKETS_PATH: &str = "/admin/v1/buckets";
+endpoints! {
+    /// Lists buckets with their usage and limits.
+    pub GetBuckets: GET "/admin/v1/buckets",
+        response: BucketList;
+
+    /// Shows a bucket's usage and limits.
+    pub GetBucket(name): GET "/admin/v1/buckets/{name}",
+        response: BucketInfo;
+
+    /// Creates a bucket with a chosen number of shards.
+    pub PostBucket: POST "/admin/v1/buckets",
+        body: CreateBucket, response: BucketInfo, status: CREATED;
+}
 
 /// A bucket.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,11 +1,24 @@
 //! The messages that create and list access keys.
 
+use crate::endpoints;
+use crate::message::Deleted;
 use crate::rate_limit::RateLimitInfo;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of the access keys.
-pub const KEYS_PATH: &str = "/admin/v1/keys";
+endpoints! {
+    /// Lists access keys, without their secrets.
+    pub GetKeys: GET "/admin/v1/keys",
+        response: KeyList;
+
+    /// Creates an access key and returns its secret.
+    pub PostKey: POST "/admin/v1/keys",
+        body: CreateKey, response: CreatedKey, status: CREATED;
+
+    /// Revokes an access key.
+    pub DeleteKey(id): DELETE "/admin/v1/keys/{id}",
+        response: Deleted;
+}
 
 /// What a key may do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

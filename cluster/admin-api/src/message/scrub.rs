@@ -1,10 +1,18 @@
 //! The messages that start scrubs and show their progress.
 
+use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of scrubs: GET shows them, POST begins them.
-pub const SCRUB_PATH: &str = "/admin/v1/scrub";
+endpoints! {
+    /// Shows the progress and findings of scrubs.
+    pub GetScrub: GET "/admin/v1/scrub",
+        response: ScrubState;
+
+    /// Starts a scrub.
+    pub PostScrub: POST "/admin/v1/scrub",
+        body: StartScrub, response: ScrubStarted, status: ACCEPTED;
+}
 
 /// The scrubs of a disk.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -2,6 +2,7 @@
 
 use super::DiskScrubState;
 use crate::capacity::CapacityState;
+use crate::endpoints;
 use crate::health::{
     BadDisk, ControlState, DiskHealthState, FeatureState, NodeWatchState, ReplicationState,
 };
@@ -9,8 +10,11 @@ use crate::replication::LinkInfo;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of the cluster's state.
-pub const STATUS_PATH: &str = "/admin/v1/status";
+endpoints! {
+    /// Shows the state of nodes, disks and partitions.
+    pub GetStatus: GET "/admin/v1/status",
+        response: ClusterStatus;
+}
 
 /// The cluster, as one process sees it.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

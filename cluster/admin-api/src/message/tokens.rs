@@ -1,12 +1,19 @@
 //! The messages that create and revoke join tokens.
 
+use crate::endpoints;
+use crate::message::Deleted;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
-/// The path of the join tokens.
-pub const TOKENS_PATH: &str = "/admin/v1/tokens";
-/// Where a join token is revoked.
-pub const TOKEN_REVOKED_PATH: &str = "/admin/v1/tokens/revoked";
+endpoints! {
+    /// Creates a join token.
+    pub PostToken: POST "/admin/v1/tokens",
+        body: CreateToken, response: CreatedToken, status: CREATED;
+
+    /// Revokes a join token.
+    pub PostTokenRevocation: POST "/admin/v1/tokens/revoked",
+        body: RevokeToken, response: Deleted;
+}
 
 /// The role that a token admits.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -1,0 +1,155 @@
+//! Binds a handler to its [`Endpoint`]: reads the request, calls the handler and writes the response.
+//!
+//! For the sake of build time, axum sees only [`BoxedHandler`]. Its own `Handler` requires a `Send` future, and the compiler proves
+//! that again at each use of the trait. For the deeply nested futures of our handlers, that doubles the time for this crate.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::{ApiError, BodyLimit};
+use axum::Json;
+use axum::body::Bytes;
+use axum::extract::rejection::{JsonRejection, MissingJsonContentType};
+use axum::extract::{FromRequest as _, FromRequestParts, Query, RawPathParams, Request, State};
+use axum::http::request::Parts;
+use axum::http::{HeaderMap, Uri, header};
+use axum::response::{IntoResponse, Response};
+use axum::routing::{MethodRouter, on};
+use futures_util::future::BoxFuture;
+use mime::Mime;
+use ringfort_admin_api::endpoint::{Description, Endpoint, Method, RequestReader};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+use std::convert::Infallible;
+use std::sync::Arc;
+use utoipa::openapi::{HttpMethod, Paths};
+use utoipa_axum::PathItemExt as _;
+use utoipa_axum::router::UtoipaMethodRouter;
+
+/// A handler with its path, its method and its description.
+pub(crate) type BoundHandler = UtoipaMethodRouter<AdminState>;
+
+type Outcome = Result<Response, ApiError>;
+type BoxedHandler = Arc<dyn Fn(AdminState, Request) -> BoxFuture<'static, Outcome> + Send + Sync>;
+
+/// Binds an `async fn(AdminState, Caller, E) -> Result<E::Response, ApiError>` to the endpoint `E`.
+///
+/// Any of axum's extractors can take the place of [`AdminState`]. It runs before the body is read.
+pub(crate) fn bind<Context, E, Answer>(
+    handler: impl Fn(Context, Caller, E) -> Answer + Copy + Send + Sync + 'static,
+) -> BoundHandler
+where
+    Context: FromRequestParts<AdminState> + Send,
+    E: Endpoint<Response: Serialize> + Send,
+    Answer: Future<Output = Result<E::Response, ApiError>> + Send,
+{
+    let boxed: BoxedHandler = Arc::new(move |state, request| {
+        Box::pin(async move {
+            let (mut parts, body) = request.into_parts();
+            let context = match Context::from_request_parts(&mut parts, &state).await {
+                Ok(context) => context,
+                Err(rejection) => return Ok(rejection.into_response()),
+            };
+            let request = Request::from_parts(parts, body);
+            let (caller, received) = receive(request, E::HAS_BODY).await?;
+            let endpoint = E::decode(&received)?;
+            // A body can be large, and the handler can run for long.
+            drop(received);
+            let response = handler(context, caller, endpoint).await?;
+            Ok((E::STATUS, Json(response)).into_response())
+        })
+    });
+    describe_and_route(E::METHOD, E::PATH, E::describe(), boxed)
+}
+
+fn describe_and_route(
+    method: Method,
+    path: &str,
+    description: Description,
+    handler: BoxedHandler,
+) -> BoundHandler {
+    let method = match method {
+        Method::GET => HttpMethod::Get,
+        Method::PUT => HttpMethod::Put,
+        Method::POST => HttpMethod::Post,
+        Method::DELETE => HttpMethod::Delete,
+    };
+    let router: MethodRouter<AdminState> = on(
+        method.to_method_filter(),
+        move |State(state), request: Request| handler(state, request),
+    );
+    let mut paths = Paths::new();
+    paths.add_path_operation(path, vec![method], description.operation);
+    (description.schemas, paths, router)
+}
+
+impl FromRequestParts<Self> for AdminState {
+    type Rejection = Infallible;
+
+    async fn from_request_parts(_: &mut Parts, state: &Self) -> Result<Self, Infallible> {
+        Ok(state.clone())
+    }
+}
+
+/// A request whose body is in memory.
+struct Received {
+    parameters: RawPathParams,
+    uri: Uri,
+    body: Bytes,
+}
+
+async fn receive(request: Request, has_body: bool) -> Result<(Caller, Received), ApiError> {
+    let (mut parts, body) = request.into_parts();
+    let caller = Caller::from_request_parts(&mut parts, &()).await?;
+    let parameters = RawPathParams::from_request_parts(&mut parts, &()).await;
+    let received = Received {
+        parameters: parameters.map_err(|why| ApiError::invalid(why.body_text()))?,
+        uri: parts.uri.clone(),
+        body: match has_body {
+            true => read_json(Request::from_parts(parts, body)).await?,
+            false => Bytes::new(),
+        },
+    };
+    Ok((caller, received))
+}
+
+/// Does what axum's `Json` does before it parses.
+async fn read_json(request: Request) -> Result<Bytes, ApiError> {
+    if !is_json(request.headers()) {
+        return Err(malformed(MissingJsonContentType::default().into()));
+    }
+    let limit: Option<BodyLimit> = request.extensions().get().copied();
+    let body = Bytes::from_request(request, &()).await;
+    body.map_err(|why| ApiError::bad_body(why.status(), why.body_text(), limit))
+}
+
+fn is_json(headers: &HeaderMap) -> bool {
+    let value = headers.get(header::CONTENT_TYPE);
+    let parsed = value.and_then(|value| value.to_str().ok()?.parse::<Mime>().ok());
+    parsed.is_some_and(|it| {
+        it.type_() == mime::APPLICATION
+            && (it.subtype() == mime::JSON || it.suffix() == Some(mime::JSON))
+    })
+}
+
+fn malformed(why: JsonRejection) -> ApiError {
+    ApiError::bad_body(why.status(), why.body_text(), None)
+}
+
+impl RequestReader for Received {
+    type Error = ApiError;
+
+    fn parameter(&self, name: &str) -> Result<String, ApiError> {
+        let found = self.parameters.iter().find(|(it, _)| *it == name);
+        let (_, value) = found.ok_or_else(ApiError::no_such_route)?;
+        Ok(value.to_owned())
+    }
+
+    fn query<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        let query = Query::try_from_uri(&self.uri);
+        Ok(query.map_err(|why| ApiError::invalid(why.body_text()))?.0)
+    }
+
+    fn body<T: DeserializeOwned>(&self) -> Result<T, ApiError> {
+        Ok(Json::from_bytes(&self.body).map_err(malformed)?.0)
+    }
+}

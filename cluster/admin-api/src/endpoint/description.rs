@@ -1,0 +1,71 @@
+//! Describes an endpoint in OpenAPI. The server adds what follows from the path and the access rule.
+
+use http::StatusCode;
+use utoipa::openapi::path::{Operation, ParameterIn};
+use utoipa::openapi::request_body::RequestBodyBuilder;
+use utoipa::openapi::{Content, Ref, RefOr, Required, ResponseBuilder, Schema};
+use utoipa::{IntoParams, ToSchema};
+
+const JSON: &str = "application/json";
+
+/// A schema, and the name by which others refer to it.
+pub type NamedSchema = (String, RefOr<Schema>);
+
+/// An operation, and every schema that it refers to.
+pub struct Description {
+    /// The operation.
+    pub operation: Operation,
+    /// The schemas. One may appear several times.
+    pub schemas: Vec<NamedSchema>,
+}
+
+impl Description {
+    /// Takes the lines of a doc comment. The first paragraph is the summary.
+    #[must_use]
+    pub fn new(comment: &[&str]) -> Self {
+        let lines: Vec<&str> = comment.iter().map(|line| line.trim()).collect();
+        let comment = lines.join("\n");
+        let mut paragraphs = comment.splitn(2, "\n\n").map(str::to_owned);
+        let mut operation = Operation::new();
+        operation.summary = paragraphs.next();
+        operation.description = paragraphs.next();
+        Self {
+            operation,
+            schemas: Vec::new(),
+        }
+    }
+
+    /// Adds the parameters of the query.
+    #[must_use]
+    pub fn with_query<T: IntoParams>(mut self) -> Self {
+        let parameters = T::into_params(|| Some(ParameterIn::Query));
+        self.operation.parameters = Some(parameters.into_iter().map(RefOr::T).collect());
+        self
+    }
+
+    /// Adds the request's body.
+    #[must_use]
+    pub fn with_body<T: ToSchema>(mut self) -> Self {
+        let body = RequestBodyBuilder::new()
+            .content(JSON, self.content::<T>())
+            .required(Some(Required::True));
+        self.operation.request_body = Some(RefOr::T(body.build()));
+        self
+    }
+
+    /// Adds the response to a request that succeeds.
+    #[must_use]
+    pub fn with_response<T: ToSchema>(mut self, status: StatusCode) -> Self {
+        let response = ResponseBuilder::new().content(JSON, self.content::<T>());
+        let responses = &mut self.operation.responses.responses;
+        responses.insert(status.as_str().to_owned(), response.into());
+        self
+    }
+
+    /// Collects the schemas of a type, and refers to it.
+    fn content<T: ToSchema>(&mut self) -> Content {
+        self.schemas.push((T::name().into_owned(), T::schema()));
+        T::schemas(&mut self.schemas);
+        Content::new(Some(Ref::from_schema_name(T::name())))
+    }
+}
