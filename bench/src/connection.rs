@@ -185,7 +185,7 @@ impl<C: Connect> Connection<C> {
             payload_hash: &payload_hash,
         };
         let signed = self.signer.sign(&unsigned, now);
-        let target = if call.query.is_empty() {
+        let uri = if call.query.is_empty() {
             call.path.to_owned()
         } else {
             format!("{}?{}", call.path, call.query)
@@ -193,7 +193,7 @@ impl<C: Connect> Connection<C> {
         let frames = call.pieces.into_iter().map(|piece| Ok(Frame::data(piece)));
         let mut request = Request::builder()
             .method(call.method)
-            .uri(target)
+            .uri(uri)
             .header(HOST, host)
             .header(AMZ_DATE, signed.amz_date)
             .header(CONTENT_SHA256, payload_hash)

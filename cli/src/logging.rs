@@ -72,7 +72,7 @@ fn directives(written: &str) -> String {
     let inherited = directives
         .iter()
         .flat_map(|directive| for_moved_code(directive));
-    // Those that the operator wrote come last, so they win.
+    // The operator's directives come last, so they win.
     let all: Vec<String> = inherited
         .chain(directives.iter().map(ToString::to_string))
         .collect();

@@ -282,7 +282,8 @@ mod tests {
     #[test]
     fn no_flipped_bit_gives_a_process_another_identity_or_setting() {
         let folder = tempfile::tempdir().unwrap();
-        let (data, environment) = (folder.path(), Environment::os());
+        let data = folder.path();
+        let environment = Environment::os();
         flip_each_bit(&data.join("identity.json"), || {
             member::own_id(data, &environment)
         });

@@ -115,7 +115,8 @@ impl ProcessKind for GatewayProcess {
         let drain = DrainOptions::new(args.drain_delay, args.drain_timeout);
         let s3 = Some(("--listen", listen));
         let plan = Plan::new(data, s3, admin_listen, GatewayFlags::from(&args), drain)?;
-        let (token, file) = (args.join.as_deref(), args.join_file.as_deref());
+        let token = args.join.as_deref();
+        let file = args.join_file.as_deref();
         let credentials = Credentials::read(&plan.data, Role::Gateway, token, file)?;
         check_distinct(&[
             ("--listen", Some(listen)),

@@ -179,7 +179,7 @@ impl AdminListener {
         drop(self.routes.send_replace(starting(reason)));
     }
 
-    /// Serves these from now on.
+    /// Serves these routes from now on.
     pub(crate) fn show(&self, routes: Router) {
         drop(self.routes.send_replace(routes));
     }
@@ -258,7 +258,8 @@ async fn serve(
             _ = shutdown.wait_for(|is_over| *is_over) => return,
             slot = slots.take() => slot,
         };
-        let (routes, tls) = (routes.borrow().clone(), tls.clone());
+        let routes = routes.borrow().clone();
+        let tls = tls.clone();
         spawn_boxed(async move {
             let conversation = greet(stream, tls, routes, Arc::clone(&slot));
             tokio::select! {
@@ -287,12 +288,12 @@ async fn greet(
         tls_version: None,
     };
     let Some(tls) = tls else {
-        return converse(stream, routes, slot, peer).await;
+        return serve_connection(stream, routes, slot, peer).await;
     };
     match tokio::time::timeout(HEAD_TIMEOUT, tls.greet(stream)).await?? {
         Greeted::Tls(stream) => {
             let tls_version = Some(ringfort_tls::version_name(stream.get_ref().1));
-            converse(
+            serve_connection(
                 *stream,
                 routes,
                 slot,
@@ -316,7 +317,12 @@ async fn greet(
     }
 }
 
-async fn converse<S>(stream: S, routes: Router, slot: Arc<Slot>, peer: Peer) -> io::Result<()>
+async fn serve_connection<S>(
+    stream: S,
+    routes: Router,
+    slot: Arc<Slot>,
+    peer: Peer,
+) -> io::Result<()>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

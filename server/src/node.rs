@@ -85,7 +85,8 @@ impl ProcessKind for NodeProcess {
     }
 
     async fn open_folder(&mut self, plan: &mut Plan) -> Result<(FolderLock, NodeFolder), Failure> {
-        let (data, environment) = (&plan.data, &plan.environment);
+        let data = &plan.data;
+        let environment = &plan.environment;
         self.finish_init(data, environment)?;
         let credentials = self.credentials(data)?;
         let cluster = credentials.cluster()?;
@@ -97,7 +98,8 @@ impl ProcessKind for NodeProcess {
         let known = layouts.current();
         let awaited = disks::settle(&mut self.settings, &self.args, known.as_deref(), id)?;
         let settings = &self.settings;
-        let (name, disks) = (settings.name.clone(), settings.disks.clone());
+        let name = settings.name.clone();
+        let disks = settings.disks.clone();
         let mut config = self.storage.node(id, name, cluster, disks)?;
         config.awaited = awaited;
         plan.report_secret_files();
@@ -117,7 +119,8 @@ impl ProcessKind for NodeProcess {
         process: &Process,
         signals: &mut Signals,
     ) -> Result<Option<Parts>, Failure> {
-        let (settings, layouts) = (&self.settings, &folder.layouts);
+        let settings = &self.settings;
+        let layouts = &folder.layouts;
         let data = process.plan.data.clone();
         let open = open_node(
             data,
@@ -145,11 +148,13 @@ impl ProcessKind for NodeProcess {
         let network = self.network(process, folder.listener, &membership, layouts, open.node())?;
         let token_hash = membership.admin_token_hash()?;
         let node = Arc::clone(open.node());
-        let (open, network) = (vec![open], Some(network));
+        let open = vec![open];
+        let network = Some(network);
         let starting = nodes::start(process, open, &self.storage, layouts, network, token_hash);
         let mut parts = starting.await?;
 
-        let (watched, stops) = (Arc::clone(layouts), process.stops.clone());
+        let watched = Arc::clone(layouts);
+        let stops = process.stops.clone();
         let jobs = parts.gateway.coordinator().jobs();
         spawn_boxed(jobs.supervise("watch-membership", move || {
             removed::tell(Arc::clone(&watched), id, stops.clone())
@@ -167,14 +172,16 @@ impl ProcessKind for NodeProcess {
     }
 
     async fn announce(&self, process: &Process, _: &Parts) {
-        let (settings, console) = (&self.settings, process.endpoint.console());
+        let settings = &self.settings;
+        let console = process.endpoint.console();
         tracing::info!(name = %settings.name, listen = %settings.listen, admin = %settings.admin_listen, %console, "the storage node is running");
     }
 }
 
 impl NodeProcess {
     fn credentials(&self, data: &Path) -> Result<Credentials, Failure> {
-        let (token, file) = (self.args.join.as_deref(), self.args.join_file.as_deref());
+        let token = self.args.join.as_deref();
+        let file = self.args.join_file.as_deref();
         Credentials::read(data, Role::Node, token, file)
     }
 
@@ -199,7 +206,8 @@ impl NodeProcess {
         layouts: &Arc<LayoutStore>,
         node: &Node,
     ) -> Result<ClusterNetwork, Failure> {
-        let (data, environment) = (&process.plan.data, &process.plan.environment);
+        let data = &process.plan.data;
+        let environment = &process.plan.environment;
         let bootstrap = Authority::open(data, Arc::clone(layouts), environment.clone());
         let bootstrap = bootstrap.map_err(Failure::start)?.map(Arc::new);
         if let Some(bootstrap) = &bootstrap {
@@ -230,7 +238,8 @@ impl NodeProcess {
 /// must not wait for a disk.
 fn propose_first_key(data: &Path, parts: &Parts) -> Arc<AtomicBool> {
     let owes_key = Arc::new(AtomicBool::new(first_key::is_owed(data) != Ok(false)));
-    let (data, catalog) = (data.to_owned(), parts.gateway.catalog().clone());
+    let data = data.to_owned();
+    let catalog = parts.gateway.catalog().clone();
     let is_owed = Arc::clone(&owes_key);
     spawn_boxed(async move {
         match first_key::propose_kept(&data, &catalog).await {

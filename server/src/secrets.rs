@@ -103,7 +103,8 @@ pub fn variable(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, Failur
 
 /// A secret from a file. Quotes around it are part of it: keys that were created from the same file have them.
 pub fn read_secret(path: &Path) -> Result<String, Failure> {
-    let (secret, origin) = (read_line(path)?, path.display().to_string());
+    let secret = read_line(path)?;
+    let origin = path.display().to_string();
     if text::unquote(&secret) != secret {
         tracing::warn!(
             "the quotes in {origin} are part of the secret: remove them if they do not belong to it"
@@ -116,7 +117,8 @@ pub fn read_secret(path: &Path) -> Result<String, Failure> {
 /// A target's signing secret from a file. As in a variable, quotes around it are dropped.
 pub fn read_signing_secret(path: &Path) -> Result<String, Failure> {
     let line = read_line(path)?;
-    let (secret, origin) = (text::unquote(&line), path.display().to_string());
+    let secret = text::unquote(&line);
+    let origin = path.display().to_string();
     if secret.is_empty() {
         return Err(is_empty(path));
     }

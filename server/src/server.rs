@@ -34,7 +34,7 @@ use crate::settings::{folder as settings_folder, layered, read_file, whole_folde
 use crate::startup::{self, Parts, Plan, Process, ProcessKind};
 use axum::Router;
 use first_bucket::FirstBucket;
-use home::Home;
+use home::ServerHome;
 use manifest::ServerManifest;
 use ringfort_control::file::FolderLock;
 use ringfort_control::layout_store::LayoutStore;
@@ -72,7 +72,7 @@ struct ServerProcess {
     is_minio: bool,
     /// Those of `--data`.
     folders: Vec<PathBuf>,
-    home: Home,
+    home: ServerHome,
     buckets: Vec<FirstBucket>,
     /// The first access key, unless the operator has taken its file away.
     key: Option<RootKey>,
@@ -103,10 +103,11 @@ impl ProcessKind for ServerProcess {
         let folders = data_folders(&args)?;
         let listen = or_loopback(args.listen, 9000);
         let admin_listen = or_loopback(args.admin_listen, 9001);
-        let (first, s3) = (folders[0].clone(), Some(("--listen", listen)));
+        let first = folders[0].clone();
+        let s3 = Some(("--listen", listen));
         let flags = GatewayFlags::from(&args);
         let mut plan = Plan::new(first, s3, admin_listen, flags, storage.drain())?;
-        let home = Home::find(&folders, is_check)?;
+        let home = ServerHome::find(&folders, is_check)?;
         home.path().clone_into(&mut plan.data);
         if is_minio || variables.has(DEFAULT_BUCKETS) && !first_key::is_made(&plan.data)? {
             args.bucket.extend(variables.take_list(DEFAULT_BUCKETS));
@@ -150,9 +151,10 @@ impl ProcessKind for ServerProcess {
         &mut self,
         plan: &mut Plan,
     ) -> Result<(FolderLock, Self::Folder), Failure> {
-        let (data, environment) = (&plan.data, &plan.environment);
+        let data = &plan.data;
+        let environment = &plan.environment;
         let lock = folder::open(data)?;
-        spare::restore(self.home.folders())?;
+        spare::recover_files(self.home.folders())?;
         self.home.catch_up().map_err(Failure::start)?;
         network::check_unclaimed(data, self.args.node_listen).await?;
         let made = manifest::load_or_create(self.home.folders(), &self.args, environment)?;
@@ -176,7 +178,8 @@ impl ProcessKind for ServerProcess {
         process: &Process,
         _: &mut Signals,
     ) -> Result<Option<Parts>, Failure> {
-        let (data, made) = (&process.plan.data, &made);
+        let data = &process.plan.data;
+        let made = &made;
         if self.is_minio {
             minio::record_folders(&self.folders);
         }
@@ -252,13 +255,14 @@ impl ProcessKind for ServerProcess {
 
     async fn announce(&self, process: &Process, parts: &Parts) {
         self.is_serving.store(true, Ordering::Relaxed);
-        let (data, gateway) = (&process.plan.data, &parts.gateway);
+        let data = &process.plan.data;
+        let gateway = &parts.gateway;
         let store = self.store.as_ref();
         print_welcome(&StartupSummary {
             endpoint: &process.endpoint,
             data,
             config: gateway.config(),
-            key: if_still_there(gateway, self.key.as_ref()).await,
+            key: unless_deleted(gateway, self.key.as_ref()).await,
             has_key_file: folder::root_key_path(data).exists(),
             full_below: full_below(&parts.nodes),
             why_unready: master_key_wait(gateway).await,
@@ -282,8 +286,10 @@ impl ServerProcess {
         let jobs = parts.gateway.coordinator().jobs();
         for disk in disks {
             let runner = jobs.for_subject(disk.display().to_string());
-            let (data, disk) = (process.plan.data.clone(), disk.clone());
-            let (shown, is_prepared) = (layouts.subscribe(), self.is_prepared.subscribe());
+            let data = process.plan.data.clone();
+            let disk = disk.clone();
+            let shown = layouts.subscribe();
+            let is_prepared = self.is_prepared.subscribe();
             let stops = process.stops.clone();
             spawn_boxed(runner.supervise("copy-server-files", move || {
                 spare::keep(
@@ -312,7 +318,8 @@ fn data_folders(args: &ServerArgs) -> Result<Vec<PathBuf>, Failure> {
 
 /// A server is ready as a gateway is, once the first key is made and S3 is served.
 fn server_ready(gateway: &Arc<Gateway>, is_serving: &Arc<AtomicBool>) -> ReadinessCheck {
-    let (ready, is_serving) = (gateway_ready(gateway), Arc::clone(is_serving));
+    let ready = gateway_ready(gateway);
+    let is_serving = Arc::clone(is_serving);
     let kms = gateway.catalog().kms().clone();
     Arc::new(move || match is_serving.load(Ordering::Relaxed) {
         true => ready(),
@@ -344,7 +351,7 @@ fn full_below(nodes: &[Arc<Node>]) -> Option<u64> {
 }
 
 /// The first access key, unless the catalog says that it was deleted.
-async fn if_still_there<'a>(gateway: &Gateway, key: Option<&'a RootKey>) -> Option<&'a RootKey> {
+async fn unless_deleted<'a>(gateway: &Gateway, key: Option<&'a RootKey>) -> Option<&'a RootKey> {
     let found = gateway.catalog().access_key(&key?.access_key).await;
     key.filter(|_| !matches!(found, Ok(None)))
 }

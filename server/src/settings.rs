@@ -145,7 +145,7 @@ pub fn listen_at(text: &str) -> Result<SocketAddr, String> {
     }
 }
 
-/// The same in a settings file.
+/// Reads an address to listen at from a settings file.
 pub(crate) fn read_listen_at<'de, D: Deserializer<'de>>(
     deserializer: D,
 ) -> Result<Option<SocketAddr>, D::Error> {
@@ -225,7 +225,7 @@ pub(crate) fn check_base_domains(domains: &[String]) -> Result<(), Failure> {
     check_domains("--base-domain", domains)
 }
 
-/// The same for domains that another flag names.
+/// Checks that the domains of a flag are names.
 pub(crate) fn check_domains(flag: &str, domains: &[String]) -> Result<(), Failure> {
     let is_name = |domain: &str| {
         let is_of_a_name = |c: char| c.is_alphanumeric() || "-_.".contains(c);

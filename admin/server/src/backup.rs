@@ -1,4 +1,4 @@
-//! Backs up and restores metadata. Every value is read from a quorum, as a client would read it.
+//! Backs up and loads metadata. Every value is read from a quorum, as a client would read it.
 
 use crate::caller::Caller;
 use crate::error::ApiError;
@@ -187,13 +187,13 @@ async fn save_object(
 }
 
 /// Recreates a bucket with its settings, but empty. Returns the reason if that fails.
-async fn restore_bucket(
+async fn load_saved_bucket(
     catalog: &Catalog,
     caller: &Caller,
     saved: BucketBackup,
     restored: &mut Restored,
 ) -> Option<String> {
-    match catalog.restore_bucket(&saved).await {
+    match catalog.load_saved_bucket(&saved).await {
         Ok(CreateOutcome::New(_)) => {
             restored.buckets_made += 1;
             caller.changed(&saved.owner, "RestoreBucket", saved.name.as_str(), "");
@@ -204,7 +204,7 @@ async fn restore_bucket(
         }
         Err(error) => return Some(error.to_string()),
     }
-    crate::replication::note_restored(catalog, saved.name.as_str()).await
+    crate::replication::note_loaded(catalog, saved.name.as_str()).await
 }
 
 /// Writes what was created to the audit log. Returns the reason if the creation failed.
@@ -224,7 +224,7 @@ fn note_made(
 }
 
 /// Recreates an access key with its terms and its rate limit. Returns the reason if that fails.
-async fn restore_key(
+async fn load_saved_key(
     catalog: &Catalog,
     caller: &Caller,
     (key, terms, limit): (NewKey, KeyTerms, RateLimit),
@@ -278,7 +278,7 @@ async fn keys(
     Ok((keys, next))
 }
 
-/// The same for a bucket with versions: the name of each version's row.
+/// Like `keys`, for a bucket with versions: the name of each version's row.
 async fn rows(
     coordinator: &Coordinator,
     bucket: BucketRef,
@@ -328,10 +328,12 @@ pub(crate) async fn restore(
         let problem = match BackupEntry::read(&register.name, &record) {
             Err(why) => Some(why),
             Ok(BackupEntry::Bucket(bucket)) => {
-                restore_bucket(catalog, &caller, *bucket, &mut restored).await
+                load_saved_bucket(catalog, &caller, *bucket, &mut restored).await
             }
             Ok(BackupEntry::Identity(kind, identity)) => {
-                let made = catalog.restore_identity(kind, &identity, &mut known).await;
+                let made = catalog
+                    .load_saved_identity(kind, &identity, &mut known)
+                    .await;
                 let action = match kind {
                     IdentityKind::User => "CreateUser",
                     IdentityKind::Group => "CreateGroup",
@@ -341,7 +343,7 @@ pub(crate) async fn restore(
                 note_made(&caller, made, &identity.account, action, &what)
             }
             Ok(BackupEntry::Policy(policy)) => {
-                let made = catalog.restore_policy(&policy).await;
+                let made = catalog.load_saved_policy(&policy).await;
                 let what = format!("policy/{}", policy.name);
                 note_made(&caller, made, &policy.account, "CreatePolicy", &what)
             }
@@ -371,7 +373,7 @@ pub(crate) async fn restore(
                 Err(refusal) => Some(refusal.to_string()),
             },
             Ok(BackupEntry::Key(key, terms, limit)) => {
-                restore_key(catalog, &caller, (*key, terms, limit), &mut restored).await
+                load_saved_key(catalog, &caller, (*key, terms, limit), &mut restored).await
             }
         };
         if let Some(why) = problem {

@@ -1,4 +1,4 @@
-//! Restores, from a metadata backup, the versions whose bodies are in tiers.
+//! Loads, from a metadata backup, the versions whose bodies are in tiers.
 
 use crate::AdminState;
 use crate::caller::Caller;
@@ -32,7 +32,7 @@ pub(crate) async fn restore_tiered(
         caller.changed(&bucket.owner, "RestoreTieredObjects", name.as_str(), &count);
         let keys = request.keys.iter();
         let work: Vec<_> = keys
-            .map(|it| restore_key(&objects, &state.tiers, &bucket, it).boxed())
+            .map(|it| load_saved_key(&objects, &state.tiers, &bucket, it).boxed())
             .collect();
         let outcomes = stream::iter(work).buffered(KEYS_AT_ONCE);
         match outcomes.try_collect::<Vec<_>>().await {
@@ -66,7 +66,7 @@ fn check_bucket(bucket: &Bucket, owner: &str) -> Result<(), ApiError> {
 }
 
 /// Stops at the first version that is refused, so that a later try keeps the order.
-async fn restore_key(
+async fn load_saved_key(
     objects: &Objects,
     tiers: &Tiers,
     bucket: &Bucket,

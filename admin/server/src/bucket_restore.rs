@@ -1,4 +1,4 @@
-//! Restores a page of a bucket's keys to a point in time.
+//! Rewinds a page of a bucket's keys to a point in time.
 
 use crate::AdminState;
 use crate::caller::Caller;
@@ -26,7 +26,7 @@ pub(crate) async fn page(
     let objects = state.objects();
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.require_bucket(name).await?;
-        objects.check_restore(&bucket, &request)?;
+        objects.check_rewind(&bucket, &request)?;
         if request.after.is_none() {
             match objects.reaches_back(&bucket, &request, SEARCH_BUDGET).await {
                 Ok(true) => {}
@@ -45,7 +45,7 @@ pub(crate) async fn page(
                 &iso8601(request.to_ms),
             );
         }
-        match objects.restore_page(&bucket, &request, PAGE_BUDGET).await {
+        match objects.rewind_page(&bucket, &request, PAGE_BUDGET).await {
             Ok(page) => return Ok(page),
             Err(OperationError::BucketChanged) => {}
             Err(error) => return Err(ApiError::unavailable(error.describe())),

@@ -12,7 +12,7 @@ use ringfort_catalog::{CatalogError, FeedState};
 use ringfort_feed::{Cursor, Start, SubscriptionStatus, WatchError};
 use ringfort_s3::event::event_name;
 use ringfort_s3::names::BucketName;
-use ringfort_s3::replication::ReplicationTarget;
+use ringfort_s3::replication::ReplicationDestination;
 use ringfort_types::event::KeyEvent;
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -110,7 +110,8 @@ pub(crate) async fn behind(state: &AdminState) -> Vec<SubscriptionInfo> {
     let mut behind = state.feeds.find_behind().await;
     behind.retain(|it| it.last_error.is_some() || it.lag_ms >= LAG_SHOWN_MS);
     // Replication reports its own.
-    behind.retain(|it| it.name.split('/').next() != Some(ReplicationTarget::SUBSCRIPTION_KIND));
+    behind
+        .retain(|it| it.name.split('/').next() != Some(ReplicationDestination::SUBSCRIPTION_KIND));
     behind.sort_by_key(|it| Reverse(it.lag_ms));
     behind
         .into_iter()

@@ -220,7 +220,7 @@ async fn apply(
     })
 }
 
-/// The target of a change, as the audit log names it, and its new value.
+/// The subject of a change, as the audit log names it, and its new value.
 fn in_audit_log(change: &IdentityChange) -> (String, &str) {
     let what = match change {
         IdentityChange::CreateUser { name } | IdentityChange::DeleteUser { name } => {

@@ -131,10 +131,10 @@ pub(crate) async fn compare(
     Ok(replicator(&state).compare(&bucket, &request).await?)
 }
 
-/// Starts the replication of a restored bucket. Returns the reason if that fails.
-pub(crate) async fn note_restored(catalog: &Catalog, bucket: &str) -> Option<String> {
+/// Starts the replication of a bucket that was loaded from a backup. Returns the reason if that fails.
+pub(crate) async fn note_loaded(catalog: &Catalog, bucket: &str) -> Option<String> {
     let replicator = Replicator::new(catalog.clone(), SourceClient::default());
-    let noted = replicator.note_restored(bucket).await;
+    let noted = replicator.note_loaded(bucket).await;
     noted.err().map(|error| error.to_string())
 }
 

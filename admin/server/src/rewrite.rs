@@ -148,12 +148,12 @@ fn warning(bucket: &Bucket) -> Option<&'static str> {
 /// A rewrite changes no version, so replication has nothing to send.
 fn replica_warnings(bucket: &Bucket) -> Vec<String> {
     let replication = bucket.settings.replication.as_ref();
-    let targets = replication.map(|it| it.targets()).unwrap_or_default();
-    let warnings = targets.into_iter().map(|target| {
+    let destinations = replication.map(|it| it.destinations()).unwrap_or_default();
+    let warnings = destinations.into_iter().map(|destination| {
         format!(
-            "the replicas in {target} stay as they are, so the unencrypted ones remain unencrypted: encrypt them at the remote \
+            "the replicas in {destination} stay as they are, so the unencrypted ones remain unencrypted: encrypt them at the remote \
              too. If it is a Ringfort, run `ringfort rewrite encrypt {}` there",
-            target.bucket
+            destination.bucket
         )
     });
     warnings.collect()

@@ -19,8 +19,8 @@ use std::time::Duration;
 
 /// `status` and `doctor` must answer even if the catalog cannot be read.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
-/// A sweep is due once a day.
-const SWEEP_OVERDUE_DAYS: u32 = 3;
+/// A scan is due once a day.
+const SCAN_OVERDUE_DAYS: u32 = 3;
 const PREFIX_BYTES_MAX: usize = 512;
 
 pub(crate) async fn list(state: AdminState, _: Caller, _: GetTiers) -> Result<TierList, ApiError> {
@@ -73,7 +73,7 @@ pub(crate) async fn change(
     let (tiers, mut warning) = (&state.tiers, None);
     match action {
         TierAction::Test => warning = tiers.test_definition(&name).await?,
-        TierAction::Sweep => tiers.request_sweep(&name).await?,
+        TierAction::Sweep => tiers.request_scan(&name).await?,
         TierAction::BringHome | TierAction::Resume => {
             let is_coming_home = action == TierAction::BringHome;
             if !is_coming_home {
@@ -244,9 +244,9 @@ async fn info_of(
 ) -> Result<TierInfo, DefinitionError> {
     let name = head.name;
     let status = state.tiers.status(&name).await?;
-    let since_ms = status.swept_ms.unwrap_or(head.defined_ms);
-    let unswept = Duration::from_millis(state.now_ms().saturating_sub(since_ms));
-    // The short days of tests would make every slow sweep overdue.
+    let since_ms = status.scanned_ms.unwrap_or(head.defined_ms);
+    let unscanned = Duration::from_millis(state.now_ms().saturating_sub(since_ms));
+    // The short days of tests would make every slow scan overdue.
     let day = state.lifecycle_day.max(Duration::from_hours(1));
     Ok(TierInfo {
         name,
@@ -265,9 +265,9 @@ async fn info_of(
         bytes: status.bytes,
         moves_waiting: status.moves_waiting,
         restores_waiting: status.restores_waiting,
-        is_sweeping: status.is_sweeping,
-        swept_ms: status.swept_ms,
-        is_sweep_overdue: unswept > day * SWEEP_OVERDUE_DAYS,
+        is_sweeping: status.is_scanning,
+        swept_ms: status.scanned_ms,
+        is_sweep_overdue: unscanned > day * SCAN_OVERDUE_DAYS,
         stranded: status.stranded,
         failed: status.failed,
         last_error: status.last_error,

@@ -1,4 +1,4 @@
-//! `ringfort bucket restore`: puts a versioned bucket back to a point in time. Exit code 1 unless every key was restored.
+//! `ringfort bucket restore`: puts a versioned bucket back to a point in time. Exit code 1 unless every key was rewound.
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, print_json, printable};
@@ -12,7 +12,7 @@ use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_s3::time::{iso8601, parse_iso8601};
 use serde::Serialize;
 
-/// What to restore.
+/// What to rewind.
 #[derive(Args)]
 pub(crate) struct BucketRestoreArgs {
     /// The bucket's name
@@ -32,7 +32,7 @@ pub(crate) struct BucketRestoreArgs {
 
 /// The sum of all pages, and the command's JSON.
 #[derive(Default, Serialize)]
-struct RestoreSummary {
+struct RewindSummary {
     restored: u64,
     bytes: u64,
     deleted: u64,
@@ -48,8 +48,8 @@ struct RestoreSummary {
 
 /// Runs the command.
 pub(crate) async fn run(args: &BucketRestoreArgs) -> Result<(), Failure> {
-    let mut summary = RestoreSummary::default();
-    let ended = restore_pages(&args.admin.client()?, args, &mut summary).await;
+    let mut summary = RewindSummary::default();
+    let ended = rewind_pages(&args.admin.client()?, args, &mut summary).await;
     if let Err(error @ AdminError::Refused { status: ..500, .. }) = &ended
         && summary.undo_to.is_none()
     {
@@ -75,10 +75,10 @@ pub(crate) async fn run(args: &BucketRestoreArgs) -> Result<(), Failure> {
     }
 }
 
-async fn restore_pages(
+async fn rewind_pages(
     client: &AdminClient,
     args: &BucketRestoreArgs,
-    summary: &mut RestoreSummary,
+    summary: &mut RewindSummary,
 ) -> Result<(), AdminError> {
     let mut request = BucketRestoreRequest {
         bucket: args.name.clone(),
@@ -125,7 +125,7 @@ fn print_page(page: &BucketRestorePage, is_preview: bool) {
     }
 }
 
-impl RestoreSummary {
+impl RewindSummary {
     fn add(&mut self, page: BucketRestorePage, keeps_changes: bool) {
         for change in page.changes {
             self.restored += u64::from(change.version_id.is_some());

@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// What to do.
 #[derive(Subcommand)]
 pub(crate) enum ReplicationCommand {
-    /// Replicate a bucket: create the target, enable versioning on both sides, and add a rule
+    /// Replicate a bucket: create the destination, enable versioning on both sides, and add a rule
     Add(Box<AddArgs>),
     /// Show until when everything has arrived, and the keys that keep failing. Exit code 1 if something fails or is paused
     Status {
@@ -42,7 +42,7 @@ pub(crate) enum ReplicationCommand {
     Retry(LinkArgs),
     /// Go on after `unsafe-recover`, which pauses replication
     Resume(LinkArgs),
-    /// Look at every key again, and send what the target lacks
+    /// Look at every key again, and send what the destination lacks
     Resync(LinkArgs),
     /// Stop replicating a bucket. The copy stays
     Remove(LinkArgs),
@@ -52,7 +52,7 @@ pub(crate) enum ReplicationCommand {
 pub(crate) struct LinkArgs {
     /// The bucket
     bucket: String,
-    /// Only this target: REMOTE or REMOTE/BUCKET [default: all]
+    /// Only this destination: REMOTE or REMOTE/BUCKET [default: all]
     #[arg(long)]
     to: Option<String>,
     #[command(flatten)]
@@ -63,7 +63,7 @@ pub(crate) struct LinkArgs {
 pub(crate) struct AddArgs {
     /// The bucket
     bucket: String,
-    /// The target: REMOTE/BUCKET, or REMOTE for a bucket of the same name
+    /// The destination: REMOTE/BUCKET, or REMOTE for a bucket of the same name
     #[arg(long)]
     to: String,
     /// Only keys that begin with this
@@ -75,7 +75,7 @@ pub(crate) struct AddArgs {
     /// Leave out the versions that exist already
     #[arg(long)]
     skip_existing: bool,
-    /// Leave out delete markers, so that deleted objects stay current at the target
+    /// Leave out delete markers, so that deleted objects stay current at the destination
     #[arg(long)]
     skip_delete_markers: bool,
     /// Also replicate the deletion of versions for good. The remote must be a Ringfort, added with --allow-version-deletes
@@ -84,7 +84,7 @@ pub(crate) struct AddArgs {
     /// The storage class of replicas
     #[arg(long)]
     storage_class: Option<String>,
-    /// The target's KMS key for SSE-KMS objects
+    /// The destination's KMS key for SSE-KMS objects
     #[arg(long)]
     kms_key: Option<String>,
     #[command(flatten)]
@@ -250,7 +250,7 @@ async fn parked_keys(client: &AdminClient, link: &LinkInfo) -> Result<Vec<Parked
     while let Some(after) = next {
         let bucket = link.bucket.clone();
         let query = RetryQueueQuery {
-            target: link.target(),
+            target: link.destination(),
             after: Some(after),
         };
         let page = match client.call(GetRetryQueue { bucket, query }).await {
@@ -274,7 +274,7 @@ async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
         .map_err(failure)?
         .links;
     let named = args.to.as_ref();
-    links.retain(|it| named.is_none_or(|to| *to == it.remote || *to == it.target()));
+    links.retain(|it| named.is_none_or(|to| *to == it.remote || *to == it.destination()));
     if links.is_empty() {
         let why = "the bucket is not replicated there: see `ringfort replication status`";
         return Err(Failure::failed(why));
@@ -282,7 +282,7 @@ async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
     let (mut has_faults, mut reports) = (false, Vec::new());
     for link in links {
         let mut request = CompareRequest {
-            target: link.target(),
+            target: link.destination(),
             after: None,
         };
         let (mut keys, mut faults, mut differences) = (0, 0_u64, Vec::new());
@@ -329,9 +329,9 @@ async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
 
 const fn in_words(kind: DifferenceKind) -> &'static str {
     match kind {
-        DifferenceKind::Missing => "MISSING: the target lacks a version",
+        DifferenceKind::Missing => "MISSING: the destination lacks a version",
         DifferenceKind::Current => "DIFFERENT: another version is current there",
-        DifferenceKind::Extra => "note: the target has more versions",
+        DifferenceKind::Extra => "note: the destination has more versions",
         DifferenceKind::Order => "note: older versions are in another order",
     }
 }

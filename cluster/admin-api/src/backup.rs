@@ -1,4 +1,4 @@
-//! The pages of a metadata backup, and the messages that restore it.
+//! The pages of a metadata backup, and the messages that load it.
 
 use crate::client::{AdminClient, AdminError, REMOTE_TIMEOUT};
 use crate::endpoint::Endpoint as _;
@@ -20,11 +20,11 @@ endpoints! {
     pub PostBackupObjects(name): POST "/admin/v1/backup/objects/{name}",
         body: PageRequest, response: ObjectPage;
 
-    /// Restores buckets, users and keys.
+    /// Loads buckets, users and keys.
     pub PostBackupLoad: POST "/admin/v1/backup/restore",
         body: RestoreRequest, response: Restored;
 
-    /// Restores versions whose bodies are in tiers.
+    /// Loads versions whose bodies are in tiers.
     pub PostTieredLoad: POST "/admin/v1/backup/restore-tiered",
         body: RestoreTiered, response: RestoredTiered, timeout: REMOTE_TIMEOUT;
 }
@@ -32,7 +32,7 @@ endpoints! {
 /// Registers travel in batches, both ways, because a cluster has any number of them. A batch ends with the register that takes it
 /// past this size.
 const BATCH_BYTES: usize = 16 << 20;
-/// Keeps the restore of a batch within the time for one request.
+/// Keeps the loading of a batch within the time for one request.
 const BATCH_REGISTERS_MAX: usize = 2_000;
 
 /// How many of these registers make the first batch.
@@ -126,7 +126,7 @@ pub struct RestoreRequest {
     pub registers: Vec<SavedRegister>,
 }
 
-/// What was restored.
+/// What was loaded.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Restored {
     /// Buckets that were made.
@@ -137,7 +137,7 @@ pub struct Restored {
     pub keys_made: u64,
     /// Access keys that were there already, the same.
     pub keys_there: u64,
-    /// What could not be restored, and why.
+    /// What could not be loaded, and why.
     pub problems: Vec<String>,
 }
 
@@ -156,7 +156,7 @@ impl Restored {
 #[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct RestoreTiered {
-    /// The bucket, which must have been restored.
+    /// The bucket, which must have been loaded.
     pub bucket: String,
     /// The account that it must belong to.
     pub owner: String,
@@ -177,15 +177,15 @@ pub struct SavedHistory {
 /// What became of versions whose bodies are in tiers.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RestoredTiered {
-    /// Those that were restored.
+    /// The versions that were loaded.
     pub versions_made: u64,
-    /// Those that were there already.
+    /// The versions that were there already.
     pub versions_skipped: u64,
-    /// Those that were left out, because their key has a newer version.
+    /// The versions that were left out, because their key has a newer version.
     pub versions_superseded: u64,
-    /// Those whose bodies have left their tier since the backup.
+    /// The versions whose bodies have left their tier since the backup.
     pub versions_missing: u64,
-    /// What could not be restored, and why.
+    /// What could not be loaded, and why.
     pub problems: Vec<String>,
 }
 

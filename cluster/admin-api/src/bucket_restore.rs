@@ -1,4 +1,4 @@
-//! Restores a versioned bucket to a point in time, a page of keys at a time.
+//! Rewinds a versioned bucket to a point in time, a page of keys at a time.
 
 use crate::endpoints;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use std::time::Duration;
 use utoipa::ToSchema;
 
 endpoints! {
-    /// Restores a page of a bucket's keys to a point in time.
+    /// Rewinds a page of a bucket's keys to a point in time.
     pub PostBucketRewind: POST "/admin/v1/bucket-restore",
         body: BucketRestoreRequest, response: BucketRestorePage, timeout: BUCKET_RESTORE_TIMEOUT;
 }
@@ -14,7 +14,7 @@ endpoints! {
 /// A page takes seconds, unless it has to copy a huge object.
 pub const BUCKET_RESTORE_TIMEOUT: Duration = Duration::from_hours(48);
 
-/// Which keys to restore, and to when.
+/// Which keys to rewind, and to when.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct BucketRestoreRequest {
@@ -39,15 +39,15 @@ pub struct BucketRestorePage {
     pub changes: Vec<KeyChange>,
     /// How many needed none.
     pub unchanged: u64,
-    /// Those that could not be restored.
+    /// The keys that could not be rewound.
     pub failures: Vec<UnrestoredKey>,
-    /// A restore to this time undoes the changes.
+    /// A rewind to this time undoes the changes.
     pub undo_ms: Option<u64>,
     /// Where to continue; `None` after the last page.
     pub next: Option<String>,
 }
 
-/// A version that a restore adds.
+/// A version that a rewind adds.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct KeyChange {
     /// Its key.
@@ -58,14 +58,14 @@ pub struct KeyChange {
     pub bytes: u64,
 }
 
-/// A key that could not be restored.
+/// A key that could not be rewound.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct UnrestoredKey {
     /// The key.
     pub key: String,
     /// Why.
     pub reason: String,
-    /// Whether its version of that time is gone, or may be. Repeating the restore does not help then.
+    /// Whether its version of that time is gone, or may be. Repeating the rewind does not help then.
     #[serde(default)]
     pub is_version_gone: bool,
 }

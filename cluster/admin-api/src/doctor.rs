@@ -83,7 +83,7 @@ fn note(code: &str, about: &str, what: String, remedy: impl Into<String>) -> Fin
 }
 
 impl Finding {
-    /// One that may pass within seconds.
+    /// Marks a finding that may pass within seconds.
     fn passing(mut self) -> Self {
         self.may_pass = true;
         self

@@ -203,9 +203,9 @@ pub struct BadDisk {
 pub struct ControlState {
     /// The names of the nodes that do.
     pub members: Vec<String>,
-    /// Those that answered and may decide.
+    /// The members that answered and may decide.
     pub answering: Vec<String>,
-    /// Those that have lost what they promised, and decide nothing any more.
+    /// The members that have lost what they promised, and decide nothing any more.
     #[serde(default)]
     pub lost: Vec<String>,
     /// Nodes, of the control set or not, that have taken a recovery which is not in effect, and decide nothing until it has
@@ -270,7 +270,7 @@ pub struct NodeRepairState {
     pub current: Option<u64>,
     /// Replicas of partitions that it has done.
     pub replicas_done: u64,
-    /// Those that there are.
+    /// The replicas that exist.
     pub replicas_total: u64,
     /// The number of the last one that has ended; 0: none.
     pub last: u64,

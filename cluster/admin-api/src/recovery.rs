@@ -55,13 +55,13 @@ pub struct RecoveryPlan {
     pub control: Vec<String>,
     /// Partitions.
     pub partitions: u64,
-    /// Those with a majority left, which keep everything.
+    /// The partitions with a majority left, which keep everything.
     pub untouched: u64,
-    /// Those that go back to the members that they had before a move; they keep everything.
+    /// The partitions that go back to the members that they had before a move; they keep everything.
     pub turned_back: u64,
-    /// Those that lose what their survivors have missed.
+    /// The partitions that lose what their survivors have missed.
     pub survivors: Vec<SurvivorCount>,
-    /// Those that were moving, and of which only members are left that were still copying.
+    /// The partitions that were moving, and of which only members are left that were still copying.
     #[serde(default)]
     pub newcomers: u64,
     /// Erasure-coded ones with fewer members left than their code has data fragments.
@@ -70,7 +70,7 @@ pub struct RecoveryPlan {
     /// The storage classes whose code no longer fits the disks, and is turned off for new objects.
     #[serde(default)]
     pub codes_retired: Vec<String>,
-    /// Those with no replica left; they start empty.
+    /// The partitions with no replica left; they start empty.
     pub empty: Vec<u32>,
     /// The storage classes that have partitions without a majority.
     #[serde(default)]

@@ -33,7 +33,7 @@ endpoints! {
     pub GetBucketLinks(bucket): GET "/admin/v1/replication/{bucket}",
         response: LinkList;
 
-    /// Replicates a bucket: creates the target, enables versioning on both sides, and adds a rule.
+    /// Replicates a bucket: creates the destination, enables versioning on both sides, and adds a rule.
     pub PostReplicationRule(bucket): POST "/admin/v1/replication/{bucket}/rules",
         body: AddReplication, response: LinkList, timeout: REMOTE_TIMEOUT;
 
@@ -142,7 +142,7 @@ pub struct AddReplication {
     pub version_deletes: bool,
     /// The storage class of replicas.
     pub storage_class: Option<String>,
-    /// The target's KMS key for SSE-KMS objects.
+    /// The destination's KMS key for SSE-KMS objects.
     pub kms_key: Option<String>,
 }
 
@@ -184,7 +184,7 @@ pub enum LinkState {
     Paused,
 }
 
-/// The replication of one bucket to one target.
+/// The replication of one bucket to one destination.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LinkInfo {
     /// The bucket here.
@@ -195,7 +195,7 @@ pub struct LinkInfo {
     pub target_bucket: String,
     /// What it is doing.
     pub state: LinkState,
-    /// Whether the target is a Ringfort, which keeps ids and dates; `None` until it has answered.
+    /// Whether the destination is a Ringfort, which keeps ids and dates; `None` until it has answered.
     pub is_exact: Option<bool>,
     /// Every change that was acknowledged before this time has arrived. `None` while it copies or is paused.
     pub arrived_before_ms: Option<u64>,
@@ -212,7 +212,7 @@ pub struct LinkInfo {
 impl LinkInfo {
     /// `REMOTE/BUCKET`.
     #[must_use]
-    pub fn target(&self) -> String {
+    pub fn destination(&self) -> String {
         format!("{}/{}", self.remote, self.target_bucket)
     }
 
@@ -234,14 +234,19 @@ impl LinkInfo {
         if self.parked_keys > 0 {
             parts.push(format!("keys that keep failing: {}", self.parked_keys));
         }
-        format!("{} to {}: {}", self.bucket, self.target(), parts.join("; "))
+        format!(
+            "{} to {}: {}",
+            self.bucket,
+            self.destination(),
+            parts.join("; ")
+        )
     }
 }
 
 /// Some links.
 #[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 pub struct LinkList {
-    /// By bucket and target.
+    /// By bucket and destination.
     pub links: Vec<LinkInfo>,
 }
 
@@ -250,7 +255,7 @@ pub struct LinkList {
 pub struct ParkedKeyInfo {
     /// The key.
     pub key: String,
-    /// Its changes from this time on may be missing at the target.
+    /// Its changes from this time on may be missing at the destination.
     pub since_ms: u64,
     /// Why the last try failed.
     pub error: String,
@@ -280,7 +285,7 @@ pub struct CompareRequest {
 pub struct ComparePage {
     /// How many keys either side has.
     pub keys: u64,
-    /// Those that differ.
+    /// The keys that differ.
     pub differences: Vec<Difference>,
     /// Where to continue; `None` after the last page.
     pub next: Option<String>,
@@ -299,18 +304,18 @@ pub struct Difference {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
 pub enum DifferenceKind {
-    /// The target lacks a version that the rules select.
+    /// The destination lacks a version that the rules select.
     Missing,
     /// Another version is current there.
     Current,
-    /// The target has versions that this bucket lacks.
+    /// The destination has versions that this bucket lacks.
     Extra,
     /// Older versions are in another order, because both sides wrote at once.
     Order,
 }
 
 impl DifferenceKind {
-    /// Whether the target could not stand in for this bucket.
+    /// Whether the destination could not stand in for this bucket.
     #[must_use]
     pub const fn is_fault(self) -> bool {
         matches!(self, Self::Missing | Self::Current)

@@ -80,13 +80,13 @@ pub struct RewriteInfo {
     pub versions_total: Option<u64>,
     /// The versions that it has examined.
     pub scanned: u64,
-    /// Those that it has changed.
+    /// The versions that the rewrite has changed.
     pub rewritten: u64,
     /// Their bytes.
     pub rewritten_bytes: u64,
     /// Changed ones whose old body was left to garbage collection, because a replica was behind.
     pub retained: u64,
-    /// Those that it had to skip. The gateway's log names them.
+    /// The versions that the rewrite had to skip. The gateway's log names them.
     pub failed: u64,
     /// Why it last skipped one, or had to pause.
     pub last_error: Option<String>,

@@ -20,7 +20,7 @@ endpoints! {
     pub PutTier(name): PUT "/admin/v1/tiers/{name}",
         body: AddTier, response: TierInfo, timeout: REMOTE_TIMEOUT;
 
-    /// Tests or sweeps a tier, brings it home, or calls that off.
+    /// Tests or scans a tier, brings it home, or calls that off.
     pub PostTierAction(name): POST "/admin/v1/tiers/{name}",
         body: ChangeTier, response: TierInfo, timeout: REMOTE_TIMEOUT;
 
@@ -110,25 +110,25 @@ pub struct TierInfo {
     pub accounts: Option<Vec<String>>,
     /// Whether it is being brought home.
     pub is_coming_home: bool,
-    /// The bodies there, with those that await deletion. Above 10,000, as of the last sweep.
+    /// The bodies there, with those that await deletion. Above 10,000, as of the last scan.
     pub bodies: u64,
     /// Their size.
     pub bytes: u64,
     /// The versions that wait to move there or back; at most 1,000.
     pub moves_waiting: u64,
-    /// Those that wait for a restored copy; at most 1,000.
+    /// The versions that wait for a restored copy; at most 1,000.
     pub restores_waiting: u64,
-    /// Whether a sweep is running or has been asked for.
+    /// Whether a scan is running or has been asked for.
     pub is_sweeping: bool,
-    /// When the last sweep ended, in milliseconds since 1970.
+    /// When the last scan ended, in milliseconds since 1970.
     pub swept_ms: Option<u64>,
-    /// Whether no sweep has ended for three days.
+    /// Whether no scan has ended for three days.
     pub is_sweep_overdue: bool,
     /// Bodies that no version here names, after a recovery or a rollback. They are never deleted.
     pub stranded: u64,
-    /// What the last sweep had to skip.
+    /// What the last scan had to skip.
     pub failed: u64,
-    /// Why the last sweep, or the last call to the store, has failed.
+    /// Why the last scan, or the last call to the store, has failed.
     pub last_error: Option<String>,
     /// Why its definition cannot be read, and what to do. Then its settings are empty, and `is_coming_home` is unknown.
     pub definition_error: Option<String>,

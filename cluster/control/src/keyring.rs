@@ -7,7 +7,7 @@
 mod copy;
 
 use crate::layout_store::LayoutStore;
-use crate::mirror::{Target, is_majority};
+use crate::mirror::{MirrorFolder, is_majority};
 use copy::KeyringFile;
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
@@ -55,7 +55,7 @@ impl Keyring {
     /// The keyring in a node's folder, and in every folder that mirrors its layout. It is read on first use.
     #[must_use]
     pub fn new(folder: &Path, layouts: &LayoutStore, shares_device: bool) -> Self {
-        let own = Target {
+        let own = MirrorFolder {
             folder: folder.to_owned(),
             marker: folder.to_owned(),
         };
@@ -63,7 +63,11 @@ impl Keyring {
         Self::in_folders(mirror_folders, layouts.cluster(), shares_device)
     }
 
-    fn in_folders(mirror_folders: Vec<Target>, cluster: ClusterId, shares_device: bool) -> Self {
+    fn in_folders(
+        mirror_folders: Vec<MirrorFolder>,
+        cluster: ClusterId,
+        shares_device: bool,
+    ) -> Self {
         let file = |mirror_folder| KeyringFile::new(mirror_folder, cluster);
         Self {
             entries: Entries::default(),

@@ -7,7 +7,7 @@
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
 use crate::file_threads::FileThreads;
-use crate::mirror::{Mirror, Target};
+use crate::mirror::{Mirror, MirrorFolder};
 use parking_lot::Mutex;
 use ringfort_ring::id::ClusterId;
 use ringfort_ring::layout::Layout;
@@ -112,7 +112,7 @@ impl LayoutStore {
         assert!(self.mirror.set(mirror).is_ok(), "a process has one mirror");
     }
 
-    pub(crate) fn mirror_folders(&self) -> Option<Vec<Target>> {
+    pub(crate) fn mirror_folders(&self) -> Option<Vec<MirrorFolder>> {
         self.mirror
             .get()
             .map(|mirror| mirror.mirror_folders.clone())

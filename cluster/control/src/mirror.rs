@@ -29,7 +29,7 @@ const RETRY_AFTER: Duration = Duration::from_secs(2);
 
 /// A folder that holds a copy.
 #[derive(Clone, Debug)]
-pub struct Target {
+pub struct MirrorFolder {
     /// The folder.
     pub folder: PathBuf,
     /// A file that exists if its disk is mounted. Nothing is written without it.
@@ -41,7 +41,7 @@ pub struct Target {
 pub struct Mirror {
     shared: Arc<Shared>,
     node: NodeId,
-    pub(crate) mirror_folders: Vec<Target>,
+    pub(crate) mirror_folders: Vec<MirrorFolder>,
 }
 
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl Mirror {
     /// # Errors
     /// If no majority of the folders can be written, or they hold something newer than `base`.
     pub fn begin(
-        mirror_folders: Vec<Target>,
+        mirror_folders: Vec<MirrorFolder>,
         home: &Path,
         node: NodeId,
         base: LayoutCopy,
@@ -195,7 +195,7 @@ pub fn is_majority(count: usize, total: usize, has_first: bool) -> bool {
 
 impl Shared {
     /// The thread of one folder.
-    fn serve(&self, at: usize, mirror_folder: &Target) {
+    fn serve(&self, at: usize, mirror_folder: &MirrorFolder) {
         let mut state = self.state.lock();
         while !state.is_stopped {
             let (round, layout, vote) = (state.round, state.layout.clone(), state.vote);
@@ -228,7 +228,7 @@ impl Shared {
     /// The locks keep a second process, which may run from another folder, from getting a majority.
     fn lock(
         &self,
-        mirror_folder: &Target,
+        mirror_folder: &MirrorFolder,
         held: Option<FolderLock>,
     ) -> Result<Option<FolderLock>, FileError> {
         let folder = &mirror_folder.folder;

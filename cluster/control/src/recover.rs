@@ -31,7 +31,7 @@ const ASK_WITHIN: Duration = Duration::from_secs(5);
 
 /// What an operator gives up, and how.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Wanted {
+pub struct RecoveryOptions {
     /// Nodes, with all their disks.
     pub nodes: BTreeSet<NodeId>,
     /// Single disks.
@@ -44,7 +44,7 @@ pub struct Wanted {
 
 /// A preview of a recovery, before anything is done.
 #[derive(Clone, Debug)]
-pub struct Outlook {
+pub struct RecoveryForecast {
     /// What it starts from.
     pub base: Arc<Layout>,
     /// What is given up.
@@ -67,7 +67,7 @@ pub struct Outlook {
 
 /// A recovery that is in effect.
 #[derive(Clone, Debug)]
-pub struct Done {
+pub struct AppliedRecovery {
     /// Its account, as the nodes keep it.
     pub account: RecoveryAccount,
     /// Nodes that keep it.
@@ -99,11 +99,14 @@ impl Recoverer {
     ///
     /// # Errors
     /// A sentence that says why nothing was done, or how far it got.
-    pub fn carry_out<'a>(&'a self, wanted: &'a Wanted) -> BoxFuture<'a, Result<Done, String>> {
+    pub fn carry_out<'a>(
+        &'a self,
+        wanted: &'a RecoveryOptions,
+    ) -> BoxFuture<'a, Result<AppliedRecovery, String>> {
         Box::pin(self.give_up(wanted))
     }
 
-    async fn give_up(&self, wanted: &Wanted) -> Result<Done, String> {
+    async fn give_up(&self, wanted: &RecoveryOptions) -> Result<AppliedRecovery, String> {
         let outlook = self.look(wanted).await?;
         if outlook.is_done {
             let layout = Arc::clone(&outlook.base);
@@ -121,7 +124,11 @@ impl Recoverer {
     }
 
     /// Through the control register.
-    async fn decide(&self, outlook: &Outlook, wanted: &Wanted) -> Result<Arc<Layout>, String> {
+    async fn decide(
+        &self,
+        outlook: &RecoveryForecast,
+        wanted: &RecoveryOptions,
+    ) -> Result<Arc<Layout>, String> {
         let (base, planned) = (&outlook.base, &outlook.recovery.layout);
         let changed = self.plane.update(|layout| {
             if layout.era >= planned.era {
@@ -143,7 +150,11 @@ impl Recoverer {
     }
 
     /// Decides through all remaining nodes instead of the control set.
-    async fn have_taken(&self, outlook: &Outlook, wanted: &Wanted) -> Result<Arc<Layout>, String> {
+    async fn have_taken(
+        &self,
+        outlook: &RecoveryForecast,
+        wanted: &RecoveryOptions,
+    ) -> Result<Arc<Layout>, String> {
         let (base, layout) = (&outlook.base, &outlook.recovery.layout);
         let request = TakeRecoveryRequest {
             layout: layout.clone(),
@@ -179,10 +190,10 @@ impl Recoverer {
     /// Tells every node that answers what is in effect now, and has it keep the account.
     async fn tell(
         &self,
-        outlook: &Outlook,
+        outlook: &RecoveryForecast,
         layout: &Arc<Layout>,
         what: &str,
-    ) -> Result<Done, String> {
+    ) -> Result<AppliedRecovery, String> {
         let account = RecoveryAccount {
             era: layout.era.0,
             version: layout.version,
@@ -218,7 +229,7 @@ impl Recoverer {
             let entry = layout.node(*node);
             entry.is_some_and(|(_, entry)| entry.standing != NodeStanding::Out)
         };
-        Ok(Done {
+        Ok(AppliedRecovery {
             account,
             told: of(true),
             untold: of(false).into_iter().filter(is_left).collect(),
@@ -244,13 +255,13 @@ fn name(layout: &Layout, node: NodeId) -> String {
     entry.map_or_else(|| node.to_string(), |(_, entry)| entry.name.clone())
 }
 
-fn left_of(layout: &Layout, wanted: &Wanted) -> Vec<NodeId> {
+fn left_of(layout: &Layout, wanted: &RecoveryOptions) -> Vec<NodeId> {
     let nodes = layout.nodes.iter().map(|node| node.id);
     nodes.filter(|node| !wanted.nodes.contains(node)).collect()
 }
 
 /// Whether a layout already has everything that is wanted.
-fn is_done(layout: &Layout, wanted: &Wanted, recovery: &Recovery) -> bool {
+fn is_done(layout: &Layout, wanted: &RecoveryOptions, recovery: &Recovery) -> bool {
     let is_out = |node: &NodeId| {
         let entry = layout.nodes.iter().enumerate();
         let mut of = entry.filter(|(_, entry)| entry.id == *node);
@@ -272,7 +283,7 @@ fn is_done(layout: &Layout, wanted: &Wanted, recovery: &Recovery) -> bool {
 }
 
 /// The account of a recovery.
-fn in_words(outlook: &Outlook, wanted: &Wanted) -> String {
+fn in_words(outlook: &RecoveryForecast, wanted: &RecoveryOptions) -> String {
     let base = &outlook.base;
     let nodes = wanted.nodes.iter().map(|node| name(base, *node));
     let disks = wanted.disks.iter().map(|disk| format!("disk {disk}"));

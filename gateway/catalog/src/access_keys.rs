@@ -172,7 +172,7 @@ impl Catalog {
             .await
     }
 
-    /// The same with a rate limit, in the same write. An existing key keeps its own limit.
+    /// Creates an access key and its rate limit in one write. An existing key keeps its own limit.
     #[boxed]
     pub async fn create_limited_key(
         &self,

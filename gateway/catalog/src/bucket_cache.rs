@@ -54,7 +54,7 @@ impl Catalog {
         Ok(Some(bucket))
     }
 
-    /// The same for a name that an operator has typed, and a bucket that must exist.
+    /// The bucket with a name that an operator has typed, read fresh. The bucket must exist.
     ///
     /// # Errors
     /// `NoSuchBucket`, or as [`Catalog::bucket`].

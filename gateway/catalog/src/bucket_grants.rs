@@ -31,7 +31,7 @@ impl AccessKey {
 }
 
 impl Catalog {
-    /// A key's record for a backup. A restore keeps no creation times, so a key that relies on them gets its owners recorded here.
+    /// A key's record for a backup. Loading it keeps no creation times, so a key that relies on them gets its owners recorded here.
     pub(super) async fn with_bucket_owners(&self, stored: &[u8]) -> Result<Vec<u8>, CatalogError> {
         // A backup also keeps records that this release cannot read.
         if let Ok(mut record) = record::decode::<KeyRecord>(stored)
@@ -74,7 +74,7 @@ mod tests {
     use crate::{BackupEntry, NewKey, Role};
 
     #[tokio::test(start_paused = true)]
-    async fn a_listed_name_does_not_reach_its_next_owner_even_after_a_restore() {
+    async fn a_listed_name_does_not_reach_its_next_owner_even_from_a_backup() {
         let catalog = OneNode::default().catalog();
         let shared = bucket("shared", "first");
         catalog
@@ -100,12 +100,12 @@ mod tests {
         let Ok(BackupEntry::Key(new, terms, _)) = BackupEntry::read(name, bytes) else {
             panic!("{name} is not a key")
         };
-        let restored = OneNode::default()
+        let loaded = OneNode::default()
             .catalog()
             .create_key_with(*new, terms)
             .await
             .unwrap();
-        for key in [created, restored] {
+        for key in [created, loaded] {
             assert!(key.list_grants(&shared) && key.list_grants(&bucket("later", "root")));
             assert!(!key.list_grants(&bucket("shared", "second")));
             assert!(!key.list_grants(&bucket("later", "first")));

@@ -219,7 +219,7 @@ impl Catalog {
         Ok(record)
     }
 
-    /// A record for a backup, which must restore without this cluster's master key.
+    /// A record for a backup, which must load without this cluster's master key.
     pub(super) async fn unseal_for_backup<T: Credential>(
         &self,
         register: &str,
@@ -385,7 +385,7 @@ mod tests {
     }
 
     #[tokio::test]
-    async fn a_backup_restores_without_the_master_key() {
+    async fn a_backup_loads_without_the_master_key() {
         let catalog = OneNode::default().catalog();
         let key = catalog
             .create_key(NewKey::drawn(Role::Admin))
@@ -393,9 +393,9 @@ mod tests {
             .unwrap();
         let (saved, _) = catalog.save_registers(None, 100).await.unwrap();
         let (name, _, value) = saved.iter().find(|it| it.0.starts_with("key/")).unwrap();
-        let Ok(BackupEntry::Key(restored, ..)) = BackupEntry::read(name, value) else {
+        let Ok(BackupEntry::Key(loaded, ..)) = BackupEntry::read(name, value) else {
             panic!("the record is an access key");
         };
-        assert_eq!(restored.secret, Some(key.secret));
+        assert_eq!(loaded.secret, Some(key.secret));
     }
 }

@@ -33,8 +33,8 @@ impl Catalog {
         }
     }
 
-    /// The same for a bucket that is being removed, one piece per call: `None` if there is more to scan. Call this only after the
-    /// record's generation has been raised.
+    /// Whether a bucket that is being removed holds an object, one piece per call: `None` if there is more to scan. Call this
+    /// only after the record's generation has been raised.
     pub(super) async fn look_for_objects(
         &self,
         record: &BucketRecord,

@@ -27,7 +27,7 @@ const FEED: Extension<FeedState> = Extension::new(ExtensionTag::BUCKET_FEED);
 
 /// How long events are kept, unless an operator has said otherwise.
 const RETENTION: Duration = Duration::from_hours(7 * 24);
-/// The same if only watchers need the feed, or nobody does.
+/// How long events are kept if only watchers need the feed, or nobody does.
 const RETENTION_UNSUBSCRIBED: Duration = Duration::from_hours(1);
 /// How long a watcher keeps a feed on. It renews this when half is over.
 const WATCH_MS: u64 = 10 * 60 * 1_000;

@@ -44,7 +44,7 @@ impl Catalog {
         }
     }
 
-    /// The same after a cache miss.
+    /// Reads an access key after a cache miss.
     async fn read_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
         let Ok(register) = register_name(id) else {
             return Ok(None);

@@ -146,7 +146,7 @@ impl Catalog {
         Self::with_kms(coordinator, region, KmsConfig::default())
     }
 
-    /// The same, with keys from a file or Vault.
+    /// A catalog with keys from a file or Vault.
     #[must_use]
     pub fn with_kms(coordinator: Arc<Coordinator>, region: &str, kms: KmsConfig) -> Self {
         let registers = Registers::new(Arc::clone(&coordinator));

@@ -59,7 +59,7 @@ pub struct LifecycleJob {
     /// Whether the work is done.
     is_done: bool,
     /// Where to resume.
-    place: Vec<u8>,
+    cursor: Vec<u8>,
     removed: Removed,
     extensions: Extensions,
 }
@@ -120,8 +120,8 @@ impl AddAssign for Removed {
 impl LifecycleJob {
     /// Where to resume; empty: at the beginning.
     #[must_use]
-    pub fn place(&self) -> &[u8] {
-        &self.place
+    pub fn cursor(&self) -> &[u8] {
+        &self.cursor
     }
 
     /// What was removed so far.
@@ -142,7 +142,7 @@ impl LifecycleJob {
             day,
             generation,
             is_done: false,
-            place: Vec::new(),
+            cursor: Vec::new(),
             removed: Removed::default(),
             extensions: vec![digest.clone()].into(),
         };
@@ -192,14 +192,14 @@ impl Catalog {
     pub async fn save_lifecycle_job(
         &self,
         claim: &mut JobClaim<LifecycleJob>,
-        (place, removed): (Vec<u8>, Removed),
+        (cursor, removed): (Vec<u8>, Removed),
         checkpoint: Checkpoint,
     ) -> Result<(), Interrupted> {
         let is_done = checkpoint == Checkpoint::Finish;
         let record = LifecycleJob {
             lease: checkpoint.lease(),
             is_done,
-            place: if is_done { Vec::new() } else { place },
+            cursor: if is_done { Vec::new() } else { cursor },
             removed,
             ..claim.record().clone()
         };
@@ -252,21 +252,21 @@ mod tests {
     #[test]
     fn unfinished_work_continues_at_its_cursor() {
         let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
-        job.place = vec![5];
+        job.cursor = vec![5];
         job.removed.objects = 2;
         let next = prepared(&job, 7).unwrap();
-        assert_eq!((next.place, next.removed), (vec![5], job.removed));
+        assert_eq!((next.cursor, next.removed), (vec![5], job.removed));
     }
 
     #[test]
     fn work_is_done_once_a_day_and_anew_after_a_change_of_the_rules() {
         let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
         job.is_done = true;
-        job.place = vec![5];
+        job.cursor = vec![5];
         assert_eq!(prepared(&job, 7), None);
         // A clock that is slightly behind.
         assert_eq!(prepared(&job, 6), None);
-        assert_eq!(prepared(&job, 8).unwrap().place, [0; 0]);
+        assert_eq!(prepared(&job, 8).unwrap().cursor, [0; 0]);
         let other = LifecycleJob::prepare(Some(&job), rules(4, 1), 7);
         assert!(!other.unwrap().is_done);
         let older = LifecycleJob::prepare(Some(&job), rules(2, 1), 7);
@@ -276,13 +276,13 @@ mod tests {
     #[test]
     fn tomorrows_work_is_left_to_clocks_that_are_there_and_yesterdays_goes_on() {
         let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
-        job.place = vec![5];
+        job.cursor = vec![5];
         assert_eq!(prepared(&job, 6), None);
         let mut next = prepared(&job, 8).unwrap();
-        assert_eq!((next.day, &next.place), (7, &job.place));
+        assert_eq!((next.day, &next.cursor), (7, &job.cursor));
         next.is_done = true;
         let next = prepared(&next, 8).unwrap();
-        assert_eq!((next.day, next.place), (8, Vec::new()));
+        assert_eq!((next.day, next.cursor), (8, Vec::new()));
     }
 
     #[test]
@@ -308,9 +308,9 @@ mod tests {
     #[test]
     fn a_scan_goes_on_when_other_settings_change() {
         let mut job = LifecycleJob::prepare(None, RULES, 7).unwrap();
-        job.place = vec![5];
-        let place = |rules| LifecycleJob::prepare(Some(&job), rules, 7).unwrap().place;
-        assert_eq!(place(rules(4, 0)), [5]);
-        assert!(place(rules(4, 1)).is_empty());
+        job.cursor = vec![5];
+        let cursor = |rules| LifecycleJob::prepare(Some(&job), rules, 7).unwrap().cursor;
+        assert_eq!(cursor(rules(4, 0)), [5]);
+        assert!(cursor(rules(4, 1)).is_empty());
     }
 }

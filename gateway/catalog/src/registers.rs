@@ -164,7 +164,7 @@ impl Registers {
         Ok(written.map_or(CasOutcome::Changed, |_| CasOutcome::Done))
     }
 
-    /// The same, and returns the new value for the next change. `None` if nothing was written.
+    /// Like `swap`, but returns the new value for the next change. `None` if nothing was written.
     pub(super) async fn replace<T: Record>(
         &self,
         name: &str,
@@ -190,7 +190,7 @@ impl Registers {
             .await
     }
 
-    /// The same, if the decision has to wait for something.
+    /// Like `update`, for a decision that has to wait for something.
     pub(super) async fn update_async<T, R, E, F>(
         &self,
         name: &str,

@@ -5,7 +5,7 @@ use crate::bucket_register::raising;
 use crate::record::Record;
 use crate::registers::Update;
 use crate::{Bucket, Catalog, CatalogError};
-use ringfort_s3::replication::{Replication, ReplicationTarget};
+use ringfort_s3::replication::{Replication, ReplicationDestination};
 use ringfort_s3::switched_off::REPLICATION_OPTIONS;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::extensions::encode;
@@ -14,7 +14,7 @@ use ringfort_types::manifest::Extensions;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-/// Backups leave these registers out: they describe objects, which a restore does not bring back.
+/// Backups leave these registers out: they describe objects, which loading a backup does not bring back.
 pub(crate) const PREFIX: &str = "replication/";
 
 /// A value in one of replication's registers.
@@ -140,9 +140,11 @@ impl Catalog {
     }
 }
 
-/// One for each target of the bucket's rules.
+/// One for each destination of the bucket's rules.
 pub(crate) fn subscriptions(bucket: &Bucket) -> Vec<String> {
     let rules = bucket.settings.replication.iter();
-    let targets = rules.flat_map(|it| it.targets());
-    targets.map(ReplicationTarget::subscription).collect()
+    let destinations = rules.flat_map(|it| it.destinations());
+    destinations
+        .map(ReplicationDestination::subscription)
+        .collect()
 }

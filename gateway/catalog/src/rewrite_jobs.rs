@@ -71,13 +71,13 @@ pub struct RewriteProgress {
     pub total: Option<u64>,
     /// Those before the cursor.
     pub scanned: u64,
-    /// Those that it has changed.
+    /// The versions that the rewrite has changed.
     pub rewritten: u64,
     /// Their bytes.
     pub rewritten_bytes: u64,
     /// Changed ones whose old body was left to garbage collection.
     pub retained: u64,
-    /// Those that it had to skip.
+    /// The versions that the rewrite had to skip.
     pub failed: u64,
     /// Why it last skipped one, or had to pause.
     pub last_error: Option<String>,

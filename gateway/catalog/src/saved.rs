@@ -1,4 +1,4 @@
-//! The system bucket's registers as stored in a backup, and what another cluster can restore from them.
+//! The system bucket's registers as stored in a backup, and what another cluster can load from them.
 
 use super::buckets::to_bucket;
 use super::definitions::{DEFINITIONS_PREFIX, DefinitionBackup};
@@ -17,7 +17,7 @@ use std::sync::Arc;
 
 const READS_AT_ONCE: usize = 16;
 
-/// A register from a backup that can be restored.
+/// A register from a backup that can be loaded.
 pub enum BackupEntry {
     /// A bucket, empty and with a new id.
     Bucket(Box<BucketBackup>),
@@ -50,11 +50,11 @@ impl BackupEntry {
     /// Reads a register by its name and value.
     ///
     /// # Errors
-    /// A message that says why it cannot be restored.
+    /// A message that says why it cannot be loaded.
     pub fn read(name: &str, value: &[u8]) -> Result<Self, String> {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
-            // The bucket is restored empty, and no import would open it.
+            // The bucket is loaded empty, and no import would open it.
             let record = record.with_import(None).with_new_feed();
             let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(BucketBackup {
@@ -108,7 +108,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid` if the cluster cannot store its settings yet; or if the register could not be read or changed.
-    pub async fn restore_bucket(
+    pub async fn load_saved_bucket(
         &self,
         saved: &BucketBackup,
     ) -> Result<CreateOutcome, CatalogError> {
@@ -183,7 +183,7 @@ mod tests {
     use ringfort_types::form::ExtensionTag;
 
     #[tokio::test]
-    async fn a_bucket_is_restored_with_its_settings_in_one_write() {
+    async fn a_bucket_is_loaded_with_its_settings_in_one_write() {
         let policy = r#"{"Version": "2012-10-17", "Statement": {"Effect": "Deny", "Principal": "*", "Action": "s3:*", "Resource": "arn:aws:s3:::kept/*"}}"#;
         let saved = BucketBackup {
             name: BucketName::parse("kept").unwrap(),
@@ -197,8 +197,9 @@ mod tests {
             .into(),
         };
         let node = OneNode::default();
-        node.catalog().restore_bucket(&saved).await.unwrap();
-        let Ok(CreateOutcome::AlreadyYours(bucket)) = node.catalog().restore_bucket(&saved).await
+        node.catalog().load_saved_bucket(&saved).await.unwrap();
+        let Ok(CreateOutcome::AlreadyYours(bucket)) =
+            node.catalog().load_saved_bucket(&saved).await
         else {
             panic!("the bucket exists by now");
         };

@@ -92,7 +92,7 @@ impl<T: LedgerRecord> LedgerRegister<T> {
         self.set_in(self.registers.clone(), value).await
     }
 
-    /// The same, but it does not use the reserve of full disks.
+    /// Like `set`, but does not use the reserve of full disks.
     ///
     /// # Errors
     /// Also `Full`.

@@ -28,26 +28,26 @@ const SURVEY_EVERY: Duration = Duration::from_secs(1);
 const SURVEY_IDLE_EVERY: Duration = Duration::from_secs(5);
 /// How often all feeds are visited. Nothing else notices the removal of a bucket whose log is empty.
 const LIST_EVERY: Duration = Duration::from_hours(1);
-/// How long an event is left to the gateway that wrote it. Each sweep waits up to twice as long, so that gateways rarely meet.
+/// How long an event is left to the gateway that wrote it. Each outbox scan waits up to twice as long, so that gateways rarely meet.
 const GRACE_MS: u64 = 2_000;
 /// How long a publisher's memory is kept after its last use.
 const PUBLISHER_KEPT: Duration = Duration::from_secs(60);
-/// How many feeds are swept and visited at once.
-const SWEEPS_MAX: usize = 16;
+/// How many feeds have their outboxes scanned, and how many are visited, at once.
+const OUTBOX_SCANS_MAX: usize = 16;
 const VISITS_MAX: usize = 8;
 
 /// The result of one of the job's tasks.
-enum Done {
+enum TaskOutcome {
     Surveyed(Option<FeedSurvey>),
     Listed(Result<Vec<BucketId>, CatalogError>),
-    Swept(BucketId, Result<(), CatalogError>),
+    OutboxesScanned(BucketId, Result<(), CatalogError>),
     /// A log's subscriptions.
     Visited(BucketId, Result<Vec<String>, CatalogError>),
 }
 
 #[derive(Default)]
 struct Job {
-    tasks: JoinSet<Done>,
+    tasks: JoinSet<TaskOutcome>,
     marks: BTreeMap<DiskId, ChangeMark>,
     era: Option<Era>,
     is_surveying: bool,
@@ -56,7 +56,7 @@ struct Job {
     is_listing: bool,
     listed: Option<Instant>,
     has_feeds: bool,
-    sweeping: BTreeSet<BucketId>,
+    scanning: BTreeSet<BucketId>,
     /// A log that is named while it is being visited is visited again.
     to_visit: BTreeSet<BucketId>,
     visiting: BTreeSet<BucketId>,
@@ -126,32 +126,33 @@ impl Job {
                 Arc::clone(feeds.catalog().coordinator()),
                 self.marks.clone(),
             );
-            self.tasks
-                .spawn(async move { Done::Surveyed(coordinator.survey_feeds(&marks).await) });
+            self.tasks.spawn(async move {
+                TaskOutcome::Surveyed(coordinator.survey_feeds(&marks).await)
+            });
         }
     }
 
-    fn finish(&mut self, feeds: &Feeds, done: Done) {
+    fn finish(&mut self, feeds: &Feeds, done: TaskOutcome) {
         match done {
-            Done::Surveyed(survey) => {
+            TaskOutcome::Surveyed(survey) => {
                 self.is_surveying = false;
                 if let Some(survey) = survey {
                     self.follow_survey(feeds, survey);
                 }
                 report::pass_finished();
             }
-            Done::Listed(logs) => {
+            TaskOutcome::Listed(logs) => {
                 self.is_listing = false;
                 self.listed = logs.is_ok().then(Instant::now);
                 let logs = reported("list the feeds", logs).unwrap_or_default();
                 self.has_feeds |= !logs.is_empty();
                 self.to_visit.extend(logs);
             }
-            Done::Swept(bucket, result) => {
-                self.sweeping.remove(&bucket);
+            TaskOutcome::OutboxesScanned(bucket, result) => {
+                self.scanning.remove(&bucket);
                 reported("publish events", result);
             }
-            Done::Visited(log, names) => {
+            TaskOutcome::Visited(log, names) => {
                 self.visiting.remove(&log);
                 let Some(names) = reported("read a feed", names) else {
                     self.unvisited.insert(log);
@@ -184,15 +185,15 @@ impl Job {
             (self.needs_listing, self.is_listing) = (false, true);
             let catalog = feeds.catalog().clone();
             self.tasks
-                .spawn(async move { Done::Listed(catalog.feed_logs().await) });
+                .spawn(async move { TaskOutcome::Listed(catalog.feed_logs().await) });
         }
         if self.has_feeds {
-            self.start_sweeps(feeds, &survey);
+            self.start_outbox_scans(feeds, &survey);
         }
         *feeds.shared.survey.lock() = Some((Instant::now(), Arc::new(survey)));
     }
 
-    fn start_sweeps(&mut self, feeds: &Feeds, survey: &FeedSurvey) {
+    fn start_outbox_scans(&mut self, feeds: &Feeds, survey: &FeedSurvey) {
         // Events are dated by the nodes' clocks, and this gateway's may be wrong.
         let now_ms = survey.clock_ms();
         let environment = feeds.catalog().coordinator().environment();
@@ -202,10 +203,13 @@ impl Job {
         let first = environment.random_below(overdue.len().max(1) as u64);
         overdue.rotate_left(usize::try_from(first).unwrap_or(0));
         for (bucket, disks) in overdue {
-            if self.sweeping.len() < SWEEPS_MAX && self.sweeping.insert(bucket) {
+            if self.scanning.len() < OUTBOX_SCANS_MAX && self.scanning.insert(bucket) {
                 let feeds = feeds.clone();
                 self.tasks.spawn(async move {
-                    Done::Swept(bucket, feeds.sweep(bucket, &disks, before_ms).await)
+                    TaskOutcome::OutboxesScanned(
+                        bucket,
+                        feeds.scan_outboxes(bucket, &disks, before_ms).await,
+                    )
                 });
             }
         }
@@ -223,7 +227,7 @@ impl Job {
                     let subscriptions = owner.iter().flat_map(|it| &it.bucket.feed.subscriptions);
                     subscriptions.map(|it| it.name.clone()).collect()
                 });
-                Done::Visited(log, names)
+                TaskOutcome::Visited(log, names)
             });
         }
     }

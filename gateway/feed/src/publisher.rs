@@ -3,7 +3,7 @@
 //! Any number of publishers may work on a bucket at once, and each may stop or pause anywhere. A failure only leaves events in
 //! their outboxes, where the job finds them, so nothing here is retried for long.
 
-use crate::recent::{Recent, Window};
+use crate::recent::{RecentEvents, Window};
 use crate::{Shared, metrics};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
@@ -42,22 +42,22 @@ const LOOK_BACK: u64 = 8;
 const CONFLICTS_MAX: usize = 64;
 
 /// The outbox of a value that was chosen.
-pub(crate) struct Snapshot {
+pub(crate) struct OutboxSnapshot {
     /// Began before the value was read or written.
     pub(crate) window: Window,
     pub(crate) events: Vec<Event>,
 }
 
-impl Snapshot {
+impl OutboxSnapshot {
     fn newest(&self) -> Option<EventId> {
         self.events.last().map(|event| event.id)
     }
 }
 
-/// Keys to publish. One without a snapshot is read first.
-type Unpublished = BTreeMap<ObjectKey, Option<Snapshot>>;
+/// Keys to publish. A key without a snapshot is read first.
+type KeysToPublish = BTreeMap<ObjectKey, Option<OutboxSnapshot>>;
 /// Keys to clear, up to an event.
-type Published = BTreeMap<ObjectKey, EventId>;
+type KeysToClear = BTreeMap<ObjectKey, EventId>;
 
 pub(crate) struct Publisher {
     shared: Arc<Shared>,
@@ -72,10 +72,10 @@ pub(crate) struct Publisher {
 struct State {
     bucket: BucketRef,
     subscriptions: Vec<String>,
-    recent: Recent,
+    recent: RecentEvents,
     /// `Some` while a task works on it.
-    unpublished: Option<Unpublished>,
-    published: Option<Published>,
+    unpublished: Option<KeysToPublish>,
+    published: Option<KeysToClear>,
     used: Instant,
 }
 
@@ -96,7 +96,7 @@ impl Publisher {
             state: Mutex::new(State {
                 bucket: bucket.reference,
                 subscriptions: subscriptions_of(bucket),
-                recent: Recent::default(),
+                recent: RecentEvents::default(),
                 unpublished: None,
                 published: None,
                 used: Instant::now(),
@@ -128,19 +128,19 @@ impl Publisher {
     }
 
     /// Publishes and clears a key's events in the background.
-    pub(crate) fn submit(self: &Arc<Self>, key: ObjectKey, snapshot: Option<Snapshot>) {
+    pub(crate) fn submit(self: &Arc<Self>, key: ObjectKey, snapshot: Option<OutboxSnapshot>) {
         if snapshot.as_ref().is_some_and(|it| it.events.is_empty()) {
             return;
         }
         let mut state = self.state.lock();
         let queue = state.unpublished.get_or_insert_with(|| {
             spawn_boxed(Arc::clone(self).publish_queue());
-            Unpublished::new()
+            KeysToPublish::new()
         });
         // The newer outbox has every event of the older one that is not published.
         let snapshot = match (queue.remove(&key), snapshot) {
             (Some(Some(one)), Some(other)) => {
-                Some(std::cmp::max_by_key(one, other, Snapshot::newest))
+                Some(std::cmp::max_by_key(one, other, OutboxSnapshot::newest))
             }
             (Some(_), _) => None,
             (None, snapshot) => snapshot,
@@ -154,7 +154,7 @@ impl Publisher {
     pub(crate) async fn publish_now(self: &Arc<Self>, key: ObjectKey) -> Result<(), CatalogError> {
         let snapshot = self.read(&key).await?;
         let published = self
-            .append(&mut Unpublished::from([(key, Some(snapshot))]))
+            .append(&mut KeysToPublish::from([(key, Some(snapshot))]))
             .await?;
         self.clear_later(published);
         Ok(())
@@ -166,7 +166,7 @@ impl Publisher {
             .await?;
         // Read without the lock, so that a shard that is down keeps no other waiting.
         let reads = stream::iter(keys).map(|key| async { (self.read(&key).await, key) }.boxed());
-        let (mut unpublished, mut result) = (Unpublished::new(), Ok(()));
+        let (mut unpublished, mut result) = (KeysToPublish::new(), Ok(()));
         for (read, key) in reads.buffer_unordered(AT_ONCE).collect::<Vec<_>>().await {
             match read {
                 Ok(snapshot) => drop(unpublished.insert(key, Some(snapshot))),
@@ -196,11 +196,11 @@ impl Publisher {
         }
     }
 
-    fn clear_later(self: &Arc<Self>, published: Published) {
+    fn clear_later(self: &Arc<Self>, published: KeysToClear) {
         let mut state = self.state.lock();
         let queue = state.published.get_or_insert_with(|| {
             spawn_boxed(Arc::clone(self).clear_queue());
-            Published::new()
+            KeysToClear::new()
         });
         let room = QUEUED_MAX.saturating_sub(queue.len());
         queue.extend(published.into_iter().take(room));
@@ -230,7 +230,7 @@ impl Publisher {
     }
 
     /// Appends one batch, and removes its keys from `unpublished`.
-    async fn append(&self, unpublished: &mut Unpublished) -> Result<Published, CatalogError> {
+    async fn append(&self, unpublished: &mut KeysToPublish) -> Result<KeysToClear, CatalogError> {
         let mut tail = self.tail.lock().await;
         for _ in 0..CONFLICTS_MAX {
             let log = self.log();
@@ -312,10 +312,10 @@ impl Publisher {
     }
 
     /// Reads the outboxes that have no usable snapshot, and drops the keys that have nothing to publish or cannot be read.
-    async fn read_outdated(&self, unpublished: &mut Unpublished) {
+    async fn read_outdated(&self, unpublished: &mut KeysToPublish) {
         let outdated: Vec<ObjectKey> = {
             let recent = &self.state.lock().recent;
-            let is_usable = |it: &Snapshot| recent.covers(it.window);
+            let is_usable = |it: &OutboxSnapshot| recent.covers(it.window);
             let outdated = unpublished
                 .iter()
                 .filter(|(_, it)| !it.as_ref().is_some_and(is_usable));
@@ -330,10 +330,10 @@ impl Publisher {
     }
 
     /// The next batch, and what may be cleared once it is in the log.
-    fn fill_batch(&self, unpublished: &Unpublished) -> (Batch, Published) {
+    fn fill_batch(&self, unpublished: &KeysToPublish) -> (Batch, KeysToClear) {
         let survey = self.shared.survey.lock().clone();
         let state = self.state.lock();
-        let (mut events, mut published, mut bytes) = (Vec::new(), Published::new(), 0);
+        let (mut events, mut published, mut bytes) = (Vec::new(), KeysToClear::new(), 0);
         for (key, snapshot) in unpublished {
             let known = state.recent.published_through(key);
             for event in snapshot.iter().flat_map(|it| &it.events) {
@@ -348,7 +348,7 @@ impl Publisher {
             published.extend(
                 snapshot
                     .as_ref()
-                    .and_then(Snapshot::newest)
+                    .and_then(OutboxSnapshot::newest)
                     .map(|id| (key.clone(), id)),
             );
             if bytes >= BATCH_BYTES {
@@ -378,7 +378,7 @@ impl Publisher {
     }
 
     /// A linearizable read, so the events are chosen.
-    async fn read(&self, key: &ObjectKey) -> Result<Snapshot, CatalogError> {
+    async fn read(&self, key: &ObjectKey) -> Result<OutboxSnapshot, CatalogError> {
         let (coordinator, window) = (self.shared.catalog.coordinator(), self.window());
         let row = RowKey::object(self.bucket().id, key.clone());
         let mut read = coordinator
@@ -389,10 +389,10 @@ impl Publisher {
             read = coordinator.read(self.bucket(), &row, false).await;
         }
         let events = read?.state.unwrap_or_default().outbox();
-        Ok(Snapshot { window, events })
+        Ok(OutboxSnapshot { window, events })
     }
 
-    async fn clear_all(&self, published: Published) -> Result<(), CatalogError> {
+    async fn clear_all(&self, published: KeysToClear) -> Result<(), CatalogError> {
         let clears = stream::iter(published).map(|(key, id)| self.clear(key, id).boxed());
         let results: Vec<_> = clears.buffer_unordered(AT_ONCE).collect().await;
         results.into_iter().collect()

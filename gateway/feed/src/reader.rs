@@ -23,14 +23,14 @@ pub enum Gap {
 }
 
 /// What a log holds from some batch on.
-pub(crate) enum Found {
+pub(crate) enum LogContents {
     /// The next batches; none at the end of the log.
     Batches(Vec<Batch>),
     /// The log now begins at this later batch.
     Trimmed(u64),
 }
 
-pub(crate) async fn read_from(log: &FeedLog, from: u64) -> Result<Found, CatalogError> {
+pub(crate) async fn read_from(log: &FeedLog, from: u64) -> Result<LogContents, CatalogError> {
     let (mut batches, mut events) = (Vec::new(), 0);
     while events < EVENTS_MAX
         && batches.len() < BATCHES_MAX
@@ -41,8 +41,8 @@ pub(crate) async fn read_from(log: &FeedLog, from: u64) -> Result<Found, Catalog
     }
     let first = log.first().await?;
     Ok(if from < first {
-        Found::Trimmed(first)
+        LogContents::Trimmed(first)
     } else {
-        Found::Batches(batches)
+        LogContents::Batches(batches)
     })
 }

@@ -17,14 +17,14 @@ pub(crate) struct Window(u64);
 
 /// The newest published event of each key in the last two windows.
 #[derive(Default)]
-pub(crate) struct Recent {
+pub(crate) struct RecentEvents {
     window: Window,
     oldest: Window,
     current: HashMap<ObjectKey, EventId>,
     previous: HashMap<ObjectKey, EventId>,
 }
 
-impl Recent {
+impl RecentEvents {
     pub(crate) fn window(&self) -> Window {
         self.window
     }
@@ -69,7 +69,7 @@ mod tests {
 
     #[test]
     fn an_outbox_counts_only_while_all_later_batches_are_remembered() {
-        let mut recent = Recent::default();
+        let mut recent = RecentEvents::default();
         let (began, first) = (recent.window(), event("first"));
         recent.note(vec![first.clone()]);
         let mut forgotten = 0;

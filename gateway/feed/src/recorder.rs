@@ -2,7 +2,7 @@
 //! one, so an event exists exactly if its change is chosen.
 
 use crate::Feeds;
-use crate::publisher::{Publisher, Snapshot};
+use crate::publisher::{OutboxSnapshot, Publisher};
 use crate::recent::Window;
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_coordinator::{Seen, VersionChange, VersionEdit};
@@ -109,7 +109,7 @@ impl Recorder<'_> {
 
     /// Publishes the key's events in the background. `chosen` is the value that the proposal has written, if that is known.
     pub fn publish(&self, chosen: Option<&KeyState>) {
-        let snapshot = chosen.map(|state| Snapshot {
+        let snapshot = chosen.map(|state| OutboxSnapshot {
             window: self.window,
             events: state.outbox(),
         });
@@ -208,7 +208,7 @@ fn restore_kinds(before: &ObjectHead, after: &ObjectHead) -> Vec<EventKind> {
         }
         (Some(Pending { .. }), Some(Ready { expires_ms })) => vec![completed(Some(expires_ms))],
         (Some(Pending { .. }), None) => vec![completed(None)],
-        // A body that is brought home stays readable.
+        // A body that is recalled stays readable.
         (_, None) if before.tiered().is_some() && after.tiered().is_none() => Vec::new(),
         (_, None) => vec![EventKind::RestoreDelete],
     }

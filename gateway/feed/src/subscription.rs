@@ -3,7 +3,7 @@
 //! A gateway takes the lease only when there is something to deliver, and gives it back when the log has been quiet for a second.
 //! So an idle subscription costs nothing, and the gateway that publishes an event can usually deliver it at once.
 
-use crate::reader::{Found, POLL_EVERY, read_from};
+use crate::reader::{LogContents, POLL_EVERY, read_from};
 use crate::status::progress_of;
 use crate::{Consumer, Delivery, Feeds, Gap, LEASE, SubscriptionKey, metrics};
 use futures_util::FutureExt as _;
@@ -22,7 +22,7 @@ const QUIET_MAX: Duration = Duration::from_secs(1);
 const ERROR_MAX_CHARS: usize = 400;
 
 /// The consumer's answer: an error is its sentence.
-type Answer<T> = Result<T, String>;
+type ConsumerAnswer<T> = Result<T, String>;
 
 /// The shared job that serves the subscriptions with new events.
 pub(crate) struct SubscriptionJob(pub(crate) Feeds);
@@ -176,7 +176,7 @@ impl HeldSubscription<'_> {
     }
 
     /// Moves the cursor on, and returns whether there was anything to do.
-    async fn advance(&mut self) -> Result<Answer<bool>, Interrupted> {
+    async fn advance(&mut self) -> Result<ConsumerAnswer<bool>, Interrupted> {
         let (current, next) = (
             self.feeds.catalog().feed_log(self.key.0),
             self.progress.next,
@@ -188,27 +188,27 @@ impl HeldSubscription<'_> {
                 .map(|()| true));
         }
         let (answer, next) = match read_from(&current.in_era(next.era), next.batch).await? {
-            Found::Trimmed(batch) => (
+            LogContents::Trimmed(batch) => (
                 self.accept(Gap::Expired).await?,
                 LogPosition { batch, ..next },
             ),
-            Found::Batches(batches) if !batches.is_empty() => {
+            LogContents::Batches(batches) if !batches.is_empty() => {
                 let batch = next.batch + batches.len() as u64;
                 (self.deliver(batches).await?, LogPosition { batch, ..next })
             }
-            Found::Batches(_) if next.era < current.era() => (
+            LogContents::Batches(_) if next.era < current.era() => (
                 Ok(()),
                 LogPosition {
                     era: Era(next.era.0 + 1),
                     batch: 0,
                 },
             ),
-            Found::Batches(_) => return Ok(Ok(false)),
+            LogContents::Batches(_) => return Ok(Ok(false)),
         };
         Ok(answer.map(|()| self.progress.next = next).map(|()| true))
     }
 
-    async fn deliver(&mut self, batches: Vec<Batch>) -> Result<Answer<()>, Interrupted> {
+    async fn deliver(&mut self, batches: Vec<Batch>) -> Result<ConsumerAnswer<()>, Interrupted> {
         let published_before_ms = batches.iter().map(|it| it.published_before_ms).max();
         let mut events: Vec<_> = batches.into_iter().flat_map(|it| it.events).collect();
         events.retain(|it| it.event.generation >= self.progress.since);
@@ -235,7 +235,7 @@ impl HeldSubscription<'_> {
         Ok(Ok(()))
     }
 
-    async fn accept(&mut self, gap: Gap) -> Result<Answer<()>, Interrupted> {
+    async fn accept(&mut self, gap: Gap) -> Result<ConsumerAnswer<()>, Interrupted> {
         let (consumer, bucket, name) = (self.consumer, Arc::clone(&self.owner.bucket), &self.key.1);
         let accepted = self
             .await_consumer(consumer.accept_gap(&bucket, name, gap))
@@ -251,8 +251,8 @@ impl HeldSubscription<'_> {
 
     async fn await_consumer(
         &mut self,
-        call: BoxFuture<'_, Answer<()>>,
-    ) -> Result<Answer<()>, Interrupted> {
+        call: BoxFuture<'_, ConsumerAnswer<()>>,
+    ) -> Result<ConsumerAnswer<()>, Interrupted> {
         let holder = self.holder;
         let caught = holder
             .hold(self, AssertUnwindSafe(call).catch_unwind())

@@ -54,7 +54,7 @@ impl SharedJob for RetentionJob {
 
 impl Feeds {
     /// Publishes the outboxes in which these disks have events from before a time.
-    pub(crate) async fn sweep(
+    pub(crate) async fn scan_outboxes(
         &self,
         bucket: BucketId,
         disks: &[DiskId],

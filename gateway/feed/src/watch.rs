@@ -1,7 +1,7 @@
 //! Follows a feed for a client, who keeps the cursor.
 
 use crate::publisher::Publisher;
-use crate::reader::{Found, POLL_EVERY, read_from};
+use crate::reader::{LogContents, POLL_EVERY, read_from};
 use crate::{Feeds, Gap};
 use ringfort_catalog::{Bucket, CatalogError, FeedOwner, LogPosition};
 use ringfort_ring::id::{Era, Generation};
@@ -74,7 +74,7 @@ impl fmt::Display for Cursor {
 pub enum Start {
     /// At the end of the log. If the bucket has no feed, it gets one for as long as it is watched.
     Now,
-    /// The same, but at the oldest event that is kept.
+    /// Like `Now`, but at the oldest event that is kept.
     Oldest,
     /// At a cursor.
     At(Cursor),
@@ -151,7 +151,7 @@ impl Feeds {
             cursor,
             checked: Instant::now(),
         };
-        watch.keep_on().await?;
+        watch.extend_feed().await?;
         Ok(watch)
     }
 
@@ -229,7 +229,7 @@ impl Watch {
         if cursor.next.era != log.era() {
             return Err(Gap::Recovered.into());
         }
-        let Found::Batches(batches) = read_from(&log, cursor.next.batch).await? else {
+        let LogContents::Batches(batches) = read_from(&log, cursor.next.batch).await? else {
             return Err(Gap::Expired.into());
         };
         let mut events = Vec::new();
@@ -257,13 +257,13 @@ impl Watch {
                 .feed_owner(cursor.bucket.feed_log())
                 .await?;
             (self.owner, self.checked) = (owner.ok_or(WatchError::Removed)?, Instant::now());
-            self.keep_on().await?;
+            self.extend_feed().await?;
         }
         self.cursor = cursor;
         Ok(events)
     }
 
-    async fn keep_on(&mut self) -> Result<(), WatchError> {
+    async fn extend_feed(&mut self) -> Result<(), WatchError> {
         if self.owner.bucket.feed.since != Some(self.cursor.since) {
             return Err(WatchError::TurnedOff);
         }

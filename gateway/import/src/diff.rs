@@ -32,7 +32,7 @@ impl<'a> VersionSummary<'a> {
     }
 }
 
-/// What makes the target's history equal to the source's. The numbers are indices into the target's.
+/// What makes the local history equal to the source's. The numbers are indices into the local history.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct HistoryDiff {
     /// The copies of the source's oldest versions, in their order. The source's other versions must be appended.
@@ -46,8 +46,8 @@ pub struct HistoryDiff {
 impl HistoryDiff {
     /// Compares two histories, each oldest first, in linear time.
     #[must_use]
-    pub fn new(source: &[VersionSummary<'_>], target: &[VersionSummary<'_>]) -> Self {
-        let indices: HashMap<_, _> = target.iter().zip(0..).collect();
+    pub fn new(source: &[VersionSummary<'_>], local: &[VersionSummary<'_>]) -> Self {
+        let indices: HashMap<_, _> = local.iter().zip(0..).collect();
         let mut diff = Self::default();
         for version in source {
             match indices.get(version) {
@@ -57,9 +57,9 @@ impl HistoryDiff {
         }
         let wanted: HashSet<_> = source[diff.kept.len()..].iter().map(|it| it.id).collect();
         let mut kept = diff.kept.iter().peekable();
-        (diff.displaced, diff.deleted) = (0..target.len())
+        (diff.displaced, diff.deleted) = (0..local.len())
             .filter(|index| kept.next_if_eq(&index).is_none())
-            .partition(|index| wanted.contains(target[*index].id));
+            .partition(|index| wanted.contains(local[*index].id));
         diff
     }
 }
@@ -77,8 +77,8 @@ mod tests {
     }
 
     #[track_caller]
-    fn check(source: &str, target: &str, expected: [&[usize]; 3]) {
-        let diff = HistoryDiff::new(&history(source), &history(target));
+    fn check(source: &str, local: &str, expected: [&[usize]; 3]) {
+        let diff = HistoryDiff::new(&history(source), &history(local));
         assert_eq!([diff.kept, diff.deleted, diff.displaced], expected);
     }
 

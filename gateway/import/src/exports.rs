@@ -7,7 +7,7 @@ use crate::pass::Pass;
 use crate::progress::{item, item_of_omission};
 use ringfort_admin_api::import::{EXPORT_BYTES_MAX, ImportItem, ImportSeverity};
 use ringfort_minio::{
-    BUCKET_EXPORT_PATH, BucketExport, ExportError, IAM_EXPORT_PATH, IamExport, IamTarget,
+    BUCKET_EXPORT_PATH, BucketExport, ExportError, IAM_EXPORT_PATH, IamDestination, IamExport,
     apply_identities, correct_boundaries, plan_identities,
 };
 use ringfort_remote::RemoteError;
@@ -15,10 +15,10 @@ use ringfort_s3::names::BucketName;
 use serde::de::DeserializeOwned;
 use std::collections::BTreeSet;
 
-type Reader<T> = fn(&[u8]) -> Result<T, ExportError>;
+type ExportReader<T> = fn(&[u8]) -> Result<T, ExportError>;
 
 /// Reads an export as a request carries it.
-pub(crate) fn decode<T>(text: &str, read: Reader<T>) -> Result<T, String> {
+pub(crate) fn decode<T>(text: &str, read: ExportReader<T>) -> Result<T, String> {
     if text.len() > 2 * EXPORT_BYTES_MAX {
         return Err(format!("it is larger than {} MiB", EXPORT_BYTES_MAX >> 20));
     }
@@ -66,7 +66,7 @@ impl Pass {
         };
         let (earlier, namesakes) = self.earlier_names(source).await?;
         let source_buckets: Vec<_> = source.buckets.keys().chain(names).cloned().collect();
-        let target = IamTarget {
+        let destination = IamDestination {
             account: &self.job.account,
             // Unique, so that a later import never resets identities that are in use.
             origin: &format!("{} {}", self.job.source, self.job.started_ms),
@@ -80,15 +80,15 @@ impl Pass {
         if is_opening {
             self.worker.confirm(&self.job).await?;
         }
-        let corrected = correct_boundaries(catalog, export.as_ref(), &target, is_opening);
+        let corrected = correct_boundaries(catalog, export.as_ref(), &destination, is_opening);
         items.extend(corrected.await?.iter().map(item_of_omission));
         let Some(export) = export else {
             return Ok(());
         };
         let report = if is_opening {
-            apply_identities(catalog, &export, &target).await?
+            apply_identities(catalog, &export, &destination).await?
         } else {
-            plan_identities(catalog, &export, &target).await?
+            plan_identities(catalog, &export, &destination).await?
         };
         for name in namesakes.iter().filter(|_| report.users > 0) {
             let message = format!(
@@ -166,7 +166,7 @@ impl Pass {
         &self,
         given: Option<&str>,
         path: &str,
-        read: Reader<T>,
+        read: ExportReader<T>,
         advice: &str,
         items: &mut Vec<ImportItem>,
     ) -> Option<T> {

@@ -26,7 +26,7 @@ pub(crate) struct KeyTask {
     pub(crate) walk: Arc<BucketWalk>,
     pub(crate) key: String,
     pub(crate) source: Vec<ListedVersion>,
-    pub(crate) target: Vec<HistoryEntry>,
+    pub(crate) local: Vec<HistoryEntry>,
     pub(crate) outcome: Arc<Mutex<KeyOutcome>>,
     pub(crate) is_last_attempt: bool,
     /// Whether the last attempt has reported an error that an outage or a client may have caused.
@@ -41,7 +41,7 @@ impl KeyTask {
             walk: Arc::clone(walk),
             key: pair.key,
             source: pair.source,
-            target: pair.target,
+            local: pair.local,
             outcome: Arc::default(),
             is_last_attempt: false,
             is_in_doubt: AtomicBool::new(false),
@@ -70,7 +70,7 @@ impl KeyTask {
     async fn retry(&mut self, key: &ObjectKey) -> Result<(), WorkError> {
         let walk = Arc::clone(&self.walk);
         let history = walk
-            .target
+            .local
             .as_ref()
             .map(|bucket| walk.pass.worker.objects.history(bucket, key));
         if let Some(object) = self.source.iter().find(|it| !it.is_delete_marker) {
@@ -89,7 +89,7 @@ impl KeyTask {
                 self.source = listed;
             }
             if let Some(history) = history {
-                self.target = history.versions().await?;
+                self.local = history.versions().await?;
             }
         }
         self.is_last_attempt = true;
@@ -181,7 +181,7 @@ impl KeyTask {
         if wanted
             .iter()
             .map(|it| attributes::summary(it))
-            .eq(self.target.iter().map(summary))
+            .eq(self.local.iter().map(summary))
         {
             return Ok(());
         }
@@ -197,7 +197,7 @@ impl KeyTask {
 
     /// The source's versions that are here, or could be copied. Reports the others.
     async fn copyable(&self) -> Result<Vec<&ListedVersion>, WorkError> {
-        let present: HashSet<_> = self.target.iter().map(summary).collect();
+        let present: HashSet<_> = self.local.iter().map(summary).collect();
         let mut versions = Vec::with_capacity(self.source.len());
         for version in &self.source {
             if present.contains(&attributes::summary(version))
@@ -242,8 +242,8 @@ impl KeyTask {
     }
 
     pub(crate) fn is_versioned(&self) -> bool {
-        let target = self.walk.target.as_ref();
-        target.map_or(self.source.len() > 1, |it| {
+        let local = self.walk.local.as_ref();
+        local.map_or(self.source.len() > 1, |it| {
             it.versioning != Versioning::Unversioned
         })
     }

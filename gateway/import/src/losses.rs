@@ -14,7 +14,7 @@ const NEWEST_LOST_MIN: usize = 3;
 
 /// Why a loss is not what clients of the source ordinarily cause. The later ones are stronger evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Doubt {
+pub(crate) enum LossSuspicion {
     Locked,
     RolledBack,
     Recreated,
@@ -23,9 +23,9 @@ pub(crate) enum Doubt {
 /// The versions of a key whose contents would be gone here, unless a client has simply overwritten them.
 pub(crate) fn losses<'a>(
     source: &[ListedVersion],
-    target: &'a [HistoryEntry],
+    local: &'a [HistoryEntry],
     continuity: Continuity,
-) -> Vec<(&'a HistoryEntry, Option<Doubt>)> {
+) -> Vec<(&'a HistoryEntry, Option<LossSuspicion>)> {
     let listed: HashMap<_, _> = source
         .iter()
         .map(|it| (attributes::version_id(it), it))
@@ -36,14 +36,14 @@ pub(crate) fn losses<'a>(
             Some(there) if attributes::summary(there).has_contents_of(&summary(here)) => {
                 return None;
             }
-            _ if continuity.is_recreated_since(here.modified_ms) => Some(Doubt::Recreated),
-            Some(there) if there.modified_ms < here.modified_ms => Some(Doubt::RolledBack),
+            _ if continuity.is_recreated_since(here.modified_ms) => Some(LossSuspicion::Recreated),
+            Some(there) if there.modified_ms < here.modified_ms => Some(LossSuspicion::RolledBack),
             Some(there) if id == NULL_ID && !there.is_delete_marker => return None,
             Some(_) | None => None,
         };
         Some((here, doubt))
     };
-    target.iter().filter_map(judge).collect()
+    local.iter().filter_map(judge).collect()
 }
 
 /// The losses of a bucket.
@@ -54,7 +54,7 @@ pub(crate) struct LossTally {
     pub(crate) lost: u64,
     /// How many versions the source has listed.
     listed: u64,
-    doubt: Option<Doubt>,
+    doubt: Option<LossSuspicion>,
     /// Stands for the bucket, and for each loss that has a doubt.
     code: ConsentCode,
     /// The first key that loses a version.
@@ -73,8 +73,8 @@ impl LossTally {
     }
 
     /// Counts a key's versions in both stores.
-    pub(crate) fn add_key(&mut self, source: &[ListedVersion], target: &[HistoryEntry]) {
-        self.total += target.len() as u64;
+    pub(crate) fn add_key(&mut self, source: &[ListedVersion], local: &[HistoryEntry]) {
+        self.total += local.len() as u64;
         self.listed += source.len() as u64;
         let dates = source.iter().map(|it| it.modified_ms);
         self.newest_listed_ms = dates.fold(self.newest_listed_ms, u64::max);
@@ -94,7 +94,12 @@ impl LossTally {
         self.ends_earlier() || self.has_lost_half()
     }
 
-    pub(crate) fn add_loss(&mut self, key: &str, version: &HistoryEntry, doubt: Option<Doubt>) {
+    pub(crate) fn add_loss(
+        &mut self,
+        key: &str,
+        version: &HistoryEntry,
+        doubt: Option<LossSuspicion>,
+    ) {
         if self.lost == 0 {
             // The item must keep room for its code.
             self.example = key.chars().take(60).collect();
@@ -124,9 +129,9 @@ impl LossTally {
     /// Whether a pass may copy from the same bucket while its losses wait for consent.
     pub(crate) fn allows_copying(&self) -> bool {
         match self.doubt {
-            Some(Doubt::RolledBack | Doubt::Recreated) => false,
+            Some(LossSuspicion::RolledBack | LossSuspicion::Recreated) => false,
             _ if self.ends_earlier() => false,
-            Some(Doubt::Locked) => true,
+            Some(LossSuspicion::Locked) => true,
             // The copies must not make so large a loss look ordinary to the next pass.
             None => !self.has_lost_half() || is_much(self.lost, self.listed + self.lost),
         }
@@ -141,9 +146,9 @@ impl LossTally {
             ..
         } = self;
         let why = match self.doubt {
-            Some(Doubt::Recreated) => "the source's bucket was created again",
-            Some(Doubt::RolledBack) => "the source has older contents than it had",
-            Some(Doubt::Locked) => "the source no longer lists versions that it had locked",
+            Some(LossSuspicion::Recreated) => "the source's bucket was created again",
+            Some(LossSuspicion::RolledBack) => "the source has older contents than it had",
+            Some(LossSuspicion::Locked) => "the source no longer lists versions that it had locked",
             None if is_much(*lost, *total) => "the source no longer lists much of this bucket",
             None if self.ends_earlier() => {
                 "the source lacks the newest versions, as if it had been restored from a backup"

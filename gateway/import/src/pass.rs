@@ -182,9 +182,8 @@ impl Pass {
             answer => answer?,
         };
         let seen = self.origin_of(source, name.as_str());
-        let walk = |target, features| {
-            BucketWalk::new(self, &name, target, features, LossBudget::default())
-        };
+        let walk =
+            |local, features| BucketWalk::new(self, &name, local, features, LossBudget::default());
         match (self.job.phase, existing) {
             (Phase::Counting, _) => walk(None, Default::default()).run().await.map(drop),
             (Phase::Inspecting | Phase::Copying, existing) => {
@@ -205,7 +204,7 @@ impl Pass {
             (_, None) => Err(WorkError::Inconsistent(
                 "the last pass has not copied it".to_owned(),
             )),
-            (Phase::Comparing, target) => walk(target, Default::default()).run().await.map(drop),
+            (Phase::Comparing, local) => walk(local, Default::default()).run().await.map(drop),
             (_, Some(bucket)) => {
                 self.worker.confirm(&self.job).await?;
                 let (plan, features) = self.plan_bucket(&name, export, items).await?;

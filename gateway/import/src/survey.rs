@@ -6,7 +6,7 @@
 use crate::attributes;
 use crate::error::WorkError;
 use crate::job::Goal;
-use crate::losses::{Doubt, LossTally, is_much, losses};
+use crate::losses::{LossSuspicion, LossTally, is_much, losses};
 use crate::origin::Continuity;
 use crate::pass::Pass;
 use crate::progress::item;
@@ -72,11 +72,11 @@ impl Pass {
         // A bucket cannot lose its object lock, but another one may have taken its place.
         let may_have_locks = bucket.versioning != Versioning::Unversioned
             && (has_lock || continuity != Continuity::Same);
-        let target = Some(Arc::clone(bucket));
+        let local = Some(Arc::clone(bucket));
         let walk = BucketWalk::new(
             self,
             &bucket.name,
-            target,
+            local,
             Default::default(),
             LossBudget::default(),
         );
@@ -112,8 +112,8 @@ impl Pass {
         while (pairs.has_more_here().await? || tally.needs_whole_listing())
             && let Some(pair) = pairs.next().await?
         {
-            tally.add_key(&pair.source, &pair.target);
-            for (version, mut doubt) in losses(&pair.source, &pair.target, continuity) {
+            tally.add_key(&pair.source, &pair.local);
+            for (version, mut doubt) in losses(&pair.source, &pair.local, continuity) {
                 if may_have_locks
                     && doubt.is_none()
                     && let Some(key) = ObjectKey::parse(&pair.key)
@@ -121,7 +121,7 @@ impl Pass {
                     let history = self.worker.objects.history(bucket, &key);
                     let head = history.head(version.position).await?;
                     let until_ms = head.map_or(0, |it| attributes::locked_until_ms(&it.extensions));
-                    doubt = (until_ms > self.worker.now_ms()).then_some(Doubt::Locked);
+                    doubt = (until_ms > self.worker.now_ms()).then_some(LossSuspicion::Locked);
                 }
                 tally.add_loss(&pair.key, version, doubt);
             }

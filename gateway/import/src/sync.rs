@@ -49,7 +49,7 @@ impl KeyTask {
     pub(crate) async fn sync(&self, history: HistoryHandle<'_>) -> Result<(), WorkError> {
         let listed: HashSet<_> = self.source.iter().map(attributes::version_id).collect();
         let (mut present, mut spares, mut gone) = (HashMap::new(), HashMap::new(), Vec::new());
-        for here in &self.target {
+        for here in &self.local {
             let id = here.id.as_str();
             if listed.contains(id) {
                 present.insert(id, here);
@@ -62,7 +62,7 @@ impl KeyTask {
         if !self.may_lose_versions() {
             // While deletions wait for consent, the key still gets its new versions, unless one would replace what must stay.
             let budget = &self.walk.budget;
-            let lost = losses(&self.source, &self.target, budget.continuity);
+            let lost = losses(&self.source, &self.local, budget.continuity);
             if budget.refusal.is_none() || lost.len() > gone.len() {
                 return Ok(());
             }
@@ -80,7 +80,7 @@ impl KeyTask {
         let mut editor = HistoryEditor {
             task: self,
             history,
-            positions: self.target.iter().map(|it| it.position).collect(),
+            positions: self.local.iter().map(|it| it.position).collect(),
         };
         for here in gone {
             let removed = editor.remove(here.position).await;
@@ -110,7 +110,7 @@ impl KeyTask {
 
     fn may_lose_versions(&self) -> bool {
         let budget = &self.walk.budget;
-        let lost = losses(&self.source, &self.target, budget.continuity).len() as u64;
+        let lost = losses(&self.source, &self.local, budget.continuity).len() as u64;
         let more = lost.saturating_sub(self.losses_allowed.load(Ordering::Relaxed));
         let is_allowed = budget.take(more);
         if is_allowed {
@@ -179,7 +179,7 @@ impl KeyTask {
             .iter()
             .map(|it| (attributes::summary(it), it))
             .collect();
-        for version in &self.target {
+        for version in &self.local {
             if version.object.is_none() {
                 continue;
             }
@@ -269,7 +269,7 @@ impl HistoryEditor<'_> {
     }
 
     async fn remove(&mut self, position: Ballot) -> Result<(), WorkError> {
-        let bucket = self.task.walk.target.as_ref();
+        let bucket = self.task.walk.local.as_ref();
         if bucket.is_some_and(|it| it.lock.is_some()) {
             // A `finish` that has not opened the buckets may have locked it.
             set_lock(self.history, position, Lock::default()).await?;

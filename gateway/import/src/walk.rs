@@ -31,7 +31,7 @@ pub(crate) struct BucketWalk {
     pub(crate) pass: Arc<Pass>,
     pub(crate) name: BucketName,
     /// `None` in the phases that read only the source.
-    pub(crate) target: Option<Arc<Bucket>>,
+    pub(crate) local: Option<Arc<Bucket>>,
     pub(crate) features: BucketFeatures,
     pub(crate) budget: LossBudget,
     /// Set once the source has shown that it does not hide tags or locks.
@@ -39,20 +39,20 @@ pub(crate) struct BucketWalk {
 }
 
 /// A listing's keys. It ends early only after an error.
-type Listed<T> = Result<T, WorkError>;
+type ListedKeys<T> = Result<T, WorkError>;
 
 impl BucketWalk {
     pub(crate) fn new(
         pass: &Arc<Pass>,
         name: &BucketName,
-        target: Option<Arc<Bucket>>,
+        local: Option<Arc<Bucket>>,
         features: BucketFeatures,
         budget: LossBudget,
     ) -> Arc<Self> {
         Arc::new(Self {
             pass: Arc::clone(pass),
             name: name.clone(),
-            target,
+            local,
             features,
             budget,
             labels_are_readable: OnceCell::new(),
@@ -81,18 +81,18 @@ impl BucketWalk {
         after: Option<String>,
         read: impl FnOnce(KeyPairs) -> BoxFuture<'a, Result<T, WorkError>>,
     ) -> Result<T, WorkError> {
-        let ((to_source, source), (to_target, target)) =
+        let ((to_source, source), (to_local, local)) =
             (channel(LISTED_AHEAD), channel(LISTED_AHEAD));
         let listings = async {
             tokio::join!(
                 self.list_source(after.clone(), to_source).boxed(),
-                self.list_target(after.clone(), to_target).boxed()
+                self.list_local(after.clone(), to_local).boxed()
             );
             std::future::pending().await
         };
         let reading = read(KeyPairs {
             source,
-            target,
+            local,
             there: None,
             here: None,
             last_key: None,
@@ -108,7 +108,7 @@ impl BucketWalk {
     async fn list_source(
         &self,
         after: Option<String>,
-        keys: Sender<Listed<KeyHistory>>,
+        keys: Sender<ListedKeys<KeyHistory>>,
     ) -> Option<()> {
         let mut listing = self
             .pass
@@ -125,17 +125,17 @@ impl BucketWalk {
         }
     }
 
-    async fn list_target(
+    async fn list_local(
         &self,
         mut after: Option<String>,
-        keys: Sender<Listed<history::KeyHistory>>,
+        keys: Sender<ListedKeys<history::KeyHistory>>,
     ) -> Option<()> {
         loop {
             let page = match self
                 .pass
                 .worker
                 .objects
-                .histories(self.target.as_ref()?, "", after.as_deref())
+                .histories(self.local.as_ref()?, "", after.as_deref())
                 .await
             {
                 Ok(page) => page,
@@ -176,13 +176,13 @@ impl BucketWalk {
 pub(crate) struct KeyPair {
     pub(crate) key: String,
     pub(crate) source: Vec<ListedVersion>,
-    pub(crate) target: Vec<HistoryEntry>,
+    pub(crate) local: Vec<HistoryEntry>,
 }
 
 /// Merges both listings, in the order of their keys.
 pub(crate) struct KeyPairs {
-    source: Receiver<Listed<KeyHistory>>,
-    target: Receiver<Listed<history::KeyHistory>>,
+    source: Receiver<ListedKeys<KeyHistory>>,
+    local: Receiver<ListedKeys<history::KeyHistory>>,
     /// The next key of each.
     there: Option<KeyHistory>,
     here: Option<history::KeyHistory>,
@@ -192,7 +192,7 @@ pub(crate) struct KeyPairs {
 impl KeyPairs {
     pub(crate) async fn has_more_here(&mut self) -> Result<bool, WorkError> {
         if self.here.is_none() {
-            self.here = self.target.recv().await.transpose()?;
+            self.here = self.local.recv().await.transpose()?;
         }
         Ok(self.here.is_some())
     }
@@ -215,7 +215,7 @@ impl KeyPairs {
         };
         let mut pair = KeyPair::default();
         if let Some(here) = self.here.take_if(|_| order.is_ge()) {
-            (pair.key, pair.target) = (here.key.as_str().to_owned(), here.versions);
+            (pair.key, pair.local) = (here.key.as_str().to_owned(), here.versions);
         }
         if let Some(there) = self.there.take_if(|_| order.is_le()) {
             (pair.key, pair.source) = (there.key, there.versions);

@@ -15,7 +15,7 @@ use ringfort_coordinator::{Proposed, Seen};
 use ringfort_objects::multipart::ended_between;
 use ringfort_objects::{Actor, KeyMutation, ObjectHandle, Objects};
 use ringfort_ring::register::lock::Lock;
-use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay, RuleTarget, ScheduledExpiry};
+use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay, RuleSubject, ScheduledExpiry};
 use ringfort_types::event::{Cause, EventSource};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::labels;
@@ -101,7 +101,7 @@ impl Expiry<'_> {
     /// When an object that is the newest version expires.
     fn object_expiry(&self, key: &ObjectKey, head: &ObjectHead) -> Option<ScheduledExpiry<'_>> {
         let tags = labels::tags(&head.extensions);
-        let object = RuleTarget {
+        let object = RuleSubject {
             key: key.as_str(),
             size: head.size,
             tags: Some(&tags),
@@ -167,7 +167,8 @@ mod tests {
             at_ms: 10,
             rule: &rule,
         });
-        let (mut lock, free) = (Lock::default(), Lock::default());
+        let mut lock = Lock::default();
+        let free = Lock::default();
         lock.legal_hold = Some(true);
         assert!(is_removable(expiry, &free, 10));
         assert!(!is_removable(expiry, &free, 9));

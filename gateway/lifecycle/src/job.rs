@@ -66,8 +66,8 @@ impl SteppedJob for BucketPass<'_> {
     type Claim = JobClaim<LifecycleJob>;
 
     /// Removes what is due on one page.
-    async fn step(&self, (place, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
-        let page = self.survey.page(place.clone()).await;
+    async fn step(&self, (scan_cursor, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
+        let page = self.survey.page(scan_cursor.clone()).await;
         let page = page.map_err(|error| interrupted(&error.into()))?;
         // An expiration deals with all versions of its key, but a transition only with one.
         let judged = if self.survey.lifecycle.has_transitions() {
@@ -84,20 +84,20 @@ impl SteppedJob for BucketPass<'_> {
         let Some(next) = next else {
             return Ok(Step::Done);
         };
-        *place = next;
+        *scan_cursor = next;
         Ok(Step::More)
     }
 
     async fn save(
         &self,
         claim: &mut Self::Claim,
-        (place, removed): &Self::Cursor,
+        (scan_cursor, removed): &Self::Cursor,
         checkpoint: Checkpoint,
     ) -> Result<(), Interrupted> {
         self.worker
             .objects
             .catalog()
-            .save_lifecycle_job(claim, (place.encode(), *removed), checkpoint)
+            .save_lifecycle_job(claim, (scan_cursor.encode(), *removed), checkpoint)
             .await
     }
 }
@@ -184,7 +184,7 @@ impl Worker {
             until_ms: now_ms,
         };
         let mut cursor = (
-            ScanCursor::decode(claim.record().place()),
+            ScanCursor::decode(claim.record().cursor()),
             claim.record().removed(),
         );
         let pass = BucketPass {
@@ -229,7 +229,9 @@ impl Worker {
                 async move { apply(expiry, &self.tiers, &key, &found).await }.boxed()
             })
             .buffer_unordered(KEYS_AT_ONCE);
-        let (mut passed_over, mut why, mut failure) = (0_u64, None, None);
+        let mut passed_over = 0_u64;
+        let mut why = None;
+        let mut failure = None;
         while let Some(result) = done.next().await {
             match result {
                 Ok(of_key) => {
@@ -264,7 +266,8 @@ type BucketLookup = (Result<Option<Arc<Bucket>>, CatalogError>, BucketName);
 
 /// The open buckets with rules, and whether the list is complete: buckets that are between two states are left out.
 fn with_rules(found: Vec<BucketLookup>) -> (Vec<Arc<Bucket>>, bool) {
-    let (mut buckets, mut are_all) = (Vec::new(), true);
+    let mut buckets = Vec::new();
+    let mut are_all = true;
     for (bucket, name) in found {
         match bucket {
             Ok(bucket) => buckets

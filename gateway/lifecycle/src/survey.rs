@@ -8,7 +8,7 @@ use ringfort_coordinator::{
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::lifecycle::{
-    Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleTarget, ScheduledExpiry, VersionAge,
+    Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleSubject, ScheduledExpiry, VersionAge,
 };
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
@@ -151,25 +151,25 @@ struct Candidate {
 impl ExpiryScan<'_> {
     /// The next page.
     #[boxed]
-    pub async fn page(&self, place: ScanCursor) -> Result<Page, ReadError> {
-        let has_effect = |rule: &Rule| match place.is_at_uploads {
+    pub async fn page(&self, cursor: ScanCursor) -> Result<Page, ReadError> {
+        let has_effect = |rule: &Rule| match cursor.is_at_uploads {
             true => rule.abort_days.is_some(),
             false => {
                 rule.expiration.is_some() || rule.older.is_some() || !rule.transitions.is_empty()
             }
         };
         let prefixes = self.lifecycle.prefixes(has_effect);
-        let Some(prefix) = prefixes.get(place.prefix) else {
+        let Some(prefix) = prefixes.get(cursor.prefix) else {
             return Ok(Page {
                 found: Vec::new(),
-                next: (!place.is_at_uploads).then_some(ScanCursor::at(true, 0)),
+                next: (!cursor.is_at_uploads).then_some(ScanCursor::at(true, 0)),
             });
         };
-        let behind_prefix = ScanCursor::at(place.is_at_uploads, place.prefix + 1);
-        let (found, next) = match (place.is_at_uploads, self.bucket.versioning) {
-            (true, _) => self.uploads(prefix, &place).await?,
-            (false, Versioning::Unversioned) => self.objects(prefix, &place).await?,
-            (false, _) => self.versions(prefix, &place).await?,
+        let behind_prefix = ScanCursor::at(cursor.is_at_uploads, cursor.prefix + 1);
+        let (found, next) = match (cursor.is_at_uploads, self.bucket.versioning) {
+            (true, _) => self.uploads(prefix, &cursor).await?,
+            (false, Versioning::Unversioned) => self.objects(prefix, &cursor).await?,
+            (false, _) => self.versions(prefix, &cursor).await?,
         };
         Ok(Page {
             found,
@@ -180,12 +180,12 @@ impl ExpiryScan<'_> {
     async fn list(
         &self,
         prefix: &str,
-        place: &ScanCursor,
+        cursor: &ScanCursor,
         what: ListWhat,
     ) -> Result<(Vec<Listed>, Option<ScanCursor>), ReadError> {
         let query = ListQuery {
             prefix: prefix.to_owned(),
-            after: place.after.clone(),
+            after: cursor.after.clone(),
             delimiter: None,
             limit: PAGE,
             what,
@@ -199,7 +199,7 @@ impl ExpiryScan<'_> {
         let next = page.next.or(last.filter(|_| page.is_truncated));
         let next = next.map(|after| ScanCursor {
             after,
-            ..place.clone()
+            ..cursor.clone()
         });
         Ok((page.entries, next))
     }
@@ -207,9 +207,9 @@ impl ExpiryScan<'_> {
     async fn uploads(
         &self,
         prefix: &str,
-        place: &ScanCursor,
+        cursor: &ScanCursor,
     ) -> Result<(Vec<ExpiryCandidate>, Option<ScanCursor>), ReadError> {
-        let (entries, next) = self.list(prefix, place, ListWhat::Uploads).await?;
+        let (entries, next) = self.list(prefix, cursor, ListWhat::Uploads).await?;
         let mut found = Vec::new();
         for entry in entries {
             let Listed::Uploads { key, uploads } = entry else {
@@ -222,7 +222,7 @@ impl ExpiryScan<'_> {
                 let expiry = self
                     .lifecycle
                     .upload_expires(self.day, &key, upload.initiated_ms);
-                found.extend(self.tell(&parsed, ExpiryKind::Upload, 0, expiry));
+                found.extend(self.candidate_if_due(&parsed, ExpiryKind::Upload, 0, expiry));
             }
         }
         Ok((found, next))
@@ -231,9 +231,9 @@ impl ExpiryScan<'_> {
     async fn objects(
         &self,
         prefix: &str,
-        place: &ScanCursor,
+        cursor: &ScanCursor,
     ) -> Result<(Vec<ExpiryCandidate>, Option<ScanCursor>), ReadError> {
-        let (entries, next) = self.list(prefix, place, ListWhat::Objects).await?;
+        let (entries, next) = self.list(prefix, cursor, ListWhat::Objects).await?;
         let candidates = entries.into_iter().filter_map(|entry| match entry {
             Listed::Object { key, summary } => Some(Candidate {
                 key: ObjectKey::parse(key.as_str())?,
@@ -252,16 +252,16 @@ impl ExpiryScan<'_> {
     async fn versions(
         &self,
         prefix: &str,
-        place: &ScanCursor,
+        cursor: &ScanCursor,
     ) -> Result<(Vec<ExpiryCandidate>, Option<ScanCursor>), ReadError> {
-        let within = place.within.as_ref();
+        let within = cursor.within.as_ref();
         let within = within
             .and_then(|(key, id, behind)| Some((ObjectKey::parse(key.as_str())?, *id, *behind)));
         let query = VersionQuery {
             prefix: prefix.to_owned(),
             after: match &within {
                 Some((key, id, _)) => AfterVersion::Version(key.clone(), *id),
-                None => AfterVersion::Key(place.after.clone()),
+                None => AfterVersion::Key(cursor.after.clone()),
             },
             delimiter: None,
             limit: PAGE,
@@ -318,13 +318,13 @@ impl ExpiryScan<'_> {
         let Some((last_id, behind)) = last.zip(behind) else {
             return Ok((
                 Vec::new(),
-                next.map(|(key, id)| place.after_removed(key, id)),
+                next.map(|(key, id)| cursor.after_removed(key, id)),
             ));
         };
         self.drop_covered_markers(&mut candidates, last_id).await?;
         let next = next.map(|(key, id)| ScanCursor {
             within: Some((key, id, behind)),
-            ..place.clone()
+            ..cursor.clone()
         });
         Ok((self.evaluate_all(candidates).await?, next))
     }
@@ -372,7 +372,8 @@ impl ExpiryScan<'_> {
         {
             return Ok(perhaps);
         }
-        let (reference, key) = (self.bucket.reference, &candidate.key);
+        let reference = self.bucket.reference;
+        let key = &candidate.key;
         let state = match candidate.id {
             Some(id) => self.coordinator.read_version(reference, key, id).await?,
             None => {
@@ -390,10 +391,11 @@ impl ExpiryScan<'_> {
     }
 
     fn found(&self, candidate: &Candidate, tags: Option<&Tags>) -> Vec<ExpiryCandidate> {
-        let (key, made_ms) = (candidate.key.as_str(), candidate.made_ms);
+        let key = candidate.key.as_str();
+        let made_ms = candidate.made_ms;
         let subject = match candidate.size {
-            Some(size) => RuleTarget { key, size, tags },
-            None => RuleTarget::marker(key),
+            Some(size) => RuleSubject { key, size, tags },
+            None => RuleSubject::marker(key),
         };
         let (what, expiry) = match (candidate.behind, candidate.size) {
             (Some(behind), _) => (
@@ -410,7 +412,7 @@ impl ExpiryScan<'_> {
             ),
         };
         let mut found = self.transitions(candidate, subject, expiry);
-        found.extend(self.tell(&candidate.key, what, subject.size, expiry));
+        found.extend(self.candidate_if_due(&candidate.key, what, subject.size, expiry));
         found
     }
 
@@ -418,17 +420,15 @@ impl ExpiryScan<'_> {
     fn transitions(
         &self,
         candidate: &Candidate,
-        subject: RuleTarget<'_>,
+        subject: RuleSubject<'_>,
         expiry: Option<ScheduledExpiry<'_>>,
     ) -> Vec<ExpiryCandidate> {
         if candidate.size.is_none() {
             return Vec::new();
         }
-        let (made_ms, behind, now_ms) = (
-            candidate.made_ms,
-            candidate.behind,
-            self.coordinator.environment().now_ms(),
-        );
+        let made_ms = candidate.made_ms;
+        let behind = candidate.behind;
+        let now_ms = self.coordinator.environment().now_ms();
         let age = behind.map_or(VersionAge::Current(made_ms), VersionAge::Noncurrent);
         let end_ms = expiry.map_or(u64::MAX, |it| it.at_ms.max(now_ms));
         let steps =
@@ -444,7 +444,7 @@ impl ExpiryScan<'_> {
                     made_ms,
                     behind,
                 };
-                let found = self.tell(
+                let found = self.candidate_if_due(
                     &candidate.key,
                     ExpiryKind::Transition,
                     subject.size,
@@ -458,7 +458,7 @@ impl ExpiryScan<'_> {
         found.collect()
     }
 
-    fn tell(
+    fn candidate_if_due(
         &self,
         key: &ObjectKey,
         what: ExpiryKind,

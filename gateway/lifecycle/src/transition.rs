@@ -10,7 +10,7 @@ use futures_util::future::BoxFuture;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::ClassChange;
-use ringfort_s3::lifecycle::{RuleTarget, VersionAge};
+use ringfort_s3::lifecycle::{RuleSubject, VersionAge};
 use ringfort_tiers::{PlannedTransition, Tiers};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::labels;
@@ -39,8 +39,8 @@ pub fn run_queued_transition<'a>(
 }
 
 impl Expiry<'_> {
-    /// Carries out the transition that is due for the version now, if any. With `may_queue`, one that needs a tier is left to
-    /// that tier's queue.
+    /// Carries out the transition that is due for the version now, if any. With `may_queue`, a transition that needs a tier is
+    /// left to that tier's queue.
     pub(super) async fn begin_transition(
         &self,
         tiers: &Tiers,
@@ -48,25 +48,28 @@ impl Expiry<'_> {
         planned: &PlannedTransition,
         may_queue: bool,
     ) -> Result<(), OperationError> {
-        let (object, now_ms) = (self.object(key), self.now_ms());
+        let object = self.object(key);
+        let now_ms = self.now_ms();
         let Some(version) = object.find_if_present(&planned.version, true).await? else {
             return Ok(());
         };
-        let (head, is_current) = (&version.head, version.row == object.row());
+        let head = &version.head;
+        let is_current = version.row == object.row();
         let age = match planned.behind {
             _ if is_current => VersionAge::Current(head.modified_ms),
             Some(behind) if head.modified_ms == planned.made_ms => VersionAge::Noncurrent(behind),
             _ => return Ok(()),
         };
-        let (tags, size) = (labels::tags(&head.extensions), head.size);
-        let target = RuleTarget {
+        let tags = labels::tags(&head.extensions);
+        let size = head.size;
+        let subject = RuleSubject {
             key: key.as_str(),
             size,
             tags: Some(&tags),
         };
         let steps = self.lifecycle.transitions(
             self.day,
-            target,
+            subject,
             labels::storage_class(&head.extensions),
             age,
             now_ms,

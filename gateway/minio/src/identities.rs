@@ -23,7 +23,7 @@ const PATH_PREFIX: &str = "/minio/";
 
 /// Where the identities go.
 #[derive(Clone, Copy, Debug)]
-pub struct IamTarget<'a> {
+pub struct IamDestination<'a> {
     /// The account.
     pub account: &'a str,
     /// Identifies the import. Only identities of the same origin are ever updated or removed.
@@ -34,13 +34,13 @@ pub struct IamTarget<'a> {
     pub release: Option<&'a str>,
     /// The imported buckets.
     pub buckets: &'a [String],
-    /// Those that other imports have copied from the same MinIO. The identities are denied the account's remaining buckets.
+    /// The buckets that other imports have copied from the same MinIO. The identities are denied the account's remaining buckets.
     pub earlier_buckets: &'a [String],
     /// All that the source has, imported or not.
     pub source_buckets: &'a [String],
 }
 
-impl IamTarget<'_> {
+impl IamDestination<'_> {
     fn path(&self) -> String {
         format!("{PATH_PREFIX}{}/", names::digest(self.origin))
     }
@@ -76,10 +76,10 @@ pub struct IamReport {
 pub async fn plan_identities(
     catalog: &Catalog,
     export: &IamExport,
-    target: &IamTarget<'_>,
+    destination: &IamDestination<'_>,
 ) -> Result<IamReport, CatalogError> {
-    let existing = Box::pin(Existing::read(catalog, target)).await?;
-    Ok(Plan::new(export, target, &existing).report)
+    let existing = Box::pin(Existing::read(catalog, destination)).await?;
+    Ok(Plan::new(export, destination, &existing).report)
 }
 
 /// Makes the identities of this origin match the export. Returns once every gateway enforces that.
@@ -89,10 +89,10 @@ pub async fn plan_identities(
 pub async fn apply_identities(
     catalog: &Catalog,
     export: &IamExport,
-    target: &IamTarget<'_>,
+    destination: &IamDestination<'_>,
 ) -> Result<IamReport, CatalogError> {
-    let existing = Box::pin(Existing::read(catalog, target)).await?;
-    let plan = Plan::new(export, target, &existing);
-    Box::pin(apply::apply(catalog, target, &plan, &existing)).await?;
+    let existing = Box::pin(Existing::read(catalog, destination)).await?;
+    let plan = Plan::new(export, destination, &existing);
+    Box::pin(apply::apply(catalog, destination, &plan, &existing)).await?;
     Ok(plan.report)
 }

@@ -17,5 +17,7 @@ pub use bucket::{BucketDocuments, BucketPlan, Dialect, PublicAccess, SUBRESOURCE
 pub use export::{
     BUCKET_EXPORT_PATH, BucketExport, EXPORT_BYTES_MAX, ExportError, IAM_EXPORT_PATH, IamExport,
 };
-pub use identities::{IamReport, IamTarget, apply_identities, correct_boundaries, plan_identities};
+pub use identities::{
+    IamDestination, IamReport, apply_identities, correct_boundaries, plan_identities,
+};
 pub use omission::Omission;

@@ -57,7 +57,7 @@ pub(crate) fn plain_checksums(digests: &BodyDigests) -> Vec<StoredChecksum> {
 pub type BodyTransfer<'a> = BoxFuture<'a, Result<WrittenBody, OperationError>>;
 
 /// Where a new body goes.
-pub(crate) struct BodyTarget<'a> {
+pub(crate) struct BodyOptions<'a> {
     pub(crate) owner: BodyOwner,
     /// The labels of its object or upload, which name the storage class.
     pub(crate) labels: &'a Extensions,
@@ -135,18 +135,22 @@ impl ObjectHandle<'_> {
     /// Decodes, verifies and stores a whole body.
     pub(crate) async fn write_body(
         &self,
-        target: BodyTarget<'_>,
+        body_options: BodyOptions<'_>,
         source: &mut impl BodySource,
         mut decoder: Box<PayloadReader>,
     ) -> Result<WrittenBody, OperationError> {
-        let inline_max = match target.owner {
+        let inline_max = match body_options.owner {
             BodyOwner::Operation(_) => self.coordinator().inline_max_of(self.bucket.reference),
             BodyOwner::Upload(_) => 0,
         };
         let mut writer = self
             .coordinator()
-            .body_writer(self.chunk_owner(target.owner)?, inline_max, target.key)
-            .in_class(labels::storage_class(target.labels));
+            .body_writer(
+                self.chunk_owner(body_options.owner)?,
+                inline_max,
+                body_options.key,
+            )
+            .in_class(labels::storage_class(body_options.labels));
         writer.expect(decoder.length());
         if let Some(_memory) = transfer_in_place(source, &mut decoder, &mut writer).await? {
             decoder = transfer_pipelined(source, decoder, &mut writer).await?;
@@ -161,7 +165,7 @@ impl ObjectHandle<'_> {
     /// Stores a range of another object. Keys never share chunks (DESIGN 4.13), so deleting one never has to check another.
     pub(crate) async fn copy_body(
         &self,
-        target: BodyTarget<'_>,
+        body_options: BodyOptions<'_>,
         source: &SourceObject,
         range: Range<u64>,
         checksum: ChecksumAlgorithm,
@@ -172,7 +176,7 @@ impl ObjectHandle<'_> {
             let decoder = Box::new(PayloadReader::plain(range.end - range.start, checksum));
             let from = self.objects.object(self.actor, &source.bucket, &source.key);
             let mut bytes = StreamSource(from.read(&source.version, range).await?);
-            self.write_body(target, &mut bytes, decoder).await
+            self.write_body(body_options, &mut bytes, decoder).await
         };
         self.actor.run_transfer(Box::pin(transfer)).await
     }

@@ -65,7 +65,7 @@ pub(crate) trait Mutation: Send + Sync {
 pub type CommitOutcome<S> = Proposed<S, Option<S>>;
 
 /// Why a round wrote nothing.
-enum Unwritten<S> {
+enum NoWriteReason<S> {
     /// This value needs no change.
     Unchanged(Option<S>),
     Failed(S3Error),
@@ -206,14 +206,16 @@ impl ObjectHandle<'_> {
                 };
                 let mut write = match mutation.apply(&round) {
                     Ok(Some(write)) => write,
-                    Ok(None) => return Change::Refuse(Unwritten::Unchanged(seen.state.cloned())),
-                    Err(error) => return Change::Refuse(Unwritten::Failed(error)),
+                    Ok(None) => {
+                        return Change::Refuse(NoWriteReason::Unchanged(seen.state.cloned()));
+                    }
+                    Err(error) => return Change::Refuse(NoWriteReason::Failed(error)),
                 };
                 match recorder
                     .as_ref()
                     .map(|it| events::record(it, &seen, &mut write))
                 {
-                    Some(Err(OutboxFull)) => Change::Refuse(Unwritten::OutboxFull),
+                    Some(Err(OutboxFull)) => Change::Refuse(NoWriteReason::OutboxFull),
                     Some(Ok(())) | None => write,
                 }
             };
@@ -235,20 +237,20 @@ impl ObjectHandle<'_> {
                 Ok(Proposed::AlreadyDone { record, state }) => {
                     Proposed::AlreadyDone { record, state }
                 }
-                Ok(Proposed::Refused(Unwritten::Unchanged(state))) => Proposed::Refused(state),
-                Ok(Proposed::Refused(Unwritten::OutboxFull)) => {
+                Ok(Proposed::Refused(NoWriteReason::Unchanged(state))) => Proposed::Refused(state),
+                Ok(Proposed::Refused(NoWriteReason::OutboxFull)) => {
                     events::make_room(recorder.as_deref()).await?;
                     continue;
                 }
                 // Room may have been made through another gateway.
-                Ok(Proposed::Refused(Unwritten::Failed(error)))
+                Ok(Proposed::Refused(NoWriteReason::Failed(error)))
                     if error.code == ErrorCode::QuotaExceeded && !has_recounted =>
                 {
                     has_recounted = true;
                     drop(Box::pin(quotas.fresh_reservation(bucket)).await);
                     continue;
                 }
-                Ok(Proposed::Refused(Unwritten::Failed(error))) => return Err(error.into()),
+                Ok(Proposed::Refused(NoWriteReason::Failed(error))) => return Err(error.into()),
                 Err(WriteError::BucketChanged) => {
                     let current = self.actor.reauthorize(bucket).await?;
                     mutation.rebase(self.in_bucket(Some(&current))).await?;

@@ -9,7 +9,7 @@ use ringfort_coordinator::Coordinator;
 use ringfort_feed::Feeds;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::ManagedEncryption;
-use ringfort_s3::lifecycle::{LifecycleDay, RuleTarget, ScheduledExpiry};
+use ringfort_s3::lifecycle::{LifecycleDay, RuleSubject, ScheduledExpiry};
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::{Versioning, id_text};
 use ringfort_types::id::{ObjectKey, RowKey};
@@ -162,7 +162,7 @@ impl<'a> ObjectHandle<'a> {
     pub fn expiration(&self, head: &ObjectHead, modified_ms: u64) -> Option<ScheduledExpiry<'a>> {
         let lifecycle = self.bucket.lifecycle.as_ref()?;
         let tags = labels::tags(&head.extensions);
-        let object = RuleTarget {
+        let object = RuleSubject {
             key: self.key.as_str(),
             size: head.size,
             tags: Some(&tags),

@@ -27,8 +27,8 @@ mod put;
 mod quota;
 mod receipt;
 mod relabel;
-mod restore;
 mod resume;
+mod rewind;
 pub mod stored_chunks;
 pub mod swap;
 #[cfg(test)]

@@ -1,6 +1,6 @@
 //! Stores an object in one piece: from a byte stream, or as a copy of another.
 
-use crate::body::{BodyTarget, plain_checksums};
+use crate::body::{BodyOptions, plain_checksums};
 use crate::encryption::BodyCipher;
 use crate::limits::{check_copy_size, check_put_size};
 use crate::mutation::check_condition;
@@ -73,12 +73,12 @@ impl ObjectHandle<'_> {
             .await?;
         let cipher = self.new_cipher(&options.encryption, None).await?;
         let id = self.coordinator().operation(None).id;
-        let target = BodyTarget {
+        let body_options = BodyOptions {
             owner: BodyOwner::Operation(id),
             labels: &options.labels,
             key: cipher.key.clone(),
         };
-        let written = self.write_body(target, source, decoder).await?;
+        let written = self.write_body(body_options, source, decoder).await?;
         self.commit_object(id, options, cipher, written, None).await
     }
 
@@ -110,13 +110,13 @@ impl ObjectHandle<'_> {
             .map(|it| stored_checksums::to_algorithm(it.algorithm));
         let checksum = checksum.or(of_source).unwrap_or(ChecksumAlgorithm::DEFAULT);
         let id = self.coordinator().operation(None).id;
-        let target = BodyTarget {
+        let body_options = BodyOptions {
             owner: BodyOwner::Operation(id),
             labels: &options.labels,
             key: cipher.key.clone(),
         };
         let written = self
-            .copy_body(target, source, 0..head.size, checksum)
+            .copy_body(body_options, source, 0..head.size, checksum)
             .await?;
         self.commit_object(id, options, cipher, written, content)
             .await

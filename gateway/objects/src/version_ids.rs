@@ -25,7 +25,8 @@ impl ObjectHandle<'_> {
         }
     }
 
-    /// The same, given the key's state. An alias is written before its version leaves the key, so it must be read after the key.
+    /// Resolves an alias, given the key's state. An alias is written before its version leaves the key, so it must be read after
+    /// the key.
     pub(crate) async fn resolve_alias_in(
         &self,
         state: &KeyState,

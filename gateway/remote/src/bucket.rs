@@ -68,7 +68,8 @@ impl RemoteStore {
         match self.fetch(&request, parse_setting).await {
             // A proxy without a route answers so. The bucket must not pass for one without versions or locks.
             Err(RemoteError::Refused { code, .. })
-                if code == "NotFound" && VITAL.iter().any(|it| request.target.ends_with(it)) =>
+                if code == "NotFound"
+                    && VITAL.iter().any(|it| request.path_and_query.ends_with(it)) =>
             {
                 let why = "404 without an S3 error: check any proxy before the store";
                 Err(RemoteError::Unavailable(why.to_owned()))

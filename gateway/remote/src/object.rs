@@ -100,7 +100,8 @@ impl RemoteStore {
         Ok(self.get_range_and_expiry(object, range).await?.0)
     }
 
-    /// The same, and what the store says about a lifecycle rule that will delete the object. It tells any key that may read it.
+    /// GetObject for exactly these bytes, and what the store says about a lifecycle rule that will delete the object. It tells
+    /// any key that may read it.
     ///
     /// # Errors
     /// As [`RemoteStore::get_range`].

@@ -28,7 +28,7 @@ pub(crate) struct S3Request {
     /// Empty if the request is for no bucket.
     pub(crate) bucket: String,
     /// Path and query, encoded.
-    pub(crate) target: String,
+    pub(crate) path_and_query: String,
     headers: Vec<(String, String)>,
     pub(crate) payload: Option<Payload>,
 }
@@ -39,7 +39,7 @@ impl S3Request {
         Self {
             method: Method::GET,
             bucket: String::new(),
-            target: format!("/{}", utf8_percent_encode(path, PATH)),
+            path_and_query: format!("/{}", utf8_percent_encode(path, PATH)),
             headers: Vec::new(),
             payload: None,
         }
@@ -47,24 +47,33 @@ impl S3Request {
 
     pub(crate) fn bucket(bucket: &str) -> Self {
         let mut request = Self::path("/");
-        request.target.extend(utf8_percent_encode(bucket, QUERY));
+        request
+            .path_and_query
+            .extend(utf8_percent_encode(bucket, QUERY));
         request.bucket.push_str(bucket);
         request
     }
 
     pub(crate) fn object(object: ObjectRef<'_>) -> Self {
         let mut request = Self::bucket(object.bucket);
-        request.target.push('/');
-        request.target.extend(utf8_percent_encode(object.key, PATH));
+        request.path_and_query.push('/');
+        request
+            .path_and_query
+            .extend(utf8_percent_encode(object.key, PATH));
         request.query_if_set("versionId", object.version_id.unwrap_or_default())
     }
 
     pub(crate) fn query(mut self, name: &str, value: &str) -> Self {
-        let separator = if self.target.contains('?') { '&' } else { '?' };
-        self.target.push(separator);
-        self.target.extend(utf8_percent_encode(name, QUERY));
-        self.target.push('=');
-        self.target.extend(utf8_percent_encode(value, QUERY));
+        let separator = if self.path_and_query.contains('?') {
+            '&'
+        } else {
+            '?'
+        };
+        self.path_and_query.push(separator);
+        self.path_and_query.extend(utf8_percent_encode(name, QUERY));
+        self.path_and_query.push('=');
+        self.path_and_query
+            .extend(utf8_percent_encode(value, QUERY));
         self
     }
 
@@ -109,7 +118,7 @@ impl S3Request {
             .build()
             .map_err(unsendable)?;
 
-        let url = format!("{}{}", route.origin, self.target);
+        let url = format!("{}{}", route.origin, self.path_and_query);
         let headers = self
             .headers
             .iter()

@@ -210,8 +210,9 @@ impl RemoteStore {
             } else if head.status.is_redirection()
                 && let Some(location) = header(&head.headers, "location")
             {
-                request.to_mut().target = redirect_target(&route, &request.target, location)
-                    .map_err(Failure::Permanent)?;
+                request.to_mut().path_and_query =
+                    redirected_path(&route, &request.path_and_query, location)
+                        .map_err(Failure::Permanent)?;
             } else if matches!(status, 400 | 403)
                 && let Some(offset_ms) = self.clock_correction(&head.headers, now_ms)
             {
@@ -258,7 +259,11 @@ async fn read_document(body: BodyStream, bytes_max: usize) -> Result<Bytes, Http
         .map_err(|_| HttpError::TimedOut)?
 }
 
-fn redirect_target(route: &Route, target: &str, location: &str) -> Result<String, RemoteError> {
+fn redirected_path(
+    route: &Route,
+    path_and_query: &str,
+    location: &str,
+) -> Result<String, RemoteError> {
     let invalid = || RemoteError::protocol("a redirect has an invalid location");
     let uri: Uri = location.parse().map_err(|_| invalid())?;
     if uri.authority().is_some() {
@@ -271,7 +276,8 @@ fn redirect_target(route: &Route, target: &str, location: &str) -> Result<String
         }
     }
     // Some web servers redirect `a//b` to `a/b`, which is another object.
-    let (path, query) = target.split_at(target.find('?').unwrap_or(target.len()));
+    let (path, query) =
+        path_and_query.split_at(path_and_query.find('?').unwrap_or(path_and_query.len()));
     if !location.starts_with("//") && uri.path().ends_with(path) {
         // Without its query, the request would be for another version.
         let keeps_query = |theirs: &&str| theirs.contains(query.trim_start_matches('?'));

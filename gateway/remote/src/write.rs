@@ -215,7 +215,7 @@ impl RemoteStore {
         Ok(stored.await?.0)
     }
 
-    /// The same, and what the store says about a lifecycle rule that will delete the object.
+    /// PutObject, and what the store says about a lifecycle rule that will delete the object.
     ///
     /// # Errors
     /// See [`RemoteError`].

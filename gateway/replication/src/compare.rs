@@ -1,10 +1,10 @@
-//! Compares a page of a bucket's keys with the target's listing. Reads no bodies, and changes nothing.
+//! Compares a page of a bucket's keys with the destination's listing. Reads no bodies, and changes nothing.
 
 use crate::key::{KeyTask, KeyWork};
 use crate::link::Link;
 use crate::plain::is_copy;
-use crate::plan::{Reason, rename_null};
-use crate::protocol::Entry;
+use crate::plan::{SyncReason, rename_null};
+use crate::protocol::VersionEntry;
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::replication::{ComparePage, CompareRequest, Difference, DifferenceKind};
 use ringfort_import::diff::{HistoryDiff, VersionSummary};
@@ -26,12 +26,12 @@ impl Replicator {
         request: &CompareRequest,
     ) -> Result<ComparePage, ReplicationError> {
         let bucket = self.bucket(bucket).await?;
-        let targets = Self::select(&bucket, Some(&request.target))?;
-        let [target] = &targets[..] else {
-            let why = "the bucket has several targets there: name one as REMOTE/BUCKET";
+        let destinations = Self::select(&bucket, Some(&request.target))?;
+        let [destination] = &destinations[..] else {
+            let why = "the bucket has several destinations there: name one as REMOTE/BUCKET";
             return Err(ReplicationError::invalid(why));
         };
-        let link = self.open_link(&bucket, target).await?;
+        let link = self.open_link(&bucket, destination).await?;
         Ok(link.compare(request.after.as_deref()).await?.0)
     }
 }
@@ -48,7 +48,7 @@ impl Link {
         Ok((page.keys, next))
     }
 
-    /// The next keys of which the target lacks something.
+    /// The next keys of which the destination lacks something.
     pub(crate) async fn behind(&self, after: Option<&str>) -> Result<Page, ReplicationError> {
         let (page, behind) = self.compare(after).await?;
         Ok((behind, page.next))
@@ -60,7 +60,7 @@ impl Link {
     ) -> Result<(ComparePage, Vec<KeyHistory>), ReplicationError> {
         let (here, next_here) = self.page(after).await?;
         let store = self.store();
-        let mut listing = store.list_histories(&self.target.bucket, self.prefix(), after);
+        let mut listing = store.list_histories(&self.destination.bucket, self.prefix(), after);
         let mut there = listing.next_page().await?.unwrap_or_default();
         // A short page may be the last, or one that a store has cut short.
         let more = listing.next_page().await?;
@@ -77,7 +77,7 @@ impl Link {
             }
             let key = history.key.as_str().to_owned();
             let listed = there.remove(&key).unwrap_or_default();
-            let work = KeyWork::new(history.key.clone(), Reason::Check);
+            let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
             let kind = if self.is_exact() {
                 task.compare_histories(&history, &listed).await?
@@ -106,11 +106,12 @@ impl KeyTask<'_> {
         history: &KeyHistory,
         listed: &[ListedVersion],
     ) -> Result<Option<DifferenceKind>, ReplicationError> {
-        let mut source: Vec<Entry> = history.versions.iter().map(Entry::from).collect();
-        let target: Vec<Entry> = listed.iter().map(to_entry).collect();
-        rename_null(&mut source, &target);
-        let target: Vec<_> = target.iter().map(summary).collect();
-        let (present, mut common) = (target.iter().collect::<HashSet<_>>(), Vec::new());
+        let mut source: Vec<VersionEntry> =
+            history.versions.iter().map(VersionEntry::from).collect();
+        let destination: Vec<VersionEntry> = listed.iter().map(to_entry).collect();
+        rename_null(&mut source, &destination);
+        let destination: Vec<_> = destination.iter().map(summary).collect();
+        let (present, mut common) = (destination.iter().collect::<HashSet<_>>(), Vec::new());
         let floor_ms = self.link.rules_of(self.key()).map(|it| it.floor_ms()).min();
         let last_common = source.iter().rposition(|it| present.contains(&summary(it)));
         for (index, (entry, version)) in source.iter().zip(&history.versions).enumerate() {
@@ -127,14 +128,16 @@ impl KeyTask<'_> {
                 }
             }
         }
-        let diff = HistoryDiff::new(&common, &target);
-        Ok(if !common.is_empty() && common.last() != target.last() {
-            Some(DifferenceKind::Current)
-        } else if !diff.deleted.is_empty() {
-            Some(DifferenceKind::Extra)
-        } else {
-            (!diff.displaced.is_empty()).then_some(DifferenceKind::Order)
-        })
+        let diff = HistoryDiff::new(&common, &destination);
+        Ok(
+            if !common.is_empty() && common.last() != destination.last() {
+                Some(DifferenceKind::Current)
+            } else if !diff.deleted.is_empty() {
+                Some(DifferenceKind::Extra)
+            } else {
+                (!diff.displaced.is_empty()).then_some(DifferenceKind::Order)
+            },
+        )
     }
 
     async fn compare_current(
@@ -176,8 +179,8 @@ impl KeyTask<'_> {
     }
 }
 
-fn to_entry(listed: &ListedVersion) -> Entry {
-    Entry {
+fn to_entry(listed: &ListedVersion) -> VersionEntry {
+    VersionEntry {
         id: listed.version_id.as_deref().unwrap_or("null").to_owned(),
         position: Ballot::ZERO,
         modified_ms: listed.modified_ms,
@@ -187,7 +190,7 @@ fn to_entry(listed: &ListedVersion) -> Entry {
 }
 
 /// Listings show whole seconds. Two null versions with the same contents count as one, whatever their dates.
-fn summary(entry: &Entry) -> VersionSummary<'_> {
+fn summary(entry: &VersionEntry) -> VersionSummary<'_> {
     let seconds = if entry.id == "null" {
         0
     } else {

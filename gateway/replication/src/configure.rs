@@ -1,8 +1,8 @@
 //! Sets a bucket's rules, for S3's API and for the operator's commands.
 
 use crate::link::Link;
-use crate::protocol::{Entry, Message};
-use crate::record::{Life, LinkName};
+use crate::protocol::{Message, VersionEntry};
+use crate::record::{LinkIncarnation, LinkName};
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::replication::{AddReplication, LinkAction};
 use ringfort_catalog::Bucket;
@@ -10,7 +10,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_remote::RemoteError;
 use ringfort_s3::lifecycle::{Filter, FilterPlace};
 use ringfort_s3::replication::{
-    ARN_PREFIX, OBJECT_LOCK_HEADER, Replication, ReplicationRule, ReplicationTarget,
+    ARN_PREFIX, OBJECT_LOCK_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
 use ringfort_s3::versioning::Versioning;
 use ringfort_s3::xml::replication::{read_replication, write_replication};
@@ -18,7 +18,7 @@ use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 impl Replicator {
-    /// PutBucketReplication. Each new target is tested first.
+    /// PutBucketReplication. Each new destination is tested first.
     #[boxed]
     pub async fn put_rules(
         &self,
@@ -31,15 +31,17 @@ impl Replicator {
             ));
         }
         let before = bucket.settings.replication.clone().unwrap_or_default();
-        for target in rules.changed_targets(&before) {
-            self.refuse_foreign_copy(bucket, target).await?;
+        for destination in rules.changed_destinations(&before) {
+            self.refuse_foreign_copy(bucket, destination).await?;
         }
-        for target in rules.targets() {
-            let deletes = deletes_versions(&rules, target);
-            if before.targets().contains(target) && deletes == deletes_versions(&before, target) {
+        for destination in rules.destinations() {
+            let deletes = deletes_versions(&rules, destination);
+            if before.destinations().contains(destination)
+                && deletes == deletes_versions(&before, destination)
+            {
                 continue;
             }
-            let link = self.open_target(bucket, target).await?;
+            let link = self.open_destination(bucket, destination).await?;
             let link =
                 link.ok_or_else(|| ReplicationError::invalid("Destination bucket must exist."))?;
             if !link.versioning.is_enabled {
@@ -48,13 +50,14 @@ impl Replicator {
             }
             link.test(&rules).await?;
         }
-        for target in rules.changed_targets(&before) {
-            self.note_writer(bucket, target, true).await?;
+        for destination in rules.changed_destinations(&before) {
+            self.note_writer(bucket, destination, true).await?;
         }
         self.store_rules(bucket, Some(rules)).await
     }
 
-    /// Adds a rule, or replaces the one with the same target and filter. Creates the target, and enables versioning on both sides.
+    /// Adds a rule, or replaces the one with the same destination and filter. Creates the destination, and enables versioning on
+    /// both sides.
     #[boxed]
     pub async fn add_rule(
         &self,
@@ -63,20 +66,25 @@ impl Replicator {
     ) -> Result<(), ReplicationError> {
         let bucket = self.bucket(bucket).await?;
         bucket.check_open().map_err(OperationError::from)?;
-        let target = ReplicationTarget::parse(&request.target).unwrap_or(ReplicationTarget {
-            remote: request.target.clone(),
-            bucket: bucket.name.as_str().to_owned(),
-        });
-        let rules = with_rule(&bucket, &target, request)?;
-        let remote = self.remote(&target.remote, &bucket.owner).await?;
+        let destination =
+            ReplicationDestination::parse(&request.target).unwrap_or(ReplicationDestination {
+                remote: request.target.clone(),
+                bucket: bucket.name.as_str().to_owned(),
+            });
+        let rules = with_rule(&bucket, &destination, request)?;
+        let remote = self.remote(&destination.remote, &bucket.owner).await?;
         let store = &remote.store;
-        if self.open_target(&bucket, &target).await?.is_none() {
-            let created = store.create_bucket(&target.bucket, bucket.lock.is_some());
+        if self
+            .open_destination(&bucket, &destination)
+            .await?
+            .is_none()
+        {
+            let created = store.create_bucket(&destination.bucket, bucket.lock.is_some());
             created.await?;
         }
-        let link = self.open_link(&bucket, &target).await?;
+        let link = self.open_link(&bucket, &destination).await?;
         if !link.versioning.is_enabled {
-            match store.enable_versioning(&target.bucket).await {
+            match store.enable_versioning(&destination.bucket).await {
                 // Such a store keeps only the current versions.
                 Err(error) if error.is_not_implemented() => {}
                 outcome => outcome?,
@@ -85,32 +93,34 @@ impl Replicator {
         link.test(&rules).await?;
         let enabled = self.catalog.set_versioning(&bucket, Versioning::Enabled);
         enabled.await?;
-        self.note_writer(&bucket, &target, true).await?;
+        self.note_writer(&bucket, &destination, true).await?;
         self.store_rules(&bucket, Some(rules)).await
     }
 
-    /// Carries out an operator's action on a bucket's links: on all of them, or on those that `target` names.
+    /// Carries out an operator's action on a bucket's links: on all of them, or on those that `destination` names.
     pub async fn change_links(
         &self,
         bucket: &str,
-        target: Option<&str>,
+        destination: Option<&str>,
         action: LinkAction,
     ) -> Result<(), ReplicationError> {
         let bucket = self.bucket(bucket).await?;
-        let (targets, era) = (Self::select(&bucket, target)?, self.era());
+        let (destinations, era) = (Self::select(&bucket, destination)?, self.era());
         if action == LinkAction::Remove {
             let mut rules =
                 Arc::unwrap_or_clone(bucket.settings.replication.clone().unwrap_or_default());
-            rules.rules.retain(|it| !targets.contains(&it.target));
+            rules
+                .rules
+                .retain(|it| !destinations.contains(&it.destination));
             let rules = Some(rules).filter(|it| !it.rules.is_empty());
             return self.store_rules(&bucket, rules).await;
         }
-        for target in &targets {
-            let Some(life) = Life::of(&bucket, target) else {
+        for destination in &destinations {
+            let Some(link_incarnation) = LinkIncarnation::of(&bucket, destination) else {
                 continue;
             };
-            self.update(&LinkName::new(&bucket, target), |record| {
-                record.enter(life, era);
+            self.update(&LinkName::new(&bucket, destination), |record| {
+                record.enter(link_incarnation, era);
                 match action {
                     LinkAction::Resume if record.is_paused(era) => {
                         (record.era, record.wants_copy) = (Some(era), true);
@@ -127,11 +137,11 @@ impl Replicator {
 
     /// Starts the links of a bucket that got its rules from a backup.
     #[boxed]
-    pub async fn note_restored(&self, bucket: &str) -> Result<(), ReplicationError> {
+    pub async fn note_loaded(&self, bucket: &str) -> Result<(), ReplicationError> {
         let (bucket, now_ms) = (self.bucket(bucket).await?, self.now_ms());
         let rules = bucket.settings.replication.clone().unwrap_or_default();
-        for target in rules.targets() {
-            let name = LinkName::new(&bucket, target);
+        for destination in rules.destinations() {
+            let name = LinkName::new(&bucket, destination);
             self.update(&name, |it| it.configured_ms = now_ms).await?;
         }
         Ok(())
@@ -141,30 +151,31 @@ impl Replicator {
         Ok(self.catalog.require_bucket(name).await?)
     }
 
-    /// The bucket's targets that are named `REMOTE` or `REMOTE/BUCKET`, or all. There is at least one.
+    /// The bucket's destinations that are named `REMOTE` or `REMOTE/BUCKET`, or all. There is at least one.
     pub(crate) fn select(
         bucket: &Bucket,
         named: Option<&str>,
-    ) -> Result<Vec<ReplicationTarget>, ReplicationError> {
+    ) -> Result<Vec<ReplicationDestination>, ReplicationError> {
         let rules = bucket.settings.replication.iter();
-        let mut targets: Vec<_> = rules.flat_map(|it| it.targets()).cloned().collect();
-        targets.retain(|it| named.is_none_or(|name| name == it.remote || name == it.to_string()));
-        if targets.is_empty() {
+        let mut destinations: Vec<_> = rules.flat_map(|it| it.destinations()).cloned().collect();
+        destinations
+            .retain(|it| named.is_none_or(|name| name == it.remote || name == it.to_string()));
+        if destinations.is_empty() {
             return Err(ReplicationError::NotFound(format!(
                 "the bucket is not replicated to {}: see `ringfort replication status`",
                 named.unwrap_or("any remote")
             )));
         }
-        Ok(targets)
+        Ok(destinations)
     }
 
-    /// `None` if the target does not exist.
-    async fn open_target(
+    /// `None` if the destination does not exist.
+    async fn open_destination(
         &self,
         bucket: &Arc<Bucket>,
-        target: &ReplicationTarget,
+        destination: &ReplicationDestination,
     ) -> Result<Option<Link>, ReplicationError> {
-        match self.open_link(bucket, target).await {
+        match self.open_link(bucket, destination).await {
             Err(ReplicationError::Remote(error)) if error.is_not_found() => Ok(None),
             link => link.map(Some),
         }
@@ -180,8 +191,8 @@ impl Replicator {
         if let Some(rules) = &mut rules {
             let now_ms = self.now_ms();
             rules.date_rules(bucket.settings.replication.as_deref(), now_ms);
-            for target in rules.targets() {
-                let name = LinkName::new(bucket, target);
+            for destination in rules.destinations() {
+                let name = LinkName::new(bucket, destination);
                 self.update(&name, |it| it.configured_ms = now_ms).await?;
             }
         }
@@ -191,9 +202,9 @@ impl Replicator {
 }
 
 impl Link {
-    /// Checks that the target can take what the bucket may hold.
+    /// Checks that the destination can take what the bucket may hold.
     async fn test(&self, rules: &Replication) -> Result<(), ReplicationError> {
-        let deletes_versions = deletes_versions(rules, &self.target);
+        let deletes_versions = deletes_versions(rules, &self.destination);
         if deletes_versions && !self.remote.definition.allows_version_deletes {
             return Err(ReplicationError::invalid(
                 "Deleting versions for good is replicated only if an operator allows it: ringfort remote add --replace --allow-version-deletes",
@@ -208,18 +219,22 @@ impl Link {
         }
         if self.is_exact() {
             // The remote's key may have rights only below a prefix.
-            let prefix = rules.rules_to(&self.target).next().map(|it| it.prefix());
+            let prefix = rules
+                .rules_to(&self.destination)
+                .next()
+                .map(|it| it.prefix());
             let key = prefix.filter(|it| !it.is_empty()).unwrap_or("test");
-            self.call::<Vec<Entry>>(key, Message::List(1), None).await?;
+            self.call::<Vec<VersionEntry>>(key, Message::List(1), None)
+                .await?;
         }
         Ok(())
     }
 
-    /// Checks that the target has object lock. A store without it may ignore the locks that it is sent.
+    /// Checks that the destination has object lock. A store without it may ignore the locks that it is sent.
     async fn check_lock(&self) -> Result<(), ReplicationError> {
         let lock = self
             .store()
-            .bucket_setting(&self.target.bucket, "object-lock");
+            .bucket_setting(&self.destination.bucket, "object-lock");
         let has_lock = match lock.await {
             Ok(setting) => Some(setting.is_some()),
             Err(RemoteError::Refused { status: 403, .. }) => {
@@ -230,8 +245,15 @@ impl Link {
         };
         let why = match has_lock {
             Some(true) => return Ok(()),
-            // Earlier releases have accepted such a target, and its rules must stay changeable.
-            None if self.rules.rules.iter().any(|it| it.target == self.target) => return Ok(()),
+            // Earlier releases have accepted such a destination, and its rules must stay changeable.
+            None if self
+                .rules
+                .rules
+                .iter()
+                .any(|it| it.destination == self.destination) =>
+            {
+                return Ok(());
+            }
             None => {
                 "Destination bucket must have Object Lock enabled, and the remote's key may not check that: allow it s3:GetBucketObjectLockConfiguration."
             }
@@ -243,22 +265,22 @@ impl Link {
     }
 }
 
-fn deletes_versions(rules: &Replication, target: &ReplicationTarget) -> bool {
+fn deletes_versions(rules: &Replication, destination: &ReplicationDestination) -> bool {
     rules
-        .rules_to(target)
+        .rules_to(destination)
         .any(|it| it.version_deletes == Some(true))
 }
 
 /// The bucket's rules with one more, validated like a client's document.
 fn with_rule(
     bucket: &Bucket,
-    target: &ReplicationTarget,
+    destination: &ReplicationDestination,
     request: &AddReplication,
 ) -> Result<Replication, ReplicationError> {
     let mut rules = match bucket.settings.replication.as_deref() {
         Some(rules) => rules.clone(),
         None => Replication {
-            role: format!("arn:aws:iam:::role/{}", target.remote),
+            role: format!("arn:aws:iam:::role/{}", destination.remote),
             rules: Vec::new(),
         },
     };
@@ -283,16 +305,16 @@ fn with_rule(
     };
     rules
         .rules
-        .retain(|it| it.target != *target || !it.has_filter(&filter));
+        .retain(|it| it.destination != *destination || !it.has_filter(&filter));
     let highest = rules.rules.iter().filter_map(|it| it.priority).max();
     let priority = highest.unwrap_or(0).saturating_add(1);
     rules.rules.push(ReplicationRule {
-        id: format!("{}-{priority}", target.remote),
+        id: format!("{}-{priority}", destination.remote),
         priority: Some(priority),
         is_enabled: true,
         filter,
-        arn: format!("{ARN_PREFIX}{}::{}", target.remote, target.bucket),
-        target: target.clone(),
+        arn: format!("{ARN_PREFIX}{}::{}", destination.remote, destination.bucket),
+        destination: destination.clone(),
         storage_class: request.storage_class.clone(),
         kms_key: request.kms_key.clone(),
         delete_markers: Some(!request.skip_delete_markers && request.tags.is_empty()),
@@ -305,7 +327,7 @@ fn with_rule(
     });
     read_replication(write_replication(&rules).as_bytes()).map_err(|error| {
         ReplicationError::Invalid(format!(
-            "check the target's name, the filter and the storage class: {}",
+            "check the destination's name, the filter and the storage class: {}",
             error.message
         ))
     })

@@ -3,8 +3,8 @@
 //! Every append names the version that it follows. So a request that is repeated or delayed cannot double or reorder versions.
 
 use crate::key::KeyTask;
-use crate::plan::{self, Reason};
-use crate::protocol::{Entry, Message, Place, VERSIONS_MAX};
+use crate::plan::{self, SyncReason};
+use crate::protocol::{Message, VERSIONS_MAX, VersionEntry, VersionPosition};
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState};
@@ -13,7 +13,7 @@ use ringfort_s3::encryption::SseAlgorithm;
 use std::collections::HashSet;
 use std::sync::Arc;
 
-/// How often labels are sent before the target's revision is taken for unsettled.
+/// How often labels are sent before the destination's revision is taken for unsettled.
 const REVISIONS_MAX: usize = 5;
 
 impl KeyTask<'_> {
@@ -21,30 +21,30 @@ impl KeyTask<'_> {
     pub(crate) async fn sync_exact(&mut self, is_whole: bool) -> Result<(), ReplicationError> {
         let (link, key) = (self.link, self.key());
         let (versions, limit) = self.window(is_whole).await?;
-        let mut target: Vec<Entry> = link.call(key, Message::List(limit), None).await?;
-        let mut source: Vec<Entry> = versions.iter().map(Entry::from).collect();
-        plan::rename_null(&mut source, &target);
-        let present: HashSet<String> = target.iter().map(|it| it.id.clone()).collect();
+        let mut destination: Vec<VersionEntry> = link.call(key, Message::List(limit), None).await?;
+        let mut source: Vec<VersionEntry> = versions.iter().map(VersionEntry::from).collect();
+        plan::rename_null(&mut source, &destination);
+        let present: HashSet<String> = destination.iter().map(|it| it.id.clone()).collect();
         let mut sent = HashSet::new();
-        for index in plan::unsent(&source, &target, self.work.reason) {
-            let place = Place {
+        for index in plan::unsent(&source, &destination, self.work.reason) {
+            let place = VersionPosition {
                 id: source[index].id.clone(),
                 modified_ms: source[index].modified_ms,
-                after: target.last().map(|it| it.position),
+                after: destination.last().map(|it| it.position),
             };
             let is_current = index + 1 == source.len();
             let appending = self.append(&versions[index], place, is_current);
             if let Some(position) = appending.await? {
                 counter!(metrics::SENT).increment(1);
                 sent.insert(index);
-                target.push(Entry {
+                destination.push(VersionEntry {
                     position,
                     is_replica: true,
                     ..source[index].clone()
                 });
             }
         }
-        if let Some((hidden, after)) = plan::hidden(&source, &target) {
+        if let Some((hidden, after)) = plan::hidden(&source, &destination) {
             if versions.len() == limit && limit < VERSIONS_MAX {
                 // That write may be known here, before the window.
                 return Box::pin(self.sync_exact(true)).await;
@@ -68,11 +68,11 @@ impl KeyTask<'_> {
         Ok(())
     }
 
-    /// Returns its position at the target, unless it is not to be sent.
+    /// Returns its position at the destination, unless it is not to be sent.
     async fn append(
         &mut self,
         entry: &HistoryEntry,
-        place: Place,
+        place: VersionPosition,
         is_current: bool,
     ) -> Result<Option<Ballot>, ReplicationError> {
         let (link, key, position) = (self.link, self.key(), entry.position);
@@ -92,10 +92,11 @@ impl KeyTask<'_> {
         let has_arrived = state
             .delivery(link.id())
             .is_some_and(|it| it.labels.is_some());
-        // The target's own lifecycle rules may have removed an older version.
+        // The destination's own lifecycle rules may have removed an older version.
         let is_settled = state.received.is_some() || (has_arrived && !is_current);
         let rule = self.rule(position, Some(&version.head));
-        let Some(rule) = rule.filter(|_| self.work.reason == Reason::Copy || !is_settled) else {
+        let Some(rule) = rule.filter(|_| self.work.reason == SyncReason::Copy || !is_settled)
+        else {
             return Ok(None);
         };
         self.sending = Some(position);
@@ -124,7 +125,7 @@ impl KeyTask<'_> {
         Ok(Some(appended))
     }
 
-    /// Sends an object's tags and lock, unless they are those that the target last sent or got.
+    /// Sends an object's tags and lock, unless they are those that the destination last sent or got.
     async fn send_labels(
         &mut self,
         entry: &HistoryEntry,
@@ -171,7 +172,7 @@ impl KeyTask<'_> {
             revision = other;
         }
         Err(ReplicationError::invalid(
-            "its labels keep changing at the target",
+            "its labels keep changing at the destination",
         ))
     }
 }

@@ -1,7 +1,7 @@
-//! The work on one key, whichever store is the target: its versions, their bytes, and what they record.
+//! The work on one key, whichever store is the destination: its versions, their bytes, and what they record.
 
 use crate::link::Link;
-use crate::plan::Reason;
+use crate::plan::SyncReason;
 use crate::protocol::VERSIONS_MAX;
 use crate::remotes::Remote;
 use crate::{ReplicationError, metrics};
@@ -12,7 +12,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
 use ringfort_http_client::{BodyStream, HttpError};
 use ringfort_objects::history::{
-    Candidate, HistoryEntry, ReplicaDelivery, ReplicationState, target_id,
+    Candidate, HistoryEntry, ReplicaDelivery, ReplicationState, destination_id,
 };
 use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_remote::Payload;
@@ -35,7 +35,7 @@ const WINDOW_MIN: usize = 16;
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct KeyWork {
     pub(crate) key: ObjectKey,
-    pub(crate) reason: Reason,
+    pub(crate) reason: SyncReason,
     /// The versions that have changed; `None`: any may have.
     pub(crate) changed: Option<BTreeSet<Ballot>>,
     /// The first version that is known to be no existing object.
@@ -49,11 +49,11 @@ pub(crate) struct KeyWork {
 }
 
 impl KeyWork {
-    pub(crate) fn new(key: ObjectKey, reason: Reason) -> Self {
+    pub(crate) fn new(key: ObjectKey, reason: SyncReason) -> Self {
         Self {
             key,
             reason,
-            changed: (reason == Reason::Change).then(BTreeSet::new),
+            changed: (reason == SyncReason::Change).then(BTreeSet::new),
             first_new: None,
             removed: BTreeMap::new(),
             marker: None,
@@ -90,7 +90,7 @@ impl KeyWork {
     fn note_removed(&mut self, event: &Event) {
         let id = event.version_id.clone().filter(|id| id != "null");
         if let (None, Some(object)) = (&id, &event.object) {
-            // The target's null version may be another than ours, which then has an id there.
+            // The destination's null version may be another than ours, which then has an id there.
             let etag = Some(object.etag.clone());
             self.removed.insert("null".to_owned(), etag);
         }
@@ -98,15 +98,15 @@ impl KeyWork {
         self.removed.insert(id, None);
     }
 
-    /// Adds the work that a parked key has left.
-    pub(crate) fn add_parked(&mut self, parked: Self) {
-        (self.reason, self.changed) = (self.reason.max(parked.reason), None);
+    /// Adds the work that a queued key has left.
+    pub(crate) fn add_queued(&mut self, queued: Self) {
+        (self.reason, self.changed) = (self.reason.max(queued.reason), None);
         if self.first_new.is_none() {
-            self.marker = parked.marker;
+            self.marker = queued.marker;
         }
-        self.purged = self.purged.max(parked.purged);
-        self.note_new(parked.first_new);
-        self.removed.extend(parked.removed);
+        self.purged = self.purged.max(queued.purged);
+        self.note_new(queued.first_new);
+        self.removed.extend(queued.removed);
     }
 }
 
@@ -163,7 +163,7 @@ impl<'a> KeyTask<'a> {
     }
 
     /// The delete marker of a key that has no versions left. A marker does not record its delivery, so lifecycle rules do not wait
-    /// for it. Without it, the target would show the deleted object for good.
+    /// for it. Without it, the destination would show the deleted object for good.
     fn lost_marker(&self) -> Option<HistoryEntry> {
         let marker = self.work.marker.filter(|it| Some(it.0) > self.work.purged);
         let (position, modified_ms) = marker?;
@@ -199,7 +199,7 @@ impl<'a> KeyTask<'a> {
             head,
             is_new: self.work.first_new.is_some_and(|first| position >= first),
         };
-        candidate.rule(&self.link.rules, &self.link.target)
+        candidate.rule(&self.link.rules, &self.link.destination)
     }
 
     /// `None` for a delete marker, and for a version that has been removed since it was listed.
@@ -225,27 +225,32 @@ impl<'a> KeyTask<'a> {
         }
     }
 
-    /// Changes what an object records about this target. It forgets the targets that no rule names any more.
+    /// Changes what an object records about this destination. It forgets the destinations that no rule names any more.
     pub(crate) async fn record(
         &self,
         position: Ballot,
         change: impl Fn(&mut ReplicaDelivery) + Send + Sync,
     ) -> Result<(), ReplicationError> {
-        let (target, object) = (self.link.id(), self.object());
+        let (destination, object) = (self.link.id(), self.object());
         let rules = self.link.rules.rules.iter();
-        let known: BTreeSet<u64> = rules.map(|it| target_id(&it.target)).collect();
+        let known: BTreeSet<u64> = rules.map(|it| destination_id(&it.destination)).collect();
         let recorded = object.record_replication(position, |state| {
-            let mut delivery = state.delivery(target).cloned().unwrap_or_default();
-            (delivery.target, delivery.has_failed, delivery.is_skipped) = (target, false, false);
+            let mut delivery = state.delivery(destination).cloned().unwrap_or_default();
+            (
+                delivery.destination,
+                delivery.has_failed,
+                delivery.is_skipped,
+            ) = (destination, false, false);
             change(&mut delivery);
             let deliveries = &mut state.deliveries;
-            deliveries.retain(|it| it.target != target && known.contains(&it.target));
+            deliveries
+                .retain(|it| it.destination != destination && known.contains(&it.destination));
             deliveries.push(delivery);
         });
         Ok(recorded.await?)
     }
 
-    /// Notes that an object which the target lacks stays behind. Sending it would make it current.
+    /// Notes that an object which the destination lacks stays behind. Sending it would make it current.
     pub(crate) async fn skip(&self, head: &ObjectHead) -> Result<(), ReplicationError> {
         if self.rule(head.version, Some(head)).is_none() || self.is_skipped(head) {
             return Ok(());

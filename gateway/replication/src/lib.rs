@@ -1,10 +1,10 @@
 //! Keeps copies of buckets in other S3 stores (DESIGN 4.26).
 //!
-//! A *link* is a bucket together with one target of its rules. Its events (`worker`), its passes over all keys and its parked keys
-//! only say which keys to look at. One gateway at a time does that, in a `run`. What it sends follows from the key's history in
+//! A *link* is a bucket together with one destination of its rules. Its events (`worker`), its passes over all keys and its retry
+//! queue only say which keys to look at. One gateway at a time does that, in a `run`. What it sends follows from the key's history in
 //! both stores, so every step is safe to repeat: `exact` speaks to another Ringfort, and `plain` to any other store.
 //!
-//! Nothing is removed at a target because it is absent here.
+//! Nothing is removed at a destination because it is absent here.
 
 mod compare;
 mod configure;
@@ -13,12 +13,12 @@ mod exact;
 mod key;
 mod link;
 pub mod metrics;
-mod parked;
 mod plain;
 mod plan;
 mod protocol;
 mod record;
 mod remotes;
+mod retry_queue;
 mod run;
 mod status;
 mod worker;

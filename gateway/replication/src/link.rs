@@ -1,13 +1,13 @@
-//! A bucket together with one target.
+//! A bucket together with one destination.
 
 use crate::remotes::Remote;
 use crate::{ReplicationError, Replicator};
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_objects::Objects;
-use ringfort_objects::history::target_id;
+use ringfort_objects::history::destination_id;
 use ringfort_remote::{BucketVersioning, ObjectRef, RemoteStore};
 use ringfort_s3::replication::{
-    INCARNATION_HEADER, Replication, ReplicationRule, ReplicationTarget,
+    INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
 use std::sync::Arc;
 
@@ -19,12 +19,12 @@ pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
     format!("{}.{}", bucket.reference.id, era.0)
 }
 
-/// A link whose target has just answered.
+/// A link whose destination has just answered.
 pub(crate) struct Link {
     pub(crate) objects: Objects,
     pub(crate) bucket: Arc<Bucket>,
     pub(crate) rules: Arc<Replication>,
-    pub(crate) target: ReplicationTarget,
+    pub(crate) destination: ReplicationDestination,
     pub(crate) remote: Arc<Remote>,
     pub(crate) versioning: BucketVersioning,
 }
@@ -33,16 +33,16 @@ impl Replicator {
     pub(crate) async fn open_link(
         &self,
         bucket: &Arc<Bucket>,
-        target: &ReplicationTarget,
+        destination: &ReplicationDestination,
     ) -> Result<Link, ReplicationError> {
-        let remote = self.remote(&target.remote, &bucket.owner).await?;
-        let versioning = remote.store.bucket_versioning(&target.bucket);
+        let remote = self.remote(&destination.remote, &bucket.owner).await?;
+        let versioning = remote.store.bucket_versioning(&destination.bucket);
         let versioning = versioning.await?;
         let link = Link {
             objects: self.objects.clone(),
             bucket: Arc::clone(bucket),
             rules: bucket.settings.replication.clone().unwrap_or_default(),
-            target: target.clone(),
+            destination: destination.clone(),
             remote,
             versioning,
         };
@@ -59,24 +59,24 @@ impl Link {
         &self.remote.store
     }
 
-    /// `None` unless the target is a Ringfort.
+    /// `None` unless the destination is a Ringfort.
     pub(crate) fn incarnation(&self) -> Option<&str> {
         let headers = &self.versioning.headers;
         headers.get(INCARNATION_HEADER)?.to_str().ok()
     }
 
-    /// Whether the target keeps ids, dates and order.
+    /// Whether the destination keeps ids, dates and order.
     pub(crate) fn is_exact(&self) -> bool {
         self.incarnation().is_some()
     }
 
     pub(crate) fn id(&self) -> u64 {
-        target_id(&self.target)
+        destination_id(&self.destination)
     }
 
     pub(crate) fn at<'a>(&'a self, key: &'a str, version_id: Option<&'a str>) -> ObjectRef<'a> {
         ObjectRef {
-            bucket: &self.target.bucket,
+            bucket: &self.destination.bucket,
             key,
             version_id,
         }
@@ -84,13 +84,13 @@ impl Link {
 
     /// The rules that can apply to a key.
     pub(crate) fn rules_of(&self, key: &str) -> impl Iterator<Item = &ReplicationRule> {
-        let rules = self.rules.rules_to(&self.target);
+        let rules = self.rules.rules_to(&self.destination);
         rules.filter(move |rule| rule.covers(key))
     }
 
     /// The longest prefix that all its keys have.
     pub(crate) fn prefix(&self) -> &str {
-        let prefixes = self.rules.rules_to(&self.target).map(|it| it.prefix());
+        let prefixes = self.rules.rules_to(&self.destination).map(|it| it.prefix());
         let common = prefixes.reduce(|mut common, prefix| {
             while !prefix.starts_with(common) {
                 common = &common[..common.floor_char_boundary(common.len() - 1)];
@@ -108,7 +108,7 @@ impl Link {
 
     /// Whether deleting a version of this key for good is replicated. The operator can withdraw that at any time.
     pub(crate) fn replicates_deletes(&self, key: &str) -> bool {
-        let rule = self.rules.rule_for(&self.target, key, &Vec::new());
+        let rule = self.rules.rule_for(&self.destination, key, &Vec::new());
         self.remote.definition.allows_version_deletes
             && rule.is_some_and(|it| it.version_deletes == Some(true))
     }

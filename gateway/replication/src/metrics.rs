@@ -27,12 +27,12 @@ pub fn describe() {
     for (name, text) in [
         (
             LAG,
-            "The longest time since a replicated bucket's copy was last known to be complete. First copies and parked keys do not count.",
+            "The longest time since a replicated bucket's copy was last known to be complete. First copies and keys in the retry queue do not count.",
         ),
         (PARKED, "Keys whose replication keeps failing."),
         (
             STALLED,
-            "Pairs of a bucket and a target whose replication is failing or paused.",
+            "Pairs of a bucket and a destination whose replication is failing or paused.",
         ),
     ] {
         describe_gauge!(name, text);

@@ -1,7 +1,7 @@
 //! Brings a key up to date in any S3 store: it sends the versions oldest first, and makes the current one equal.
 //!
-//! The target chooses its own ids and dates, so each object here records what it became there. A write whose outcome is unknown may
-//! leave a second copy, or land after its successor; the next look at the key puts the right version on top again.
+//! The destination chooses its own ids and dates, so each object here records what it became there. A write whose outcome is
+//! unknown may leave a second copy, or land after its successor; the next look at the key puts the right version on top again.
 
 use crate::key::KeyTask;
 use crate::{ReplicationError, metrics};
@@ -33,9 +33,9 @@ const PART_BYTES_MIN: u64 = 5 << 20;
 const PART_BYTES_MAX: u64 = 5 << 30;
 /// For an object whose own parts S3 would refuse. The largest then has 5,120.
 const PART_BYTES: u64 = 1 << 30;
-const RENAMED: &str = "the target would store it under another key: copy it to a key without empty, `.` or `..` segments, and delete its versions";
+const RENAMED: &str = "the destination would store it under another key: copy it to a key without empty, `.` or `..` segments, and delete its versions";
 
-/// Whether an object at the target is the copy that was recorded.
+/// Whether an object at the destination is the copy that was recorded.
 pub(crate) fn is_copy(delivery: &ReplicaDelivery, there: &StoredObject) -> bool {
     delivery.labels.is_some()
         && match &delivery.version_id {
@@ -49,7 +49,7 @@ impl KeyTask<'_> {
         let (versions, _) = self.window(false).await?;
         let (mut pending, last_sent) = self.pending(&versions).await?;
         if !pending.is_empty() || last_sent.is_some() {
-            let current = self.head_there(None).await?;
+            let current = self.head_at_destination(None).await?;
             if current.is_some() && self.is_renamed_there().await? {
                 // That is the object of another key.
                 let has_object = pending.iter().any(|it| it.object.is_some());
@@ -112,8 +112,8 @@ impl KeyTask<'_> {
         Ok((pending, last_sent))
     }
 
-    /// Records the target's current object as the copy of the first pending one, if it is the same: an earlier try has stored it.
-    /// Returns how many pending versions that settles.
+    /// Records the destination's current object as the copy of the first pending one, if it is the same: an earlier try has
+    /// stored it. Returns how many pending versions that settles.
     async fn adopt(
         &self,
         pending: &[&HistoryEntry],
@@ -186,7 +186,7 @@ impl KeyTask<'_> {
             store.put_object(there, &headers, body).await?
         };
         if self.is_renamed_there().await? {
-            return self.take_back(&stored, RENAMED).await;
+            return self.delete_wrong_copy(&stored, RENAMED).await;
         }
         if headers.contains_key(SSE_HEADER) {
             self.confirm_encrypted(&stored).await?;
@@ -201,16 +201,16 @@ impl KeyTask<'_> {
     /// A store may ignore the request for encryption. Its plaintext copy is then deleted.
     async fn confirm_encrypted(&self, stored: &StoredObject) -> Result<(), ReplicationError> {
         let id = stored.version_id.as_deref();
-        let head = self.head_there(id).await?;
+        let head = self.head_at_destination(id).await?;
         if head.is_none_or(|it| it.headers.contains_key(SSE_HEADER)) {
             return Ok(());
         }
-        let why = "it is encrypted, but the target does not encrypt its copy";
-        self.take_back(stored, why).await
+        let why = "it is encrypted, but the destination does not encrypt its copy";
+        self.delete_wrong_copy(stored, why).await
     }
 
     /// Deletes a copy that is not what was asked for, and fails.
-    async fn take_back<T>(
+    async fn delete_wrong_copy<T>(
         &self,
         stored: &StoredObject,
         why: &'static str,
@@ -220,18 +220,18 @@ impl KeyTask<'_> {
         Err(ReplicationError::invalid(why))
     }
 
-    /// Whether the object that the target shows for this key is listed under another. Some stores clean keys as they would paths:
-    /// MinIO stores `/a` as `a`.
+    /// Whether the object that the destination shows for this key is listed under another. Some stores clean keys as they would
+    /// paths: MinIO stores `/a` as `a`.
     async fn is_renamed_there(&self) -> Result<bool, ReplicationError> {
         let key = self.key();
         let mut segments = key.strip_suffix('/').unwrap_or(key).split('/');
         if !segments.any(|it| matches!(it, "" | "." | "..")) {
             return Ok(false);
         }
-        let mut listing = self
-            .link
-            .store()
-            .list_histories(&self.link.target.bucket, key, None);
+        let mut listing =
+            self.link
+                .store()
+                .list_histories(&self.link.destination.bucket, key, None);
         match listing.next_page().await {
             Ok(page) => Ok(!page.unwrap_or_default().iter().any(|it| it.key == key)),
             Err(RemoteError::Refused { status: 400, .. }) => Ok(true),
@@ -295,7 +295,7 @@ impl KeyTask<'_> {
         self.record(entry.position, |it| it.labels = doubtful)
             .await?;
         let id = delivery.version_id.as_deref();
-        if let Some(there) = self.head_there(id).await?
+        if let Some(there) = self.head_at_destination(id).await?
             && is_copy(&delivery, &StoredObject::of(&there.headers))
         {
             self.put_labels(&labels, ReplicaLabels::has_hold(known), id, &there)
@@ -355,14 +355,17 @@ impl KeyTask<'_> {
         .await
     }
 
-    /// What the target has of an object, if it has got it.
+    /// What the destination has of an object, if it has got it.
     pub(crate) fn delivery(&self, head: &ObjectHead) -> Option<ReplicaDelivery> {
         let state = ReplicationState::of(&head.extensions);
         let delivery = state.delivery(self.link.id());
         delivery.filter(|it| it.labels.is_some()).cloned()
     }
 
-    async fn head_there(&self, id: Option<&str>) -> Result<Option<RemoteHead>, ReplicationError> {
+    async fn head_at_destination(
+        &self,
+        id: Option<&str>,
+    ) -> Result<Option<RemoteHead>, ReplicationError> {
         let there = self.link.at(self.key(), id);
         match self.link.store().head_object(there, None).await {
             Err(error) if error.is_not_found() => Ok(None),

@@ -1,6 +1,6 @@
 //! Decides what to do about one key, from its histories in two Ringforts. Pure. Histories are oldest first.
 
-use crate::protocol::Entry;
+use crate::protocol::VersionEntry;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::id_text;
@@ -9,50 +9,57 @@ use std::collections::HashSet;
 
 /// Why a key is looked at. Each reason includes the work of those before it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum Reason {
-    /// A periodic comparison has found the target behind.
+pub(crate) enum SyncReason {
+    /// A periodic comparison has found the destination behind.
     Check,
     /// It has changed.
     Change,
-    /// The target may have nothing of it, not even the versions that are replicas here.
+    /// The destination may have nothing of it, not even the versions that are replicas here.
     Copy,
 }
 
-/// Gives the source's null version an id if the target has another null version, which it must not replace.
-pub(crate) fn rename_null(source: &mut [Entry], target: &[Entry]) {
-    let is_null = |entry: &Entry| entry.id == VersionId::Null.as_str();
+/// Gives the source's null version an id if the destination has another null version, which it must not replace.
+pub(crate) fn rename_null(source: &mut [VersionEntry], destination: &[VersionEntry]) {
+    let is_null = |entry: &VersionEntry| entry.id == VersionId::Null.as_str();
     let Some(null) = source.iter_mut().find(|it| is_null(it)) else {
         return;
     };
     let name = id_text(null.position);
-    let is_rival = |it: &Entry| is_null(it) && it.object != null.object;
-    if target.iter().any(|it| it.id == name || is_rival(it)) {
+    let is_rival = |it: &VersionEntry| is_null(it) && it.object != null.object;
+    if destination.iter().any(|it| it.id == name || is_rival(it)) {
         null.id = name;
     }
 }
 
 /// The indices of the source's versions that may have to be appended.
 ///
-/// A gap is never filled: the target has removed that version on purpose, and appending it would make it current. But a version
-/// that was written here is no gap if only the target's own versions follow it, because the two stores then wrote concurrently.
-pub(crate) fn unsent(source: &[Entry], target: &[Entry], reason: Reason) -> Vec<usize> {
-    let ids: HashSet<&str> = target.iter().map(|it| it.id.as_str()).collect();
-    let is_there = |entry: &Entry| ids.contains(entry.id.as_str());
+/// A gap is never filled: the destination has removed that version on purpose, and appending it would make it current. But a version
+/// that was written here is no gap if only the destination's own versions follow it, because the two stores then wrote concurrently.
+pub(crate) fn unsent(
+    source: &[VersionEntry],
+    destination: &[VersionEntry],
+    reason: SyncReason,
+) -> Vec<usize> {
+    let ids: HashSet<&str> = destination.iter().map(|it| it.id.as_str()).collect();
+    let is_there = |entry: &VersionEntry| ids.contains(entry.id.as_str());
     let last_common = source.iter().rposition(is_there);
     let last_own = source.iter().rposition(|it| is_there(it) && !it.is_replica);
     let is_unsent = |index: &usize| match (reason, source[*index].is_replica) {
-        (Reason::Change | Reason::Copy, false) => Some(*index) > last_own,
-        (Reason::Check, false) | (Reason::Copy, true) => Some(*index) > last_common,
-        (Reason::Check | Reason::Change, true) => false,
+        (SyncReason::Change | SyncReason::Copy, false) => Some(*index) > last_own,
+        (SyncReason::Check, false) | (SyncReason::Copy, true) => Some(*index) > last_common,
+        (SyncReason::Check | SyncReason::Change, true) => false,
     };
     (0..source.len()).filter(is_unsent).collect()
 }
 
-/// The positions of the target's own write that should be current, and of the older replica that hides it. Of two concurrent
+/// The positions of the destination's own write that should be current, and of the older replica that hides it. Of two concurrent
 /// writes, the later date wins in both stores.
-pub(crate) fn hidden(source: &[Entry], target: &[Entry]) -> Option<(Ballot, Ballot)> {
-    let newest = target.last().filter(|it| it.is_replica)?;
-    let own = target.iter().rfind(|it| !it.is_replica)?;
+pub(crate) fn hidden(
+    source: &[VersionEntry],
+    destination: &[VersionEntry],
+) -> Option<(Ballot, Ballot)> {
+    let newest = destination.last().filter(|it| it.is_replica)?;
+    let own = destination.iter().rfind(|it| !it.is_replica)?;
     let before = &source[..source.iter().position(|it| it.id == newest.id)?];
     let is_concurrent = before.iter().all(|it| it.id != own.id);
     let is_later = (own.modified_ms, &own.id) > (newest.modified_ms, &newest.id);
@@ -64,8 +71,8 @@ mod tests {
     use super::*;
 
     /// Each word is an id, which ends with its date. A `+` before it marks a replica.
-    fn history(words: &str) -> Vec<Entry> {
-        let entry = |word: &str| Entry {
+    fn history(words: &str) -> Vec<VersionEntry> {
+        let entry = |word: &str| VersionEntry {
             id: word.trim_start_matches('+').to_owned(),
             position: Ballot::ZERO,
             modified_ms: word.bytes().last().map_or(0, u64::from),
@@ -76,42 +83,42 @@ mod tests {
     }
 
     #[test]
-    fn versions_follow_the_last_that_the_target_has() {
-        for (source, target, reason, expected) in [
-            ("a1 a2 a3", "+a1", Reason::Change, &[1, 2][..]),
-            ("a1 a2 a3", "+a2", Reason::Copy, &[2]),
-            ("a1 +b2", "b2", Reason::Change, &[0]),
-            ("a1 +b2", "b2", Reason::Check, &[]),
-            ("+b1 a2", "", Reason::Change, &[1]),
-            ("+b1 a2", "", Reason::Copy, &[0, 1]),
-            ("+b1 +b2 a3", "b2", Reason::Copy, &[2]),
+    fn versions_follow_the_last_that_the_destination_has() {
+        for (source, destination, reason, expected) in [
+            ("a1 a2 a3", "+a1", SyncReason::Change, &[1, 2][..]),
+            ("a1 a2 a3", "+a2", SyncReason::Copy, &[2]),
+            ("a1 +b2", "b2", SyncReason::Change, &[0]),
+            ("a1 +b2", "b2", SyncReason::Check, &[]),
+            ("+b1 a2", "", SyncReason::Change, &[1]),
+            ("+b1 a2", "", SyncReason::Copy, &[0, 1]),
+            ("+b1 +b2 a3", "b2", SyncReason::Copy, &[2]),
         ] {
-            let found = unsent(&history(source), &history(target), reason);
-            assert_eq!(found, expected, "{source} | {target}");
+            let found = unsent(&history(source), &history(destination), reason);
+            assert_eq!(found, expected, "{source} | {destination}");
         }
     }
 
     #[test]
     fn only_a_later_concurrent_write_is_reinstated() {
-        for (source, target, expected) in [
+        for (source, destination, expected) in [
             ("a1", "b2 +a1", true),
             ("a1 +b2", "b2 +a1", true),
             ("a3", "b2 +a3", false),
             ("+b2 a2", "b2 +a2", false),
             ("a1", "+a1 b2", false),
         ] {
-            let found = hidden(&history(source), &history(target));
-            assert_eq!(found.is_some(), expected, "{source} | {target}");
+            let found = hidden(&history(source), &history(destination));
+            assert_eq!(found.is_some(), expected, "{source} | {destination}");
         }
     }
 
     #[test]
     fn a_null_version_does_not_replace_another() {
-        let (mut source, mut target) = (history("null"), history("null"));
-        rename_null(&mut source, &target);
+        let (mut source, mut destination) = (history("null"), history("null"));
+        rename_null(&mut source, &destination);
         assert_eq!(source[0].id, "null");
-        target[0].object = Some((1, "other".to_owned()));
-        rename_null(&mut source, &target);
-        assert_eq!(unsent(&source, &target, Reason::Copy), [0]);
+        destination[0].object = Some((1, "other".to_owned()));
+        rename_null(&mut source, &destination);
+        assert_eq!(unsent(&source, &destination, SyncReason::Copy), [0]);
     }
 }

@@ -38,12 +38,12 @@ pub(crate) const VERSIONS_MAX: usize = 500_000;
 /// A request.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Message {
-    /// Answered with so many of the newest [`Entry`]s, oldest first.
+    /// Answered with so many of the newest [`VersionEntry`]s, oldest first.
     List(usize),
     /// Answered with its position.
-    Object(Place, Box<ReplicaObject>),
+    Object(VersionPosition, Box<ReplicaObject>),
     /// Answered with its position.
-    Marker(Place),
+    Marker(VersionPosition),
     /// Answered with the revision that the version's labels had, if it exists. They change only if that is `revision`.
     Labels {
         id: String,
@@ -59,7 +59,7 @@ pub(crate) enum Message {
 
 /// Where a version goes.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Place {
+pub(crate) struct VersionPosition {
     pub(crate) id: String,
     pub(crate) modified_ms: u64,
     /// The position of the receiver's newest version.
@@ -68,7 +68,7 @@ pub(crate) struct Place {
 
 /// A version in either store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Entry {
+pub(crate) struct VersionEntry {
     pub(crate) id: String,
     pub(crate) position: Ballot,
     pub(crate) modified_ms: u64,
@@ -79,9 +79,9 @@ pub(crate) struct Entry {
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("replication-messages", types: [Message, Entry]);
+ringfort_pins::pin!("replication-messages", types: [Message, VersionEntry]);
 
-impl From<&HistoryEntry> for Entry {
+impl From<&HistoryEntry> for VersionEntry {
     fn from(entry: &HistoryEntry) -> Self {
         Self {
             id: entry.id.as_str().to_owned(),
@@ -106,7 +106,7 @@ impl Message {
     }
 }
 
-impl Place {
+impl VersionPosition {
     fn parse(&self) -> Result<ForeignVersion, S3Error> {
         Ok(ForeignVersion {
             id: VersionId::parse(&self.id)?,
@@ -179,10 +179,10 @@ pub async fn receive(
             let history = objects.history(object.bucket, object.key);
             let versions = history.newest_versions(limit.min(VERSIONS_MAX));
             let versions = versions.await?;
-            encode(&versions.iter().map(Entry::from).collect::<Vec<_>>())
+            encode(&versions.iter().map(VersionEntry::from).collect::<Vec<_>>())
         }
         Message::Object(place, replica) => {
-            let (version, mut body) = (place.parse()?, Remainder(Some(rest), body));
+            let (version, mut body) = (place.parse()?, PartlyReadBody(Some(rest), body));
             let received = object.receive_object(&version, &replica, &mut body);
             encode(&received.await?)
         }
@@ -233,9 +233,9 @@ async fn read_message(
 }
 
 /// A body of which some has been read already.
-struct Remainder<'a, S>(Option<Bytes>, &'a mut S);
+struct PartlyReadBody<'a, S>(Option<Bytes>, &'a mut S);
 
-impl<S: BodySource> BodySource for Remainder<'_, S> {
+impl<S: BodySource> BodySource for PartlyReadBody<'_, S> {
     async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
         match self.0.take().filter(|it| !it.is_empty()) {
             Some(bytes) => Ok(Some(bytes)),

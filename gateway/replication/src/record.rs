@@ -5,7 +5,7 @@ use ringfort_jobs::Lease;
 use ringfort_objects::history::short_digest;
 use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;
-use ringfort_s3::replication::ReplicationTarget;
+use ringfort_s3::replication::ReplicationDestination;
 use ringfort_types::catalog::first_generation;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::BucketId;
@@ -22,22 +22,22 @@ pub(crate) const CHECK_EVERY_MS: u64 = 24 * 60 * MINUTE_MS;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) struct LinkName {
     pub(crate) bucket: BucketName,
-    pub(crate) target: ReplicationTarget,
+    pub(crate) destination: ReplicationDestination,
 }
 
 impl LinkName {
-    pub(crate) fn new(bucket: &Bucket, target: &ReplicationTarget) -> Self {
+    pub(crate) fn new(bucket: &Bucket, destination: &ReplicationDestination) -> Self {
         Self {
             bucket: bucket.name.clone(),
-            target: target.clone(),
+            destination: destination.clone(),
         }
     }
 
     pub(crate) fn parse(text: &str) -> Option<Self> {
-        let (bucket, target) = text.split_once('/')?;
+        let (bucket, destination) = text.split_once('/')?;
         Some(Self {
             bucket: BucketName::parse(bucket).ok()?,
-            target: ReplicationTarget::parse(target)?,
+            destination: ReplicationDestination::parse(destination)?,
         })
     }
 
@@ -48,23 +48,23 @@ impl LinkName {
 
 impl fmt::Display for LinkName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}/{}", self.bucket.as_str(), self.target)
+        write!(f, "{}/{}", self.bucket.as_str(), self.destination)
     }
 }
 
 /// Tells a link from an earlier one with the same name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct Life {
+pub(crate) struct LinkIncarnation {
     pub(crate) bucket: BucketId,
     pub(crate) since: Generation,
 }
 
-impl Life {
-    /// `None` if no rule of the bucket names the target.
-    pub(crate) fn of(bucket: &Bucket, target: &ReplicationTarget) -> Option<Self> {
+impl LinkIncarnation {
+    /// `None` if no rule of the bucket names the destination.
+    pub(crate) fn of(bucket: &Bucket, destination: &ReplicationDestination) -> Option<Self> {
         Some(Self {
             bucket: bucket.reference.id,
-            since: bucket.feed.subscription(&target.subscription())?.since,
+            since: bucket.feed.subscription(&destination.subscription())?.since,
         })
     }
 }
@@ -72,7 +72,7 @@ impl Life {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct LinkRecord {
     /// `None` until the first run.
-    pub(crate) life: Option<Life>,
+    pub(crate) link_incarnation: Option<LinkIncarnation>,
     /// In any other era it is paused.
     pub(crate) era: Option<Era>,
     /// When its rules were last set, in milliseconds since 1970.
@@ -91,11 +91,12 @@ ringfort_pins::pin!("replication-link", types: [LinkRecord]);
 impl ReplicationRecord for LinkRecord {}
 
 impl LinkRecord {
-    /// Starts afresh if it is the record of another life. A recovery may have lost the record, so the era follows from the life.
-    pub(crate) fn enter(&mut self, life: Life, era: Era) {
-        if self.life != Some(life) {
-            self.life = Some(life);
-            self.era = (life.since >= first_generation(era)).then_some(era);
+    /// Starts afresh if it is the record of another incarnation. A recovery may have lost the record, so the era follows from the
+    /// incarnation.
+    pub(crate) fn enter(&mut self, link_incarnation: LinkIncarnation, era: Era) {
+        if self.link_incarnation != Some(link_incarnation) {
+            self.link_incarnation = Some(link_incarnation);
+            self.era = (link_incarnation.since >= first_generation(era)).then_some(era);
             self.progress = Progress::default();
         }
     }
@@ -104,7 +105,7 @@ impl LinkRecord {
         self.era != Some(era)
     }
 
-    /// Whether the target has got everything that existed before these rules.
+    /// Whether the destination has got everything that existed before these rules.
     pub(crate) fn is_copied(&self, rules: u64) -> bool {
         !self.wants_copy && self.progress.rules == Some(rules) && !self.progress.is_copying()
     }
@@ -128,10 +129,10 @@ impl LinkRecord {
 pub(crate) struct Progress {
     /// The [digest](rules_digest) of the rules for which the last copy began.
     pub(crate) rules: Option<u64>,
-    /// The target's incarnation at that time; `None` unless it is a Ringfort.
+    /// The destination's incarnation at that time; `None` unless it is a Ringfort.
     pub(crate) incarnation: Option<String>,
     pub(crate) pass: Option<Pass>,
-    /// When a pass or the parked keys last had a step.
+    /// When a pass or the retry queue last had a step.
     pub(crate) stepped_ms: u64,
     /// When the next comparison begins.
     pub(crate) check_ms: u64,
@@ -139,10 +140,10 @@ pub(crate) struct Progress {
     pub(crate) doubt_ms: u64,
     /// When the copy began, and when to ask next whether all replicas here have been compared since.
     pub(crate) settling: Option<(u64, u64)>,
-    pub(crate) parked_keys: u64,
-    /// Nothing that was acknowledged before this time is held up by a parked key.
-    pub(crate) parked_since_ms: Option<u64>,
-    /// When the parked keys are tried next, after how many rounds, and after which of them.
+    pub(crate) failing_keys: u64,
+    /// Nothing that was acknowledged before this time is held up by a queued key.
+    pub(crate) failing_since_ms: Option<u64>,
+    /// When the queued keys are tried next, after how many rounds, and after which of them.
     pub(crate) retry_ms: u64,
     pub(crate) retry_rounds: u32,
     pub(crate) retry_after: Option<String>,
@@ -172,7 +173,7 @@ impl Progress {
     }
 
     pub(crate) fn is_retry_due(&self, now_ms: u64) -> bool {
-        self.parked_keys > 0 && is_due(self.retry_ms, now_ms)
+        self.failing_keys > 0 && is_due(self.retry_ms, now_ms)
     }
 
     pub(crate) fn is_settling_due(&self, now_ms: u64) -> bool {
@@ -180,7 +181,7 @@ impl Progress {
             .is_some_and(|(_, at_ms)| is_due(at_ms, now_ms))
     }
 
-    /// Begins a copy if the rules or the target are not those of the last one, or else a comparison that is due.
+    /// Begins a copy if the rules or the destination are not those of the last one, or else a comparison that is due.
     pub(crate) fn begin_pass(&mut self, rules: u64, incarnation: Option<&str>, now_ms: u64) {
         let is_copy = self.rules != Some(rules) || self.incarnation.as_deref() != incarnation;
         if is_copy {
@@ -213,9 +214,9 @@ const fn is_due(at_ms: u64, now_ms: u64) -> bool {
     at_ms <= now_ms || at_ms > now_ms + 2 * CHECK_EVERY_MS
 }
 
-/// Changes if the rules for a target do.
-pub(crate) fn rules_digest(bucket: &Bucket, target: &ReplicationTarget) -> u64 {
+/// Changes if the rules for a destination do.
+pub(crate) fn rules_digest(bucket: &Bucket, destination: &ReplicationDestination) -> u64 {
     let all = bucket.settings.replication.iter();
-    let rules: Vec<_> = all.flat_map(|it| it.rules_to(target)).collect();
+    let rules: Vec<_> = all.flat_map(|it| it.rules_to(destination)).collect();
     short_digest(&encode(&rules))
 }

@@ -162,7 +162,8 @@ impl Replicator {
 
     async fn copy_again(&self, remote: &str) -> Result<(), ReplicationError> {
         for link in self.catalog.replication_records(LINKS).await? {
-            if let Some(link) = LinkName::parse(&link).filter(|it| it.target.remote == remote) {
+            if let Some(link) = LinkName::parse(&link).filter(|it| it.destination.remote == remote)
+            {
                 self.update(&link, |it| it.wants_copy = true).await?;
             }
         }

@@ -1,14 +1,14 @@
 //! One run at a link, under its lease: a delivery of events, and a step of the retries and of the pass.
 //!
-//! A run ends well only if each of its keys is up to date or parked, and the link's record says so. Only then does the feed's
-//! cursor move, which is why the time in the status is never too late.
+//! A run ends well only if each of its keys is up to date or in the retry queue, and the link's record says so. Only then does
+//! the feed's cursor move, which is why the time in the status is never too late.
 
 use crate::key::{KeyTask, KeyWork};
 use crate::link::Link;
-use crate::parked::{ParkedKey, ParkedKeys, hash_of};
-use crate::plan::Reason;
-use crate::record::{Life, LinkName, LinkRecord, MINUTE_MS, Progress, rules_digest};
+use crate::plan::SyncReason;
+use crate::record::{LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, Progress, rules_digest};
 use crate::remotes::KEYS_AT_ONCE;
+use crate::retry_queue::{RetryEntry, RetryQueue, hash_of};
 use crate::{ReplicationError, Replicator, metrics};
 use ::metrics::counter;
 use futures_util::FutureExt as _;
@@ -39,7 +39,7 @@ const ATTEMPTS_MAX: usize = 3;
 const RETRY_BACKOFF: Backoff = Backoff::seconds(5, 600);
 const ERROR_CHARS_MAX: usize = 500;
 
-pub(crate) const PAUSED: &str = "it is paused, because a recovery may have lost versions that the target still has: see `ringfort replication compare`, then run `ringfort replication resume`";
+pub(crate) const PAUSED: &str = "it is paused, because a recovery may have lost versions that the destination still has: see `ringfort replication compare`, then run `ringfort replication resume`";
 
 /// A link's record, as the holder of its lease changes it. Operators change it too, so no write depends on an earlier read.
 struct HeldRecord<'a> {
@@ -75,18 +75,24 @@ impl Replicator {
         events: &[KeyEvent],
         holder: &LeaseHolder,
     ) -> Result<Step, Interrupted> {
-        let Some(life) = Life::of(bucket, &name.target) else {
+        let Some(link_incarnation) = LinkIncarnation::of(bucket, &name.destination) else {
             return Ok(Step::Done);
         };
-        let (mut progress, was_cut) = self.claim(name, life, holder).await?;
-        let parked = self.parked(name);
+        let (mut progress, was_cut) = self.claim(name, link_incarnation, holder).await?;
+        let retry_queue = self.retry_queue(name);
         let work = async {
-            if was_cut || progress.parked_keys > 0 || progress.rules.is_none() {
-                parked.load().await?;
+            if was_cut || progress.failing_keys > 0 || progress.rules.is_none() {
+                retry_queue.load().await?;
             }
-            let outcome = self.work(bucket, (name, life), &parked, events, &mut progress);
+            let outcome = self.work(
+                bucket,
+                (name, link_incarnation),
+                &retry_queue,
+                events,
+                &mut progress,
+            );
             let outcome = outcome.await;
-            (progress.parked_keys, progress.parked_since_ms) = parked.summary();
+            (progress.failing_keys, progress.failing_since_ms) = retry_queue.summary();
             outcome
         };
         let mut record = HeldRecord {
@@ -102,7 +108,7 @@ impl Replicator {
         progress.error = outcome.as_ref().err().map(shorten);
         let release = |record: &mut LinkRecord| {
             record.lease = Lease::default();
-            if record.life == Some(life) {
+            if record.link_incarnation == Some(link_incarnation) {
                 record.progress = progress.clone();
             }
         };
@@ -116,12 +122,12 @@ impl Replicator {
     async fn claim(
         &self,
         name: &LinkName,
-        life: Life,
+        link_incarnation: LinkIncarnation,
         holder: &LeaseHolder,
     ) -> Result<(Progress, bool), Interrupted> {
         let era = self.era();
         self.update(name, |record| {
-            record.enter(life, era);
+            record.enter(link_incarnation, era);
             if record.is_paused(era) {
                 return Err(Interrupted::Failed(PAUSED.to_owned()));
             }
@@ -156,16 +162,16 @@ impl Replicator {
     async fn work(
         &self,
         bucket: &Arc<Bucket>,
-        (name, life): (&LinkName, Life),
-        parked: &ParkedKeys<'_>,
+        (name, link_incarnation): (&LinkName, LinkIncarnation),
+        retry_queue: &RetryQueue<'_>,
         events: &[KeyEvent],
         progress: &mut Progress,
     ) -> Result<(), ReplicationError> {
         let run = LinkRun {
             replicator: self,
-            link: self.open_link(bucket, &name.target).await?,
-            life,
-            parked,
+            link: self.open_link(bucket, &name.destination).await?,
+            link_incarnation,
+            retry_queue,
             delivered_before_ms: OnceCell::new(),
             has_doubt: AtomicBool::new(false),
         };
@@ -179,9 +185,9 @@ impl Replicator {
                 (progress.settling, progress.check_ms) = (None, now_ms);
             }
         }
-        let rules = rules_digest(bucket, &name.target);
+        let rules = rules_digest(bucket, &name.destination);
         progress.begin_pass(rules, run.link.incarnation(), now_ms);
-        if progress.parked_keys == 0 {
+        if progress.failing_keys == 0 {
             (progress.retry_ms, progress.retry_rounds) = (now_ms + RETRY_BACKOFF.pause_ms(0), 0);
             progress.retry_after = None;
         }
@@ -224,14 +230,14 @@ impl Replicator {
 struct LinkRun<'a> {
     replicator: &'a Replicator,
     link: Link,
-    life: Life,
-    parked: &'a ParkedKeys<'a>,
+    link_incarnation: LinkIncarnation,
+    retry_queue: &'a RetryQueue<'a>,
     delivered_before_ms: OnceCell<u64>,
     /// Whether a write had an unknown outcome.
     has_doubt: AtomicBool,
 }
 
-type Done<'a> = BoxFuture<'a, Result<(), ReplicationError>>;
+type StepOutcome<'a> = BoxFuture<'a, Result<(), ReplicationError>>;
 
 impl LinkRun<'_> {
     async fn deliver(
@@ -258,33 +264,35 @@ impl LinkRun<'_> {
                 continue;
             }
             let reason = match &progress.pass {
-                Some(pass) if pass.will_copy(key.as_str()) => Reason::Copy,
-                _ => Reason::Change,
+                Some(pass) if pass.will_copy(key.as_str()) => SyncReason::Copy,
+                _ => SyncReason::Change,
             };
             keys.entry(key.as_str())
                 .or_insert_with(|| KeyWork::new(key.clone(), reason))
                 .add_event(event, replicates_deletes && link.is_exact());
         }
         let tasks = keys.into_values().map(|it| self.settle(it, None).boxed());
-        let tasks: Vec<Done<'_>> = tasks.collect();
+        let tasks: Vec<StepOutcome<'_>> = tasks.collect();
         let done = stream::iter(tasks).buffer_unordered(KEYS_AT_ONCE);
         done.try_collect::<()>().await
     }
 
     async fn retry_step(&self, progress: &mut Progress) -> Result<(), ReplicationError> {
-        let hashes = self.parked.after(progress.retry_after.as_deref());
+        let hashes = self.retry_queue.after(progress.retry_after.as_deref());
         let pass = &progress.pass.clone().unwrap_or_default();
         let tasks = hashes.into_iter().map(|(hash, since_ms)| {
             let name = hash.clone();
             let task = async move {
-                match self.parked.get(&hash).await? {
-                    Some(mut key) if key.life.bucket == self.life.bucket => {
+                match self.retry_queue.get(&hash).await? {
+                    Some(mut key)
+                        if key.link_incarnation.bucket == self.link_incarnation.bucket =>
+                    {
                         if pass.will_copy(key.work.key.as_str()) {
-                            key.work.reason = Reason::Copy;
+                            key.work.reason = SyncReason::Copy;
                         }
                         self.settle(key.work, Some(since_ms)).await
                     }
-                    stale => Ok(self.parked.remove(&hash, stale.as_ref()).await?),
+                    stale => Ok(self.retry_queue.remove(&hash, stale.as_ref()).await?),
                 }
             };
             (name, task.boxed())
@@ -305,9 +313,9 @@ impl LinkRun<'_> {
         };
         let after = pass.after.as_deref();
         let (reason, (keys, next)) = if pass.is_copy {
-            (Reason::Copy, link.page(after).await?)
+            (SyncReason::Copy, link.page(after).await?)
         } else {
-            (Reason::Check, link.behind(after).await?)
+            (SyncReason::Check, link.behind(after).await?)
         };
         let tasks = keys.into_iter().map(|history| {
             let dates = history.versions.iter().map(|it| it.modified_ms);
@@ -325,22 +333,23 @@ impl LinkRun<'_> {
         Ok(())
     }
 
-    /// Brings a key up to date, or parks it. `since_ms` is the time of the oldest change in question, unless those are events.
+    /// Brings a key up to date, or puts it in the retry queue. `since_ms` is the time of the oldest change in question, unless
+    /// those are events.
     async fn settle(
         &self,
         mut work: KeyWork,
         since_ms: Option<u64>,
     ) -> Result<(), ReplicationError> {
         let hash = hash_of(&work.key);
-        let earlier = self.parked.get(&hash).await?;
+        let earlier = self.retry_queue.get(&hash).await?;
         if let Some(earlier) = earlier
             .as_ref()
-            .filter(|it| it.life.bucket == self.life.bucket)
+            .filter(|it| it.link_incarnation.bucket == self.link_incarnation.bucket)
         {
-            work.add_parked(earlier.work.clone());
+            work.add_queued(earlier.work.clone());
         }
         let Some(error) = self.attempt(&work).await? else {
-            return Ok(self.parked.remove(&hash, earlier.as_ref()).await?);
+            return Ok(self.retry_queue.remove(&hash, earlier.as_ref()).await?);
         };
         counter!(metrics::FAILED).increment(1);
         let since_ms = match since_ms {
@@ -348,13 +357,13 @@ impl LinkRun<'_> {
             None => self.delivered_before_ms().await?,
         };
         work.changed = None;
-        let key = ParkedKey {
-            life: self.life,
+        let key = RetryEntry {
+            link_incarnation: self.link_incarnation,
             work,
             error: shorten(&error),
             failed_ms: self.replicator.now_ms(),
         };
-        self.parked.park(key, since_ms).await
+        self.retry_queue.enqueue(key, since_ms).await
     }
 
     /// Returns why the key has failed, if it has. An error means that the whole link has.
@@ -380,7 +389,7 @@ impl LinkRun<'_> {
                 | ReplicationError::Local(_) => {}
                 ReplicationError::Remote(remote) => {
                     // Only if the bucket still answers is the key to blame.
-                    let probe = link.store().bucket_versioning(&link.target.bucket);
+                    let probe = link.store().bucket_versioning(&link.destination.bucket);
                     probe.await?;
                     if matches!(remote, RemoteError::Refused { .. }) {
                         break error;
@@ -397,7 +406,7 @@ impl LinkRun<'_> {
         if let Some(position) = task.sending
             && let Err(error) = task.record(position, |it| it.has_failed = true).await
         {
-            tracing::debug!(%error, "cannot mark a version as failed; its key is parked all the same");
+            tracing::debug!(%error, "cannot mark a version as failed; its key is queued for a retry all the same");
         }
         Ok(Some(error))
     }
@@ -407,7 +416,7 @@ impl LinkRun<'_> {
         let read = || async {
             let status = self
                 .replicator
-                .feed_status(&self.link.bucket, &self.link.target);
+                .feed_status(&self.link.bucket, &self.link.destination);
             Ok::<_, ReplicationError>(status.await?.0)
         };
         self.delivered_before_ms
@@ -419,11 +428,11 @@ impl LinkRun<'_> {
 
 /// Runs tasks for a while, and moves the cursor past them in order. Returns whether it has run all.
 async fn step(
-    tasks: Vec<(String, Done<'_>)>,
+    tasks: Vec<(String, StepOutcome<'_>)>,
     cursor: &mut Option<String>,
     count: &mut u64,
 ) -> Result<bool, ReplicationError> {
-    let (names, tasks): (Vec<String>, Vec<Done<'_>>) = tasks.into_iter().unzip();
+    let (names, tasks): (Vec<String>, Vec<StepOutcome<'_>>) = tasks.into_iter().unzip();
     let (mut names, end) = (
         names.into_iter(),
         Instant::now() + Duration::from_millis(STEP_MS),

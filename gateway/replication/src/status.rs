@@ -1,21 +1,21 @@
-//! What replication says about links and parked keys.
+//! What replication says about links and queued keys.
 
-use crate::record::{LINKS, Life, LinkName, LinkRecord, rules_digest};
+use crate::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest};
 use crate::run::PAUSED;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_admin_api::replication::{LinkInfo, LinkState, ParkedKeyInfo, ParkedPage};
 use ringfort_catalog::Bucket;
-use ringfort_s3::replication::ReplicationTarget;
+use ringfort_s3::replication::ReplicationDestination;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 const READS_AT_ONCE: usize = 16;
-const PARKED_PER_PAGE: usize = 100;
+const QUEUED_KEYS_PER_PAGE: usize = 100;
 
 /// A link that a bucket's rules name.
-pub(crate) struct Surveyed {
+pub(crate) struct SurveyedLink {
     pub(crate) bucket: Arc<Bucket>,
     pub(crate) record: LinkRecord,
     pub(crate) info: LinkInfo,
@@ -30,7 +30,7 @@ impl Replicator {
         let surveys = names.map(|name| async move { self.survey(&name).await }.boxed());
         let surveys: Vec<_> = surveys.collect();
         let found = stream::iter(surveys).buffered(READS_AT_ONCE).boxed();
-        let found: Vec<Option<Surveyed>> = found.try_collect().await?;
+        let found: Vec<Option<SurveyedLink>> = found.try_collect().await?;
         Ok(found.into_iter().flatten().map(|it| it.info).collect())
     }
 
@@ -39,8 +39,8 @@ impl Replicator {
     pub async fn links_of(&self, bucket: &str) -> Result<Vec<LinkInfo>, ReplicationError> {
         let (bucket, mut links) = (self.bucket(bucket).await?, Vec::new());
         let rules = bucket.settings.replication.clone().unwrap_or_default();
-        for target in rules.targets() {
-            let surveyed = self.survey(&LinkName::new(&bucket, target)).await?;
+        for destination in rules.destinations() {
+            let surveyed = self.survey(&LinkName::new(&bucket, destination)).await?;
             links.extend(surveyed.map(|it| it.info));
         }
         Ok(links)
@@ -50,21 +50,21 @@ impl Replicator {
     pub async fn parked_keys(
         &self,
         bucket: &str,
-        target: &str,
+        destination: &str,
         after: Option<&str>,
     ) -> Result<ParkedPage, ReplicationError> {
         let bucket = self.bucket(bucket).await?;
-        let targets = Self::select(&bucket, Some(target))?;
-        let parked = self.parked(&LinkName::new(&bucket, &targets[0]));
-        parked.load().await?;
-        let (mut hashes, mut page) = (parked.after(after), ParkedPage::default());
-        if hashes.len() > PARKED_PER_PAGE {
-            hashes.truncate(PARKED_PER_PAGE);
+        let destinations = Self::select(&bucket, Some(destination))?;
+        let retry_queue = self.retry_queue(&LinkName::new(&bucket, &destinations[0]));
+        retry_queue.load().await?;
+        let (mut hashes, mut page) = (retry_queue.after(after), ParkedPage::default());
+        if hashes.len() > QUEUED_KEYS_PER_PAGE {
+            hashes.truncate(QUEUED_KEYS_PER_PAGE);
             page.next = hashes.last().map(|it| it.0.clone());
         }
         for (hash, since_ms) in hashes {
-            let key = parked.get(&hash).await?;
-            let key = key.filter(|it| it.life.bucket == bucket.reference.id);
+            let key = retry_queue.get(&hash).await?;
+            let key = key.filter(|it| it.link_incarnation.bucket == bucket.reference.id);
             page.keys.extend(key.map(|it| ParkedKeyInfo {
                 key: it.work.key.as_str().to_owned(),
                 since_ms,
@@ -78,21 +78,23 @@ impl Replicator {
     pub(crate) async fn survey(
         &self,
         name: &LinkName,
-    ) -> Result<Option<Surveyed>, ReplicationError> {
+    ) -> Result<Option<SurveyedLink>, ReplicationError> {
         let bucket = self.catalog.bucket_fresh(&name.bucket).await?;
-        let life = bucket.as_ref().and_then(|it| Life::of(it, &name.target));
-        let Some((bucket, life)) = bucket.zip(life) else {
+        let link_incarnation = bucket
+            .as_ref()
+            .and_then(|it| LinkIncarnation::of(it, &name.destination));
+        let Some((bucket, link_incarnation)) = bucket.zip(link_incarnation) else {
             return Ok(None);
         };
-        // In this order: a run records its parked keys before the feed's time passes them.
-        let (delivered_ms, feed_error) = self.feed_status(&bucket, &name.target).await?;
+        // In this order: a run records its queued keys before the feed's time passes them.
+        let (delivered_ms, feed_error) = self.feed_status(&bucket, &name.destination).await?;
         let register = name.register();
         let record = self.catalog.replication_record::<LinkRecord>(&register);
         let mut record = record.await?.unwrap_or_default();
-        record.enter(life, self.era());
+        record.enter(link_incarnation, self.era());
         let progress = &record.progress;
         let is_paused = record.is_paused(self.era());
-        let is_copied = record.is_copied(rules_digest(&bucket, &name.target));
+        let is_copied = record.is_copied(rules_digest(&bucket, &name.destination));
         let others_ms = Some(delivered_ms).filter(|_| is_copied && !is_paused);
         let (state, error) = match progress.error.clone().or(feed_error) {
             _ if is_paused => (LinkState::Paused, Some(PAUSED.to_owned())),
@@ -103,17 +105,17 @@ impl Replicator {
         let copy = progress.pass.as_ref().filter(|it| it.is_copy);
         let info = LinkInfo {
             bucket: bucket.name.as_str().to_owned(),
-            remote: name.target.remote.clone(),
-            target_bucket: name.target.bucket.clone(),
+            remote: name.destination.remote.clone(),
+            target_bucket: name.destination.bucket.clone(),
             state,
             is_exact: progress.rules.map(|_| progress.incarnation.is_some()),
-            arrived_before_ms: others_ms.map(|it| it.min(progress.parked_since_ms.unwrap_or(it))),
+            arrived_before_ms: others_ms.map(|it| it.min(progress.failing_since_ms.unwrap_or(it))),
             lag_ms: others_ms.map(|it| self.now_ms().saturating_sub(it)),
             copied_keys: copy.map(|it| it.keys),
-            parked_keys: progress.parked_keys,
+            parked_keys: progress.failing_keys,
             error,
         };
-        Ok(Some(Surveyed {
+        Ok(Some(SurveyedLink {
             bucket,
             record,
             info,
@@ -124,10 +126,10 @@ impl Replicator {
     pub(crate) async fn feed_status(
         &self,
         bucket: &Bucket,
-        target: &ReplicationTarget,
+        destination: &ReplicationDestination,
     ) -> Result<(u64, Option<String>), ReplicationError> {
         let status = self.objects.feeds().status(bucket).await?;
-        let name = target.subscription();
+        let name = destination.subscription();
         let found = status.subscriptions.into_iter().find(|it| it.name == name);
         Ok(found.map_or((0, None), |it| (it.delivered_before_ms, it.last_error)))
     }

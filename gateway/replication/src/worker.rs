@@ -1,6 +1,6 @@
 //! What runs links: the feed, for events, and a shared job, for passes and retries.
 
-use crate::record::{LINKS, Life, LinkName, LinkRecord, MINUTE_MS, rules_digest};
+use crate::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, rules_digest};
 use crate::run::{LEASE, PAUSED};
 use crate::{ReplicationError, Replicator, metrics};
 use futures_util::future::BoxFuture;
@@ -10,7 +10,7 @@ use ringfort_feed::{Consumer, Delivery, Gap};
 use ringfort_jobs::{
     Backoff, Interrupted, LeaseHolder, Schedule, SharedJob, Step, report, schedule,
 };
-use ringfort_s3::replication::ReplicationTarget;
+use ringfort_s3::replication::ReplicationDestination;
 use ringfort_types::event::KeyEvent;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
@@ -28,7 +28,7 @@ const ABANDONED_MS: u64 = 10 * MINUTE_MS;
 
 impl Consumer for Replicator {
     fn kind(&self) -> &'static str {
-        ReplicationTarget::SUBSCRIPTION_KIND
+        ReplicationDestination::SUBSCRIPTION_KIND
     }
 
     fn deliver<'a>(&'a self, delivery: Delivery<'a>) -> BoxFuture<'a, Result<(), String>> {
@@ -54,11 +54,11 @@ impl Consumer for Replicator {
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let (name, era) = (link_name(bucket, name)?, self.era());
-            let Some(life) = Life::of(bucket, &name.target) else {
+            let Some(link_incarnation) = LinkIncarnation::of(bucket, &name.destination) else {
                 return Ok(());
             };
             let is_paused = self.update(&name, |record| {
-                record.enter(life, era);
+                record.enter(link_incarnation, era);
                 // A copy finds what the missing events would have told.
                 record.wants_copy = true;
                 record.is_paused(era)
@@ -73,10 +73,11 @@ impl Consumer for Replicator {
 }
 
 fn link_name(bucket: &Bucket, subscription: &str) -> Result<LinkName, String> {
-    let target = subscription.split_once('/');
-    let target = target.and_then(|(_, target)| ReplicationTarget::parse(target));
-    let target = target.ok_or_else(|| format!("{subscription} names no target"))?;
-    Ok(LinkName::new(bucket, &target))
+    let destination = subscription.split_once('/');
+    let destination =
+        destination.and_then(|(_, destination)| ReplicationDestination::parse(destination));
+    let destination = destination.ok_or_else(|| format!("{subscription} names no destination"))?;
+    Ok(LinkName::new(bucket, &destination))
 }
 
 /// What the job has last seen of each link, by its name. `None`: no rule names it.
@@ -151,7 +152,7 @@ impl Replicator {
                 continue;
             };
             let is_new = !matches!(survey.links.get(text), Some(Some(_)));
-            match self.look_at(&name, is_new).await {
+            match self.reconcile_link(&name, is_new).await {
                 Ok((info, has_work)) => {
                     survey.links.insert(text.clone(), info);
                     due.extend(has_work.then_some(name));
@@ -163,7 +164,7 @@ impl Replicator {
         Ok(due)
     }
 
-    async fn look_at(
+    async fn reconcile_link(
         &self,
         name: &LinkName,
         is_new: bool,
@@ -174,10 +175,10 @@ impl Replicator {
         };
         if is_new {
             // It may come from an earlier release, or from a backup.
-            let noted = self.note_writer(&found.bucket, &name.target, false);
+            let noted = self.note_writer(&found.bucket, &name.destination, false);
             noted.await?;
         }
-        let rules = rules_digest(&found.bucket, &name.target);
+        let rules = rules_digest(&found.bucket, &name.destination);
         let has_work =
             !found.record.is_paused(self.era()) && found.record.has_work(rules, self.now_ms());
         Ok((Some(found.info), has_work))
@@ -189,11 +190,11 @@ impl Replicator {
         let is_old = |it: &LinkRecord| it.configured_ms.abs_diff(now_ms) > ABANDONED_MS;
         let record = self.catalog.replication_record(&register).await?;
         if record.as_ref().is_some_and(is_old) {
-            let parked = self.parked(name);
-            parked.load().await?;
-            for (hash, _) in parked.after(None) {
-                let key = parked.get(&hash).await?;
-                parked.remove(&hash, key.as_ref()).await?;
+            let retry_queue = self.retry_queue(name);
+            retry_queue.load().await?;
+            for (hash, _) in retry_queue.after(None) {
+                let key = retry_queue.get(&hash).await?;
+                retry_queue.remove(&hash, key.as_ref()).await?;
             }
             let remove = |slot: &mut Option<LinkRecord>| drop(slot.take_if(|it| is_old(it)));
             let removed = self.catalog.update_replication_record(&register, remove);

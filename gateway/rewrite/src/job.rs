@@ -94,9 +94,9 @@ impl SteppedJob for BucketRewrite<'_> {
     type Claim = JobClaim<RewriteJob>;
 
     async fn step(&self, progress: &mut RewriteProgress) -> Result<Step, Interrupted> {
-        show(progress);
+        report_progress(progress);
         let stepped = self.rewrite_page(progress).await;
-        show(progress);
+        report_progress(progress);
         match stepped {
             Ok(step) => {
                 progress.last_error.take_if(|_| progress.failed == 0);
@@ -125,10 +125,8 @@ impl SteppedJob for BucketRewrite<'_> {
 
 impl BucketRewrite<'_> {
     async fn rewrite_page(&self, progress: &mut RewriteProgress) -> Result<Step, OperationError> {
-        let (catalog, coordinator) = (
-            self.worker.objects.catalog(),
-            self.worker.objects.coordinator(),
-        );
+        let catalog = self.worker.objects.catalog();
+        let coordinator = self.worker.objects.coordinator();
         let name = BucketName::parse(&self.job.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
         let bucket = catalog.bucket_fresh(&name).await?;
         let Some(bucket) =
@@ -235,7 +233,7 @@ fn first_batch(listed: &[ListedObject]) -> &[ListedObject] {
     last.map_or(listed, |last| &listed[..=last])
 }
 
-fn show(progress: &RewriteProgress) {
+fn report_progress(progress: &RewriteProgress) {
     report::progress(
         progress.scanned,
         progress.total.map(|total| total.max(progress.scanned)),

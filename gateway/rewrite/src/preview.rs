@@ -22,7 +22,8 @@ pub async fn relocation_page(
     catalog: &Catalog,
     request: &RelocationRequest,
 ) -> Result<RelocationPage, CatalogError> {
-    let (coordinator, mut page) = (catalog.coordinator(), RelocationPage::default());
+    let coordinator = catalog.coordinator();
+    let mut page = RelocationPage::default();
     if request.cursor.is_none() {
         coordinator.refresh_layout().await?;
     }

@@ -20,7 +20,8 @@ pub async fn relocate<'a>(
     if let Some(class) = class {
         labels::set_storage_class(&mut version.head.extensions, class);
     }
-    let (coordinator, bucket) = (object.coordinator(), object.bucket.reference);
+    let coordinator = object.coordinator();
+    let bucket = object.bucket.reference;
     if coordinator
         .plan_relocation(bucket, &version.head)
         .await?

@@ -67,17 +67,17 @@ async fn try_rewrite(
     let is_as_strict = |it: &&ManagedEncryption| {
         it.algorithm == SseAlgorithm::Kms || own.algorithm != SseAlgorithm::Kms
     };
-    let target = match object.default_encryption().filter(is_as_strict) {
+    let new_encryption = match object.default_encryption().filter(is_as_strict) {
         Some(default) => ManagedEncryption {
             context: own.context,
             ..default.clone()
         },
         None => own,
     };
-    let staged = object.stage_body(version, target).await?;
+    let staged = object.stage_body(version, new_encryption).await?;
     let new = staged.new.clone();
     let outcome = object.swap_in(staged).await?;
-    // A tiered body has come home for this.
+    // A tiered body was recalled for this.
     object.announce_arrival(&new);
     Ok(outcome)
 }

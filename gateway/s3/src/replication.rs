@@ -34,7 +34,7 @@ pub struct Replication {
 pub struct ReplicationRule {
     /// Unique in its bucket.
     pub id: String,
-    /// Among matching rules with the same target, the highest decides.
+    /// Among matching rules with the same destination, the highest decides.
     pub priority: Option<u32>,
     /// A disabled rule has no effect.
     pub is_enabled: bool,
@@ -43,7 +43,7 @@ pub struct ReplicationRule {
     /// The destination, as the document spells it.
     pub arn: String,
     /// What that means.
-    pub target: ReplicationTarget,
+    pub destination: ReplicationDestination,
     /// The storage class of replicas.
     pub storage_class: Option<String>,
     /// The KMS key of replicas of SSE-KMS objects.
@@ -67,14 +67,14 @@ pub struct ReplicationRule {
 
 /// A bucket at a remote.
 #[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub struct ReplicationTarget {
+pub struct ReplicationDestination {
     /// The remote's name.
     pub remote: String,
     /// The bucket's name there.
     pub bucket: String,
 }
 
-impl ReplicationTarget {
+impl ReplicationDestination {
     /// The first word in the names of replication's subscriptions to a feed.
     pub const SUBSCRIPTION_KIND: &str = "replicate";
 
@@ -95,55 +95,60 @@ impl ReplicationTarget {
     }
 }
 
-impl fmt::Display for ReplicationTarget {
+impl fmt::Display for ReplicationDestination {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}/{}", self.remote, self.bucket)
     }
 }
 
 impl Replication {
-    /// The targets of the enabled rules.
+    /// The destinations of the enabled rules.
     #[must_use]
-    pub fn targets(&self) -> BTreeSet<&ReplicationTarget> {
+    pub fn destinations(&self) -> BTreeSet<&ReplicationDestination> {
         let enabled = self.rules.iter().filter(|rule| rule.is_enabled);
-        enabled.map(|rule| &rule.target).collect()
+        enabled.map(|rule| &rule.destination).collect()
     }
 
-    /// The enabled rules with this target.
-    pub fn rules_to(&self, target: &ReplicationTarget) -> impl Iterator<Item = &ReplicationRule> {
+    /// The enabled rules with this destination.
+    pub fn rules_to(
+        &self,
+        destination: &ReplicationDestination,
+    ) -> impl Iterator<Item = &ReplicationRule> {
         let rules = self.rules.iter();
-        rules.filter(move |rule| rule.is_enabled && rule.target == *target)
+        rules.filter(move |rule| rule.is_enabled && rule.destination == *destination)
     }
 
     /// The rule that decides for a version with these tags.
     #[must_use]
     pub fn rule_for(
         &self,
-        target: &ReplicationTarget,
+        destination: &ReplicationDestination,
         key: &str,
         tags: &Tags,
     ) -> Option<&ReplicationRule> {
-        self.rules_to(target)
+        self.rules_to(destination)
             .filter(|rule| rule.covers(key) && rule.filter.tags.iter().all(|it| tags.contains(it)))
             .max_by_key(|rule| rule.priority)
     }
 
-    /// The targets of the enabled rules that `before` lacks: those that may get something that they did not get until now.
+    /// The destinations of the enabled rules that `before` lacks: those that may get something that they did not get until now.
     #[must_use]
-    pub fn changed_targets(&self, before: &Self) -> BTreeSet<&ReplicationTarget> {
+    pub fn changed_destinations(&self, before: &Self) -> BTreeSet<&ReplicationDestination> {
         let is_known = |rule: &ReplicationRule| {
-            let mut earlier = before.rules_to(&rule.target);
+            let mut earlier = before.rules_to(&rule.destination);
             earlier.any(|it| it.effect() == rule.effect())
         };
         let enabled = self.rules.iter().filter(|rule| rule.is_enabled);
         let changed = enabled.filter(|rule| !is_known(rule));
-        changed.map(|rule| &rule.target).collect()
+        changed.map(|rule| &rule.destination).collect()
     }
 
     /// Dates the rules. One that selects the same objects as an enabled rule in `before` keeps that rule's date.
     pub fn date_rules(&mut self, before: Option<&Self>, now_ms: u64) {
         for rule in &mut self.rules {
-            let earlier = before.into_iter().flat_map(|it| it.rules_to(&rule.target));
+            let earlier = before
+                .into_iter()
+                .flat_map(|it| it.rules_to(&rule.destination));
             let same = earlier.filter(|it| it.has_filter(&rule.filter));
             rule.since_ms = same.map(|it| it.since_ms).min().unwrap_or(now_ms);
         }

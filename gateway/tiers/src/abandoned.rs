@@ -10,7 +10,7 @@ use ringfort_types::manifest::{BodyOwner, KeyState};
 
 /// What has kept an entry busy.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Obstacle {
+pub(super) enum BusyReason {
     /// A writer that is alive, or nothing any more.
     Passing,
     /// An upload without a writer. It has ended now.
@@ -25,11 +25,12 @@ impl Tiers {
     pub(super) async fn clear_obstacle(
         &self,
         entry: &LedgerEntry,
-    ) -> Result<Obstacle, OperationError> {
+    ) -> Result<BusyReason, OperationError> {
         let Some(bucket) = self.bucket_of(&entry.address).await? else {
-            return Ok(Obstacle::Passing);
+            return Ok(BusyReason::Passing);
         };
-        let (coordinator, bucket) = (self.coordinator(), bucket.reference);
+        let coordinator = self.coordinator();
+        let bucket = bucket.reference;
         let row = RowKey::object(bucket.id, entry.address.key.clone());
         let read = coordinator.read::<KeyState>(bucket, &row, false).await?;
         let rewrites = read.state.unwrap_or_default().rewrites();
@@ -42,15 +43,15 @@ impl Tiers {
             let is_alive =
                 coordinator.is_being_rewritten(bucket, &row, open.version, WRITER_ALIVE_MS);
             if is_alive.await? {
-                return Ok(Obstacle::Passing);
+                return Ok(BusyReason::Passing);
             }
             coordinator.abort_rewrite(bucket, &row, upload).await?;
-            return Ok(Obstacle::DeadUpload);
+            return Ok(BusyReason::DeadUpload);
         }
         if !rewrites.protects(upload) && !rewrites.protects(entry.name.owner()) {
-            return Ok(Obstacle::Passing);
+            return Ok(BusyReason::Passing);
         }
         coordinator.release_retired(bucket, &row).await?;
-        Ok(Obstacle::Retirement)
+        Ok(BusyReason::Retirement)
     }
 }

@@ -1,7 +1,7 @@
 //! Brings back a version from a metadata backup. Only one whose body is in a tier still has its bytes (DESIGN 4.27).
 
 use crate::TierHandle;
-use crate::ledger::{LedgerEntry, NamedVersion, Verdict};
+use crate::ledger::{EntryVerdict, LedgerEntry, NamedVersion};
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::ReadError;
@@ -149,10 +149,10 @@ impl TierHandle<'_> {
             None => tiers.was_deleted(&body.tier, body.name.id).await?,
             Some(entry) => match tiers.judge(entry).await? {
                 // An earlier attempt has left its upload open. Opening the next one ends it.
-                Verdict::Busy if entry.is_adopting(&self.object, id) => false,
-                Verdict::Needed(_) | Verdict::Busy => return Ok(Err(Adoption::Skipped)),
-                Verdict::Garbage => body.name.cluster == cluster,
-                Verdict::Stranded => false,
+                EntryVerdict::Busy if entry.is_adopting(&self.object, id) => false,
+                EntryVerdict::Needed(_) | EntryVerdict::Busy => return Ok(Err(Adoption::Skipped)),
+                EntryVerdict::Garbage => body.name.cluster == cluster,
+                EntryVerdict::Stranded => false,
             },
         };
         let Some(key) = saved.body.key().filter(|_| !is_deleted) else {

@@ -1,6 +1,6 @@
 //! Queues the move of each version that this process has just stored in the class of a tier. The scan finds what this misses.
 
-use crate::{Tiers, Work};
+use crate::{TaskKind, Tiers};
 use futures_util::{StreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::System;
@@ -41,7 +41,7 @@ impl Tiers {
         }
         let object = self.objects.object(&System, bucket, key);
         self.handle(object)
-            .queue(tier, head, None, Work::Tend)
+            .queue(tier, head, None, TaskKind::Reconcile)
             .await
     }
 }

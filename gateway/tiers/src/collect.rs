@@ -1,8 +1,8 @@
-//! Deletes the bodies that no version needs, once current readers have had time to finish. Whatever a crash loses here, the sweep
+//! Deletes the bodies that no version needs, once current readers have had time to finish. Whatever a crash loses here, the scan
 //! finds again.
 
 use super::Tiers;
-use super::ledger::{LedgerEntry, Verdict};
+use super::ledger::{EntryVerdict, LedgerEntry};
 use super::leftovers::LATE_PUT_MS;
 use crate::metrics;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
@@ -21,7 +21,7 @@ const POLL_EVERY: Duration = Duration::from_secs(1);
 const RETRY_AFTER: Duration = Duration::from_secs(5);
 
 /// A body that was judged to be garbage.
-pub(super) struct Garbage {
+pub(super) struct GarbageBody {
     entry: LedgerEntry,
     size: u64,
     due: Instant,
@@ -36,7 +36,7 @@ impl Tiers {
         });
         let judged = suspects.for_each_concurrent(AT_ONCE, |suspect| async move {
             if let Err(error) = self.judge_suspect(&suspect).await {
-                tracing::debug!(?error, "cannot check a tiered body; the sweep will");
+                tracing::debug!(?error, "cannot check a tiered body; the scan will");
             }
         });
         judged.await;
@@ -56,7 +56,7 @@ impl Tiers {
             Err(OperationError::BucketChanged) => self.judge(&entry).await?,
             verdict => verdict?,
         };
-        if matches!(verdict, Verdict::Garbage) {
+        if matches!(verdict, EntryVerdict::Garbage) {
             self.discard(&suspect.tier, entry, suspect.size);
         }
         Ok(())
@@ -68,16 +68,17 @@ impl Tiers {
         let mut garbage = self.shared.garbage.lock();
         let waiting = garbage.entry(tier.to_owned()).or_default();
         if waiting.len() < GARBAGE_MAX {
-            waiting.push_back(Garbage { entry, size, due });
+            waiting.push_back(GarbageBody { entry, size, due });
         }
     }
 
-    /// The same for a body that no version has had, so that no reader needs time.
+    /// Schedules the deletion of a body that no version has had, so no reader needs time.
     pub(super) fn discard_unread(&self, tier: &str, entry: LedgerEntry, size: u64) {
-        let (mut garbage, due) = (self.shared.garbage.lock(), Instant::now());
+        let mut garbage = self.shared.garbage.lock();
+        let due = Instant::now();
         let waiting = garbage.entry(tier.to_owned()).or_default();
         if waiting.len() < GARBAGE_MAX {
-            waiting.push_front(Garbage { entry, size, due });
+            waiting.push_front(GarbageBody { entry, size, due });
         }
     }
 
@@ -112,8 +113,9 @@ impl Tiers {
         }
     }
 
-    fn take_due(&self, tier: &str) -> Vec<Garbage> {
-        let (mut garbage, now) = (self.shared.garbage.lock(), Instant::now());
+    fn take_due(&self, tier: &str) -> Vec<GarbageBody> {
+        let mut garbage = self.shared.garbage.lock();
+        let now = Instant::now();
         let Some(waiting) = garbage.get_mut(tier) else {
             return Vec::new();
         };
@@ -125,8 +127,8 @@ impl Tiers {
         waiting.drain(..count).collect()
     }
 
-    async fn delete(&self, tier: &str, garbage: &Garbage) -> Result<(), OperationError> {
-        let Garbage { entry, size, .. } = garbage;
+    async fn delete(&self, tier: &str, garbage: &GarbageBody) -> Result<(), OperationError> {
+        let GarbageBody { entry, size, .. } = garbage;
         let register = self.entry(tier, entry.name.id, *size).await?;
         let (cluster, era) = self.incarnation()?;
         // A recovery may have brought its version back.

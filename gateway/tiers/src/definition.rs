@@ -80,14 +80,14 @@ impl Tiers {
         self.definitions().list().await
     }
 
-    /// Begins to bring a tier's bodies home, or calls that off. The versions keep their class.
+    /// Begins to recall a tier's bodies, or calls that off. The versions keep their class.
     pub async fn set_draining(&self, name: &str, is_draining: bool) -> Result<(), DefinitionError> {
         let (before, mut definition) = self.definitions().open(name).await?;
         definition.is_draining = is_draining;
         self.definitions()
             .swap(&before, Some((&before.accounts, &definition)))
             .await?;
-        self.request_sweep(name).await
+        self.request_scan(name).await
     }
 
     async fn has_bodies(&self, name: &str) -> Result<bool, CatalogError> {
@@ -106,7 +106,7 @@ impl Tiers {
         let name = before.name.as_str();
         if !self.is_ledger_complete(name).await? {
             return Err(DefinitionError::InUse(format!(
-                "the cluster was recovered, and the tier {name} has not been swept since: wait for the sweep, then try again"
+                "the cluster was recovered, and the tier {name} has not been scanned since: wait for the scan, then try again"
             )));
         }
         let closing = TierDefinition {

@@ -1,7 +1,7 @@
 //! The background job of tiers. Each tier has its own loops, so a store that is down holds up no other.
 
 use super::queue::{POLL_EVERY, Queue};
-use super::sweep::Sweep;
+use super::scan::TierScan;
 use super::worker::QueueJob;
 use crate::{Tiers, TransitionFn, metrics};
 use futures_util::FutureExt as _;
@@ -15,7 +15,7 @@ use tokio::time::sleep;
 
 const GAUGES_EVERY: Duration = Duration::from_secs(30);
 
-/// Moves, restores, deletes and sweeps for all tiers. Never returns.
+/// Moves, restores, deletes and scans for all tiers. Never returns.
 pub async fn run_tiers(tiers: Tiers, transition: TransitionFn) {
     let defined = &tiers.stores().arrivals().classes;
     let mut loops = vec![
@@ -51,7 +51,7 @@ async fn while_defined(
 ) {
     while until_defined(&mut defined, tier, true).await {
         let environment = tiers.coordinator().environment();
-        let sweep = Sweep {
+        let scan = TierScan {
             tiers: tiers.clone(),
             tier,
         };
@@ -59,7 +59,7 @@ async fn while_defined(
         let loops = vec![
             schedule(queue_job(Queue::Moves), environment).boxed(),
             schedule(queue_job(Queue::Restores), environment).boxed(),
-            schedule(sweep, environment).boxed(),
+            schedule(scan, environment).boxed(),
             tiers.delete_garbage(tier).boxed(),
             set_gauges(tiers, tier).boxed(),
         ];

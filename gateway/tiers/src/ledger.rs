@@ -53,7 +53,7 @@ ringfort_pins::pin!("tier-ledger", types: [LedgerEntry]);
 
 impl LedgerRecord for LedgerEntry {}
 
-pub(crate) enum Verdict {
+pub(crate) enum EntryVerdict {
     /// This version has the body.
     Needed(Box<ObjectHead>),
     /// It is being written, or a replica may still refer to it.
@@ -134,13 +134,13 @@ impl Tiers {
     }
 
     /// Decides by linearizable reads alone. No clock takes part.
-    pub(crate) async fn judge(&self, entry: &LedgerEntry) -> Result<Verdict, OperationError> {
+    pub(crate) async fn judge(&self, entry: &LedgerEntry) -> Result<EntryVerdict, OperationError> {
         let verdict = match self.bucket_of(&entry.address).await? {
             Some(bucket) => self.judge_in(&bucket, entry).await?,
-            None => Verdict::Garbage,
+            None => EntryVerdict::Garbage,
         };
         Ok(match verdict {
-            Verdict::Garbage if entry.seen_in != Some(self.era()?) => Verdict::Stranded,
+            EntryVerdict::Garbage if entry.seen_in != Some(self.era()?) => EntryVerdict::Stranded,
             verdict => verdict,
         })
     }
@@ -149,20 +149,20 @@ impl Tiers {
         &self,
         bucket: &Bucket,
         entry: &LedgerEntry,
-    ) -> Result<Verdict, OperationError> {
+    ) -> Result<EntryVerdict, OperationError> {
         // An upload that has ended never opens again, so from here on no version can gain the body.
         if self.is_protected(bucket, entry).await? {
-            return Ok(Verdict::Busy);
+            return Ok(EntryVerdict::Busy);
         }
         let has_body = |head: &ObjectHead| head.tiered().is_some_and(|it| it.name == entry.name);
         if let Some(head) = self.head_of(bucket, entry).await?.filter(|it| has_body(it)) {
-            return Ok(Verdict::Needed(head));
+            return Ok(EntryVerdict::Needed(head));
         }
         // A swap may have retired it since the first read.
         if self.is_protected(bucket, entry).await? {
-            return Ok(Verdict::Busy);
+            return Ok(EntryVerdict::Busy);
         }
-        Ok(Verdict::Garbage)
+        Ok(EntryVerdict::Garbage)
     }
 
     async fn is_protected(

@@ -22,14 +22,14 @@ const PAGE: usize = 200;
 
 /// At `deleted/TIER/ID`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct Deletion {
+pub(super) struct DeletionRecord {
     time_ms: u64,
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("tier-deletion", types: [Deletion]);
+ringfort_pins::pin!("tier-deletion", types: [DeletionRecord]);
 
-impl LedgerRecord for Deletion {}
+impl LedgerRecord for DeletionRecord {}
 
 impl Tiers {
     pub(super) async fn remember_deletion(
@@ -37,7 +37,7 @@ impl Tiers {
         tier: &str,
         id: UploadId,
     ) -> Result<(), CatalogError> {
-        let deletion = Deletion {
+        let deletion = DeletionRecord {
             time_ms: self.now_ms(),
         };
         self.deletion(tier, id).await?.set(deletion).await.map(drop)
@@ -58,7 +58,7 @@ impl Tiers {
         for name in &names {
             let register = self
                 .catalog
-                .ledger_register::<Deletion>(name.clone())
+                .ledger_register::<DeletionRecord>(name.clone())
                 .await?;
             let age_ms = register
                 .value()
@@ -71,7 +71,7 @@ impl Tiers {
     }
 
     /// Checks one page of the store. Returns how many bodies are stranded, and where to go on.
-    pub(super) async fn sweep_store(
+    pub(super) async fn scan_store(
         &self,
         client: &Arc<TierClient>,
         after: &str,
@@ -107,7 +107,8 @@ impl Tiers {
         let Some((&first, &last)) = ids.first().zip(ids.last()) else {
             return Ok(());
         };
-        let (prefix, limit) = (bodies_prefix(tier), self.coordinator().scan_page());
+        let prefix = bodies_prefix(tier);
+        let limit = self.coordinator().scan_page();
         let mut after = format!("{prefix}{first}");
         loop {
             let listed = self.catalog.ledger_names(&prefix, Some(&after), limit);
@@ -128,7 +129,7 @@ impl Tiers {
         &self,
         tier: &str,
         id: UploadId,
-    ) -> Result<LedgerRegister<Deletion>, CatalogError> {
+    ) -> Result<LedgerRegister<DeletionRecord>, CatalogError> {
         let name = format!("{}{id}", deletions_prefix(tier));
         self.catalog.ledger_register(name).await
     }

@@ -14,10 +14,10 @@ mod leftovers;
 pub mod metrics;
 mod place;
 mod queue;
+mod reconcile;
 mod restore;
+mod scan;
 mod status;
-mod sweep;
-mod tend;
 mod transition;
 mod upload;
 mod worker;
@@ -29,7 +29,7 @@ pub use status::TierStatus;
 pub use transition::{PlannedTransition, TransitionFn};
 
 use parking_lot::Mutex;
-use queue::Work;
+use queue::TaskKind;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::{Coordinator, ReadError};
 use ringfort_objects::tier_store::TierStores;
@@ -50,7 +50,7 @@ pub struct Tiers {
 #[derive(Default)]
 struct Shared {
     /// By tier, oldest first.
-    garbage: Mutex<BTreeMap<String, VecDeque<collect::Garbage>>>,
+    garbage: Mutex<BTreeMap<String, VecDeque<collect::GarbageBody>>>,
     /// Changes when this process has queued a task.
     queued: watch::Sender<()>,
 }

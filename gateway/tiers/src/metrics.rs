@@ -3,7 +3,7 @@
 use crate::TierStatus;
 use metrics::{counter, gauge};
 
-/// Bodies that were moved to a tier, restored, expired, brought home or deleted.
+/// Bodies that were moved to a tier, restored, expired, recalled or deleted.
 pub const TIER_BODIES: &str = "ringfort_tier_bodies_total";
 /// The size of the bodies in each tier.
 pub const TIER_STORED_BYTES: &str = "ringfort_tier_stored_bytes";

@@ -1,7 +1,7 @@
 //! Checks that a tier's new endpoint, bucket or prefix leads to the bodies that versions need.
 
 use super::Tiers;
-use super::ledger::{LedgerEntry, Verdict, bodies_prefix};
+use super::ledger::{EntryVerdict, LedgerEntry, bodies_prefix};
 use futures_util::FutureExt as _;
 use futures_util::future::{join_all, try_join_all};
 use ringfort_catalog::failure::OperationError;
@@ -72,7 +72,8 @@ impl Tiers {
         &self,
         prefix: String,
     ) -> Result<(Option<ObjectHead>, bool), OperationError> {
-        let (mut after, mut is_busy) = (None::<String>, false);
+        let mut after = None::<String>;
+        let mut is_busy = false;
         loop {
             let listed = self.catalog.ledger_names(&prefix, after.as_deref(), PAGE);
             let (names, has_more) = listed.await?;
@@ -84,9 +85,11 @@ impl Tiers {
             for verdict in try_join_all(verdicts).await? {
                 match verdict {
                     // An empty body has no object.
-                    Verdict::Needed(head) if head.size > 0 => return Ok((Some(*head), is_busy)),
-                    Verdict::Busy => is_busy = true,
-                    Verdict::Needed(_) | Verdict::Garbage | Verdict::Stranded => {}
+                    EntryVerdict::Needed(head) if head.size > 0 => {
+                        return Ok((Some(*head), is_busy));
+                    }
+                    EntryVerdict::Busy => is_busy = true,
+                    EntryVerdict::Needed(_) | EntryVerdict::Garbage | EntryVerdict::Stranded => {}
                 }
             }
             if !has_more {
@@ -95,11 +98,11 @@ impl Tiers {
         }
     }
 
-    async fn judge_name(&self, name: String) -> Result<Verdict, OperationError> {
+    async fn judge_name(&self, name: String) -> Result<EntryVerdict, OperationError> {
         let register = self.catalog.ledger_register::<LedgerEntry>(name).await?;
         match register.value() {
             Some(entry) => self.judge(entry).await,
-            None => Ok(Verdict::Garbage),
+            None => Ok(EntryVerdict::Garbage),
         }
     }
 

@@ -30,9 +30,9 @@ pub(super) enum Queue {
 
 /// The order of the variants is on disk.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) enum Work {
-    /// See [`TierHandle::tend`].
-    Tend,
+pub(crate) enum TaskKind {
+    /// See [`TierHandle::reconcile`].
+    Reconcile,
     /// A lifecycle transition that writes to a tier or reads from one.
     Transition(PlannedTransition),
 }
@@ -41,7 +41,7 @@ pub(crate) enum Work {
 pub(super) struct Task {
     pub(super) address: KeyAddress,
     pub(super) version: Ballot,
-    pub(super) work: Work,
+    pub(super) work: TaskKind,
     /// Nobody takes it within `pause_ms` of this time. These two fields also hold its lease.
     pub(super) touched_ms: u64,
     pub(super) pause_ms: u64,
@@ -90,11 +90,16 @@ impl TierHandle<'_> {
         tier: &str,
         head: &ObjectHead,
         due_ms: Option<u64>,
-        work: Work,
+        work: TaskKind,
     ) -> Result<(), OperationError> {
         let tiers = self.tiers;
         let address = KeyAddress::of(&self.object);
-        let identity = (&address, head.version, head.owner, work == Work::Tend);
+        let identity = (
+            &address,
+            head.version,
+            head.owner,
+            work == TaskKind::Reconcile,
+        );
         let hash = hex::encode(&blake3::hash(&encode(&identity)).as_bytes()[..16]);
         let name = match due_ms {
             None => format!("{}{hash}", Queue::Moves.prefix(tier)),

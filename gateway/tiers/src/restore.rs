@@ -1,6 +1,6 @@
 //! RestoreObject: records the request in the version, and queues the copy.
 
-use super::{TierHandle, Work};
+use super::{TaskKind, TierHandle};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::Edited;
 use ringfort_objects::ObjectVersion;
@@ -32,7 +32,8 @@ impl TierHandle<'_> {
         version: &ObjectVersion,
         days: u32,
     ) -> Result<RestoreOutcome, OperationError> {
-        let (tiers, id) = (self.tiers, version.head.version);
+        let tiers = self.tiers;
+        let id = version.head.version;
         let class = labels::storage_class(&version.head.extensions).unwrap_or_default();
         let has_tier =
             version.head.tiered().is_some() || tiers.stores().client(class).await?.is_some();
@@ -92,7 +93,8 @@ impl TierHandle<'_> {
             Some(TierRestore::Pending { .. }) => 0,
             Some(TierRestore::Ready { expires_ms }) => expires_ms,
         };
-        self.queue(tier, head, Some(due_ms), Work::Tend).await
+        self.queue(tier, head, Some(due_ms), TaskKind::Reconcile)
+            .await
     }
 
     /// Whether a client was promised that the body stays in the cluster for now.

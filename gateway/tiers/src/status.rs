@@ -6,7 +6,7 @@ use super::queue::{Queue, Task};
 use ringfort_catalog::{CatalogError, DefinitionError, DefinitionKind as _};
 
 const PAGE: usize = 1_000;
-/// A larger tier reports the figures of its last sweep.
+/// A larger tier reports the figures of its last scan.
 const COUNTED_MAX: u64 = 10_000;
 /// How many tasks of each queue are asked for their last error.
 const TASKS_READ: usize = 8;
@@ -22,15 +22,15 @@ pub struct TierStatus {
     pub moves_waiting: u64,
     /// The restores and expirations that are due, up to 1,000.
     pub restores_waiting: u64,
-    /// Whether a sweep is running or requested.
-    pub is_sweeping: bool,
-    /// When the last sweep ended, in milliseconds since 1970.
-    pub swept_ms: Option<u64>,
+    /// Whether a scan is running or requested.
+    pub is_scanning: bool,
+    /// When the last scan ended, in milliseconds since 1970.
+    pub scanned_ms: Option<u64>,
     /// The bodies whose version is unknown, as after a recovery or a rollback. They are never deleted.
     pub stranded: u64,
-    /// How many checks of the last sweep failed.
+    /// How many checks of the last scan failed.
     pub failed: u64,
-    /// Why a waiting task, this process's last call or the last sweep has failed.
+    /// Why a waiting task, this process's last call or the last scan has failed.
     pub last_error: Option<String>,
     /// The buckets with bodies here that have another name than in the last metadata backup.
     pub unsaved_buckets: Vec<String>,
@@ -40,13 +40,13 @@ impl Tiers {
     /// The state of a tier.
     pub async fn status(&self, name: &str) -> Result<TierStatus, DefinitionError> {
         self.definitions().require(name).await?;
-        let record = self.sweep_record(name).await?.value().cloned();
+        let record = self.scan_record(name).await?.value().cloned();
         let record = record.unwrap_or_default();
-        let (swept, swept_ms) = record.finished.unzip();
-        let swept = swept.unwrap_or_default();
+        let (scanned, scanned_ms) = record.finished.unzip();
+        let scanned = scanned.unwrap_or_default();
         let (bodies, bytes) = match self.count_bodies(name).await? {
             (bodies, bytes) if bodies < COUNTED_MAX => (bodies, bytes),
-            counted => counted.max((swept.bodies, swept.bytes)),
+            counted => counted.max((scanned.bodies, scanned.bytes)),
         };
         let (moves_waiting, of_moves) = self.count_tasks(name, Queue::Moves).await?;
         let (restores_waiting, of_restores) = self.count_tasks(name, Queue::Restores).await?;
@@ -59,18 +59,20 @@ impl Tiers {
             bytes,
             moves_waiting,
             restores_waiting,
-            is_sweeping: record.running.is_some() || swept_ms.is_none(),
-            swept_ms,
-            stranded: swept.stranded,
-            failed: swept.failed,
-            last_error: of_restores.or(of_moves).or(of_calls).or(swept.last_error),
+            is_scanning: record.running.is_some() || scanned_ms.is_none(),
+            scanned_ms,
+            stranded: scanned.stranded,
+            failed: scanned.failed,
+            last_error: of_restores.or(of_moves).or(of_calls).or(scanned.last_error),
             unsaved_buckets: self.stores().unsaved_buckets(name).await?,
         })
     }
 
     async fn count_bodies(&self, tier: &str) -> Result<(u64, u64), CatalogError> {
-        let (prefix, mut after) = (bodies_prefix(tier), None::<String>);
-        let (mut bodies, mut bytes) = (0, 0_u64);
+        let prefix = bodies_prefix(tier);
+        let mut after = None::<String>;
+        let mut bodies = 0;
+        let mut bytes = 0_u64;
         loop {
             let listed = self.catalog.ledger_names(&prefix, after.as_deref(), PAGE);
             let (mut names, has_more) = listed.await?;

@@ -1,6 +1,6 @@
 //! The tiers' part in a lifecycle transition. Lifecycle decides whether one is due; this moves the body.
 
-use crate::{TierHandle, Tiers, Work};
+use crate::{TaskKind, TierHandle, Tiers};
 use futures_util::future::BoxFuture;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -46,13 +46,14 @@ impl TierHandle<'_> {
         class: &str,
         planned: &PlannedTransition,
     ) -> Result<bool, OperationError> {
-        let (stores, owner) = (self.tiers.stores(), &self.object.bucket.owner);
+        let stores = self.tiers.stores();
+        let owner = &self.object.bucket.owner;
         let accepting = stores.accepting(class, owner).await?;
         let accepting = accepting.map(|tier| tier.name().to_owned());
         let Some(tier) = accepting.or_else(|| Some(head.tiered()?.tier)) else {
             return Ok(false);
         };
-        let work = Work::Transition(planned.clone());
+        let work = TaskKind::Transition(planned.clone());
         self.queue(&tier, head, None, work).await?;
         Ok(true)
     }
@@ -65,11 +66,12 @@ impl TierHandle<'_> {
         class: &str,
         change: ClassChange,
     ) -> Result<RewriteOutcome, OperationError> {
-        let (stores, owner) = (self.tiers.stores(), &self.object.bucket.owner);
+        let stores = self.tiers.stores();
+        let owner = &self.object.bucket.owner;
         if let Some(tier) = stores.accepting(class, owner).await? {
             self.move_to_tier(version, &tier, Some(change)).await
         } else if version.head.tiered().is_some() {
-            self.bring_home(version, Some((class, change))).await
+            self.recall(version, Some((class, change))).await
         } else {
             relocate(self.object, version, Some((class, change))).await
         }

@@ -58,7 +58,8 @@ impl TierHandle<'_> {
         if version.head.body.key().is_none() && !version.head.body.is_inline() {
             version = self.seal_in_place(version).await?;
         }
-        let (coordinator, row) = (self.coordinator(), self.object.row());
+        let coordinator = self.coordinator();
+        let row = self.object.row();
         let opened = coordinator.open_rewrite(
             self.object.bucket.reference,
             &row,
@@ -97,7 +98,8 @@ impl TierHandle<'_> {
 
     /// Seals the chunks of an earlier release, and returns the version as it is then.
     async fn seal_in_place(&self, version: ObjectVersion) -> Result<ObjectVersion, OperationError> {
-        let (id, extensions) = (version.version.clone(), version.head.extensions.clone());
+        let id = version.version.clone();
+        let extensions = version.head.extensions.clone();
         let staged = self.object.stage_relocation(version).await?;
         let owner = staged.new.owner;
         self.object.swap_in(staged).await?;
@@ -118,7 +120,8 @@ impl TierHandle<'_> {
         tier: &str,
         name: RemoteName,
     ) -> Result<ObjectHead, OperationError> {
-        let (tiers, old) = (self.tiers, &*version.head);
+        let tiers = self.tiers;
+        let old = &*version.head;
         let source = self.ciphertext(version).await?;
         let (list, sealed_list) = source.list_for_tier();
         let body = TieredBody {
@@ -141,14 +144,16 @@ impl TierHandle<'_> {
             let start = number * SEGMENT_CHUNKS;
             let indexes = start..source.list.chunks.len().min(start + SEGMENT_CHUNKS);
             let length = stored_len(&source.list.chunks[indexes.clone()]);
-            let (source, key) = (source.clone(), client.key_of(name, Piece::Segment(number)));
+            let source = source.clone();
+            let key = client.key_of(name, Piece::Segment(number));
             store(&client, &key, length, move || {
                 source.chunks(indexes.clone())
             })
             .await?;
         }
         if let Some(bytes) = sealed_list {
-            let (key, length) = (client.key_of(name, Piece::List), bytes.len() as u64);
+            let key = client.key_of(name, Piece::List);
+            let length = bytes.len() as u64;
             store(&client, &key, length, move || once(bytes.clone())).await?;
         }
 
@@ -180,7 +185,8 @@ impl TierHandle<'_> {
     }
 
     async fn ciphertext(&self, version: &ObjectVersion) -> Result<Ciphertext, ReadError> {
-        let (coordinator, head) = (self.coordinator(), &*version.head);
+        let coordinator = self.coordinator();
+        let head = &*version.head;
         if head.body.is_inline() {
             return Ciphertext::of_inline(coordinator, head, &version.inline);
         }
@@ -219,7 +225,8 @@ impl Ciphertext {
             body: BodyPlace::sealed_inline(key.clone()),
             ..head.clone()
         };
-        let (mut list, mut frames) = (BodyList::default(), Bytes::new());
+        let mut list = BodyList::default();
+        let mut frames = Bytes::new();
         if head.size > 0 {
             let chunk;
             (chunk, frames) = inline_as_chunk(&head, &sealed)?;
@@ -284,7 +291,8 @@ async fn store(
     let mut pauses = PAUSES_MS.into_iter();
     loop {
         let stored = client.put(key, payload.clone()).await;
-        let (unread, pause_ms) = (unreadable.lock().take(), pauses.next());
+        let unread = unreadable.lock().take();
+        let pause_ms = pauses.next();
         let is_transient = match &unread {
             Some(error) => !matches!(error, ReadError::Corrupt(_)),
             None => matches!(stored, Err(RemoteError::Unavailable(_))),

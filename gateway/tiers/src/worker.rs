@@ -3,7 +3,7 @@
 //! A queue can hold millions of tasks, so a task that fails stores its own pause, and leaves the scheduler.
 
 use super::ledger::KeyAddress;
-use super::queue::{POLL_EVERY, Queue, Task, WRITER_ALIVE_MS, Work};
+use super::queue::{POLL_EVERY, Queue, Task, TaskKind, WRITER_ALIVE_MS};
 use super::{Tiers, TransitionFn};
 use parking_lot::Mutex;
 use ringfort_catalog::failure::OperationError;
@@ -202,29 +202,31 @@ impl QueueJob {
 
     #[boxed]
     async fn perform(&self, task: &Task) -> Result<(), OperationError> {
-        let (tiers, key) = (&self.tiers, &task.address.key);
+        let tiers = &self.tiers;
+        let key = &task.address.key;
         let Some(bucket) = tiers.bucket_of(&task.address).await? else {
             return Ok(());
         };
         let object = tiers.objects.object(&System, &bucket, key);
         // Opening another upload would end that one, and two long transfers would end each other for ever.
-        let (coordinator, row) = (tiers.coordinator(), object.row());
+        let coordinator = tiers.coordinator();
+        let row = object.row();
         let is_busy =
             coordinator.is_being_rewritten(bucket.reference, &row, task.version, WRITER_ALIVE_MS);
         if is_busy.await? {
             return Err(WriteError::Conflict.into());
         }
         match &task.work {
-            Work::Tend => {
+            TaskKind::Reconcile => {
                 let read = tiers
                     .coordinator()
                     .read_version(bucket.reference, key, task.version);
                 match read.await?.as_ref().and_then(VersionId::of_state) {
-                    Some(id) => tiers.handle(object).tend(&id).await,
+                    Some(id) => tiers.handle(object).reconcile(&id).await,
                     None => Ok(()),
                 }
             }
-            Work::Transition(planned) => (self.transition)(tiers, &bucket, key, planned).await,
+            TaskKind::Transition(planned) => (self.transition)(tiers, &bucket, key, planned).await,
         }
     }
 }

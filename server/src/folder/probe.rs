@@ -12,7 +12,8 @@ pub(crate) fn each<T: Send + 'static>(folders: &[PathBuf], look: fn(&Path) -> T)
     let mut found: Vec<Option<T>> = folders.iter().map(|_| None).collect();
     let (sender, answers) = mpsc::channel();
     for (at, folder) in folders.iter().enumerate() {
-        let (sender, own) = (sender.clone(), folder.clone());
+        let sender = sender.clone();
+        let own = folder.clone();
         // The receiver is gone if the answer is late.
         let answer = move || drop(sender.send((at, look(&own))));
         if std::thread::Builder::new().spawn(answer).is_err() {

@@ -38,7 +38,8 @@ fn split(text: &str) -> Option<(&str, &str, &str)> {
 }
 
 fn names(text: &str) -> Option<Vec<String>> {
-    let (mut names, mut rest) = (vec![String::new()], text);
+    let mut names = vec![String::new()];
+    let mut rest = text;
     while let Some((before, range, after)) = split(rest) {
         let (first, last) = range.split_once("...")?;
         let width = if first.len() > 1 && first.starts_with('0') {

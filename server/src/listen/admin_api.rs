@@ -66,7 +66,8 @@ impl AdminApi {
         join_tokens: Option<JoinTokens>,
         recover: Option<Arc<dyn Recover>>,
     ) -> Router {
-        let (coordinator, backend) = (gateway.coordinator(), Arc::clone(gateway));
+        let coordinator = gateway.coordinator();
+        let backend = Arc::clone(gateway);
         let reporter = TrafficReporter::default();
         let job = (reporter.clone(), Arc::clone(coordinator));
         spawn_boxed(coordinator.jobs().supervise("traffic-report", move || {

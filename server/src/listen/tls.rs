@@ -101,7 +101,8 @@ impl TlsSettings {
         if files.is_empty() {
             return Ok(None);
         }
-        let (mut pairs, mut watched) = (Vec::new(), Vec::new());
+        let mut pairs = Vec::new();
+        let mut watched = Vec::new();
         for files in files {
             let contents = files.read();
             pairs.push(files.judge(&contents)?);
@@ -136,7 +137,8 @@ impl CertificateFiles {
 
     fn judge(&self, contents: &PemContents) -> Result<Pair, Failure> {
         let (certificate, key) = contents.as_ref().map_err(Failure::clone)?;
-        let (certificate_at, key_at) = (self.certificate.display(), self.key.display());
+        let certificate_at = self.certificate.display();
+        let key_at = self.key.display();
         Pair::read(certificate, key).map_err(|rejected| {
             Failure::usage(match rejected {
                 Rejected::Key(Unfit::OtherKey) => format!(
@@ -159,7 +161,7 @@ struct WatchedFiles {
     tried: PemContents,
     /// Why they cannot be used, until it is reported.
     problem: Option<Failure>,
-    /// The same once it is reported, until the files change.
+    /// Why the files cannot be used, from the report until the files change.
     rejection: Option<String>,
     /// As last reported.
     lifetime: Lifetime,
@@ -217,7 +219,8 @@ impl Tls {
 
     async fn reload(tls: Arc<Mutex<Self>>, environment: Environment) {
         loop {
-            let (tls, now_s) = (Arc::clone(&tls), environment.now_ms() / 1_000);
+            let tls = Arc::clone(&tls);
+            let now_s = environment.now_ms() / 1_000;
             let checked = spawn_blocking(move || {
                 let mut tls = tls.lock();
                 tls.look(now_s);

@@ -48,11 +48,10 @@ fn shown(tls: &Tls) -> String {
 #[test]
 fn a_start_names_the_file_that_cannot_be_used() {
     let folder = Folder::new();
-    let (a, b) = (certificate("a.test"), certificate("b.test"));
-    let (crt, key) = (
-        folder.write("a.crt", &a.certificate),
-        folder.write("a.key", &a.key),
-    );
+    let a = certificate("a.test");
+    let b = certificate("b.test");
+    let crt = folder.write("a.crt", &a.certificate);
+    let key = folder.write("a.key", &a.key);
     let other = folder.write("b.key", &b.key);
     let why = |certificates: &[&PathBuf], keys: &[&PathBuf]| {
         let own = |paths: &[&PathBuf]| -> Vec<PathBuf> {
@@ -76,11 +75,10 @@ fn a_start_names_the_file_that_cannot_be_used() {
 #[test]
 fn a_renewed_certificate_is_used_once_its_key_is_there_too() {
     let folder = Folder::new();
-    let (old, new) = (certificate("old.test"), certificate("new.test"));
-    let (crt, key) = (
-        folder.write("crt", &old.certificate),
-        folder.write("key", &old.key),
-    );
+    let old = certificate("old.test");
+    let new = certificate("new.test");
+    let crt = folder.write("crt", &old.certificate);
+    let key = folder.write("key", &old.key);
     let mut tls = folder.open(&[crt], &[key]).unwrap();
     tls.look(now_s());
     assert_eq!(shown(&tls), "old.test");

@@ -17,7 +17,8 @@ pub(crate) fn join_tokens(
     authority: Option<Arc<Authority>>,
     admission: Arc<Admission>,
 ) -> JoinTokens {
-    let (drawn_here, holder) = (authority.clone(), Arc::clone(&admission));
+    let drawn_here = authority.clone();
+    let holder = Arc::clone(&admission);
     let issue = move |role, valid_for: Option<Duration>| {
         let role = match role {
             TokenRole::Node => Role::Node,
@@ -33,7 +34,8 @@ pub(crate) fn join_tokens(
         Ok(token.to_string())
     };
     let revoke = move |text: String| -> BoxFuture<Result<(), String>> {
-        let (drawn_here, holder) = (drawn_here.clone(), Arc::clone(&holder));
+        let drawn_here = drawn_here.clone();
+        let holder = Arc::clone(&holder);
         Box::pin(async move {
             let token = JoinToken::parse(&text).map_err(|error| error.to_string())?;
             match drawn_here.filter(|authority| authority.knows_token(&token.secret)) {

@@ -5,7 +5,7 @@ use ringfort_admin_api::recovery::{
 };
 use ringfort_admin_server::Recover;
 use ringfort_catalog::Catalog;
-use ringfort_control::recover::{Outlook, Recoverer, Wanted};
+use ringfort_control::recover::{Recoverer, RecoveryForecast, RecoveryOptions};
 use ringfort_control::recovery::RecoveryStore;
 use ringfort_ring::id::{NodeId, PartitionId};
 use ringfort_ring::layout::Layout;
@@ -37,11 +37,12 @@ impl Recover for NodeRecovery {
     }
 
     fn carry_out(&self, wanted: RecoveryRequest) -> BoxFuture<Result<RecoveryDone, String>> {
-        let (recoverer, catalog) = (Arc::clone(&self.recoverer), self.catalog.clone());
+        let recoverer = Arc::clone(&self.recoverer);
+        let catalog = self.catalog.clone();
         Box::pin(async move {
             let resolved = resolve(&recoverer, &wanted)?;
             let done = recoverer.carry_out(&resolved).await?;
-            spawn_boxed(overtake_generations(catalog));
+            spawn_boxed(raise_generations(catalog));
             let layout = recoverer
                 .layouts
                 .current()
@@ -71,11 +72,11 @@ impl Recover for NodeRecovery {
 
 /// Moves every bucket's rules past what nodes may hold of them, once there is a quorum of everything. The same command again
 /// does it again, should this process end before.
-async fn overtake_generations(catalog: Catalog) {
+async fn raise_generations(catalog: Catalog) {
     const AGAIN_AFTER: Duration = Duration::from_secs(2);
     const TRIES_MAX: u32 = 300;
     for _ in 0..TRIES_MAX {
-        match catalog.overtake_generations().await {
+        match catalog.raise_generations().await {
             Ok(buckets) => {
                 tracing::info!(
                     buckets,
@@ -95,13 +96,13 @@ async fn overtake_generations(catalog: Catalog) {
     );
 }
 
-fn resolve(recoverer: &Recoverer, wanted: &RecoveryRequest) -> Result<Wanted, String> {
+fn resolve(recoverer: &Recoverer, wanted: &RecoveryRequest) -> Result<RecoveryOptions, String> {
     let layout = recoverer
         .layouts
         .current()
         .ok_or("the cluster has no layout yet: there is nothing to give up")?;
     let (nodes, disks, control) = wanted.resolve(&layout)?;
-    Ok(Wanted {
+    Ok(RecoveryOptions {
         nodes: nodes.into_iter().collect(),
         disks: disks.into_iter().collect(),
         control,
@@ -123,13 +124,16 @@ fn name(layout: &Layout, node: NodeId) -> String {
     entry.map_or_else(|| node.to_string(), |(_, entry)| entry.name.clone())
 }
 
-fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
-    let (base, next) = (&outlook.base, &outlook.recovery.layout);
+fn plan_of(outlook: &RecoveryForecast, wanted: &RecoveryRequest) -> RecoveryPlan {
+    let base = &outlook.base;
+    let next = &outlook.recovery.layout;
     let fates = &outlook.recovery.fates;
     let names = |nodes: &[NodeId]| nodes.iter().map(|node| name(base, *node)).collect();
     let count = |wanted: Fate| fates.iter().filter(|fate| **fate == wanted).count() as u64;
     let mut survivors: BTreeMap<(u64, u64), u64> = BTreeMap::new();
-    let (mut newcomers, mut too_few_fragments, mut empty) = (0, 0, Vec::new());
+    let mut newcomers = 0;
+    let mut too_few_fragments = 0;
+    let mut empty = Vec::new();
     for ((number, row), fate) in (0_u32..).zip(&base.rows).zip(fates) {
         match fate {
             Fate::Survivors(left) => {
@@ -182,7 +186,7 @@ fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
             .collect(),
         newcomers,
         empty,
-        system: system_fate(base, fates),
+        system: describe_system_bucket(base, fates),
         silent: names(&outlook.silent),
         obstacles: outlook.obstacles.clone(),
         resumes: outlook.resumes,
@@ -191,7 +195,7 @@ fn plan_of(outlook: &Outlook, wanted: &RecoveryRequest) -> RecoveryPlan {
 }
 
 /// What becomes of the system bucket: without it there are no buckets and no keys.
-fn system_fate(base: &Layout, fates: &[Fate]) -> String {
+fn describe_system_bucket(base: &Layout, fates: &[Fate]) -> String {
     let PartitionId(number) = partition_of_shard(
         [0; 16],
         ringfort_ring::id::Shard(0),

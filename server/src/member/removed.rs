@@ -16,7 +16,7 @@ pub(crate) const REASON: &str = "this node is not in the layout. If it was remov
 /// A node that has just joined is named within seconds.
 const PATIENCE: Duration = Duration::from_secs(10);
 
-/// Logs it, once each time that it becomes so. Ends when `shutdown` turns true.
+/// Logs the removal of this process, each time that it happens. Ends when `shutdown` turns true.
 pub(crate) async fn tell(
     layouts: Arc<LayoutStore>,
     node: NodeId,

@@ -122,7 +122,8 @@ mod tests {
     #[test]
     fn a_node_that_was_moved_opens_the_disk_that_it_had() {
         let parent = tempfile::tempdir().unwrap();
-        let (first, second) = (parent.path().join("n1"), parent.path().join("moved"));
+        let first = parent.path().join("n1");
+        let second = parent.path().join("moved");
         let id = NodeId::from_u128(1);
         let args = NodeArgs::default();
         let mut settings = NodeSettings::new(&args, &first, id).unwrap();

@@ -71,7 +71,8 @@ pub(super) fn node_ready(
 /// Ready if both are.
 pub(super) fn both(first: ReadinessCheck, second: ReadinessCheck) -> ReadinessCheck {
     Arc::new(move || {
-        let (first, second) = (first(), Arc::clone(&second));
+        let first = first();
+        let second = Arc::clone(&second);
         Box::pin(async move {
             let (is_ready, reason) = first.await;
             if is_ready {

@@ -179,10 +179,8 @@ fn check_unchanged(said: &NodeArgs, kept: &NodeArgs) -> Result<(), Failure> {
         said.advertise.clone(),
         kept.advertise.clone(),
     )?;
-    let (was, is) = (
-        kept.listen.map(|a| a.to_string()),
-        said.listen.map(|a| a.to_string()),
-    );
+    let was = kept.listen.map(|a| a.to_string());
+    let is = said.listen.map(|a| a.to_string());
     if was.is_some() && was == kept.advertise && said.advertise.is_none() {
         fixed("--listen", is, was)?;
     }

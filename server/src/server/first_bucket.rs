@@ -72,7 +72,8 @@ pub(super) async fn create(
     buckets: Vec<FirstBucket>,
     stops: &watch::Receiver<bool>,
 ) {
-    let (gateway, mut stops) = (Arc::clone(gateway), stops.clone());
+    let gateway = Arc::clone(gateway);
+    let mut stops = stops.clone();
     let bucket = buckets
         .iter()
         .map(|it| it.name.as_str())

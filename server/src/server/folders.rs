@@ -11,7 +11,8 @@ pub(super) const ANCHOR: &str = "anchor";
 
 /// Refuses folders in the wrong order: a further disk cannot be the first folder, nor the other way round.
 pub(super) fn check_order(folders: &[PathBuf]) -> Result<(), Failure> {
-    let (first, further) = (&folders[0], &folders[1..]);
+    let first = &folders[0];
+    let further = &folders[1..];
     let is_further = is_disk(first) || has_copy(first);
     if is_further && !first.join("server.json").exists() {
         return Err(Failure::usage(format!(
@@ -34,8 +35,9 @@ pub(super) fn check_order(folders: &[PathBuf]) -> Result<(), Failure> {
 
 /// Refuses to create a store where the folders say that there was one. Looks only at names: another process may use them.
 pub(super) fn check_new(folders: &[PathBuf]) -> Result<(), Failure> {
-    let (first, further) = (&folders[0], &folders[1..]);
-    // Their copies are about to be restored.
+    let first = &folders[0];
+    let further = &folders[1..];
+    // Their copies are about to be recovered.
     if further.iter().any(|folder| has_copy(folder)) {
         return Ok(());
     }

@@ -11,7 +11,7 @@ use crate::settings::{absolute, data_folder};
 use ringfort_control::acceptor::ControlAcceptor;
 use ringfort_control::file::{self, FileError, Secrecy};
 use ringfort_control::layout_store::LayoutStore;
-use ringfort_control::mirror::{LayoutCopy, Mirror, Target, Vote, is_majority};
+use ringfort_control::mirror::{LayoutCopy, Mirror, MirrorFolder, Vote, is_majority};
 use ringfort_engine::disk::os::NEW_DISK;
 use ringfort_ring::id::NodeId;
 use std::path::{Path, PathBuf};
@@ -19,7 +19,7 @@ use std::path::{Path, PathBuf};
 const MADE: &str = "server.json";
 
 /// Where a start finds the server's own files.
-pub(super) struct Home {
+pub(super) struct ServerHome {
     first: PathBuf,
     /// The folders of `--data` that answer, with the home in place of the first.
     folders: Vec<PathBuf>,
@@ -29,7 +29,7 @@ pub(super) struct Home {
     base: Option<LayoutCopy>,
 }
 
-impl Home {
+impl ServerHome {
     /// Chooses it. If `is_check`, writes nothing. Blocks.
     pub(super) fn find(named: &[PathBuf], is_check: bool) -> Result<Self, Failure> {
         let first = named[0].clone();
@@ -38,7 +38,8 @@ impl Home {
         } else {
             remembered(&first)
         };
-        let (mut folders, mut copies) = (named.to_vec(), Vec::new());
+        let mut folders = named.to_vec();
+        let mut copies = Vec::new();
         let found = probe::each(&further, |disk| LayoutCopy::read(&disk.join(FOLDER)));
         let mut hung = Vec::new();
         for (disk, found) in further.iter().zip(found) {
@@ -160,12 +161,13 @@ impl Home {
         let Some(layout) = layouts.current().filter(|_| !further.is_empty()) else {
             return Ok(());
         };
-        let (first, home) = (absolute(&self.first)?, absolute(self.path())?);
-        let mut targets = vec![Target {
+        let first = absolute(&self.first)?;
+        let home = absolute(self.path())?;
+        let mut mirror_folders = vec![MirrorFolder {
             marker: first.join(MADE),
             folder: first,
         }];
-        targets.extend(further.iter().map(|disk| Target {
+        mirror_folders.extend(further.iter().map(|disk| MirrorFolder {
             folder: disk.join(FOLDER),
             marker: disk.join(ANCHOR),
         }));
@@ -174,7 +176,7 @@ impl Home {
             .clone()
             .unwrap_or_else(|| LayoutCopy::first((*layout).clone()));
         base.layout = (*layout).clone();
-        let mirror = Mirror::begin(targets, &home, node, base)
+        let mirror = Mirror::begin(mirror_folders, &home, node, base)
             .map_err(|error| Failure::failed(format!("{error}. {}", remedy())))?;
         layouts.mirror_with(mirror);
         Ok(())

@@ -267,7 +267,8 @@ impl ClusterShape {
                          layout apply --replicas`"
                     )));
                 }
-                let (nodes, replicas) = (args.nodes.unwrap_or(3), args.replicas.unwrap_or(3));
+                let nodes = args.nodes.unwrap_or(3);
+                let replicas = args.replicas.unwrap_or(3);
                 check_sizes(nodes, replicas, partitions).map_err(Failure::usage)?;
                 Ok(Self {
                     nodes,
@@ -441,7 +442,8 @@ mod tests {
     fn only_the_ids_of_a_failed_first_start_count() {
         let folder = tempfile::tempdir().unwrap();
         let at = |name: &str| folder.path().join(name);
-        let (one, three) = ([at("a")], [at("a"), at("b"), at("c")]);
+        let one = [at("a")];
+        let three = [at("a"), at("b"), at("c")];
         crate::folder::open(&at("a")).unwrap();
         let environment = Environment::os();
         let make = |folders: &[PathBuf]| load_or_create(folders, &args(), &environment).unwrap();

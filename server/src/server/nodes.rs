@@ -63,7 +63,7 @@ fn all_are_open<'a>(mut nodes: impl Iterator<Item = &'a Arc<Node>>) -> Result<()
         return Ok(());
     };
     let statuses = node.disk_statuses();
-    // Those that are open come first.
+    // Open disks come first.
     let failed = statuses.iter().skip(node.disks().len());
     let why: Vec<&str> = failed
         .filter_map(|disk| disk.writes_closed.as_deref())

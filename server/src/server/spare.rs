@@ -1,7 +1,7 @@
 //! Copies of a store's own small files on its other disks, so that it can lose any disk, also the first one.
 //!
 //! They are in the folder `store` of each further disk. The server runs from one while the first disk is away (`home`), and
-//! restores them when it is replaced. The layout gets there through the mirror. `control`, what the node has promised as a member
+//! recovers them when it is replaced. The layout gets there through the mirror. `control`, what the node has promised as a member
 //! of the control set, is not copied: with an old copy, the node could decide a layout twice.
 
 use super::folders::{FOLDER, has_copy};
@@ -44,8 +44,8 @@ const FILES: &[(&str, Secrecy)] = &[
     ("server.json", Secrecy::Plain),
 ];
 
-/// Restores the files if the first folder of `--data` is new and further ones have copies.
-pub(super) fn restore(folders: &[PathBuf]) -> Result<(), Failure> {
+/// Recovers the files if the first folder of `--data` is new and further ones have copies.
+pub(super) fn recover_files(folders: &[PathBuf]) -> Result<(), Failure> {
     let data = &folders[0];
     if data.join("server.json").exists() {
         return Ok(());
@@ -113,7 +113,7 @@ pub(super) fn restore(folders: &[PathBuf]) -> Result<(), Failure> {
     copy_files(&copy, data).map_err(Failure::start)?;
     let disks = std::iter::once(&disk).chain(&folders[1..]);
     let held: Vec<Held> = disks.map(|folder| look_into(folder)).collect();
-    let next = what_next(&layout, lost(&layout, &held).as_deref());
+    let next = operator_advice(&layout, lost(&layout, &held).as_deref());
     tracing::warn!(from = %copy.display(), "restored the server's own files. {next}");
     Ok(())
 }
@@ -164,8 +164,8 @@ fn lost(layout: &Layout, held: &[Held]) -> Option<Vec<DiskId>> {
     (is_clear && missing.len() <= held.iter().filter(is_new).count()).then_some(missing)
 }
 
-/// What an operator has to do after the server's own files were restored. `lost`: the disks that are lost, if that is known.
-fn what_next(layout: &Layout, lost: Option<&[DiskId]>) -> String {
+/// What an operator has to do after the server's own files were recovered. `lost`: the disks that are lost, if that is known.
+fn operator_advice(layout: &Layout, lost: Option<&[DiskId]>) -> String {
     match (layout.control.len(), layout.replicas) {
         (0 | 1, 1) => match lost {
             None => "Some disks of the store are missing or cannot be read: first make them usable and start again. Then give up \
@@ -202,12 +202,13 @@ pub(super) fn bring_back(copy: &Path, first: &Path) -> Result<(), FileError> {
 /// Copies those of the wanted files that differ.
 fn copy_some(from: &Path, to: &Path, is_wanted: impl Fn(&str) -> bool) -> Result<(), FileError> {
     for &(name, secrecy) in FILES.iter().filter(|(name, _)| is_wanted(name)) {
-        let (source, target) = (from.join(name), to.join(name));
+        let source = from.join(name);
+        let copy_path = to.join(name);
         if let Some(bytes) = file::read(&source)?
-            && file::read(&target)?.as_ref() != Some(&bytes)
+            && file::read(&copy_path)?.as_ref() != Some(&bytes)
         {
-            file::create_folder(target.parent().unwrap_or(to))?;
-            file::write_durably(&target, &bytes, secrecy)?;
+            file::create_folder(copy_path.parent().unwrap_or(to))?;
+            file::write_durably(&copy_path, &bytes, secrecy)?;
         }
     }
     Ok(())
@@ -245,7 +246,8 @@ pub(super) async fn keep(
     loop {
         drop(layouts.borrow_and_update());
         drop(is_prepared.borrow_and_update());
-        let (from, to) = (data.clone(), disk.clone());
+        let from = data.clone();
+        let to = disk.clone();
         let copied = spawn_blocking(move || update_copy(&from, &to)).await;
         let error = match copied {
             Ok(Ok(())) => None,
@@ -283,7 +285,7 @@ pub(super) mod tests {
         let parent = tempfile::tempdir().unwrap();
         let [a, b] = ["a", "b"].map(|name| parent.path().join(name));
         let folders = [a.clone(), b.clone()];
-        assert_eq!(restore(&folders), Ok(()));
+        assert_eq!(recover_files(&folders), Ok(()));
         file::create_folder(&a).unwrap();
         let write = |name: &str, bytes: &[u8]| {
             file::write_durably(&a.join(name), bytes, Secrecy::Plain).unwrap();
@@ -297,22 +299,22 @@ pub(super) mod tests {
         // Without a layout there is nothing to bring back.
         copy_files(&a, &b.join(FOLDER)).unwrap();
         std::fs::remove_dir_all(&a).unwrap();
-        assert_eq!(restore(&folders), Ok(()));
+        assert_eq!(recover_files(&folders), Ok(()));
         assert!(!a.exists());
         let layouts = LayoutStore::open(&b.join(FOLDER), cluster).unwrap();
         layouts.adopt(layout(cluster)).unwrap();
-        let refusal = restore(&folders).unwrap_err();
+        let refusal = recover_files(&folders).unwrap_err();
         assert!(refusal.message.contains("&& echo lost >"), "{refusal}");
         // A damaged copy does not stop a good one, and is never a reason to start over.
         let damaged = parent.path().join("c");
         copy_files(&b.join(FOLDER), &damaged.join(FOLDER)).unwrap();
         std::fs::write(damaged.join(FOLDER).join("layout"), b"rotten").unwrap();
-        let refusal = restore(&[a.clone(), damaged.clone()]).unwrap_err();
+        let refusal = recover_files(&[a.clone(), damaged.clone()]).unwrap_err();
         assert!(refusal.message.contains("Do not empty"), "{refusal}");
         let folders = [a.clone(), damaged, b.clone()];
         file::create_folder(&a.join("disk1")).unwrap();
         write("disk1/new-disk", b"");
-        assert_eq!(restore(&folders), Ok(()));
+        assert_eq!(recover_files(&folders), Ok(()));
         assert_eq!(
             file::read(&a.join("admin-token")).unwrap().unwrap(),
             b"token"
@@ -360,16 +362,16 @@ pub(super) mod tests {
     fn only_a_store_with_replicas_loses_nothing_with_its_first_disk() {
         let mut layout = layout(ClusterId::from_u128(7));
         let lost = DiskId::from_u128(1);
-        let said = what_next(&layout, Some(&[lost]));
+        let said = operator_advice(&layout, Some(&[lost]));
         assert!(
             said.contains(&format!("recover --give-up {lost}`")),
             "{said}"
         );
-        assert!(what_next(&layout, Some(&[])).contains("nothing is lost"));
+        assert!(operator_advice(&layout, Some(&[])).contains("nothing is lost"));
         layout.replicas = 3;
-        assert!(what_next(&layout, None).contains("nothing is lost"));
+        assert!(operator_advice(&layout, None).contains("nothing is lost"));
         layout.control = vec![0, 1, 2];
-        assert!(what_next(&layout, None).contains("--control"));
+        assert!(operator_advice(&layout, None).contains("--control"));
     }
 
     #[test]
@@ -398,7 +400,7 @@ pub(super) mod tests {
         ] {
             assert_eq!(lost(&layout, unclear), None, "{unclear:?}");
         }
-        let said = what_next(&layout, None);
+        let said = operator_advice(&layout, None);
         assert!(said.contains("first make them usable"), "{said}");
     }
 

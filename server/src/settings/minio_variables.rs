@@ -33,7 +33,7 @@ const ADVICE: [(&str, &str); 8] = [
     ("MINIO_STORAGE_CLASS", ": see `ringfort layout`"),
 ];
 
-/// Those that have a value, and that nobody has taken yet.
+/// The variables that have a value, and that nobody has taken yet.
 #[derive(Clone)]
 pub(crate) struct MinioVariables(BTreeMap<String, String>);
 
@@ -47,7 +47,8 @@ impl MinioVariables {
     }
 
     fn set(&mut self, name: &str, value: &str) {
-        let (name, value) = (text::trim(name), text::unquote(value));
+        let name = text::trim(name);
+        let value = text::unquote(value);
         if name.starts_with(PREFIX) && !value.is_empty() {
             self.0.insert(name.to_owned(), value.to_owned());
         }

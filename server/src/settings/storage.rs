@@ -207,7 +207,8 @@ impl StorageSettings {
     /// How garbage is collected.
     fn garbage(&self) -> Result<GarbagePace, Failure> {
         let default = GarbagePace::default();
-        let (tombstones, orphans) = (default.tombstone_age, default.orphan_age);
+        let tombstones = default.tombstone_age;
+        let orphans = default.orphan_age;
         Ok(GarbagePace {
             every: at_least("--gc-interval", self.gc_interval, 1, default.every)?,
             tombstone_age: at_least("--tombstone-age", self.tombstone_age, 1, tombstones)?,
@@ -302,7 +303,8 @@ mod tests {
             assert_eq!(conductor.liveness.steady_ms, 9_000);
             assert_eq!(conductor.liveness.slow_for_ms, 11_000);
             assert_eq!(conductor.joint_max, 3);
-            let (id, cluster) = (NodeId::default(), ClusterId::from_u128(1));
+            let id = NodeId::default();
+            let cluster = ClusterId::from_u128(1);
             let node = settings.node(id, String::new(), cluster, Vec::new());
             let node = node.unwrap();
             assert_eq!(node.engine.reserve_bytes, 3 << 20);

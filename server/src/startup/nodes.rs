@@ -50,7 +50,8 @@ pub(crate) async fn start(
     network: Option<ClusterNetwork>,
     admin_token_hash: [u8; 32],
 ) -> Result<Parts, Failure> {
-    let (plan, stops) = (&process.plan, &process.stops);
+    let plan = &process.plan;
+    let stops = &process.stops;
     let is_watched = plan.s3_listen.is_some();
     let options = Options {
         folder: plan.data.clone(),

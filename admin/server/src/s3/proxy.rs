@@ -125,20 +125,20 @@ async fn forward(
     mode: Mode<'_>,
     body: Body,
 ) -> Result<Response, ApiError> {
-    let target = Target::parse(bucket, &query.unwrap_or_default())?;
+    let proxied = ProxiedRequest::parse(bucket, &query.unwrap_or_default())?;
     let client = &caller.client;
     // Whoever has the name already says nothing about whose bucket is meant.
-    let existing = bucket.filter(|_| !target.creates_bucket(&client.method));
+    let existing = bucket.filter(|_| !proxied.creates_bucket(&client.method));
     let key = Box::pin(acting_key(
         state,
         caller,
-        target.account.as_deref(),
+        proxied.account.as_deref(),
         existing,
     ))
     .await?;
     let mut request = Request::builder()
         .method(&client.method)
-        .uri(target.uri)
+        .uri(proxied.uri)
         .body(body)
         .map_err(|error| ApiError::invalid(error.to_string()))?;
     let headers = request.headers_mut();
@@ -184,12 +184,12 @@ async fn forward(
 }
 
 /// The request as S3 sees it.
-struct Target {
+struct ProxiedRequest {
     uri: String,
     account: Option<String>,
 }
 
-impl Target {
+impl ProxiedRequest {
     fn parse(bucket: Option<&str>, query: &str) -> Result<Self, ApiError> {
         let (mut key, mut account, mut others) = (None, None, Vec::new());
         for pair in query.split('&').filter(|pair| !pair.is_empty()) {
@@ -330,9 +330,9 @@ mod tests {
     #[test]
     fn a_key_reaches_s3_unchanged() {
         let uri = |query| {
-            Target::parse(Some("b"), query)
+            ProxiedRequest::parse(Some("b"), query)
                 .ok()
-                .map(|target| target.uri)
+                .map(|proxied| proxied.uri)
         };
         assert_eq!(
             uri("x-key=..%2Fa+%23%252F&tagging").as_deref(),
@@ -346,8 +346,8 @@ mod tests {
     #[test]
     fn creating_a_bucket_is_told_from_changing_it() {
         let creates = |method, query| {
-            let target = Target::parse(Some("bucket"), query);
-            target.is_ok_and(|it| it.creates_bucket(&method))
+            let proxied = ProxiedRequest::parse(Some("bucket"), query);
+            proxied.is_ok_and(|it| it.creates_bucket(&method))
         };
         assert!(creates(Method::PUT, "") && creates(Method::PUT, "x-id=CreateBucket"));
         assert!(!creates(Method::PUT, "versioning") && !creates(Method::PUT, "x-key=a"));

@@ -5,7 +5,7 @@ use ringfort_catalog::Sharing;
 use ringfort_s3::names::BucketName;
 
 #[tokio::test(start_paused = true)]
-async fn tiered_objects_are_restored_only_into_their_owners_bucket() {
+async fn tiered_objects_are_loaded_only_into_their_owners_bucket() {
     let process = Process::new(&OneNode::default());
     let (name, sharing) = (
         BucketName::parse("photos").unwrap(),

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 const MAGIC: [u8; 8] = *b"RFBACKUP";
 const VERSION: u8 = 1;
-/// The same, but the body of each section is sealed.
+/// The format in which the body of each section is sealed.
 const VERSION_SEALED: u8 = 2;
 const HEADER_BYTES: usize = 16;
 const HEAD_BYTES: usize = 12;

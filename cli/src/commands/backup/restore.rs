@@ -26,7 +26,7 @@ struct Outcome {
 
 pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
     let (key, mut registers) = (args.seal.key()?, Vec::new());
-    // All of it is verified before anything is restored.
+    // All of it is verified before anything is loaded.
     file::read(&args.file, key.as_ref(), |section| {
         if let Section::Register(register) = section {
             registers.push(SavedRegister {
@@ -57,7 +57,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
     // Without its tier, or at the wrong place, a body would pass for lost.
     let lacks_tier = outcome.problems().any(|it| it.starts_with(&tiers));
     if args.tiered_objects && !lacks_tier {
-        outcome.tiered = Some(tiered::restore(&client, args.file.clone(), key).await?);
+        outcome.tiered = Some(tiered::load(&client, args.file.clone(), key).await?);
     }
     if args.admin.json {
         print_json(&outcome)?;

@@ -15,8 +15,8 @@ use tokio::sync::mpsc;
 
 const BATCH_VERSIONS: usize = 200;
 
-/// Restores them from a file that has been verified. Only one key's versions are in memory at a time.
-pub(super) async fn restore(
+/// Loads them from a file that has been verified. Only one key's versions are in memory at a time.
+pub(super) async fn load(
     client: &AdminClient,
     path: PathBuf,
     key: Option<SecretKey>,

@@ -20,14 +20,14 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.push(note("replication-unchecked", "", what, remedy).passing());
     }
     for link in &status.bucket_replication {
-        let (bucket, target) = (&link.bucket, link.target());
-        let about = format!("{bucket} to {target}");
+        let (bucket, destination) = (&link.bucket, link.destination());
+        let about = format!("{bucket} to {destination}");
         let error = link.error.as_deref().unwrap_or_default();
         match (link.state, link.lag_ms.filter(|ms| *ms > LAG_MAX_MS)) {
             (LinkState::Paused, _) => findings.push(problem(
                 "replication-paused",
                 &about,
-                format!("The replication of {about} is paused, because this cluster was recovered. The target may have versions that were lost here."),
+                format!("The replication of {about} is paused, because this cluster was recovered. The destination may have versions that were lost here."),
                 format!("Run `ringfort replication compare {bucket}`, copy back what you need, then run `ringfort replication resume {bucket}`."),
             )),
             (LinkState::Failing, _) => findings.push(
@@ -51,7 +51,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             findings.push(problem(
                 "replication-keys-failing",
                 &about,
-                format!("Some keys of {bucket} cannot be replicated to {target}: {}.", link.parked_keys),
+                format!("Some keys of {bucket} cannot be replicated to {destination}: {}.", link.parked_keys),
                 format!("`ringfort replication status {bucket}` names them and the reasons. Then run `ringfort replication retry {bucket}`."),
             ));
         }

@@ -689,7 +689,7 @@ fn a_code_that_lacks_disks_is_retired_or_is_outgrown_is_reported() {
 }
 
 #[test]
-fn a_tier_that_fails_or_is_never_swept_is_a_problem() {
+fn a_tier_that_fails_or_is_never_scanned_is_a_problem() {
     let findings = |change: fn(&mut crate::tier::TierInfo)| {
         let mut status = ClusterStatus::default();
         status.tiers.push(crate::tier::TierInfo::default());

@@ -54,7 +54,7 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
             "tier-behind",
             name,
             format!(
-                "The tier {name} has not been swept for three days, so deleted objects may still take space there."
+                "The tier {name} has not been scanned for three days, so deleted objects may still take space there."
             ),
             "Check that a gateway runs, and what `ringfort jobs` says about the job `tiers`.",
         )

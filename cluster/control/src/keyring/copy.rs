@@ -3,7 +3,7 @@
 use super::Entries;
 use crate::checksummed;
 use crate::file::{self, FileError, Kind, Secrecy};
-use crate::mirror::Target;
+use crate::mirror::MirrorFolder;
 use ringfort_ring::id::ClusterId;
 use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::message::KeyringEntry;
@@ -21,12 +21,12 @@ ringfort_pins::pin!("file-keyring", types: [Content]);
 
 pub(super) struct KeyringFile {
     /// Locked during a merge, so a hung disk takes only one thread.
-    mirror_folder: Arc<Mutex<Target>>,
+    mirror_folder: Arc<Mutex<MirrorFolder>>,
     cluster: ClusterId,
 }
 
 impl KeyringFile {
-    pub(super) fn new(mirror_folder: Target, cluster: ClusterId) -> Self {
+    pub(super) fn new(mirror_folder: MirrorFolder, cluster: ClusterId) -> Self {
         Self {
             mirror_folder: Arc::new(Mutex::new(mirror_folder)),
             cluster,
@@ -44,7 +44,11 @@ impl KeyringFile {
     }
 }
 
-fn merge(mirror_folder: &Target, cluster: ClusterId, entries: &Entries) -> Result<(), String> {
+fn merge(
+    mirror_folder: &MirrorFolder,
+    cluster: ClusterId,
+    entries: &Entries,
+) -> Result<(), String> {
     let path = mirror_folder.folder.join(FILE_NAME);
     if !mirror_folder.marker.exists() {
         return Err(format!("the disk of {} is missing", path.display()));

@@ -5,7 +5,7 @@ use std::fs;
 use tempfile::{TempDir, tempdir};
 
 fn open(folders: &[&TempDir], cluster: u128) -> Keyring {
-    let mirror_folders = folders.iter().map(|folder| Target {
+    let mirror_folders = folders.iter().map(|folder| MirrorFolder {
         folder: folder.path().to_owned(),
         marker: folder.path().to_owned(),
     });

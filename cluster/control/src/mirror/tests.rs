@@ -16,9 +16,9 @@ impl Disks {
         disks
     }
 
-    fn mirror_folder(&self, name: char) -> Target {
+    fn mirror_folder(&self, name: char) -> MirrorFolder {
         let folder = self.0.path().join(name.to_string());
-        Target {
+        MirrorFolder {
             marker: folder.with_extension("mounted"),
             folder,
         }

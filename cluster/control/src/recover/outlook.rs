@@ -1,6 +1,6 @@
 //! Asks the remaining nodes what a recovery would do and what stands in its way.
 
-use super::{Outlook, Recoverer, Wanted, is_done, name};
+use super::{Recoverer, RecoveryForecast, RecoveryOptions, is_done, name};
 use crate::recovery::AcceptedRecovery;
 use futures_util::future::BoxFuture;
 use ringfort_ring::control::place;
@@ -26,11 +26,14 @@ impl Recoverer {
     ///
     /// # Errors
     /// A sentence, if there is no layout to inspect or no recovery is possible.
-    pub fn look<'a>(&'a self, wanted: &'a Wanted) -> BoxFuture<'a, Result<Outlook, String>> {
+    pub fn look<'a>(
+        &'a self,
+        wanted: &'a RecoveryOptions,
+    ) -> BoxFuture<'a, Result<RecoveryForecast, String>> {
         Box::pin(self.look_at(wanted))
     }
 
-    async fn look_at(&self, wanted: &Wanted) -> Result<Outlook, String> {
+    async fn look_at(&self, wanted: &RecoveryOptions) -> Result<RecoveryForecast, String> {
         let (base, survey) = self.survey().await?;
         let loss = Loss {
             nodes: wanted.nodes.clone(),
@@ -114,7 +117,7 @@ impl Recoverer {
         }
         let made_from = resumed.map_or(place(&base), |taken| taken.base);
         let is_done = is_by_control && is_done(&base, wanted, &recovery);
-        Ok(Outlook {
+        Ok(RecoveryForecast {
             is_by_control,
             resumes: resumed.is_some(),
             made_from,
@@ -172,7 +175,7 @@ impl Recoverer {
     async fn ended_replicas(
         &self,
         survey: &Survey,
-        wanted: &Wanted,
+        wanted: &RecoveryOptions,
     ) -> BTreeSet<(ringfort_ring::id::PartitionId, Replica)> {
         let left = survey.keys().filter(|node| !wanted.nodes.contains(node));
         let asked = left.map(|node| self.ask(*node, SyncStatusRequest {}));
@@ -184,7 +187,11 @@ impl Recoverer {
 }
 
 /// Nodes and disks that are named as lost but still answer.
-fn answering_though_given_up(base: &Layout, wanted: &Wanted, survey: &Survey) -> Vec<String> {
+fn answering_though_given_up(
+    base: &Layout,
+    wanted: &RecoveryOptions,
+    survey: &Survey,
+) -> Vec<String> {
     let nodes = wanted.nodes.iter().filter(|node| survey.contains_key(node));
     let nodes = nodes.map(|node| {
         format!(
@@ -240,7 +247,7 @@ fn begun_recoveries(
 }
 
 /// Whether a started recovery gives up exactly this.
-fn is_of(base: &Layout, taken: &Layout, wanted: &Wanted) -> bool {
+fn is_of(base: &Layout, taken: &Layout, wanted: &RecoveryOptions) -> bool {
     let nodes = base.nodes.iter().all(|node| {
         let was_out = node.standing == NodeStanding::Out;
         let is_out = taken
@@ -267,7 +274,12 @@ fn is_of(base: &Layout, taken: &Layout, wanted: &Wanted) -> bool {
 /// Why a started recovery blocks another. It is certainly over only if a node that it needs has not accepted it and is about to
 /// accept another, or if all nodes that it needs answer and it is in effect at none: they are about to accept another, and it
 /// takes effect nowhere else.
-fn obstacle(base: &Layout, taken: &Layout, wanted: &Wanted, survey: &Survey) -> Option<String> {
+fn obstacle(
+    base: &Layout,
+    taken: &Layout,
+    wanted: &RecoveryOptions,
+    survey: &Survey,
+) -> Option<String> {
     let era = taken.era.0;
     if !wanted.abandons {
         return Some(format!(

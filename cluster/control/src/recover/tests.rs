@@ -94,11 +94,16 @@ impl Cluster {
         self.restart(number);
     }
 
-    async fn give_up(&self, at: u16, lost: &[u16], abandons: bool) -> Result<Done, String> {
-        let wanted = Wanted {
+    async fn give_up(
+        &self,
+        at: u16,
+        lost: &[u16],
+        abandons: bool,
+    ) -> Result<AppliedRecovery, String> {
+        let wanted = RecoveryOptions {
             nodes: lost.iter().map(|node| id(*node)).collect(),
             abandons,
-            ..Wanted::default()
+            ..RecoveryOptions::default()
         };
         self.at(at).recoverer.carry_out(&wanted).await
     }
@@ -162,9 +167,9 @@ async fn what_answers_is_not_given_up_and_what_is_silent_holds_it_up() {
     let cluster = five_nodes();
     let why = cluster.give_up(1, &[4], false).await.unwrap_err();
     assert!(why.contains("n4 answers"), "{why}");
-    let serving = Wanted {
+    let serving = RecoveryOptions {
         disks: BTreeSet::from([disk(4)]),
-        ..Wanted::default()
+        ..RecoveryOptions::default()
     };
     let why = cluster
         .at(1)
@@ -347,9 +352,9 @@ async fn a_control_set_that_cannot_decide_is_freed_without_giving_anything_up() 
 async fn a_recovery_that_was_accepted_and_not_chosen_does_not_stop_the_next() {
     let cluster = five_nodes();
     cluster.silence(&[3]);
-    let wanted = Wanted {
+    let wanted = RecoveryOptions {
         nodes: [id(3)].into(),
-        ..Wanted::default()
+        ..RecoveryOptions::default()
     };
     let outlook = cluster.at(1).recoverer.look(&wanted).await.unwrap();
     assert!(outlook.is_by_control);
@@ -370,9 +375,9 @@ async fn a_recovery_that_was_accepted_and_not_chosen_does_not_stop_the_next() {
 
 /// What giving these up would have everybody take.
 async fn take(cluster: &Cluster, lost: &[u16]) -> TakeRecoveryRequest {
-    let wanted = Wanted {
+    let wanted = RecoveryOptions {
         nodes: lost.iter().map(|node| id(*node)).collect(),
-        ..Wanted::default()
+        ..RecoveryOptions::default()
     };
     let outlook = cluster.at(3).recoverer.look(&wanted).await.unwrap();
     TakeRecoveryRequest {

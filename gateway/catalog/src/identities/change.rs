@@ -101,7 +101,7 @@ impl Catalog {
         self.settled(changed).await.map(drop)
     }
 
-    /// The same for a managed policy. No decision depends on its tags.
+    /// Sets and removes the tags of a managed policy. No decision depends on its tags.
     ///
     /// # Errors
     /// As [`Catalog::set_tags`].

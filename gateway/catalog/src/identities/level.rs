@@ -21,7 +21,7 @@ impl Catalog {
         }
     }
 
-    /// The same for the documents of identity policies.
+    /// Refuses documents of identity policies that need a higher feature level.
     pub fn check_document_levels<'a>(
         &self,
         documents: impl IntoIterator<Item = &'a str>,

@@ -1,6 +1,6 @@
 //! Accounts' users, groups, roles and managed policies: one register each, at `identity/<account>/<kind>/<name in lower case>`.
 //!
-//! A user's record names its groups, its policies and its keys; nothing points the other way. Every link includes the target's
+//! A user's record names its groups, its policies and its keys; nothing points the other way. Every link includes the linked record's
 //! id, so a user, group or policy that is recreated under an old name inherits nothing. The resulting rights are read and cached
 //! with each access key ([`principal`]), so every change ends like the deletion of a key: it is answered once no gateway uses the
 //! old rights.
@@ -15,13 +15,13 @@ mod error;
 mod homonyms;
 mod imported;
 mod level;
+mod load;
 mod managed;
 mod pin;
 mod policies;
 mod principal;
 mod record;
 mod rename;
-mod restore;
 mod role;
 mod rules;
 mod store;
@@ -32,11 +32,11 @@ mod user_keys;
 
 pub use error::IdentityError;
 pub use imported::IdentityRights;
+pub use load::KnownIds;
 pub use managed::aws_policies;
 pub use principal::{NamedPolicy, Principal};
 pub use record::iam_arn;
 pub use record::{Identity, IdentityKind, IdentityRef, KeyTerms, ManagedPolicy, PolicyVersion};
-pub use restore::KnownIds;
 pub use role::RoleTerms;
 pub use role::{SessionSeed, read_role_arn};
 pub use rules::NewIdentity;

@@ -42,7 +42,7 @@ impl Catalog {
         )
     }
 
-    /// The same for a managed policy.
+    /// A catalog in which this managed policy's name means no other.
     #[must_use]
     pub fn pinned_to_policy(&self, policy: &ManagedPolicy) -> Self {
         self.pinned(register(&policy.account, POLICY, &policy.name), &policy.id)

@@ -38,7 +38,7 @@ pub(super) fn taken(kind: &str, name: &str) -> IdentityError {
     IdentityError::AlreadyExists(format!("There is already a {kind} named {name}"))
 }
 
-/// A record from a backup that can be restored.
+/// A record from a backup that can be loaded.
 pub(crate) enum Entity {
     Identity(IdentityKind, Identity),
     Policy(ManagedPolicy),

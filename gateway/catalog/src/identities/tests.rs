@@ -285,11 +285,11 @@ async fn a_backup_brings_nothing_back_that_has_another_name_by_now() {
         .await
         .unwrap();
     catalog.delete_inline(group("eng2"), "all").await.unwrap();
-    let restore = async || {
+    let load = async || {
         let mut known = KnownIds::default();
         for (kind, identity) in &saved {
-            let restored = catalog.restore_identity(*kind, identity, &mut known);
-            restored.await.unwrap();
+            let loaded = catalog.load_saved_identity(*kind, identity, &mut known);
+            loaded.await.unwrap();
         }
         let new = NewKey {
             id: Some(key.id.clone()),
@@ -304,7 +304,7 @@ async fn a_backup_brings_nothing_back_that_has_another_name_by_now() {
             .await
             .unwrap();
     };
-    restore().await;
+    load().await;
     assert_eq!(names(&catalog, IdentityKind::User).await, ["bob2"]);
     assert_eq!(names(&catalog, IdentityKind::Group).await, ["eng2"]);
     assert_eq!(policies_of(&catalog, &key).await, Some(0));
@@ -312,7 +312,7 @@ async fn a_backup_brings_nothing_back_that_has_another_name_by_now() {
     for (kind, name) in [(IdentityKind::User, "bob2"), (IdentityKind::Group, "eng2")] {
         catalog.purge_identity(ACCOUNT, kind, name).await.unwrap();
     }
-    restore().await;
+    load().await;
     assert_eq!(names(&catalog, IdentityKind::User).await, ["bob"]);
     assert_eq!(policies_of(&catalog, &key).await, Some(1));
 }

@@ -23,7 +23,7 @@ impl Catalog {
             .await
     }
 
-    /// The same for a requester that may have a rate limit to pass on.
+    /// Creates an access key for a user, on behalf of a requester that may have a rate limit to pass on.
     ///
     /// # Errors
     /// As [`Catalog::create_user_key`].
@@ -106,7 +106,7 @@ impl Catalog {
         }
     }
 
-    /// The same for a key on this user's list, whether or not the key exists.
+    /// Revokes a key on this user's list, whether or not the key exists.
     ///
     /// # Errors
     /// If a register could not be changed, in which case the call should be repeated.

@@ -25,8 +25,8 @@ pub(super) async fn put_bucket_replication(
     request.require_form(ExtensionTag::REPLICATION, "replication")?;
     // A rule writes with the remote's key, which may reach the copies of other buckets.
     let before = bucket.settings.replication.clone().unwrap_or_default();
-    for target in rules.changed_targets(&before) {
-        request.require_pass_role(bucket, &format!("remote/{target}"))?;
+    for destination in rules.changed_destinations(&before) {
+        request.require_pass_role(bucket, &format!("remote/{destination}"))?;
     }
     let summary = summarize(&rules);
     let replicator = request.gateway.replicator();

@@ -48,7 +48,8 @@ impl Transport for LossyLink {
         payload: Payload,
         deadline: Duration,
     ) -> BoxFuture<Result<(Response, Payload), CallError>> {
-        let (name, promise) = (request.name(), Arc::clone(&self.promise));
+        let name = request.name();
+        let promise = Arc::clone(&self.promise);
         let accepts_before = self
             .accepts
             .fetch_add(u64::from(name == "Accept"), Ordering::SeqCst);

@@ -13,7 +13,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::versions::Version;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::ErrorCode;
-use ringfort_s3::lifecycle::{NoncurrentPosition, RuleTarget, ScheduledExpiry};
+use ringfort_s3::lifecycle::{NoncurrentPosition, RuleSubject, ScheduledExpiry};
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::labels;
@@ -79,7 +79,8 @@ struct BatchProgress<'a> {
 impl Expiry<'_> {
     /// Removes a key's expired older versions, and a delete marker that is its only version.
     pub(crate) async fn expire_versions(&self, key: &ObjectKey) -> Result<Removed, OperationError> {
-        let (mut removed, mut attempts) = (Removed::default(), 0);
+        let mut removed = Removed::default();
+        let mut attempts = 0;
         while attempts < ATTEMPTS_MAX {
             let before = removed.older_versions;
             if self.walk_versions(key, &mut removed).await? {
@@ -104,7 +105,8 @@ impl Expiry<'_> {
         let Some(newest) = state.versions().newest else {
             return Ok(true);
         };
-        let (mut position, mut last) = (self.start(&state, newest), newest.id);
+        let mut position = self.start(&state, newest);
+        let mut last = newest.id;
         loop {
             let page = self.page_below(key, last).await?;
             if !self.expire_page(key, &page, &mut position, removed).await? {
@@ -149,7 +151,8 @@ impl Expiry<'_> {
         key: &ObjectKey,
         id: Ballot,
     ) -> Result<Vec<ScannedVersion>, OperationError> {
-        let (coordinator, reference) = (self.objects.coordinator(), self.bucket.reference);
+        let coordinator = self.objects.coordinator();
+        let reference = self.bucket.reference;
         let found = coordinator.older_versions(reference, key, id, VERSIONS_PER_PAGE);
         let mut page = Vec::new();
         for (version, object) in found.await? {
@@ -179,7 +182,8 @@ impl Expiry<'_> {
         while let Some((first, rest)) = page.split_first() {
             if self.is_candidate(key, first, position.behind).await? {
                 let batch = &page[..page.len().min(batch_max)];
-                let (operation, from) = (self.objects.coordinator().operation(None), &*position);
+                let operation = self.objects.coordinator().operation(None);
+                let from = &*position;
                 let edited = object.commit_edit(operation, &WriteCondition::None, |edit| {
                     self.expire_batch(edit, key, batch, from.clone())
                 });
@@ -292,8 +296,8 @@ impl Expiry<'_> {
     ) -> Option<ScheduledExpiry<'_>> {
         let key = key.as_str();
         let subject = match listed.size {
-            Some(size) => RuleTarget { key, size, tags },
-            None => RuleTarget::marker(key),
+            Some(size) => RuleSubject { key, size, tags },
+            None => RuleSubject::marker(key),
         };
         self.lifecycle.older_expires(self.day, subject, behind)
     }
@@ -311,7 +315,8 @@ impl Expiry<'_> {
         let Some(expiry) = expiry.filter(|expiry| expiry.at_ms <= self.now_ms()) else {
             return Ok(false);
         };
-        let (object, operation) = (self.object(key), self.objects.coordinator().operation(None));
+        let object = self.object(key);
+        let operation = self.objects.coordinator().operation(None);
         let edited = object.commit_edit(operation, &WriteCondition::None, |edit| {
             Ok(is_due(Some(expiry), edit.seen())
                 && edit.is_newest(marker.id)

@@ -1,6 +1,6 @@
 //! Writes a plan to the catalog. A key is created only after all that restricts it, and removed before.
 
-use super::IamTarget;
+use super::IamDestination;
 use super::existing::Existing;
 use super::keys::PlannedKey;
 use super::plan::{Plan, PlannedIdentity};
@@ -16,14 +16,14 @@ const INLINE_POLICY: &str = "minio";
 
 pub(super) async fn apply(
     catalog: &Catalog,
-    target: &IamTarget<'_>,
+    destination: &IamDestination<'_>,
     plan: &Plan,
     existing: &Existing,
 ) -> Result<(), CatalogError> {
     let mut writer = Writer {
         catalog,
-        account: target.account,
-        path: target.path(),
+        account: destination.account,
+        path: destination.path(),
         policies: BTreeMap::new(),
         groups: BTreeMap::new(),
     };

@@ -1,6 +1,6 @@
 //! The policy that keeps imported users out of the buckets that were not MinIO's. A policy for "all buckets" did not mean those.
 
-use super::{IamTarget, PATH_PREFIX};
+use super::{IamDestination, PATH_PREFIX};
 use crate::policy::{ARN, Translation, document};
 use crate::{IamExport, Omission};
 use ringfort_catalog::audit::AuditEvent;
@@ -56,23 +56,23 @@ enum UserOrigin {
 pub async fn correct_boundaries(
     catalog: &Catalog,
     export: Option<&IamExport>,
-    target: &IamTarget<'_>,
+    destination: &IamDestination<'_>,
     applies: bool,
 ) -> Result<Vec<Omission>, CatalogError> {
     let mut imports = BTreeMap::<String, Vec<Identity>>::new();
     for user in catalog
-        .identities(target.account, IdentityKind::User)
+        .identities(destination.account, IdentityKind::User)
         .await?
     {
-        if user.path.starts_with(PATH_PREFIX) && user.path != target.path() {
+        if user.path.starts_with(PATH_PREFIX) && user.path != destination.path() {
             imports.entry(user.path.clone()).or_default().push(user);
         }
     }
-    let policies = catalog.managed_policies(target.account).await?;
+    let policies = catalog.managed_policies(destination.account).await?;
     let mut namesakes = Box::pin(catalog.list_buckets()).await?;
     namesakes.retain(|bucket| {
-        let mut names = target.source_buckets.iter();
-        bucket.owner == target.account && names.any(|it| it == bucket.name.as_str())
+        let mut names = destination.source_buckets.iter();
+        bucket.owner == destination.account && names.any(|it| it == bucket.name.as_str())
     });
     let mut omissions = Vec::new();
     for (path, users) in &imports {
@@ -80,11 +80,11 @@ pub async fn correct_boundaries(
             .iter()
             .find(|it| it.path == *path && it.name.starts_with(NAME));
         let denied = policy
-            .map(|it| denied_buckets(it, target))
+            .map(|it| denied_buckets(it, destination))
             .unwrap_or_default();
         let origin = Box::pin(origin_of(catalog, users, export)).await?;
         if origin == UserOrigin::AnotherSource {
-            if target.buckets.iter().any(|it| !denied.contains(it)) {
+            if destination.buckets.iter().any(|it| !denied.contains(it)) {
                 let reason = "they came from another MinIO, and their policies for all buckets also cover the new ones. \
                     To keep the stores apart, import with --account";
                 omissions.push(Omission::note(&format!("users in {path}"), reason));
@@ -129,11 +129,11 @@ pub async fn correct_boundaries(
     Ok(omissions)
 }
 
-fn denied_buckets(policy: &ManagedPolicy, target: &IamTarget<'_>) -> BTreeSet<String> {
+fn denied_buckets(policy: &ManagedPolicy, destination: &IamDestination<'_>) -> BTreeSet<String> {
     // An administrator who has changed the policy may have meant to deny the earlier buckets.
     let mut buckets = match policy.default {
-        1 => target.all_buckets(),
-        _ => target.buckets.iter().cloned().collect(),
+        1 => destination.all_buckets(),
+        _ => destination.buckets.iter().cloned().collect(),
     };
     buckets.retain(|it| denies(policy, it));
     buckets

@@ -1,6 +1,6 @@
 //! What the account has before an import is applied.
 
-use super::IamTarget;
+use super::IamDestination;
 use super::names::Names;
 use ringfort_catalog::{
     Catalog, CatalogError, Identity, IdentityKind, ManagedPolicy, POLICIES_MAX, count_max,
@@ -24,9 +24,9 @@ pub(super) struct Existing {
 impl Existing {
     pub(super) async fn read(
         catalog: &Catalog,
-        target: &IamTarget<'_>,
+        destination: &IamDestination<'_>,
     ) -> Result<Self, CatalogError> {
-        let (account, path) = (target.account, target.path());
+        let (account, path) = (destination.account, destination.path());
         let users = catalog.identities(account, IdentityKind::User).await?;
         let groups = catalog.identities(account, IdentityKind::Group).await?;
         let policies = catalog.managed_policies(account).await?;
@@ -64,7 +64,7 @@ impl Existing {
         {
             user_names.reserve(key.user_name().rsplit('/').next().unwrap_or_default());
         }
-        let imported = target.all_buckets();
+        let imported = destination.all_buckets();
         let buckets = buckets
             .iter()
             .filter(|it| it.owner == account)

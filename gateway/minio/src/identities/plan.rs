@@ -7,7 +7,7 @@ use super::bucket_list::{LOSES_BUCKET_LIST, lists_buckets, shows_buckets};
 use super::existing::Existing;
 use super::keys::{Parent, PlannedKey, service_terms, uses_user_name};
 use super::names::Names;
-use super::{IamReport, IamTarget};
+use super::{IamDestination, IamReport};
 use crate::export::{Mapping, ServiceAccount};
 use crate::policy::{Holder, Listings, Translation, document, initiator_denials};
 use crate::{IamExport, Omission};
@@ -50,7 +50,11 @@ pub(super) struct PlannedIdentity {
 }
 
 impl Plan {
-    pub(super) fn new(export: &IamExport, target: &IamTarget<'_>, existing: &Existing) -> Self {
+    pub(super) fn new(
+        export: &IamExport,
+        destination: &IamDestination<'_>,
+        existing: &Existing,
+    ) -> Self {
         let mut memberships = BTreeMap::<_, Vec<_>>::new();
         for (name, group) in &export.groups {
             for member in group.members.iter().flatten() {
@@ -62,7 +66,7 @@ impl Plan {
         }
         let mut planner = Planner {
             export,
-            target,
+            destination,
             existing,
             memberships,
             user_names: existing.user_names.clone(),
@@ -83,7 +87,7 @@ impl Plan {
 
 struct Planner<'a> {
     export: &'a IamExport,
-    target: &'a IamTarget<'a>,
+    destination: &'a IamDestination<'a>,
     existing: &'a Existing,
     memberships: BTreeMap<&'a str, Vec<&'a str>>,
     user_names: Names,
@@ -184,10 +188,14 @@ impl<'a> Planner<'a> {
 
     /// The source's key works. So if it belongs to no exported user, it belongs to root. Other unknown parents may be former roots.
     fn root_user(&self) -> Option<&'a str> {
-        let owner = match self.export.service_accounts.get(self.target.source_key) {
+        let owner = match self
+            .export
+            .service_accounts
+            .get(self.destination.source_key)
+        {
             Some(account) if account.is_external() => return None,
             Some(account) => &account.parent,
-            None => self.target.source_key,
+            None => self.destination.source_key,
         };
         (!self.export.users.contains_key(owner)).then_some(owner)
     }
@@ -276,7 +284,7 @@ impl<'a> Planner<'a> {
                 .filter_map(|it| export.group_policies.get(*it))
                 .chain(export.user_policies.get(user));
             let has_other_rights = mappings.any(|it| it.names().next().is_some());
-            let is_as_in_minio = self.target.release.is_some_and(|it| {
+            let is_as_in_minio = self.destination.release.is_some_and(|it| {
                 it.starts_with(|c: char| c.is_ascii_digit()) && it >= DISABLED_GROUPS_DENY_SINCE
             });
             let reason = format!(
@@ -431,7 +439,7 @@ impl<'a> Planner<'a> {
             return Ok(self.boundary.clone());
         }
         let text = boundary::write(boundary::ONLY, &self.existing.other_buckets)
-            .or_else(|| boundary::write(boundary::ALL_BUT, &self.target.all_buckets()))
+            .or_else(|| boundary::write(boundary::ALL_BUT, &self.destination.all_buckets()))
             .ok_or(
                 "the account has too many other buckets to deny them: import into a new account",
             )?;

@@ -1,7 +1,7 @@
 use super::policies::statement;
 use super::{bucket, iam_files, pack, skipped, with_request};
 use crate::{
-    IamExport, IamReport, IamTarget, apply_identities, correct_boundaries, plan_identities,
+    IamDestination, IamExport, IamReport, apply_identities, correct_boundaries, plan_identities,
 };
 use ringfort_access::authorization::identity::{IdentityDecision, ask};
 use ringfort_catalog::testing::OneNode;
@@ -31,8 +31,8 @@ fn source() -> Value {
     tables
 }
 
-fn target<'a>(origin: &'a str, buckets: &'a [String]) -> IamTarget<'a> {
-    IamTarget {
+fn destination<'a>(origin: &'a str, buckets: &'a [String]) -> IamDestination<'a> {
+    IamDestination {
         account: "root",
         origin,
         source_key: "admin",
@@ -49,10 +49,14 @@ fn export(tables: &Value) -> IamExport {
 
 async fn import(catalog: &Catalog, origin: &str, tables: &Value) -> IamReport {
     let (export, buckets) = (export(tables), ["new".to_owned()]);
-    let target = target(origin, &buckets);
-    let planned = plan_identities(catalog, &export, &target).await.unwrap();
+    let destination = destination(origin, &buckets);
+    let planned = plan_identities(catalog, &export, &destination)
+        .await
+        .unwrap();
     assert_eq!(
-        apply_identities(catalog, &export, &target).await.unwrap(),
+        apply_identities(catalog, &export, &destination)
+            .await
+            .unwrap(),
         planned
     );
     planned
@@ -117,11 +121,11 @@ async fn users_keep_the_buckets_of_an_earlier_import() {
     let (catalog, earlier) = (OneNode::default().catalog(), ["first".to_owned()]);
     bucket(&catalog, "first").await;
     bucket(&catalog, "old").await;
-    let target = IamTarget {
+    let destination = IamDestination {
         earlier_buckets: &earlier,
-        ..target("one", &[])
+        ..destination("one", &[])
     };
-    apply_identities(&catalog, &export(&source()), &target)
+    apply_identities(&catalog, &export(&source()), &destination)
         .await
         .unwrap();
     assert_eq!(allowed(&catalog, "GetObject first/k").await.len(), 3);
@@ -137,14 +141,14 @@ async fn a_later_import_admits_only_users_of_the_same_minio_to_its_buckets() {
     let mut other = source();
     other["users"]["ann@example.com"]["secretKey"] = json!("another secret");
     other["svcaccts"] = json!({});
-    let target = target("two", &later);
+    let destination = destination("two", &later);
     for (export, applies, admitted) in [
         (None, true, 0),
         (Some(export(&other)), true, 0),
         (Some(export(&source())), false, 0),
         (Some(export(&source())), true, 3),
     ] {
-        let omissions = correct_boundaries(&catalog, export.as_ref(), &target, applies);
+        let omissions = correct_boundaries(&catalog, export.as_ref(), &destination, applies);
         assert_eq!(omissions.await.unwrap().len(), 1);
         assert_eq!(allowed(&catalog, "GetObject later/k").await.len(), admitted);
     }
@@ -159,15 +163,15 @@ async fn the_report_names_each_bucket_of_the_source_that_stays_denied() {
     }
     import(&catalog, "one", &source()).await;
     let names = ["first", "empty", "absent"].map(str::to_owned);
-    let target = IamTarget {
+    let destination = IamDestination {
         earlier_buckets: &names[..1],
         source_buckets: &names,
-        ..target("two", &[])
+        ..destination("two", &[])
     };
     let export = export(&source());
     // The second time, `first` has been admitted.
     for count in [2, 1] {
-        let omissions = correct_boundaries(&catalog, Some(&export), &target, true);
+        let omissions = correct_boundaries(&catalog, Some(&export), &destination, true);
         let omissions = omissions.await.unwrap();
         assert_eq!(omissions.len(), count);
         assert!(omissions[0].is_note && omissions[0].reason.contains("the bucket empty."));
@@ -185,7 +189,7 @@ async fn the_report_names_who_loses_the_list_of_buckets() {
         ("Allow s3:PutObject *", false),
     ] {
         tables["policies"]["put"]["Statement"] = statement(written);
-        let report = plan_identities(&catalog, &export(&tables), &target("one", &[]))
+        let report = plan_identities(&catalog, &export(&tables), &destination("one", &[]))
             .await
             .unwrap();
         let mut named = report
@@ -205,11 +209,13 @@ async fn a_disabled_group_is_a_loss_unless_minio_is_known_to_deny_its_members() 
         (Some("2024-02-26T09:33:48Z"), true),
         (Some("2025-01-20T14-49-07Z"), false),
     ] {
-        let target = IamTarget {
+        let destination = IamDestination {
             release,
-            ..target("one", &[])
+            ..destination("one", &[])
         };
-        let report = plan_identities(&catalog, &export, &target).await.unwrap();
+        let report = plan_identities(&catalog, &export, &destination)
+            .await
+            .unwrap();
         assert_eq!(skipped(&report.omissions).contains(&"user Bob"), is_loss);
     }
 }

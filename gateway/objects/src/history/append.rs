@@ -140,8 +140,8 @@ impl Append<'_> {
             id,
             body: BodyNeed::None,
         })?;
-        let target = alias.state.as_ref().and_then(KeyState::aliased_version);
-        Ok(target.is_some_and(|version| state.counts_row(version)))
+        let aliased = alias.state.as_ref().and_then(KeyState::aliased_version);
+        Ok(aliased.is_some_and(|version| state.counts_row(version)))
     }
 
     fn write<R>(

@@ -21,4 +21,4 @@ pub use list::{HistoryEntry, HistoryPage, KeyHistory};
 pub use replica::{
     ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState, short_digest,
 };
-pub use selection::{Candidate, awaits_replication, replication_status, target_id};
+pub use selection::{Candidate, awaits_replication, destination_id, replication_status};

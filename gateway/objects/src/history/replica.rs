@@ -92,13 +92,13 @@ impl ReplicaLabels {
         (known | self.digest()) & 1
     }
 
-    /// Whether a target whose labels had this digest may have got a legal hold from here.
+    /// Whether a destination whose labels had this digest may have got a legal hold from here.
     #[must_use]
     pub const fn has_hold(digest: u64) -> bool {
         digest & 1 == 1
     }
 
-    /// The same, for a copy that has the lock `held`. Only a hold that replication has set is released.
+    /// These labels, for a copy that has the lock `held`. Only a hold that replication has set is released.
     #[must_use]
     pub fn keeping_hold(&self, held: Lock, may_release: bool) -> Self {
         let is_kept = held.legal_hold == Some(true) && !may_release;
@@ -156,20 +156,20 @@ pub struct ReplicationState {
     pub received: Option<u64>,
     /// How often other stores have sent labels for it.
     pub revision: u64,
-    /// One for each target that has been tried.
+    /// One for each destination that has been tried.
     pub deliveries: Vec<ReplicaDelivery>,
 }
 
-/// What one target has of an object.
+/// What one destination has of an object.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ReplicaDelivery {
-    /// Identifies the target.
-    pub target: u64,
+    /// Identifies the destination.
+    pub destination: u64,
     /// The digest of the labels that it has; `None` until it has the object.
     pub labels: Option<u64>,
-    /// The copy's version id, unless the target is a Ringfort or has no versions.
+    /// The copy's version id, unless the destination is a Ringfort or has no versions.
     pub version_id: Option<String>,
-    /// The copy's ETag, unless the target is a Ringfort.
+    /// The copy's ETag, unless the destination is a Ringfort.
     pub etag: String,
     /// Whether the last try has failed.
     pub has_failed: bool,
@@ -189,10 +189,12 @@ impl ReplicationState {
         extensions.set(STATE, Some(self).filter(|it| **it != Self::default()));
     }
 
-    /// What is known about one target.
+    /// What is known about one destination.
     #[must_use]
-    pub fn delivery(&self, target: u64) -> Option<&ReplicaDelivery> {
-        self.deliveries.iter().find(|it| it.target == target)
+    pub fn delivery(&self, destination: u64) -> Option<&ReplicaDelivery> {
+        self.deliveries
+            .iter()
+            .find(|it| it.destination == destination)
     }
 }
 

@@ -5,14 +5,14 @@ use crate::object_encryption;
 use ringfort_catalog::Bucket;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
-use ringfort_s3::replication::{Replication, ReplicationRule, ReplicationTarget};
+use ringfort_s3::replication::{Replication, ReplicationDestination, ReplicationRule};
 use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
 
-/// Identifies a target in the state of an object.
+/// Identifies a destination in the state of an object.
 #[must_use]
-pub fn target_id(target: &ReplicationTarget) -> u64 {
-    short_digest(target.to_string().as_bytes())
+pub fn destination_id(destination: &ReplicationDestination) -> u64 {
+    short_digest(destination.to_string().as_bytes())
 }
 
 /// A version, as rules see it.
@@ -29,15 +29,15 @@ pub struct Candidate<'a> {
 }
 
 impl Candidate<'_> {
-    /// The rule that replicates it to a target.
+    /// The rule that replicates it to a destination.
     #[must_use]
     pub fn rule<'r>(
         self,
         rules: &'r Replication,
-        target: &ReplicationTarget,
+        destination: &ReplicationDestination,
     ) -> Option<&'r ReplicationRule> {
         let tags = self.head.map(|head| labels::tags(&head.extensions));
-        let rule = rules.rule_for(target, self.key, &tags.unwrap_or_default())?;
+        let rule = rules.rule_for(destination, self.key, &tags.unwrap_or_default())?;
         let is_selected = match self.head {
             None => rule.replicates_markers(),
             Some(head) if rule.kms_objects == Some(false) => {
@@ -50,7 +50,7 @@ impl Candidate<'_> {
     }
 }
 
-/// The value of an object's `x-amz-replication-status`. With several targets, it is `COMPLETED` once all have the object.
+/// The value of an object's `x-amz-replication-status`. With several destinations, it is `COMPLETED` once all have the object.
 #[must_use]
 pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Option<&'static str> {
     if !bucket.has_replicas && bucket.settings.replication.is_none() {
@@ -68,23 +68,29 @@ pub fn replication_status(bucket: &Bucket, key: &str, head: &ObjectHead) -> Opti
         is_new: false,
     };
     let labels = Some(ReplicaLabels::of(&head.extensions).digest());
-    let of_target = |target| match state.delivery(target_id(target)) {
+    let of_destination = |destination| match state.delivery(destination_id(destination)) {
         // The rules may have changed since it was tried.
-        Some(delivery) if delivery.labels != labels && candidate.rule(rules, target).is_none() => {
+        Some(delivery)
+            if delivery.labels != labels && candidate.rule(rules, destination).is_none() =>
+        {
             None
         }
         Some(delivery) if delivery.is_skipped => None,
         Some(delivery) if delivery.labels == labels => Some("COMPLETED"),
         Some(delivery) if delivery.has_failed => Some("FAILED"),
         Some(_) => Some("PENDING"),
-        None => candidate.rule(rules, target).map(|_| "PENDING"),
+        None => candidate.rule(rules, destination).map(|_| "PENDING"),
     };
-    let statuses: Vec<_> = rules.targets().into_iter().filter_map(of_target).collect();
+    let statuses: Vec<_> = rules
+        .destinations()
+        .into_iter()
+        .filter_map(of_destination)
+        .collect();
     let mut worst_first = ["FAILED", "PENDING", "COMPLETED"].into_iter();
     worst_first.find(|it| statuses.contains(it))
 }
 
-/// Whether a target still waits for this object. As on S3, lifecycle rules then leave it alone.
+/// Whether a destination still waits for this object. As on S3, lifecycle rules then leave it alone.
 #[must_use]
 pub fn awaits_replication(bucket: &Bucket, key: &str, head: &ObjectHead) -> bool {
     matches!(

@@ -1,7 +1,7 @@
 //! Stores and verifies the body of a foreign object.
 
 use super::{AppendError, ForeignObject, ForeignPart};
-use crate::body::{BodyTarget, plain_checksums};
+use crate::body::{BodyOptions, plain_checksums};
 use crate::encryption::BodyCipher;
 use crate::{BodySource, NewObject, ObjectHandle, PendingChunks, WrittenBody};
 use bytes::Bytes;
@@ -90,14 +90,17 @@ impl Transfer<'_> {
         &self,
         part: ForeignPart<E>,
     ) -> Result<WrittenBody, AppendError<E>> {
-        let target = BodyTarget {
+        let body_options = BodyOptions {
             owner: self.owner,
             labels: &self.object.labels,
             key: self.cipher.key.clone(),
         };
         let decoder = Box::new(PayloadReader::plain(part.size, self.object.algorithm()));
         let mut source = PartSource { part, error: None };
-        let written = self.handle.write_body(target, &mut source, decoder).await;
+        let written = self
+            .handle
+            .write_body(body_options, &mut source, decoder)
+            .await;
         written.map_err(|error| source.error.unwrap_or(AppendError::Store(error)))
     }
 

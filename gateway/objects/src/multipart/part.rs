@@ -3,7 +3,7 @@
 //! Order: a linearizable read shows the upload open, then chunks, then the part's own register. The chunks of a part, and of any
 //! part that it replaces, stay until the upload has ended.
 
-use crate::body::{BodyTarget, plain_checksums};
+use crate::body::{BodyOptions, plain_checksums};
 use crate::encryption::BodyCipher;
 use crate::limits::{check_copy_size, check_put_size};
 use crate::multipart::complete::inherited_head;
@@ -97,8 +97,8 @@ impl ObjectHandle<'_> {
     ) -> Result<PartHead, OperationError> {
         check_put_size(decoder.length())?;
         let cipher = self.upload_cipher(upload, encryption, KeyUse::Body).await?;
-        let target = self.part_target(upload, &cipher, decoder.length()).await?;
-        let written = self.write_body(target, source, decoder).await?;
+        let body_options = self.part_options(upload, &cipher, decoder.length()).await?;
+        let written = self.write_body(body_options, source, decoder).await?;
         self.commit_part(upload, number, &cipher, written).await
     }
 
@@ -114,11 +114,11 @@ impl ObjectHandle<'_> {
     ) -> Result<PartHead, OperationError> {
         check_copy_size(range.end - range.start)?;
         let cipher = self.upload_cipher(upload, encryption, KeyUse::Body).await?;
-        let target = self
-            .part_target(upload, &cipher, range.end - range.start)
+        let body_options = self
+            .part_options(upload, &cipher, range.end - range.start)
             .await?;
         let written = self
-            .copy_body(target, source, range, part_algorithm(upload))
+            .copy_body(body_options, source, range, part_algorithm(upload))
             .await?;
         self.commit_part(upload, number, &cipher, written).await
     }
@@ -217,15 +217,15 @@ impl ObjectHandle<'_> {
         }))
     }
 
-    async fn part_target<'a>(
+    async fn part_options<'a>(
         &self,
         upload: &'a OpenUpload,
         cipher: &BodyCipher,
         size: u64,
-    ) -> Result<BodyTarget<'a>, OperationError> {
+    ) -> Result<BodyOptions<'a>, OperationError> {
         let usage = UsageDelta::of_bytes(size);
         self.precheck_quota(usage, async { Some(usage) }).await?;
-        Ok(BodyTarget {
+        Ok(BodyOptions {
             owner: BodyOwner::Upload(upload.id),
             labels: &upload.extensions,
             key: cipher.key.clone(),

@@ -316,7 +316,7 @@ impl QuotaReservation {
         self.limits.iter().all(|limit| limit.fits(growth))
     }
 
-    /// The same, but returns the error for a write that does not fit.
+    /// Returns the error for a write that does not fit.
     ///
     /// # Errors
     /// `QuotaExceeded`.

@@ -60,10 +60,10 @@ impl ObjectHandle<'_> {
     pub async fn stage_body(
         &self,
         version: ObjectVersion,
-        target: ManagedEncryption,
+        new_encryption: ManagedEncryption,
     ) -> Result<StagedBody, OperationError> {
         let request = EncryptionRequest {
-            managed: Some(target),
+            managed: Some(new_encryption),
             ..EncryptionRequest::default()
         };
         let from = self

@@ -17,7 +17,7 @@ pub enum RewriteOutcome {
     Unchanged,
     /// It is stored in the new way.
     Rewritten,
-    /// The same, but a replica is behind, so garbage collection has to delete the old body later.
+    /// It is stored in the new way, but a replica is behind, so garbage collection has to delete the old body later.
     OldBodyRetained,
 }
 

@@ -18,18 +18,18 @@ const PAGE: usize = 1_000;
 
 /// At `renamed/BUCKET/TIER`.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-struct Renamed {
+struct RenameRecord {
     /// Whether a backup of the bucket has begun since the last such move.
     is_being_saved: bool,
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("tier-renamed", types: [Renamed]);
+ringfort_pins::pin!("tier-renamed", types: [RenameRecord]);
 
-impl LedgerRecord for Renamed {}
+impl LedgerRecord for RenameRecord {}
 
 impl TierStores {
-    /// Notes a swap after which earlier backups cannot restore the version, although a later one can.
+    /// Notes a swap after which earlier backups cannot bring back the version, although a later one can.
     pub(crate) async fn note_swap(
         &self,
         bucket: &Bucket,
@@ -45,18 +45,19 @@ impl TierStores {
         if !self.records_renames() {
             return Ok(());
         }
-        self.remind(format!("{PREFIX}{}/{tier}", bucket.name)).await
+        self.write_reminder(format!("{PREFIX}{}/{tier}", bucket.name))
+            .await
     }
 
     /// Writes a record without the mark.
-    async fn remind(&self, name: String) -> Result<(), CatalogError> {
-        let wanted = Renamed {
+    async fn write_reminder(&self, name: String) -> Result<(), CatalogError> {
+        let wanted = RenameRecord {
             is_being_saved: false,
         };
         for _ in 0..crate::ATTEMPTS_MAX {
             let mut register = self
                 .catalog
-                .ledger_register::<Renamed>(name.clone())
+                .ledger_register::<RenameRecord>(name.clone())
                 .await?;
             if register.value() == Some(&wanted) || register.set(wanted.clone()).await? {
                 return Ok(());
@@ -68,8 +69,8 @@ impl TierStores {
     /// Call this before a backup reads the first of a bucket's versions.
     pub async fn begin_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
-            let mut register = self.catalog.ledger_register::<Renamed>(name).await?;
-            let marked = Renamed {
+            let mut register = self.catalog.ledger_register::<RenameRecord>(name).await?;
+            let marked = RenameRecord {
                 is_being_saved: true,
             };
             register.set(marked).await?;
@@ -77,7 +78,7 @@ impl TierStores {
         Ok(())
     }
 
-    /// Call this with the versions that it has read. It cannot restore one that was encrypted and has yet to move back.
+    /// Call this with the versions that it has read. It cannot bring back one that was encrypted and has yet to move back.
     pub async fn note_saved(
         &self,
         bucket: &Bucket,
@@ -99,10 +100,10 @@ impl TierStores {
             let name = format!("{PREFIX}{}/{class}", bucket.name);
             let register = self
                 .catalog
-                .ledger_register::<Renamed>(name.clone())
+                .ledger_register::<RenameRecord>(name.clone())
                 .await?;
             if register.value().is_some() {
-                self.remind(name).await?;
+                self.write_reminder(name).await?;
             }
         }
         Ok(())
@@ -111,7 +112,7 @@ impl TierStores {
     /// Call this once it has read the last.
     pub async fn end_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
-            let register = self.catalog.ledger_register::<Renamed>(name).await?;
+            let register = self.catalog.ledger_register::<RenameRecord>(name).await?;
             if register.value().is_some_and(|it| it.is_being_saved) {
                 register.remove().await?;
             }
@@ -127,13 +128,13 @@ impl TierStores {
         Ok(found.map(|(bucket, _)| bucket.to_owned()).collect())
     }
 
-    /// No backup reads a bucket that is gone, so the sweep removes its records.
+    /// No backup reads a bucket that is gone, so the scan removes its records.
     pub async fn forget_removed_buckets(&self) -> Result<(), CatalogError> {
         for name in self.renames(PREFIX).await? {
             let Some(bucket) = parse(&name).and_then(|it| BucketName::parse(it.0).ok()) else {
                 continue;
             };
-            let register = self.catalog.ledger_register::<Renamed>(name).await?;
+            let register = self.catalog.ledger_register::<RenameRecord>(name).await?;
             if self.catalog.bucket_fresh(&bucket).await?.is_none() {
                 register.remove().await?;
             }

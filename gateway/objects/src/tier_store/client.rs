@@ -48,13 +48,13 @@ pub struct TierClient {
     pub definition: TierDefinition,
     store: RemoteStore,
     patient_reads: Semaphore,
-    health: Mutex<Health>,
+    health: Mutex<StoreHealth>,
     /// The long lists that were read last, oldest first.
     pub(super) lists: Mutex<VecDeque<(UploadId, Arc<BodyList>)>>,
 }
 
 #[derive(Default)]
-struct Health {
+struct StoreHealth {
     answered: Option<Instant>,
     /// Set until the store answers again.
     error: Option<String>,
@@ -64,7 +64,7 @@ struct Health {
     expiry: Option<(Instant, String)>,
 }
 
-impl Health {
+impl StoreHealth {
     /// Whether the store seems to hang, to a read that began at this time.
     fn is_silent(&self, began: Instant) -> bool {
         let since = self.answered.map_or(began, |at| at.max(began));
@@ -116,7 +116,7 @@ impl TierStores {
         Ok(found.filter(|it| !it.definition.is_draining && it.accounts.includes(account)))
     }
 
-    /// Whether a tier exists, and is neither being brought home nor removed.
+    /// Whether a tier exists, and is neither being recalled nor removed.
     pub async fn is_open(&self, name: &str) -> Result<bool, CatalogError> {
         let found = self.client(name).await?;
         Ok(found.is_some_and(|it| !it.definition.is_draining))
@@ -257,7 +257,7 @@ impl TierClient {
     /// Fails if the store has announced an object's expiry. No other copy may be given up for that object.
     pub fn check_kept(&self, expiry: Option<&str>) -> Result<(), ReadError> {
         expiry.map_or(Ok(()), |it| {
-            Err(self.takes_away(&format!("expires the bodies ({it})")))
+            Err(self.lifecycle_rule_error(&format!("expires the bodies ({it})")))
         })
     }
 
@@ -266,7 +266,9 @@ impl TierClient {
         let retention = self.store.retention(&self.definition.bucket, folder);
         match self.note(folder, retention.await)? {
             Retention::Kept => return Ok(()),
-            Retention::TakenAway => return Err(self.takes_away("expires or archives the bodies")),
+            Retention::TakenAway => {
+                return Err(self.lifecycle_rule_error("expires or archives the bodies"));
+            }
             Retention::Unknown(_) => {}
         }
         let (keys, _) = self.list(folder, "").await?;
@@ -280,7 +282,7 @@ impl TierClient {
         Ok(())
     }
 
-    fn takes_away(&self, effect: &str) -> ReadError {
+    fn lifecycle_rule_error(&self, effect: &str) -> ReadError {
         let (tier, bucket) = (self.name(), &self.definition.bucket);
         let why = format!(
             "the tier {tier}: a lifecycle rule of the remote bucket {bucket} {effect}, which are the only copies: remove that rule"

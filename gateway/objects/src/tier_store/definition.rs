@@ -29,7 +29,7 @@ pub struct TierDefinition {
     pub storage_class: Option<String>,
     /// Whether clients must restore an object before they read it.
     pub requires_restore: bool,
-    /// Whether it takes nothing new, and its bodies are brought home.
+    /// Whether it takes nothing new, and its bodies are recalled.
     pub is_draining: bool,
 }
 

@@ -27,12 +27,12 @@ pub struct RemoteBody {
     name: RemoteName,
     /// Its chunks and parts.
     pub list: Arc<BodyList>,
-    purpose: Purpose,
+    purpose: ReadPurpose,
 }
 
 /// Why a body is read.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Purpose {
+enum ReadPurpose {
     /// For its bytes.
     Use,
     /// To give up another copy. So no cache may answer, and the store must not announce an expiry.
@@ -54,7 +54,7 @@ impl TierClient {
         body: &TieredBody,
         size: u64,
     ) -> Result<RemoteBody, ReadError> {
-        self.open_for(Purpose::Use, body, size).await
+        self.open_for(ReadPurpose::Use, body, size).await
     }
 
     /// Reads and verifies every byte of a body and of its list. Only then may the cluster give up its own copy.
@@ -64,14 +64,14 @@ impl TierClient {
         body: &TieredBody,
         size: u64,
     ) -> Result<(), ReadError> {
-        let stored = self.open_for(Purpose::Evidence, body, size).await?;
+        let stored = self.open_for(ReadPurpose::Evidence, body, size).await?;
         let count = stored.list.chunks.len();
         stored.verify(coordinator, 0..count).await
     }
 
     async fn open_for(
         self: &Arc<Self>,
-        purpose: Purpose,
+        purpose: ReadPurpose,
         body: &TieredBody,
         size: u64,
     ) -> Result<RemoteBody, ReadError> {
@@ -96,13 +96,13 @@ impl TierClient {
 
     async fn read_list(
         self: &Arc<Self>,
-        purpose: Purpose,
+        purpose: ReadPurpose,
         name: RemoteName,
         key: &DataKey,
         len: u64,
     ) -> Result<Arc<BodyList>, ReadError> {
         let cached = self.lists.lock().iter().find(|it| it.0 == name.id).cloned();
-        if let Some((_, list)) = cached.filter(|_| purpose == Purpose::Use) {
+        if let Some((_, list)) = cached.filter(|_| purpose == ReadPurpose::Use) {
             return Ok(list);
         }
         let mut download = self.get(self.key_of(name, Piece::List), 0..len).await?;
@@ -124,7 +124,7 @@ impl TierClient {
     }
 }
 
-impl Purpose {
+impl ReadPurpose {
     fn check(self, download: &Download) -> Result<(), ReadError> {
         match self {
             Self::Use => Ok(()),
@@ -183,7 +183,7 @@ impl RemoteBody {
         Ok(())
     }
 
-    /// The same for the segment of one chunk. Returns the first chunk after it.
+    /// Probes the segment of one chunk. Returns the first chunk after it.
     pub(crate) async fn probe_from(&self, index: usize) -> Result<usize, ReadError> {
         let number = index / SEGMENT_CHUNKS;
         self.probe_segment(number).await?;

@@ -158,7 +158,7 @@ impl Scan {
             budget,
         };
         let has_more = match self.cursor.unfinished.clone() {
-            Some(target) => self.check(&checker, &[target]).await.map(|()| true),
+            Some(to_check) => self.check(&checker, &[to_check]).await.map(|()| true),
             None => self.list_and_check(&checker).await,
         };
         has_more.map_err(CatalogError::Read)
@@ -198,9 +198,12 @@ impl Scan {
         checker: &VersionChecker<'_>,
         batch: &[VersionToCheck],
     ) -> Result<(), ReadError> {
-        let checks: Vec<_> = batch.iter().map(|target| checker.check(target)).collect();
+        let checks: Vec<_> = batch
+            .iter()
+            .map(|to_check| checker.check(to_check))
+            .collect();
         let outcomes = join_all(checks).await;
-        for (target, outcome) in batch.iter().zip(outcomes) {
+        for (to_check, outcome) in batch.iter().zip(outcomes) {
             let mut unfinished = None;
             match outcome {
                 Ok(CheckOutcome::Gone) => {}
@@ -214,22 +217,22 @@ impl Scan {
                     self.report.versions += u64::from(next_chunk.is_none());
                     unfinished = next_chunk.map(|first_chunk| VersionToCheck {
                         first_chunk,
-                        ..target.clone()
+                        ..to_check.clone()
                     });
                 }
                 Ok(CheckOutcome::Undecryptable(error)) => {
-                    self.add_unreadable(target, error.to_string())
+                    self.add_unreadable(to_check, error.to_string())
                 }
                 Ok(CheckOutcome::WrongParity(chunk)) => {
                     let reason = format!("the parity of chunk {chunk} does not decode to its data");
-                    let version = self.count_faulty(target, reason);
+                    let version = self.count_faulty(to_check, reason);
                     self.report.parity_samples += 1;
                     self.report.wrong_parity.push(version);
                 }
                 Err(ReadError::BucketChanged) => return Err(ReadError::BucketChanged),
-                Err(error) => self.add_unreadable(target, error.to_string()),
+                Err(error) => self.add_unreadable(to_check, error.to_string()),
             }
-            self.cursor.after = Some((target.key.clone(), target.version.id));
+            self.cursor.after = Some((to_check.key.clone(), to_check.version.id));
             self.cursor.unfinished = unfinished;
             if self.cursor.unfinished.is_some() {
                 break;
@@ -238,18 +241,18 @@ impl Scan {
         Ok(())
     }
 
-    fn add_unreadable(&mut self, target: &VersionToCheck, reason: String) {
-        let version = self.count_faulty(target, reason);
+    fn add_unreadable(&mut self, to_check: &VersionToCheck, reason: String) {
+        let version = self.count_faulty(to_check, reason);
         self.report.unreadable.push(version);
     }
 
     /// Counts a version as checked, and returns its entry for a list of the report.
-    fn count_faulty(&mut self, target: &VersionToCheck, reason: String) -> UnreadableVersion {
-        let id = VersionId::of(target.version, target.original_id.as_deref());
+    fn count_faulty(&mut self, to_check: &VersionToCheck, reason: String) -> UnreadableVersion {
+        let id = VersionId::of(to_check.version, to_check.original_id.as_deref());
         self.report.versions += 1;
         UnreadableVersion {
             bucket: self.cursor.bucket.clone(),
-            key: target.key.as_str().to_owned(),
+            key: to_check.key.as_str().to_owned(),
             version_id: id.as_str().to_owned(),
             reason,
         }
@@ -270,7 +273,7 @@ fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<VersionToCheck>>, Read
         else {
             continue;
         };
-        let target = VersionToCheck {
+        let to_check = VersionToCheck {
             key: parse_key(&key)?,
             version,
             original_id,
@@ -279,9 +282,9 @@ fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<VersionToCheck>>, Read
         let is_small = summary.size <= SMALL_BYTES;
         match batches.last_mut() {
             Some(batch) if is_small && was_small && batch.len() < SMALL_AT_ONCE => {
-                batch.push(target)
+                batch.push(to_check)
             }
-            _ => batches.push(vec![target]),
+            _ => batches.push(vec![to_check]),
         }
         was_small = is_small;
     }

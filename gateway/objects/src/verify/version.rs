@@ -72,12 +72,12 @@ const MOVED: CheckOutcome = CheckOutcome::Read {
 };
 
 impl VersionChecker<'_> {
-    pub(super) async fn check(&self, target: &VersionToCheck) -> Result<CheckOutcome, ReadError> {
-        let Some(stored) = self.locate(target).await? else {
+    pub(super) async fn check(&self, to_check: &VersionToCheck) -> Result<CheckOutcome, ReadError> {
+        let Some(stored) = self.locate(to_check).await? else {
             return Ok(CheckOutcome::Gone);
         };
         let read = if let Some(body) = &stored.remote {
-            match Box::pin(self.read_remote(target, body, stored.size)).await {
+            match Box::pin(self.read_remote(to_check, body, stored.size)).await {
                 Err(ReadError::Corrupt(why)) if stored.body.named_chunks().len() > 0 => {
                     Err(ReadError::Corrupt(format!(
                         "{why}. Do not delete it: its restored copy replaces that object when it expires"
@@ -86,9 +86,9 @@ impl VersionChecker<'_> {
                 read => read,
             }
         } else if stored.body.is_inline() {
-            self.read_inline(target, &stored).await
+            self.read_inline(to_check, &stored).await
         } else {
-            self.read_chunks(target, &stored).await
+            self.read_chunks(to_check, &stored).await
         };
         if matches!(
             read,
@@ -104,23 +104,26 @@ impl VersionChecker<'_> {
         let Err(error) = read else {
             return read;
         };
-        match self.locate(target).await? {
+        match self.locate(to_check).await? {
             None => Ok(CheckOutcome::Gone),
             Some(now) if now == stored => Err(error),
             Some(_) => Ok(MOVED),
         }
     }
 
-    async fn locate(&self, target: &VersionToCheck) -> Result<Option<VersionLocation>, ReadError> {
-        let id = target.version.id;
-        let mut row = RowKey::object(self.bucket.id, target.key.clone());
+    async fn locate(
+        &self,
+        to_check: &VersionToCheck,
+    ) -> Result<Option<VersionLocation>, ReadError> {
+        let id = to_check.version.id;
+        let mut row = RowKey::object(self.bucket.id, to_check.key.clone());
         let mut state = self.read_state(&row, false).await?;
         if state.counts_row(id) {
-            row.key = target.key.row_of(id);
+            row.key = to_check.key.row_of(id);
             let older = self.read_state(&row, false).await?;
             state = state.resolve_row(id, Some(older)).unwrap_or_default();
         }
-        let is_there = holds(&state, target);
+        let is_there = holds(&state, to_check);
         Ok(state.head.filter(|_| is_there).map(|head| VersionLocation {
             row,
             size: head.size,
@@ -138,11 +141,11 @@ impl VersionChecker<'_> {
 
     async fn read_inline(
         &self,
-        target: &VersionToCheck,
+        to_check: &VersionToCheck,
         stored: &VersionLocation,
     ) -> Result<CheckOutcome, ReadError> {
         // An inline body is in the same record as its state, so it cannot be missing.
-        if !self.is_quick && !holds(&self.read_state(&stored.row, true).await?, target) {
+        if !self.is_quick && !holds(&self.read_state(&stored.row, true).await?, to_check) {
             return Ok(MOVED);
         }
         Ok(CheckOutcome::Read {
@@ -154,14 +157,14 @@ impl VersionChecker<'_> {
 
     async fn read_chunks(
         &self,
-        target: &VersionToCheck,
+        to_check: &VersionToCheck,
         stored: &VersionLocation,
     ) -> Result<CheckOutcome, ReadError> {
         let chunks = self
             .coordinator
             .data_chunks(&stored.body, stored.size)
             .await?;
-        let (began, mut next, mut bytes) = (Instant::now(), target.first_chunk, 0);
+        let (began, mut next, mut bytes) = (Instant::now(), to_check.first_chunk, 0);
         let mut parity_samples = 0;
         for batch in chunks
             .get(next..)
@@ -194,13 +197,13 @@ impl VersionChecker<'_> {
 
     async fn read_remote(
         &self,
-        target: &VersionToCheck,
+        to_check: &VersionToCheck,
         body: &TieredBody,
         size: u64,
     ) -> Result<CheckOutcome, ReadError> {
         let remote = self.tiers.open_body(body, size).await?;
         let (count, began) = (remote.list.chunks.len(), Instant::now());
-        let (mut next, mut bytes) = (target.first_chunk, 0);
+        let (mut next, mut bytes) = (to_check.first_chunk, 0);
         let mut stored = remote.clone().chunks(self.coordinator, next..count);
         while next < count {
             if self.is_quick {
@@ -233,9 +236,9 @@ impl VersionChecker<'_> {
     }
 }
 
-fn holds(state: &KeyState, target: &VersionToCheck) -> bool {
+fn holds(state: &KeyState, to_check: &VersionToCheck) -> bool {
     let newest = state.versions().newest;
-    newest.is_some_and(|newest| newest.id == target.version.id)
+    newest.is_some_and(|newest| newest.id == to_check.version.id)
 }
 
 #[cfg(test)]
@@ -258,7 +261,7 @@ mod tests {
         put_text(object, "one", PutOptions::default())
             .await
             .unwrap();
-        let target = VersionToCheck {
+        let to_check = VersionToCheck {
             key: key.clone(),
             version: object.state().await.unwrap().versions().newest.unwrap(),
             original_id: None,
@@ -278,7 +281,7 @@ mod tests {
                 is_quick: true,
                 budget: Duration::MAX,
             };
-            let outcome = Box::pin(checker.check(&target)).await.unwrap();
+            let outcome = Box::pin(checker.check(&to_check)).await.unwrap();
             assert_eq!(matches!(outcome, CheckOutcome::Undecryptable(_)), is_named);
         }
     }

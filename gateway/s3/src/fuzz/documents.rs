@@ -2,7 +2,7 @@
 
 use super::{NOW_MS, checked};
 use crate::error::S3Error;
-use crate::lifecycle::{LifecycleDay, RuleTarget, TransitionMinimumSize};
+use crate::lifecycle::{LifecycleDay, RuleSubject, TransitionMinimumSize};
 use crate::object_lock::begin;
 use crate::tags::TaggedResource;
 use crate::website::WebsiteRequest;
@@ -84,7 +84,7 @@ fn fuzz_lifecycle_rules() {
     let read = |input: &[u8]| lifecycle::read_lifecycle(input, smallest, || "id".to_owned());
     round_trip("lifecycle rules", &examples, read, |rules| {
         let day = LifecycleDay::lasting(Duration::from_hours(24));
-        let _ = rules.object_expires(day, RuleTarget::marker("logs/a"), NOW_MS);
+        let _ = rules.object_expires(day, RuleSubject::marker("logs/a"), NOW_MS);
         let _ = rules.upload_expires(day, "logs/a", NOW_MS);
         lifecycle::write_lifecycle(rules)
     });

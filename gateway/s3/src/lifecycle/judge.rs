@@ -35,7 +35,7 @@ impl LifecycleDay {
 
 /// What a rule can apply to.
 #[derive(Clone, Copy, Debug)]
-pub struct RuleTarget<'a> {
+pub struct RuleSubject<'a> {
     /// Its key.
     pub key: &'a str,
     /// Its size in bytes; 0 for a delete marker.
@@ -44,7 +44,7 @@ pub struct RuleTarget<'a> {
     pub tags: Option<&'a Tags>,
 }
 
-impl<'a> RuleTarget<'a> {
+impl<'a> RuleSubject<'a> {
     /// A delete marker.
     #[must_use]
     pub fn marker(key: &'a str) -> Self {
@@ -96,7 +96,7 @@ pub struct ScheduledExpiry<'a> {
 }
 
 impl Filter {
-    pub(super) fn covers(&self, subject: RuleTarget<'_>) -> bool {
+    pub(super) fn covers(&self, subject: RuleSubject<'_>) -> bool {
         let has = |tag| subject.tags.is_none_or(|tags| tags.contains(tag));
         self.covers_key(subject.key)
             && self.size_above.is_none_or(|size| subject.size > size)
@@ -116,7 +116,7 @@ impl Lifecycle {
     pub fn object_expires(
         &self,
         day: LifecycleDay,
-        object: RuleTarget<'_>,
+        object: RuleSubject<'_>,
         made_ms: u64,
     ) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| match rule.expiration? {
@@ -136,7 +136,7 @@ impl Lifecycle {
         made_ms: u64,
     ) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| match rule.expiration? {
-            _ if !rule.filter.covers(RuleTarget::marker(key)) => None,
+            _ if !rule.filter.covers(RuleSubject::marker(key)) => None,
             Expiration::Days(days) => Some(day.midnight_after(made_ms, days)),
             Expiration::From(time_ms) => Some(time_ms),
             Expiration::LoneMarker(is_removed) => is_removed.then_some(made_ms),
@@ -148,7 +148,7 @@ impl Lifecycle {
     pub fn older_expires(
         &self,
         day: LifecycleDay,
-        version: RuleTarget<'_>,
+        version: RuleSubject<'_>,
         behind: NoncurrentPosition,
     ) -> Option<ScheduledExpiry<'_>> {
         self.earliest(|rule| {

@@ -40,8 +40,8 @@ fn of(rules: Vec<Rule>) -> Lifecycle {
     }
 }
 
-fn object(key: &str) -> RuleTarget<'_> {
-    RuleTarget {
+fn object(key: &str) -> RuleSubject<'_> {
+    RuleSubject {
         key,
         size: 10,
         tags: None,
@@ -105,17 +105,17 @@ fn a_filter_covers_what_meets_all_of_its_conditions() {
         size_below: Some(8),
     };
     let tags = vec![tag("a"), tag("b"), tag("c")];
-    let covers = |key, size, tags| filter.covers(RuleTarget { key, size, tags });
+    let covers = |key, size, tags| filter.covers(RuleSubject { key, size, tags });
     assert!(covers("p/", 6, Some(&tags)) && covers("p/", 7, None));
     assert!(!covers("q/", 6, Some(&tags)));
     assert!(!covers("p/", 5, Some(&tags)) && !covers("p/", 8, Some(&tags)));
     assert!(!covers("p/", 6, Some(&vec![tag("a")])));
-    assert!(!filter.covers(RuleTarget::marker("p/")));
+    assert!(!filter.covers(RuleSubject::marker("p/")));
     let small = Filter {
         size_below: Some(1),
         ..Filter::default()
     };
-    assert!(small.covers(RuleTarget::marker("k")) && !small.covers(object("k")));
+    assert!(small.covers(RuleSubject::marker("k")) && !small.covers(object("k")));
 }
 
 #[test]
@@ -215,7 +215,7 @@ proptest::proptest! {
         tagged.filter.tags = vec![tag.clone()];
         let rules = of(vec![tagged, expiring("s", "", Expiration::Days(3))]);
         let tags = if has { vec![tag] } else { Vec::new() };
-        let known = RuleTarget { tags: Some(&tags), ..object("k") };
+        let known = RuleSubject { tags: Some(&tags), ..object("k") };
         let at_ms = |subject| rules.object_expires(DAY, subject, 0).unwrap().at_ms;
         proptest::prop_assert!(at_ms(object("k")) <= at_ms(known));
         proptest::prop_assert!(rules.asks_for_tags("k"));

@@ -6,7 +6,7 @@
 mod judge;
 mod transition;
 
-pub use judge::{LifecycleDay, NoncurrentPosition, RuleTarget, ScheduledExpiry};
+pub use judge::{LifecycleDay, NoncurrentPosition, RuleSubject, ScheduledExpiry};
 pub use transition::{TRANSITION_CLASSES, Transition, TransitionTime, VersionAge};
 
 use ringfort_types::labels::Tags;

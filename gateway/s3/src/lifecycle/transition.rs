@@ -4,7 +4,7 @@
 //! Versions only move to colder classes. Of several transitions that are due, the coldest wins.
 
 use super::{
-    Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleTarget, ScheduledExpiry,
+    Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleSubject, ScheduledExpiry,
     TransitionMinimumSize,
 };
 use ringfort_types::extensions::encode;
@@ -100,7 +100,7 @@ impl Lifecycle {
     pub fn transitions(
         &self,
         day: LifecycleDay,
-        version: RuleTarget<'_>,
+        version: RuleSubject<'_>,
         class: Option<&str>,
         age: VersionAge,
         now_ms: u64,
@@ -205,7 +205,7 @@ mod tests {
     ) -> String {
         let (day, version) = (
             LifecycleDay::lasting(Duration::from_millis(1)),
-            RuleTarget {
+            RuleSubject {
                 key: "k",
                 size,
                 tags: None,

@@ -15,14 +15,14 @@ use crate::error::{ErrorCode, S3Error};
 use crate::lifecycle::FilterPlace;
 use crate::names::BucketName;
 use crate::operation::not_implemented;
-use crate::replication::{ARN_PREFIX, Replication, ReplicationRule, ReplicationTarget};
+use crate::replication::{ARN_PREFIX, Replication, ReplicationDestination, ReplicationRule};
 use crate::storage_class;
 use crate::switched_off::DisabledOptions;
 use std::collections::{BTreeMap, BTreeSet};
 
 const ROOT: &str = "ReplicationConfiguration";
 const RULES_MAX: usize = 1_000;
-const TARGETS_MAX: usize = 16;
+const DESTINATIONS_MAX: usize = 16;
 const ID_CHARS_MAX: usize = 255;
 const ROLE_BYTES_MAX: usize = 2_048;
 
@@ -105,9 +105,9 @@ pub fn check_replication(replication: &Replication) -> Result<(), S3Error> {
             "Found overlapping prefixes '{one}' and '{other}'"
         )));
     }
-    if replication.targets().len() > TARGETS_MAX {
+    if replication.destinations().len() > DESTINATIONS_MAX {
         return Err(invalid(format!(
-            "A bucket can be replicated to at most {TARGETS_MAX} destinations."
+            "A bucket can be replicated to at most {DESTINATIONS_MAX} destinations."
         )));
     }
     Ok(())
@@ -213,7 +213,7 @@ impl Draft {
             is_enabled: is_enabled("Rule/Status", self.text(&["Status"]))?,
             filter,
             arn: arn.to_owned(),
-            target: parse_target(arn, role)?,
+            destination: parse_destination(arn, role)?,
             storage_class: owned(&["Destination", "StorageClass"]),
             kms_key: owned(&["Destination", ENCRYPTION, KMS_KEY]),
             delete_markers: self.switch(&[MARKERS])?,
@@ -229,7 +229,7 @@ impl Draft {
     }
 }
 
-fn parse_target(arn: &str, role: &str) -> Result<ReplicationTarget, S3Error> {
+fn parse_destination(arn: &str, role: &str) -> Result<ReplicationDestination, S3Error> {
     let named = arn.strip_prefix(ARN_PREFIX);
     let named = named.and_then(|rest| rest.split_once("::"));
     let of_role = role.trim().rsplit(['/', ':']).next();
@@ -237,7 +237,7 @@ fn parse_target(arn: &str, role: &str) -> Result<ReplicationTarget, S3Error> {
         .or(of_role.zip(arn.strip_prefix("arn:aws:s3:::")))
         .filter(|(_, bucket)| BucketName::parse(bucket).is_ok())
         .ok_or_else(|| S3Error::invalid_argument("Invalid ARN", "Bucket", arn))?;
-    Ok(ReplicationTarget {
+    Ok(ReplicationDestination {
         remote: remote.to_owned(),
         bucket: bucket.to_owned(),
     })
@@ -355,11 +355,14 @@ const fn status(is_on: bool) -> &'static str {
     if is_on { "Enabled" } else { "Disabled" }
 }
 
-/// The targets in one line.
+/// The destinations in one line.
 #[must_use]
 pub fn summarize(replication: &Replication) -> String {
-    let targets = replication.targets().into_iter().map(ToString::to_string);
-    targets.collect::<Vec<_>>().join(", ")
+    let destinations = replication
+        .destinations()
+        .into_iter()
+        .map(ToString::to_string);
+    destinations.collect::<Vec<_>>().join(", ")
 }
 
 #[cfg(test)]
@@ -388,13 +391,13 @@ mod tests {
         let read = read_replication(document(&[V2, &tagged]).as_bytes()).unwrap();
         let written = write_replication(&read);
         assert_eq!(read_replication(written.as_bytes()).unwrap(), read);
-        let target = ReplicationTarget::parse("far/copy").unwrap();
-        let priority = |tags| read.rule_for(&target, "key", &tags).unwrap().priority;
+        let destination = ReplicationDestination::parse("far/copy").unwrap();
+        let priority = |tags| read.rule_for(&destination, "key", &tags).unwrap().priority;
         assert_eq!(priority(Vec::new()), Some(1));
         assert_eq!(priority(vec![("k".into(), "v".into())]), Some(2));
         assert_eq!(
-            parse_target("arn:ringfort:s3:far::copy", "").unwrap(),
-            target
+            parse_destination("arn:ringfort:s3:far::copy", "").unwrap(),
+            destination
         );
     }
 

@@ -383,7 +383,7 @@ impl Cluster {
             wait(Duration::from_secs(30), || self.change("--use", &what))?;
             self.drained.pop();
         }
-        self.restore_replicas()
+        self.replace_lost_replicas()
     }
 
     /// What processes did since the last look and never may: see [`Machine::misdeeds`].

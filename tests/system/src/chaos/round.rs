@@ -356,7 +356,7 @@ impl Rounds {
         self.cluster.wait_whole(patience)?;
         if nemeses.iter().any(|it| it.suffers() == Suffers::Nobody) {
             self.cluster.wait_replicas(patience)?;
-            self.cluster.restore_control()?;
+            self.cluster.refill_control_set()?;
         }
         if nemeses.contains(&Nemesis::BitFlips) {
             self.cluster.begin_scrub()?;

@@ -15,7 +15,7 @@ use crate::random::{Random, mix};
 use crate::recorded;
 use futures_util::future::{join_all, try_join_all};
 use http::Method;
-use ringfort_control::recover::Wanted;
+use ringfort_control::recover::RecoveryOptions;
 use ringfort_ring::id::{NodeId, PartitionId};
 use std::sync::Arc;
 use std::time::Duration;
@@ -208,9 +208,9 @@ impl<'a> Incident<'a> {
 
     /// Repeats the command at any remaining node until it succeeds. Lost messages and a power loss can interrupt the first attempts.
     async fn recover(&mut self, lost: &[NodeId]) -> Result<(), String> {
-        let wanted = Wanted {
+        let wanted = RecoveryOptions {
             nodes: lost.iter().copied().collect(),
-            ..Wanted::default()
+            ..RecoveryOptions::default()
         };
         let machines = self.cluster.machines.iter();
         let remaining: Vec<_> = machines.filter(|it| it.lock().is_up()).collect();

@@ -153,11 +153,11 @@ pub fn copy_folder(from: &Path, to: &Path) -> std::io::Result<()> {
     create_folder(to).map_err(std::io::Error::other)?;
     for entry in std::fs::read_dir(from)? {
         let entry = entry?;
-        let target = to.join(entry.file_name());
+        let copy_path = to.join(entry.file_name());
         if entry.file_type()?.is_dir() {
-            copy_folder(&entry.path(), &target)?;
+            copy_folder(&entry.path(), &copy_path)?;
         } else {
-            std::fs::copy(entry.path(), target)?;
+            std::fs::copy(entry.path(), copy_path)?;
         }
     }
     Ok(())

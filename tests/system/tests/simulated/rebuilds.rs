@@ -4,7 +4,7 @@
 
 use bytes::Bytes;
 use http::Method;
-use ringfort_control::recover::Wanted;
+use ringfort_control::recover::RecoveryOptions;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::{Engine, Mutation};
 use ringfort_ring::change::LayoutChange;
@@ -395,7 +395,7 @@ fn collection_keeps_the_fragments_of_objects_and_takes_the_rest() {
 fn a_recovery_rebuilds_from_k_survivors_that_are_no_majority() {
     on_coded_cluster(8, 6, "2+2", async |cluster| {
         let mut store = Store::new(&cluster, 8).await;
-        let mut wanted = Wanted::default();
+        let mut wanted = RecoveryOptions::default();
         for machine in &cluster.machines[..2] {
             machine.lock().crash(true);
             wanted.nodes.extend([machine.lock().id]);

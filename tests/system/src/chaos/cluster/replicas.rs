@@ -28,7 +28,7 @@ impl Cluster {
         self.change("--replicas", &replicas.to_string())
     }
 
-    pub(super) fn restore_replicas(&self) -> Result<(), String> {
+    pub(super) fn replace_lost_replicas(&self) -> Result<(), String> {
         let Some(before) = &self.before else {
             return Ok(());
         };
@@ -68,7 +68,7 @@ impl Cluster {
     ///
     /// # Errors
     /// The cluster refuses.
-    pub fn restore_control(&mut self) -> Result<(), String> {
+    pub fn refill_control_set(&mut self) -> Result<(), String> {
         let Some(before) = self.before.take() else {
             return Ok(());
         };

@@ -1,6 +1,6 @@
 //! Copies: each of one whole version of its source, which was there while it was copied.
 //!
-//! A copy is a write of its target, with an id of its own in its metadata, and a read of its source.
+//! A copy is a write of its new key, with an id of its own in its metadata, and a read of its source.
 
 use super::one::{COPY_ID, OneClient};
 use crate::clients::body;
@@ -18,11 +18,11 @@ pub fn id_of(answer: &Answer) -> String {
 
 impl OneClient {
     pub(super) async fn copy(&mut self, gateway: usize, source: &str, number: u64) -> Outcome {
-        let target = self.copy_key(number);
+        let new_key = self.copy_key(number);
         let name = &self.register.workload.name;
         let id = format!("{name}-c{}-{}-copy", self.number, self.operations);
         self.register.written.lock().copies.insert(id.clone(), None);
-        let (from, path) = (self.path(source), self.path(&target));
+        let (from, path) = (self.path(source), self.path(&new_key));
         let mut headers = vec![
             ("x-amz-copy-source", from.as_str()),
             ("x-amz-metadata-directive", "REPLACE"),
@@ -62,7 +62,7 @@ impl OneClient {
             self.note(read.answered(returned, Outcome::Ok));
         }
         let mut line = self.line(Kind::Put, &exchange);
-        line.key = Some(target);
+        line.key = Some(new_key);
         line.value = Some(id);
         line.if_absent = if_absent;
         self.note(line.answered(returned, outcome))

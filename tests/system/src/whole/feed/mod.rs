@@ -31,7 +31,7 @@ const BUCKET: &str = "feed";
 const WRITERS: u64 = 3;
 const KEYS: u64 = 4;
 const PATIENCE: Duration = Duration::from_secs(30);
-/// Longer than the longest backoff, a lease and a sweep.
+/// Longer than the longest backoff, a lease and an outbox scan.
 const DELIVERED_WITHIN_S: u64 = 60;
 
 /// The workload of one run.

@@ -4,7 +4,7 @@ use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use crate::lifecycle::set_day;
 use ringfort_catalog::RewriteAction;
-use ringfort_control::recover::Wanted;
+use ringfort_control::recover::RecoveryOptions;
 use ringfort_feed::{Gap, SubscriptionStatus, WatchError};
 use ringfort_objects::swap::RewriteOutcome;
 use ringfort_rewrite::rewrite_version;
@@ -168,9 +168,9 @@ fn a_recovery_is_reported_before_any_later_event() {
         pass_ms(5_000).await;
         let (remaining, lost) = store.cluster.machines.split_first().unwrap();
         lost.iter().for_each(|it| it.lock().crash(true));
-        let wanted = Wanted {
+        let wanted = RecoveryOptions {
             nodes: lost.iter().map(|it| it.lock().id).collect(),
-            ..Wanted::default()
+            ..RecoveryOptions::default()
         };
         pass_ms(5_000).await;
         let recoverer = Arc::clone(&remaining.lock().running.as_ref().unwrap().recoverer);

@@ -5,7 +5,7 @@
 mod bodies;
 mod closed;
 mod ids;
-mod restore;
+mod rewind;
 
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt as _};

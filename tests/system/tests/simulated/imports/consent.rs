@@ -35,8 +35,8 @@ impl Stores {
     }
 
     fn list_bucket_as_created_in(&self, year: u32) {
-        self.source.misbehave(move |target, response| {
-            if target == "/" {
+        self.source.misbehave(move |uri, response| {
+            if uri == "/" {
                 let date =
                     format!("</Name><CreationDate>{year}-01-01T00:00:00.000Z</CreationDate>");
                 let listing = String::from_utf8_lossy(response.body()).replace("</Name>", &date);
@@ -133,8 +133,8 @@ fn consent_does_not_stretch_to_another_locked_version() {
         stores.start().await;
         let mut consent = ImportConsent::default();
         for keys in ["a", "ab"] {
-            stores.source.misbehave(move |target, response| {
-                if target.contains("versions") {
+            stores.source.misbehave(move |uri, response| {
+                if uri.contains("versions") {
                     for key in keys.chars() {
                         omit(response, &format!("<Key>{key}<"));
                     }
@@ -174,8 +174,8 @@ fn older_contents_overwrite_nothing_without_consent() {
         stores.put_all("a", "new").await;
         stores.start().await;
         stores.put_all("a", "old").await;
-        stores.source.misbehave(move |target, response| {
-            if target.contains("versions") {
+        stores.source.misbehave(move |uri, response| {
+            if uri.contains("versions") {
                 *response = http::Response::new(backup.clone());
             }
         });
@@ -203,10 +203,10 @@ fn one_locked_version_is_not_deleted_without_consent() {
         stores.put_all("abcd", "1").await;
         stores.send("PUT /source/a?legal-hold", HOLD).await;
         stores.start().await;
-        stores.source.misbehave(|target, response| {
-            if target.starts_with("/bucket/a") {
+        stores.source.misbehave(|uri, response| {
+            if uri.starts_with("/bucket/a") {
                 *response = error(404, "NoSuchVersion", "");
-            } else if target.contains("versions") {
+            } else if uri.contains("versions") {
                 omit(response, "<Key>a<");
             }
         });
@@ -222,10 +222,10 @@ fn a_source_that_empties_during_a_pass_deletes_nothing() {
         stores.put_all("abc", "1").await;
         stores.start().await;
         let mut is_first = true;
-        stores.source.misbehave(move |target, response| {
-            if target.starts_with("/bucket/") && !target.starts_with("/bucket/?") {
+        stores.source.misbehave(move |uri, response| {
+            if uri.starts_with("/bucket/") && !uri.starts_with("/bucket/?") {
                 *response = error(404, "NoSuchKey", "");
-            } else if target.contains("versions") && !std::mem::take(&mut is_first) {
+            } else if uri.contains("versions") && !std::mem::take(&mut is_first) {
                 omit(response, "<Key>");
             }
         });
@@ -244,8 +244,8 @@ fn a_bucket_becomes_public_only_with_consent_to_its_policy() {
     for consents in [false, true] {
         on_stores(false, async move |stores| {
             let serve = |policy: String| {
-                stores.source.misbehave(move |target, response| {
-                    if target.contains("?policy") {
+                stores.source.misbehave(move |uri, response| {
+                    if uri.contains("?policy") {
                         *response = http::Response::new(policy.clone().into());
                     }
                 });

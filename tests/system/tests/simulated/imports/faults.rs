@@ -4,8 +4,8 @@ use super::source::{error, omit};
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
 
-fn is_listing(target: &str) -> bool {
-    target.contains("versions")
+fn is_listing(uri: &str) -> bool {
+    uri.contains("versions")
 }
 
 fn needs_customer_key() -> http::Response<Bytes> {
@@ -25,8 +25,8 @@ fn a_listing_that_fails_or_leaves_something_out_deletes_nothing() {
             stores.send(&format!("PUT /source/{key}"), "3").await;
         }
         stores.start().await;
-        stores.source.misbehave(move |target, response| {
-            if is_listing(target) {
+        stores.source.misbehave(move |uri, response| {
+            if is_listing(uri) {
                 omit(response, &older);
                 omit(response, "<Key>b<");
             }
@@ -34,15 +34,15 @@ fn a_listing_that_fails_or_leaves_something_out_deletes_nothing() {
         assert_eq!(stores.run(FINISH).await.state, ImportState::Ready);
         assert_eq!(stores.reported(ImportSeverity::Failed).await, ["a", "b"]);
         for (status, code) in [(403, "AccessDenied"), (404, "NoSuchBucket")] {
-            stores.source.misbehave(move |target, response| {
-                if is_listing(target) {
+            stores.source.misbehave(move |uri, response| {
+                if is_listing(uri) {
                     *response = error(status, code, "");
                 }
             });
             assert_eq!(stores.run(SYNC).await.failed, 1);
         }
-        stores.source.misbehave(|target, response| {
-            if target != "/" {
+        stores.source.misbehave(|uri, response| {
+            if uri != "/" {
                 *response = error(404, "NoSuchBucket", "");
             }
         });
@@ -57,8 +57,8 @@ fn a_cluster_that_has_taken_the_address_of_its_source_opens_nothing() {
     on_stores(true, async |stores| {
         stores.start().await;
         let own = stores.ask("GET /bucket?versioning", "").await;
-        stores.source.misbehave(move |target, response| {
-            if target.contains("versioning") {
+        stores.source.misbehave(move |uri, response| {
+            if uri.contains("versioning") {
                 *response.headers_mut() = own.head.headers.clone();
             }
         });
@@ -75,9 +75,9 @@ fn keys_that_minio_counts_but_does_not_list_are_reported() {
         stores.send("PUT /source/x", "1").await;
         // One note always says that MinIO may hide keys.
         for (counted, notes) in [(1, 1), (2, 2)] {
-            stores.source.misbehave(move |target, response| {
+            stores.source.misbehave(move |uri, response| {
                 response.headers_mut().insert("server", "MinIO".parse().unwrap());
-                if target.ends_with("datausageinfo") {
+                if uri.ends_with("datausageinfo") {
                     let usage = format!(r#"{{"lastUpdate": "", "bucketsUsageInfo": {{"bucket": {{"objectsCount": {counted}}}}}}}"#);
                     *response.body_mut() = usage.into();
                 }
@@ -119,10 +119,10 @@ fn a_version_that_arrives_late_moves_the_newer_ones_without_the_source() {
         stores.send("DELETE /source/a", "").await;
         let small = stores.send("PUT /source/a", "small").await;
         let archive = |ids: Vec<String>| {
-            stores.source.misbehave(move |target, response| {
+            stores.source.misbehave(move |uri, response| {
                 if ids
                     .iter()
-                    .any(|id| target.ends_with(&format!("?versionId={id}")))
+                    .any(|id| uri.ends_with(&format!("?versionId={id}")))
                 {
                     *response = error(403, "InvalidObjectState", "");
                 }
@@ -159,8 +159,8 @@ fn a_crash_while_versions_move_loses_none() {
             stores.send("PUT /source/a", body).await;
         }
         let serve_only = |is_late: bool| {
-            stores.source.misbehave(move |target, response| {
-                let is_body = target.starts_with("/bucket/a?versionId") && !target.contains('&');
+            stores.source.misbehave(move |uri, response| {
+                let is_body = uri.starts_with("/bucket/a?versionId") && !uri.contains('&');
                 if is_body && (*response.body() == "late") != is_late {
                     *response = error(403, "InvalidObjectState", "");
                 }
@@ -234,8 +234,8 @@ fn a_skipped_version_is_reported_by_each_pass_and_displaces_nothing() {
     on_stores(true, async |stores| {
         let sealed = stores.send("PUT /source/a", "1").await;
         stores.send("PUT /source/a", "2").await;
-        stores.source.misbehave(move |target, response| {
-            if target.contains(&sealed) {
+        stores.source.misbehave(move |uri, response| {
+            if uri.contains(&sealed) {
                 *response = needs_customer_key();
             }
         });
@@ -253,10 +253,10 @@ fn a_write_after_the_last_pass_keeps_the_buckets_closed() {
         stores.send("PUT /source/late", "1").await;
         for (force, state) in [(false, ImportState::Ready), (true, ImportState::Done)] {
             let mut is_copied = false;
-            stores.source.misbehave(move |target, response| {
+            stores.source.misbehave(move |uri, response| {
                 // The work on a bucket ends with its uploads.
-                is_copied |= target.contains("uploads");
-                if is_listing(target) && !is_copied {
+                is_copied |= uri.contains("uploads");
+                if is_listing(uri) && !is_copied {
                     omit(response, "late");
                 }
             });
@@ -275,8 +275,8 @@ fn a_write_after_the_last_pass_keeps_the_buckets_closed() {
 fn locks_that_the_key_may_not_read_are_not_dropped_in_silence() {
     on_stores(true, async |stores| {
         stores.send("PUT /source/a", "1").await;
-        stores.source.misbehave(|target, response| {
-            if target.contains("retention") {
+        stores.source.misbehave(|uri, response| {
+            if uri.contains("retention") {
                 *response = error(403, "AccessDenied", "");
             }
         });
@@ -335,8 +335,8 @@ fn a_pass_outlasts_crashes_and_outages_and_reports_each_item_once() {
                 .await;
         }
         let sealed = stores.send("PUT /source/0", "").await;
-        stores.source.misbehave(|target, response| {
-            if target.starts_with("/bucket/0?") {
+        stores.source.misbehave(|uri, response| {
+            if uri.starts_with("/bucket/0?") {
                 *response = needs_customer_key();
             }
         });

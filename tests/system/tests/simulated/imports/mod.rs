@@ -97,10 +97,10 @@ impl Stores {
         Client::new(&self.cluster.clients(1), Duration::from_secs(60))
     }
 
-    /// `line` is a method and a target, such as `PUT /source/key?tagging`.
+    /// `line` is a method and a URI, such as `PUT /source/key?tagging`.
     async fn ask(&self, line: &str, body: &str) -> Answer {
-        let (method, target) = line.split_once(' ').unwrap();
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let (method, uri) = line.split_once(' ').unwrap();
+        let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
         let query: Vec<_> = query
             .split_terminator('&')
             .map(|it| it.split_once('=').unwrap_or((it, "")))

@@ -84,10 +84,10 @@ impl HttpClient for Source {
                 matches!(*request.method(), Method::GET | Method::HEAD),
                 "the source is only read"
             );
-            let target = request.uri().path_and_query().unwrap().as_str();
-            self.requests.lock().push(target.to_owned());
+            let uri = request.uri().path_and_query().unwrap().as_str();
+            self.requests.lock().push(uri.to_owned());
             let mut response = self.forward(&request).await;
-            (self.fault.lock())(target, &mut response);
+            (self.fault.lock())(uri, &mut response);
             Ok(response)
         })
     }

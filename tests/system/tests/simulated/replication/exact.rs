@@ -64,7 +64,7 @@ fn deleting_a_version_is_replicated_only_on_request() {
 }
 
 #[test]
-fn a_retention_at_the_target_is_never_weakened() {
+fn a_retention_at_the_destination_is_never_weakened() {
     on_sites(false, async |here, there| {
         const UNTIL: &str = "x-amz-object-lock-retain-until-date";
         here.send("PUT /bucket/key", "x").await;

@@ -4,7 +4,7 @@ use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::replication::LinkState;
 use ringfort_catalog::DefinitionKind as _;
-use ringfort_control::recover::Wanted;
+use ringfort_control::recover::RecoveryOptions;
 
 const NONCURRENT: &str =
     "<NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>";
@@ -55,7 +55,7 @@ fn a_delayed_request_changes_nothing() {
 }
 
 #[test]
-fn a_failing_key_is_parked_and_holds_up_only_the_time() {
+fn a_failing_key_is_queued_and_holds_up_only_the_time() {
     on_sites(false, async |here, there| {
         here.replicate(rule()).await;
         here.wire.misbehave(|line| {
@@ -73,7 +73,7 @@ fn a_failing_key_is_parked_and_holds_up_only_the_time() {
         here.send("PUT /bucket/good", "x").await;
         pass_seconds(30).await;
         assert_eq!(there.read("good").await, "x");
-        assert_eq!(here.parked().await[0].0, "bad");
+        assert_eq!(here.retry_queue().await[0].0, "bad");
         assert!(here.link().await.arrived_before_ms <= Some(written_ms));
         let missing = [("bad".to_owned(), DifferenceKind::Missing)];
         assert_eq!(here.differences().await, missing);
@@ -81,7 +81,7 @@ fn a_failing_key_is_parked_and_holds_up_only_the_time() {
         here.wire.mend();
         here.act(LinkAction::Retry).await;
         here.catch_up().await;
-        assert_eq!(here.parked().await, []);
+        assert_eq!(here.retry_queue().await, []);
         assert_eq!(there.history().await, here.history().await);
     });
 }
@@ -92,7 +92,7 @@ fn a_recovery_pauses_the_link_until_an_operator_resumes_it() {
         here.send("PUT /bucket/before", "x").await;
         here.replicate(rule()).await;
         pass_seconds(5).await;
-        let mut wanted = Wanted::default();
+        let mut wanted = RecoveryOptions::default();
         for machine in &here.cluster.machines[..2] {
             machine.lock().crash(true);
             wanted.nodes.extend([machine.lock().id]);

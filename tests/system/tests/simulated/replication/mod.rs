@@ -182,7 +182,7 @@ impl Site {
                 return link;
             }
             seconds += 1;
-            assert!(seconds < 400, "{link:?}: {:?}", self.parked().await);
+            assert!(seconds < 400, "{link:?}: {:?}", self.retry_queue().await);
             pass_seconds(1).await;
         }
     }
@@ -194,7 +194,7 @@ impl Site {
     }
 
     /// Each key with its error.
-    async fn parked(&self) -> Vec<(String, String)> {
+    async fn retry_queue(&self) -> Vec<(String, String)> {
         let page = self.replicator().parked_keys("bucket", "other", None).await;
         let keys = page.unwrap().keys.into_iter();
         keys.map(|it| (it.key, it.error)).collect()
@@ -210,10 +210,10 @@ impl Site {
         differences.map(|it| (it.key, it.kind)).collect()
     }
 
-    /// `line` is a method and a target, such as `PUT /bucket/key?tagging`.
+    /// `line` is a method and a URI, such as `PUT /bucket/key?tagging`.
     async fn ask(&self, line: &str, headers: &[(&str, &str)], body: &str) -> Answer {
-        let (method, target) = line.split_once(' ').unwrap();
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let (method, uri) = line.split_once(' ').unwrap();
+        let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
         let query = query.split_terminator('&');
         let query: Vec<_> = query
             .map(|it| it.split_once('=').unwrap_or((it, "")))

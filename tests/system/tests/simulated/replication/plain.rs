@@ -62,7 +62,7 @@ fn an_object_with_a_customer_key_is_reported() {
         here.replicate(rule()).await;
         let put = here.send_with("PUT /bucket/sealed", &SSE_C, "x").await;
         here.until(|it| it.parked_keys == 1).await;
-        assert!(here.parked().await[0].1.contains("SSE-C"));
+        assert!(here.retry_queue().await[0].1.contains("SSE-C"));
         assert_eq!(here.header("sealed", STATUS).await, "FAILED");
         assert_eq!(there.read("sealed").await, "NoSuchKey");
 

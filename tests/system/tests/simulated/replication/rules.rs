@@ -16,7 +16,7 @@ fn document(filter: &str, arn: &str) -> String {
 }
 
 #[test]
-fn a_rule_needs_a_target_that_can_take_everything() {
+fn a_rule_needs_a_destination_that_can_take_everything() {
     on_sites(false, async |here, there| {
         there.send("PUT /unversioned", "").await;
         there.send("PUT /unlocked", "").await;
@@ -37,7 +37,7 @@ fn a_rule_needs_a_target_that_can_take_everything() {
 }
 
 #[test]
-fn a_target_whose_lock_cannot_be_read_does_not_pass_for_locked() {
+fn a_destination_whose_lock_cannot_be_read_does_not_pass_for_locked() {
     for is_plain in [false, true] {
         on_sites(is_plain, async move |here, there| {
             let lock = [("x-amz-bucket-object-lock-enabled", "true")];
@@ -114,14 +114,14 @@ fn only_an_operator_lets_two_accounts_write_into_one_copy() {
             };
             replicator.add_remote(remote, request).await.unwrap();
         }
-        let put = async |target: &str| {
+        let put = async |destination: &str| {
             let document = document("", &format!("arn:ringfort:s3:{target}"));
             let rules = ringfort_s3::xml::replication::read_replication(document.as_bytes());
             replicator.put_rules(&bucket().await, rules.unwrap()).await
         };
         let assert_refused = async || {
-            for target in ["other::bucket", "alias::bucket"] {
-                let refusal = put(target).await.unwrap_err().to_string();
+            for destination in ["other::bucket", "alias::bucket"] {
+                let refusal = put(destination).await.unwrap_err().to_string();
                 assert!(refusal.contains("Another account"), "{refusal}");
             }
         };
@@ -151,7 +151,7 @@ fn only_an_operator_lets_two_accounts_write_into_one_copy() {
         here.send("DELETE /bucket?replication", "").await;
         put("other::free").await.unwrap();
         let shared = AddReplication {
-            target: "other/bucket".to_owned(),
+            destination: "other/bucket".to_owned(),
             ..rule()
         };
         replicator.add_rule("rented", &shared).await.unwrap();
@@ -196,7 +196,7 @@ fn only_what_a_rule_selects_is_sent() {
 }
 
 #[test]
-fn a_legal_hold_of_the_target_stays() {
+fn a_legal_hold_of_the_destination_stays() {
     for is_plain in [false, true] {
         on_sites(is_plain, async |here, there| {
             here.send("PUT /bucket/key", "x").await;

@@ -102,8 +102,8 @@ impl Wire {
 impl HttpClient for Wire {
     fn send(&self, request: Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
         Box::pin(async move {
-            let target = request.uri().path_and_query().unwrap();
-            let line = format!("{} {target}", request.method());
+            let uri = request.uri().path_and_query().unwrap();
+            let line = format!("{} {uri}", request.method());
             let fate = (self.fault.lock())(&line);
             self.requests.lock().push(line);
             let response = match fate {

@@ -35,8 +35,8 @@ pub(super) struct Request {
 
 /// A request from a line such as `PUT /bucket?acl`, in which nothing is encoded.
 pub(super) fn request(line: &str) -> Request {
-    let (method, target) = line.split_once(' ').unwrap();
-    let (path, query) = target.split_once('?').unwrap_or((target, ""));
+    let (method, uri) = line.split_once(' ').unwrap();
+    let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
     let plain = Request {
         method: method.to_owned(),
         path: encode::path(path),
@@ -335,10 +335,10 @@ impl Client {
                 signer.sign_form(request)
             };
         }
-        let target = format!("{}?{}", request.path, request.query_text(false));
+        let uri = format!("{}?{}", request.path, request.query_text(false));
         let mut sent = http::Request::builder()
             .method(request.method.as_str())
-            .uri(target.trim_end_matches('?'))
+            .uri(uri.trim_end_matches('?'))
             .header("content-length", request.body.len());
         for (name, value) in &request.headers {
             sent = sent.header(name, value);

@@ -2,7 +2,7 @@
 
 use super::*;
 use ringfort_catalog::RewriteAction::{Encrypt, Rewrap};
-use ringfort_control::recover::Wanted;
+use ringfort_control::recover::RecoveryOptions;
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome::{OldBodyRetained, Rewritten};
 use ringfort_rewrite::rewrite_version;
@@ -11,7 +11,7 @@ use ringfort_types::manifest::KeyState;
 impl Store {
     /// Crashes all nodes but the third, and runs `unsafe-recover` there.
     async fn recover_from_the_third_node(&self) {
-        let mut wanted = Wanted::default();
+        let mut wanted = RecoveryOptions::default();
         for machine in &self.cluster.machines[..2] {
             machine.lock().crash(true);
             wanted.nodes.insert(machine.lock().id);

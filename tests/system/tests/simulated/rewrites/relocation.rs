@@ -5,7 +5,7 @@ use base64::prelude::{BASE64_STANDARD, Engine as _};
 use futures_util::TryStreamExt as _;
 use ringfort_admin_api::relocation::RelocationRequest;
 use ringfort_catalog::RewriteAction::Relocate;
-use ringfort_control::recover::Wanted;
+use ringfort_control::recover::RecoveryOptions;
 use ringfort_coordinator::{BodySwap, ClassChange, SwapOutcome};
 use ringfort_objects::KeyUse;
 use ringfort_rewrite::relocation_page;
@@ -165,7 +165,7 @@ fn a_version_that_a_recovery_has_lost_does_not_hold_up_a_relocation() {
         store.put(CHUNKED).await;
         pass_seconds(10).await;
         let (survivor, lost) = store.cluster.machines.split_first().unwrap();
-        let mut wanted = Wanted::default();
+        let mut wanted = RecoveryOptions::default();
         for machine in lost {
             machine.lock().crash(true);
             wanted.nodes.extend([machine.lock().id]);

@@ -5,7 +5,7 @@ use super::*;
 use tokio::time::{Instant, timeout};
 
 #[test]
-fn a_deleted_body_goes_after_the_grace_period_without_a_sweep() {
+fn a_deleted_body_goes_after_the_grace_period_without_a_scan() {
     on_store(LONG_DAY_S, async |store| {
         let (large, kept) = (
             store.put_in_tier("k", LARGE).await,
@@ -33,7 +33,7 @@ fn a_deleted_body_goes_after_the_grace_period_without_a_sweep() {
 }
 
 #[test]
-fn the_sweep_deletes_what_was_missed_and_nothing_of_anybody_else() {
+fn the_scan_deletes_what_was_missed_and_nothing_of_anybody_else() {
     on_store(LONG_DAY_S, async |store| {
         let kept = store.put_in_tier("kept", LARGE).await;
         let mut expected = store.remote.keys();
@@ -61,7 +61,7 @@ fn the_sweep_deletes_what_was_missed_and_nothing_of_anybody_else() {
         }
         expected.sort();
         assert_eq!(store.remote.keys().len(), expected.len() + 3);
-        store.sweep().await;
+        store.scan().await;
         pass_seconds(10).await;
         assert_eq!(store.remote.keys(), expected);
         assert_eq!(store.status().await.stranded, 1);
@@ -76,7 +76,7 @@ fn a_body_on_its_way_is_spared_and_keeps_its_tier() {
         let version = store.put("k", CHUNKED, &[IN_TIER]).await;
         until("an attempt", async || !store.remote.keys().is_empty()).await;
         let sent = store.remote.keys();
-        store.sweep().await;
+        store.scan().await;
         pass_seconds(10).await;
         assert!(matches!(
             store.tiers().remove_definition(TIER).await,
@@ -206,7 +206,7 @@ fn an_account_without_the_offer_keeps_its_bodies_in_the_cluster() {
             .unwrap();
         store.define_for(nobody, TIER, definition()).await.unwrap();
         let version = store.put("k", CHUNKED, &[IN_TIER]).await;
-        store.sweep().await;
+        store.scan().await;
         pass_seconds(3).await;
         assert!(store.remote.keys().is_empty());
         store.check(&version).await;
@@ -276,7 +276,7 @@ fn a_move_whose_gateway_has_died_does_not_keep_the_tier() {
 }
 
 #[test]
-fn bringing_home_says_that_it_waits_for_a_replica() {
+fn a_recall_says_that_it_waits_for_a_replica() {
     on_store(LONG_DAY_S, async |store| {
         let version = store.put_in_tier("k", CHUNKED).await;
         store.cluster.machines[2].lock().crash(false);

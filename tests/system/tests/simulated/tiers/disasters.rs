@@ -1,7 +1,7 @@
 //! Tiers after a majority or the whole cluster is lost.
 
 use super::*;
-use ringfort_control::recover::Wanted;
+use ringfort_control::recover::RecoveryOptions;
 use ringfort_coordinator::BucketRef;
 use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::trace::Trace;
@@ -18,7 +18,7 @@ const LEDGER: BucketRef = BucketRef {
 impl Store {
     /// Crashes all nodes but the third, and runs `unsafe-recover` there.
     async fn recover_from_the_third_node(&self) {
-        let mut wanted = Wanted::default();
+        let mut wanted = RecoveryOptions::default();
         for machine in &self.cluster.machines[..2] {
             machine.lock().crash(true);
             wanted.nodes.insert(machine.lock().id);
@@ -84,13 +84,13 @@ impl Store {
 }
 
 #[test]
-fn a_survivor_that_missed_the_way_home_still_finds_the_body_in_the_tier() {
+fn a_survivor_that_missed_the_recall_still_finds_the_body_in_the_tier() {
     on_store(LONG_DAY_S, async |store| {
         let version = store.put_in_tier("k", CHUNKED).await;
         store.cluster.machines[2].lock().crash(false);
         store.tiers().set_draining(TIER, true).await.unwrap();
         store.await_tier(&version, None).await;
-        store.sweep().await;
+        store.scan().await;
         pass_seconds(20).await;
         store.recover_from_the_third_node().await;
         assert!(store.head(&version).await.tiered().is_some());
@@ -121,7 +121,7 @@ fn a_recovery_strands_the_bodies_of_lost_versions_and_a_backup_brings_them_back(
         let (saved, saved_deleted) = (store.save(&lost).await, store.save(&deleted).await);
         store.lose_row(store.bucket().await.reference, "lost").await;
         store.recover_from_the_third_node().await;
-        store.sweep().await;
+        store.scan().await;
         store.delete(&deleted).await;
         pass_seconds(10).await;
         assert_eq!(
@@ -136,11 +136,11 @@ fn a_recovery_strands_the_bodies_of_lost_versions_and_a_backup_brings_them_back(
         // An adoption that fails halfway must leave the body as it was.
         store.set_quota(Some(1)).await;
         assert!(store.adopt("lost", &saved).await.is_err());
-        store.sweep().await;
+        store.scan().await;
         pass_seconds(10).await;
         store.set_quota(None).await;
         assert_eq!(store.adopt("lost", &saved).await, Ok(Adoption::Added));
-        store.sweep().await;
+        store.scan().await;
         pass_seconds(10).await;
         store.check(&lost).await;
         store.delete(&lost).await;
@@ -156,7 +156,7 @@ fn a_recovery_that_loses_an_entry_neither_frees_its_body_nor_its_tier() {
         store
             .lose_row(LEDGER, &format!("body/{TIER}/{id}/{LARGE}"))
             .await;
-        // The sweep needs this body's list, so it cannot write the entry yet.
+        // The scan needs this body's list, so it cannot write the entry yet.
         store.remote.behave(Behaviour::RefusesConnections);
         store.restart_gateways().await;
         store.recover_from_the_third_node().await;
@@ -165,7 +165,7 @@ fn a_recovery_that_loses_an_entry_neither_frees_its_body_nor_its_tier() {
             Err(DefinitionError::InUse(_))
         ));
         store.remote.behave(Behaviour::Works);
-        store.sweep().await;
+        store.scan().await;
         assert_eq!(store.status().await.bodies, 1);
         store.check(&version).await;
         store.tiers().set_draining(TIER, true).await.unwrap();
@@ -195,7 +195,7 @@ fn a_new_cluster_reads_the_bodies_of_a_backup_and_never_deletes_them() {
         let cluster = Cluster::new(2, &Settings::calm(), folder.path(), &trace, None);
         cluster.form().await.unwrap();
         let new = Store::open(Arc::new(cluster), Arc::clone(&old.remote), SHORT_DAY_S).await;
-        new.sweep().await;
+        new.scan().await;
         new.enable_feed().await;
         for of_tiered in [Adoption::Added, Adoption::Skipped] {
             for (state, outcome) in saved.iter().zip([of_tiered, of_tiered, Adoption::Missing]) {
@@ -215,7 +215,7 @@ fn a_new_cluster_reads_the_bodies_of_a_backup_and_never_deletes_them() {
         new.remote.behave(Behaviour::Expires);
         new.await_error("lifecycle rule").await;
         new.remote.behave(Behaviour::Works);
-        new.sweep().await;
+        new.scan().await;
         assert!(matches!(
             new.tiers().remove_definition(TIER).await,
             Err(DefinitionError::InUse(_))

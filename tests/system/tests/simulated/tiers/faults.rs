@@ -1,4 +1,4 @@
-//! Transitions, restores, sweeps and bringing home race with clients and with each other, amid faults of the cluster and the store.
+//! Transitions, restores, scans and recalls race with clients and with each other, amid faults of the cluster and the store.
 //!
 //! A client never gets wrong bytes. Afterwards every acknowledged version reads back with its hold, and once all are deleted the
 //! store is empty. `RINGFORT_TIER_SEEDS=1..20` runs more seeds.
@@ -187,7 +187,7 @@ fn a_long_scan_ends_despite_clocks_and_a_kill() {
         store.put_in_tier("k", CHUNKED).await;
         store.remote.behave(Behaviour::Slow(15_000));
         skew_clocks(&store.cluster);
-        store.tiers().request_sweep(TIER).await.unwrap();
+        store.tiers().request_scan(TIER).await.unwrap();
         let step = LongStep {
             cluster: &store.cluster,
             job: "tiers",
@@ -195,7 +195,7 @@ fn a_long_scan_ends_despite_clocks_and_a_kill() {
             lease: Duration::from_secs(20),
         };
 
-        step.check(async || !store.status().await.is_sweeping).await;
+        step.check(async || !store.status().await.is_scanning).await;
         assert_eq!(store.status().await.last_error, None);
     });
 }

@@ -37,7 +37,7 @@ const CHUNKED: usize = 10_000;
 /// Two segments, and a list that is too long for the manifest.
 const LARGE: usize = 400_000;
 const SHORT_DAY_S: u64 = 10;
-/// No sweep begins unless a test asks for it.
+/// No scan begins unless a test asks for it.
 const LONG_DAY_S: u64 = 86_400;
 
 /// A cluster with a tier, and the bucket `bucket`, which has object lock.
@@ -176,10 +176,10 @@ impl Store {
         self.tiers().status(TIER).await.unwrap()
     }
 
-    /// Waits for a whole sweep.
-    async fn sweep(&self) {
-        self.tiers().request_sweep(TIER).await.unwrap();
-        until("a sweep", async || !self.status().await.is_sweeping).await;
+    /// Waits for a whole scan.
+    async fn scan(&self) {
+        self.tiers().request_scan(TIER).await.unwrap();
+        until("a scan", async || !self.status().await.is_scanning).await;
     }
 
     async fn bucket(&self) -> Arc<Bucket> {
@@ -192,7 +192,7 @@ impl Store {
             .unwrap()
     }
 
-    /// `line` is a method and a target, such as `PUT /bucket/key?tagging`. `None` if the connection broke.
+    /// `line` is a method and a URI, such as `PUT /bucket/key?tagging`. `None` if the connection broke.
     async fn try_ask(
         &self,
         gateway: usize,
@@ -200,8 +200,8 @@ impl Store {
         headers: &[(&str, &str)],
         body: Bytes,
     ) -> Option<Answer> {
-        let (method, target) = line.split_once(' ').unwrap();
-        let (path, query) = target.split_once('?').unwrap_or((target, ""));
+        let (method, uri) = line.split_once(' ').unwrap();
+        let (path, query) = uri.split_once('?').unwrap_or((uri, ""));
         let query = query.split_terminator('&');
         let query: Vec<_> = query
             .map(|it| it.split_once('=').unwrap_or((it, "")))

@@ -43,15 +43,15 @@ impl Store {
             .unwrap()
             .text_of("UploadId")
             .to_owned();
-        let target = format!("/bucket/{key}?uploadId={upload}");
+        let uri = format!("/bucket/{key}?uploadId={upload}");
         let part = self
-            .send(&format!("PUT {target}&partNumber=1"), &[], body(len))
+            .send(&format!("PUT {uri}&partNumber=1"), &[], body(len))
             .await;
         let parts = format!(
             "<CompleteMultipartUpload><Part><PartNumber>1</PartNumber><ETag>{}</ETag></Part></CompleteMultipartUpload>",
             part.etag()
         );
-        let done = self.send(&format!("POST {target}"), &[], parts).await;
+        let done = self.send(&format!("POST {uri}"), &[], parts).await;
         Version {
             key: key.to_owned(),
             id: done.header("x-amz-version-id").unwrap().to_owned(),
@@ -147,7 +147,7 @@ fn ranges_begin_and_end_inside_the_frames_of_a_chunk() {
 }
 
 #[test]
-fn wrong_short_or_missing_objects_reach_no_client_and_are_never_brought_home() {
+fn wrong_short_or_missing_objects_reach_no_client_and_are_never_recalled() {
     on_store(LONG_DAY_S, async |store| {
         let version = store.put_in_tier("k", CHUNKED).await;
         let key = store.remote.keys().remove(0);
@@ -249,7 +249,7 @@ fn a_store_that_is_down_holds_up_only_its_own_objects() {
 #[test]
 fn a_body_moves_on_to_a_colder_tier_and_then_to_a_class_without_one() {
     on_store(SHORT_DAY_S, async |store| {
-        // Both tiers have the same bucket and prefix, and must not sweep each other.
+        // Both tiers have the same bucket and prefix, and must not scan each other.
         store.define("GLACIER_IR", definition()).await.unwrap();
         let version = store.put("k", CHUNKED, &[]).await;
         for (class, tier) in [("GLACIER_IR", true), (TIER, true), ("DEEP_ARCHIVE", false)] {
@@ -365,7 +365,7 @@ fn replication_gets_the_same_ciphertext_from_the_tier_as_from_the_nodes() {
 }
 
 #[test]
-fn the_sweep_moves_what_had_the_class_before_it_had_a_tier() {
+fn the_scan_moves_what_had_the_class_before_it_had_a_tier() {
     on_store(LONG_DAY_S, async |store| {
         let version = store.put("k", 100, &[(IN_TIER.0, "STANDARD_IA")]).await;
         store.define("STANDARD_IA", definition()).await.unwrap();
@@ -423,7 +423,7 @@ fn bodies_leave_full_disks() {
             .await;
         store.await_tier(&version, Some(TIER)).await;
         until("free chunks", async || store.copies(&before) == 0).await;
-        store.sweep().await;
+        store.scan().await;
         store.check(&version).await;
     });
 }
@@ -481,7 +481,7 @@ fn a_backup_before_the_way_back_keeps_the_reminder() {
         assert_eq!(back_up().await, ["bucket"]);
 
         store.remote.behave(Behaviour::Works);
-        store.sweep().await;
+        store.scan().await;
         store.await_tier(&version, Some(TIER)).await;
         assert_eq!(store.status().await.unsaved_buckets, ["bucket"]);
         assert!(back_up().await.is_empty());

@@ -177,7 +177,7 @@ fn no_copy_is_given_up_for_a_body_that_the_store_will_expire() {
     on_store(SHORT_DAY_S, async |store| {
         let restored = store.put_in_tier("restored", CHUNKED).await;
         store.remote.behave(Behaviour::Expires);
-        // The sweep alone notices the rule, and reads go on.
+        // The scan alone notices the rule, and reads go on.
         store.await_error("lifecycle rule").await;
         store.check(&restored).await;
 

@@ -1,4 +1,4 @@
-//! Restores users, groups and managed policies from a backup. Existing ones stay as they are.
+//! Loads users, groups and managed policies from a backup. Existing ones stay as they are.
 
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind, ManagedPolicy};
@@ -7,17 +7,17 @@ use crate::{Catalog, CatalogError};
 use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
-/// The ids of existing users and groups, by account and kind. Read once for a whole restore.
+/// The ids of existing users and groups, by account and kind. Read once for a whole backup.
 #[derive(Default)]
 pub struct KnownIds(HashMap<(String, &'static str), HashSet<String>>);
 
 impl Catalog {
-    /// Restores a user, a group or a role from a backup, unless it exists under any name. Returns whether it was missing.
+    /// Loads a user, a group or a role from a backup, unless it exists under any name. Returns whether it was missing.
     ///
     /// # Errors
     /// `AlreadyExists` if another one has its name; or if the register could not be changed.
     #[boxed]
-    pub async fn restore_identity(
+    pub async fn load_saved_identity(
         &self,
         kind: IdentityKind,
         identity: &Identity,
@@ -53,12 +53,12 @@ impl Catalog {
         Ok(all.into_iter().map(|identity| identity.id).collect())
     }
 
-    /// Restores a managed policy from a backup, unless it exists. Returns whether it was missing.
+    /// Loads a managed policy from a backup, unless it exists. Returns whether it was missing.
     ///
     /// # Errors
-    /// As [`Catalog::restore_identity`].
+    /// As [`Catalog::load_saved_identity`].
     #[boxed]
-    pub async fn restore_policy(&self, policy: &ManagedPolicy) -> Result<bool, IdentityError> {
+    pub async fn load_saved_policy(&self, policy: &ManagedPolicy) -> Result<bool, IdentityError> {
         let (account, name) = (&policy.account, policy.name.as_str());
         self.check_document_levels(policy.versions.iter().map(|it| it.document.as_str()))?;
         let register = register(account, POLICY, name);

@@ -1,4 +1,5 @@
-//! Puts a version's body where it belongs now: into its class's tier, back home, or into the cluster for the days of a restore.
+//! Puts a version's body where it belongs now: into its class's tier, back into the cluster for good, or into the cluster for the
+//! days of a restore.
 //!
 //! What to do follows from the version and the tier's definition, so every step is safe to repeat.
 
@@ -16,17 +17,17 @@ use ringfort_types::tier::{TierRestore, TieredBody};
 
 impl TierHandle<'_> {
     /// Takes the next step for a version, if it needs one.
-    pub(super) async fn tend(&self, id: &VersionId) -> Result<(), OperationError> {
+    pub(super) async fn reconcile(&self, id: &VersionId) -> Result<(), OperationError> {
         let Some(version) = self.object.find_if_present(id, true).await? else {
             return Ok(());
         };
         let Some(body) = version.head.tiered() else {
-            return self.tend_local(version).await;
+            return self.reconcile_local(version).await;
         };
         let tier = self.tiers.stores().readable(&body.tier).await?;
         let action = match version.head.tier_restore() {
             _ if tier.definition.is_draining => {
-                self.bring_home(version, None).await?;
+                self.recall(version, None).await?;
                 "brought_home"
             }
             None => return Ok(()),
@@ -46,7 +47,7 @@ impl TierHandle<'_> {
         Ok(())
     }
 
-    async fn tend_local(&self, mut version: ObjectVersion) -> Result<(), OperationError> {
+    async fn reconcile_local(&self, mut version: ObjectVersion) -> Result<(), OperationError> {
         let class = labels::storage_class(&version.head.extensions).unwrap_or_default();
         let class = class.to_owned();
         if self.is_held_by_restore(&version.head) {
@@ -68,7 +69,7 @@ impl TierHandle<'_> {
     }
 
     /// Stores a tiered body in the cluster for good. A transition also changes its class.
-    pub(crate) async fn bring_home(
+    pub(crate) async fn recall(
         &self,
         mut version: ObjectVersion,
         transition: Option<(&str, ClassChange)>,
@@ -111,7 +112,8 @@ impl TierHandle<'_> {
         staged: &StagedBody,
         days: u32,
     ) -> Result<TierRestore, OperationError> {
-        let (coordinator, owner) = (self.coordinator(), staged.new.owner);
+        let coordinator = self.coordinator();
+        let owner = staged.new.owner;
         let current = self.object.current_bucket().await?;
         let object = self.object.in_bucket(Some(&current));
         coordinator
@@ -139,7 +141,7 @@ impl TierHandle<'_> {
             // The copy is the last one. Storing it in the tier again repairs the loss.
             Err(OperationError::Read(ReadError::Corrupt(why))) => {
                 tracing::warn!(%why, "a tier has lost a body; keeping its restored copy");
-                return self.bring_home(version, None).await.map(drop);
+                return self.recall(version, None).await.map(drop);
             }
             checked => checked?,
         }
@@ -179,7 +181,8 @@ impl TierHandle<'_> {
         head: &ObjectHead,
         expires_ms: u64,
     ) -> Result<(), OperationError> {
-        let (operation, id) = (self.coordinator().operation(None), head.version);
+        let operation = self.coordinator().operation(None);
+        let id = head.version;
         let edited = self
             .object
             .commit_edit(operation, &WriteCondition::None, |edit| {

@@ -1,10 +1,10 @@
-//! Each tier's daily sweep, which finds whatever was missed. One gateway at a time walks the buckets, the ledger and the store.
+//! Each tier's daily scan, which finds whatever was missed. One gateway at a time walks the buckets, the ledger and the store.
 
-use super::abandoned::Obstacle;
-use super::ledger::{LedgerEntry, NamedVersion, Verdict, bodies_prefix, parse_name};
-use super::leftovers::{Deletion, deletions_prefix};
+use super::abandoned::BusyReason;
+use super::ledger::{EntryVerdict, LedgerEntry, NamedVersion, bodies_prefix, parse_name};
+use super::leftovers::{DeletionRecord, deletions_prefix};
 use super::queue::{POLL_EVERY, Queue, Task};
-use super::{Tiers, Work};
+use super::{TaskKind, Tiers};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{
@@ -29,22 +29,22 @@ use std::time::Duration;
 
 const PAGE: usize = 500;
 const AT_ONCE: usize = 16;
-/// While a tier is brought home, the next sweep begins after this time, unless the queue is still long.
+/// While a tier is recalled, the next scan begins after this time, unless the queue is still long.
 const DRAINING_EVERY_MS: u64 = 10_000;
 
 /// At `sweep/TIER`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) struct SweepRecord {
+pub(super) struct ScanRecord {
     lease: Lease,
     pub(super) running: Option<Progress>,
-    /// The last sweep that was completed, and when.
+    /// The last scan that was completed, and when.
     pub(super) finished: Option<(Progress, u64)>,
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("tier-sweep", types: [SweepRecord]);
+ringfort_pins::pin!("tier-sweep", types: [ScanRecord]);
 
-impl LedgerRecord for SweepRecord {}
+impl LedgerRecord for ScanRecord {}
 
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(super) struct Progress {
@@ -69,12 +69,12 @@ enum Phase {
 }
 
 impl Tiers {
-    /// Makes a sweep begin within seconds. One that is running starts over.
-    pub async fn request_sweep(&self, name: &str) -> Result<(), DefinitionError> {
+    /// Makes a scan begin within seconds. One that is running starts over.
+    pub async fn request_scan(&self, name: &str) -> Result<(), DefinitionError> {
         self.definitions().require(name).await?;
         for _ in 0..ATTEMPTS_MAX {
-            let mut register = self.sweep_record(name).await?;
-            let record = SweepRecord {
+            let mut register = self.scan_record(name).await?;
+            let record = ScanRecord {
                 lease: Lease::default(),
                 running: Some(Progress::default()),
                 ..register.value().cloned().unwrap_or_default()
@@ -86,20 +86,20 @@ impl Tiers {
         Err(CatalogError::Busy.into())
     }
 
-    /// A recovery can lose entries whose versions survive. The next sweep writes them again.
+    /// A recovery can lose entries whose versions survive. The next scan writes them again.
     pub(super) async fn is_ledger_complete(&self, tier: &str) -> Result<bool, CatalogError> {
-        let register = self.sweep_record(tier).await?;
+        let register = self.scan_record(tier).await?;
         let finished = register.value().and_then(|it| it.finished.as_ref());
-        let swept = finished.map(|(progress, _)| progress.era);
-        Ok(swept.unwrap_or_default() == self.era().map_err(CatalogError::Read)?)
+        let scanned = finished.map(|(progress, _)| progress.era);
+        Ok(scanned.unwrap_or_default() == self.era().map_err(CatalogError::Read)?)
     }
 
     /// Removes the registers of a tier that is gone.
     pub(super) async fn forget_work(&self, tier: &str) -> Result<(), CatalogError> {
-        self.sweep_record(tier).await?.remove().await?;
+        self.scan_record(tier).await?.remove().await?;
         self.forget::<Task>(Queue::Moves.prefix(tier)).await?;
         self.forget::<Task>(Queue::Restores.prefix(tier)).await?;
-        self.forget::<Deletion>(deletions_prefix(tier)).await
+        self.forget::<DeletionRecord>(deletions_prefix(tier)).await
     }
 
     /// Removes one page. Any others do no harm, even to a new tier of this name.
@@ -111,21 +111,21 @@ impl Tiers {
         Ok(())
     }
 
-    pub(super) async fn sweep_record(
+    pub(super) async fn scan_record(
         &self,
         tier: &str,
-    ) -> Result<LedgerRegister<SweepRecord>, CatalogError> {
+    ) -> Result<LedgerRegister<ScanRecord>, CatalogError> {
         self.catalog.ledger_register(format!("sweep/{tier}")).await
     }
 }
 
 /// The shared job that scans one tier.
-pub(super) struct Sweep {
+pub(super) struct TierScan {
     pub(super) tiers: Tiers,
     pub(super) tier: &'static str,
 }
 
-impl SharedJob for Sweep {
+impl SharedJob for TierScan {
     type Item = ();
 
     fn schedule(&self) -> Schedule {
@@ -147,7 +147,7 @@ impl SharedJob for Sweep {
     }
 
     async fn run(&self, (): &(), holder: &LeaseHolder) -> Result<Step, Interrupted> {
-        let mut register = self.tiers.sweep_record(self.tier).await?;
+        let mut register = self.tiers.scan_record(self.tier).await?;
         let mut record = register.value().cloned().unwrap_or_default();
         if !self.is_due(&record).await.map_err(interrupted)? {
             return Ok(Step::Done);
@@ -161,9 +161,10 @@ impl SharedJob for Sweep {
     }
 }
 
-impl Sweep {
-    async fn is_due(&self, record: &SweepRecord) -> Result<bool, OperationError> {
-        let (tiers, day) = (&self.tiers, self.tiers.objects.lifecycle_day());
+impl TierScan {
+    async fn is_due(&self, record: &ScanRecord) -> Result<bool, OperationError> {
+        let tiers = &self.tiers;
+        let day = self.tiers.objects.lifecycle_day();
         let (None, Some((last, finished_ms))) = (&record.running, &record.finished) else {
             return Ok(true);
         };
@@ -187,11 +188,9 @@ impl Sweep {
         Ok(is_draining && !tiers.due_tasks(queue, None, AT_ONCE).await?.1)
     }
 
-    async fn sweep_page(&self, progress: &mut Progress) -> Result<Step, OperationError> {
-        let (client, era) = (
-            self.tiers.stores().readable(self.tier).await?,
-            self.tiers.era()?,
-        );
+    async fn scan_page(&self, progress: &mut Progress) -> Result<Step, OperationError> {
+        let client = self.tiers.stores().readable(self.tier).await?;
+        let era = self.tiers.era()?;
         if progress.era != era {
             *progress = Progress {
                 era,
@@ -200,9 +199,9 @@ impl Sweep {
         }
         progress.phase = match progress.phase.clone() {
             Phase::Start => self.next_bucket(None).await?,
-            Phase::Bucket(name, after) => self.sweep_bucket(&client, name, after).await?,
-            Phase::Ledger(after) => self.sweep_ledger(&client, after, progress).await?,
-            Phase::Store(after) => match self.tiers.sweep_store(&client, &after).await {
+            Phase::Bucket(name, after) => self.scan_bucket(&client, name, after).await?,
+            Phase::Ledger(after) => self.scan_ledger(&client, after, progress).await?,
+            Phase::Store(after) => match self.tiers.scan_store(&client, &after).await {
                 Ok((stranded, next)) => {
                     progress.stranded += stranded;
                     if next.is_none() {
@@ -211,7 +210,7 @@ impl Sweep {
                     }
                     next.map_or(Phase::Deletions(None), Phase::Store)
                 }
-                // A store that is down must not keep the next sweep from its other work.
+                // A store that is down must not keep the next scan from its other work.
                 Err(error) => {
                     progress.note_failure(&error);
                     return Ok(Step::Done);
@@ -244,7 +243,7 @@ impl Sweep {
     }
 
     /// Finds the versions of the class that are not in the tier, or not in the ledger.
-    async fn sweep_bucket(
+    async fn scan_bucket(
         &self,
         client: &TierClient,
         name: String,
@@ -258,7 +257,8 @@ impl Sweep {
             is_open && client.accounts.includes(&bucket.owner)
         };
         if let Some(bucket) = bucket.filter(|it| takes(it) || era != Era::default()) {
-            let (coordinator, takes) = (self.tiers.coordinator(), takes(&bucket));
+            let coordinator = self.tiers.coordinator();
+            let takes = takes(&bucket);
             let (listed, next) = list_objects(coordinator, bucket.reference, after, PAGE).await?;
             let checks: Vec<_> = listed
                 .iter()
@@ -280,10 +280,8 @@ impl Sweep {
         listed: &ListedObject,
         may_move: bool,
     ) -> Result<(), OperationError> {
-        let (tiers, object) = (
-            &self.tiers,
-            self.tiers.objects.object(&System, bucket, &listed.key),
-        );
+        let tiers = &self.tiers;
+        let object = self.tiers.objects.object(&System, bucket, &listed.key);
         let era = tiers.era()?;
         let read =
             tiers
@@ -296,7 +294,7 @@ impl Sweep {
             None if may_move && !tiers.handle(object).is_held_by_restore(&head) => {
                 tiers
                     .handle(object)
-                    .queue(self.tier, &head, None, Work::Tend)
+                    .queue(self.tier, &head, None, TaskKind::Reconcile)
                     .await
             }
             Some(body) if era != Era::default() => {
@@ -305,7 +303,7 @@ impl Sweep {
                     return Ok(());
                 }
                 let segments = match tiers.stores().open_body(&body, head.size).await {
-                    // A lost list must not stop every sweep.
+                    // A lost list must not stop every scan.
                     Err(ReadError::Corrupt(_)) => 0,
                     opened => opened?.segments(),
                 };
@@ -318,13 +316,14 @@ impl Sweep {
     }
 
     /// Judges a page of entries, and looks for rules in the folders of other clusters and eras that they name.
-    async fn sweep_ledger(
+    async fn scan_ledger(
         &self,
         client: &Arc<TierClient>,
         after: Option<String>,
         progress: &mut Progress,
     ) -> Result<Phase, OperationError> {
-        let (catalog, prefix) = (&self.tiers.catalog, bodies_prefix(self.tier));
+        let catalog = &self.tiers.catalog;
+        let prefix = bodies_prefix(self.tier);
         let (names, has_more) = catalog
             .ledger_names(&prefix, after.as_deref(), PAGE)
             .await?;
@@ -361,7 +360,7 @@ impl Sweep {
         })
     }
 
-    /// Fails the sweep if a lifecycle rule of the store reaches the folder of a cluster's era.
+    /// Fails the scan if a lifecycle rule of the store reaches the folder of a cluster's era.
     async fn check_rules(
         client: &Arc<TierClient>,
         incarnation: (ClusterId, Era),
@@ -383,36 +382,38 @@ impl Sweep {
         id: UploadId,
         size: u64,
     ) -> Result<(Option<RemoteName>, bool), OperationError> {
-        let (tiers, is_draining) = (&self.tiers, client.definition.is_draining);
+        let tiers = &self.tiers;
+        let is_draining = client.definition.is_draining;
         let era = tiers.era()?;
         let mut register = tiers.entry(self.tier, id, size).await?;
         let Some(entry) = register.value().cloned() else {
             return Ok((None, false));
         };
         let name = Some(entry.name);
-        let (mut verdict, mut obstacle) = (tiers.judge(&entry).await?, Obstacle::Passing);
-        if matches!(verdict, Verdict::Busy) {
+        let mut verdict = tiers.judge(&entry).await?;
+        let mut obstacle = BusyReason::Passing;
+        if matches!(verdict, EntryVerdict::Busy) {
             obstacle = tiers.clear_obstacle(&entry).await?;
             verdict = tiers.judge(&entry).await?;
         }
         match verdict {
-            Verdict::Busy if is_draining && obstacle == Obstacle::Retirement => {
+            EntryVerdict::Busy if is_draining && obstacle == BusyReason::Retirement => {
                 let why = "a body that has come home stays in its tier until all replicas of its key are up and in place: see `ringfort status`";
                 return Err(WriteError::NotEnoughReplicas(why.to_owned()).into());
             }
-            Verdict::Busy => {}
-            Verdict::Garbage if obstacle == Obstacle::DeadUpload => {
+            EntryVerdict::Busy => {}
+            EntryVerdict::Garbage if obstacle == BusyReason::DeadUpload => {
                 tiers.discard_unread(self.tier, entry, size);
             }
-            Verdict::Garbage => tiers.discard(self.tier, entry, size),
-            Verdict::Stranded => {
+            EntryVerdict::Garbage => tiers.discard(self.tier, entry, size),
+            EntryVerdict::Stranded => {
                 // Its objects stay, in the folder of an earlier era.
                 if is_draining {
                     register.remove().await?;
                 }
                 return Ok((name, true));
             }
-            Verdict::Needed(head) => {
+            EntryVerdict::Needed(head) => {
                 let seen = LedgerEntry {
                     version: NamedVersion::Stored(head.version),
                     seen_in: Some(era),
@@ -428,7 +429,7 @@ impl Sweep {
                     if is_draining {
                         tiers
                             .handle(object)
-                            .queue(self.tier, &head, None, Work::Tend)
+                            .queue(self.tier, &head, None, TaskKind::Reconcile)
                             .await?;
                     } else {
                         tiers.handle(object).queue_restore(self.tier, &head).await?;
@@ -440,16 +441,16 @@ impl Sweep {
     }
 }
 
-impl SteppedJob for Sweep {
+impl SteppedJob for TierScan {
     type Cursor = Progress;
-    type Claim = LedgerRegister<SweepRecord>;
+    type Claim = LedgerRegister<ScanRecord>;
 
     async fn step(&self, progress: &mut Progress) -> Result<Step, Interrupted> {
         if !self.tiers.has_room_for_garbage(self.tier) {
-            let why = "the sweep waits until more of the tier's garbage is deleted";
+            let why = "the scan waits until more of the tier's garbage is deleted";
             return Err(Interrupted::Failed(why.to_owned()));
         }
-        self.sweep_page(progress).await.map_err(interrupted)
+        self.scan_page(progress).await.map_err(interrupted)
     }
 
     async fn save(

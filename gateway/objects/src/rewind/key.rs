@@ -1,4 +1,4 @@
-//! Restores one key, with a copy of an earlier version or with a delete marker.
+//! Rewinds one key, with a copy of an earlier version or with a delete marker.
 
 use super::past::Past;
 use crate::hidden_upload::end_hidden_upload;
@@ -18,10 +18,10 @@ use ringfort_types::locks::set_lock;
 use ringfort_types::manifest::{BodyOwner, KeyState, ObjectHead};
 
 /// The version that a client wrote, and of which this one is a copy. Equal ETags would not show equal metadata or encryption.
-const RESTORED_FROM: Extension<Ballot> = Extension::new(ExtensionTag::optional(130));
+const REWOUND_FROM: Extension<Ballot> = Extension::new(ExtensionTag::optional(130));
 
 #[cfg(test)]
-ringfort_pins::pin!("restored-from", extensions: [RESTORED_FROM]);
+ringfort_pins::pin!("restored-from", extensions: [REWOUND_FROM]);
 
 /// What became of a key.
 pub(super) enum KeyOutcome {
@@ -37,7 +37,7 @@ pub(super) enum KeyOutcome {
 
 impl ObjectHandle<'_> {
     /// `versions` is the key's history.
-    pub(super) async fn restore(
+    pub(super) async fn rewind(
         &self,
         versions: &[HistoryEntry],
         request: &BucketRestoreRequest,
@@ -95,7 +95,7 @@ impl ObjectHandle<'_> {
         let outcome = self
             .commit_owned(
                 owner,
-                &mut Restore { object, after },
+                &mut Rewind { object, after },
                 chunks.unwrap_or_default(),
             )
             .await?;
@@ -133,7 +133,7 @@ impl ObjectHandle<'_> {
             self.while_open(owner, copying).await?.into_new_object()
         };
         object.head.set_tier_restore(None);
-        object.head.extensions.set(RESTORED_FROM, Some(&origin));
+        object.head.extensions.set(REWOUND_FROM, Some(&origin));
         set_lock(&mut object.head.extensions, &Lock::default());
         ReplicationState::default().store(&mut object.head.extensions);
         Ok((object, chunks))
@@ -149,19 +149,19 @@ pub(super) fn changed_meanwhile() -> S3Error {
 
 fn origin(head: &ObjectHead) -> Ballot {
     head.extensions
-        .get(RESTORED_FROM)
+        .get(REWOUND_FROM)
         .ok()
         .flatten()
         .unwrap_or(head.version)
 }
 
 /// Adds an object or a delete marker, unless a client has written meanwhile.
-struct Restore {
+struct Rewind {
     object: Option<NewObject>,
     after: Ballot,
 }
 
-impl Mutation for Restore {
+impl Mutation for Rewind {
     type State = KeyState;
 
     fn needs_quota(&self) -> bool {

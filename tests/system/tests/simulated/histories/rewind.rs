@@ -1,4 +1,4 @@
-//! Restores to a point in time.
+//! Rewinds of a bucket to a point in time.
 
 use super::bodies::PARTS;
 use super::*;
@@ -6,8 +6,8 @@ use ringfort_admin_api::bucket_restore::{BucketRestorePage, BucketRestoreRequest
 use std::collections::BTreeMap;
 
 impl Store {
-    /// Restores one key per page.
-    async fn restore(&self, to_ms: u64) -> BucketRestorePage {
+    /// Rewinds one key per page.
+    async fn rewind(&self, to_ms: u64) -> BucketRestorePage {
         let mut request = BucketRestoreRequest {
             to_ms,
             ..Default::default()
@@ -16,7 +16,7 @@ impl Store {
         loop {
             let page = self
                 .objects
-                .restore_page(&self.bucket, &request, Duration::ZERO)
+                .rewind_page(&self.bucket, &request, Duration::ZERO)
                 .await
                 .unwrap();
             all.changes.extend(page.changes);
@@ -59,7 +59,7 @@ impl Store {
         marked_ms
     }
 
-    /// What a restore of one key does: `gone`, `unchanged`, `deleted` or the body that returns. The preview must agree.
+    /// What a rewind of one key does: `gone`, `unchanged`, `deleted` or the body that returns. The preview must agree.
     async fn outcome(&self, key: &str, to_ms: u64) -> String {
         let key = ObjectKey::parse(key).unwrap();
         let history = self.objects.history(&self.bucket, &key);
@@ -74,7 +74,7 @@ impl Store {
             request.is_preview = is_preview;
             let page = self
                 .objects
-                .restore_page(&self.bucket, &request, Duration::ZERO);
+                .rewind_page(&self.bucket, &request, Duration::ZERO);
             let page = page.await.unwrap();
             pages.push((page.changes, page.failures));
         }
@@ -101,7 +101,7 @@ impl Store {
 }
 
 #[test]
-fn a_restore_can_be_repeated_and_undone_and_outlives_its_source() {
+fn a_rewind_can_be_repeated_and_undone_and_outlives_its_source() {
     on_store(async |mut store| {
         store
             .append_parts("good", described(&PARTS), streamed(&PARTS, 0))
@@ -112,14 +112,14 @@ fn a_restore_can_be_repeated_and_undone_and_outlives_its_source() {
             store.send(Method::PUT, path, &[], &[], "bad").await;
         }
         pass_seconds(1).await;
-        let undo_ms = store.restore(DATE_MS).await.undo_ms.unwrap();
+        let undo_ms = store.rewind(DATE_MS).await.undo_ms.unwrap();
         assert_eq!(store.current("/bucket/note").await.status(), 404);
-        assert_eq!(store.restore(DATE_MS).await, BucketRestorePage::default());
-        store.restore(undo_ms).await;
+        assert_eq!(store.rewind(DATE_MS).await, BucketRestorePage::default());
+        store.rewind(undo_ms).await;
         for path in [KEY, "/bucket/note"] {
             assert_eq!(store.current(path).await.body, "bad");
         }
-        store.restore(DATE_MS).await;
+        store.rewind(DATE_MS).await;
         store.on_version(Method::DELETE, "good").await;
         pass_seconds(100).await;
         assert_eq!(store.current(KEY).await.body, PARTS.concat());
@@ -131,7 +131,7 @@ fn a_restore_can_be_repeated_and_undone_and_outlives_its_source() {
 }
 
 #[test]
-fn a_restore_overwrites_no_write_that_it_has_not_seen() {
+fn a_rewind_overwrites_no_write_that_it_has_not_seen() {
     on_store(async |mut store| {
         store
             .append_parts("good", described(&PARTS), streamed(&PARTS, 0))
@@ -140,22 +140,22 @@ fn a_restore_overwrites_no_write_that_it_has_not_seen() {
         store.append_at("bad", DATE_MS + 1).await;
         store.open().await;
         let object = store.objects.object(&System, &store.bucket, &store.key);
-        let mut restore = Box::pin(store.restore(DATE_MS));
+        let mut rewind = Box::pin(store.rewind(DATE_MS));
         let chunks = store.stored().1;
         while store.stored().1 == chunks {
-            tokio::time::timeout(Duration::from_millis(1), &mut restore)
+            tokio::time::timeout(Duration::from_millis(1), &mut rewind)
                 .await
                 .unwrap_err();
         }
         store.send(Method::PUT, KEY, &[], &[], "newer").await;
-        assert_eq!(restore.await.failures.len(), 1);
+        assert_eq!(rewind.await.failures.len(), 1);
         assert_eq!(store.current(KEY).await.body, "newer");
         assert!(object.state().await.unwrap().rewrites().is_empty());
     });
 }
 
 #[test]
-fn a_restore_never_replaces_a_null_version() {
+fn a_rewind_never_replaces_a_null_version() {
     on_store(async |mut store| {
         store.append(&["null"]).await;
         store.open().await;
@@ -168,14 +168,14 @@ fn a_restore_never_replaces_a_null_version() {
         let request = BucketRestoreRequest::default();
         store
             .objects
-            .restore_page(&store.bucket, &request, Duration::ZERO)
+            .rewind_page(&store.bucket, &request, Duration::ZERO)
             .await
             .unwrap_err();
     });
 }
 
 #[test]
-fn a_restore_skips_exactly_the_keys_whose_version_a_client_has_removed() {
+fn a_rewind_skips_exactly_the_keys_whose_version_a_client_has_removed() {
     on_store(async |mut store| {
         store.open().await;
         let cases = [
@@ -207,7 +207,7 @@ fn a_restore_skips_exactly_the_keys_whose_version_a_client_has_removed() {
 }
 
 #[test]
-fn a_restore_skips_keys_whose_null_version_was_overwritten() {
+fn a_rewind_skips_keys_whose_null_version_was_overwritten() {
     on_store(async |mut store| {
         store.open().await;
         let kept_ms = store.play("over", "a T").await;
@@ -226,7 +226,7 @@ fn a_restore_skips_keys_whose_null_version_was_overwritten() {
 }
 
 #[test]
-fn a_restore_tells_an_expired_version_from_a_new_key() {
+fn a_rewind_tells_an_expired_version_from_a_new_key() {
     on_store(async |mut store| {
         // Its source may have had an older version.
         store.append_at("imported", DATE_MS + 1).await;

@@ -1,6 +1,6 @@
 //! Makes the keys of a versioned bucket show what they showed at an earlier time, a page at a time.
 //!
-//! It only adds versions, so a second restore undoes it. Repeating a page changes nothing. A key whose version of that time
+//! It only adds versions, so a second rewind undoes it. Repeating a page changes nothing. A key whose version of that time
 //! is gone is named and left alone.
 
 mod key;
@@ -23,9 +23,9 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 /// Its new versions are copies.
-struct Restorer;
+struct Rewinder;
 
-impl Actor for Restorer {
+impl Actor for Rewinder {
     fn operation(&self) -> Operation {
         Operation::CopyObject
     }
@@ -34,15 +34,15 @@ impl Actor for Restorer {
 const KEYS_AT_ONCE: usize = 16;
 
 impl Objects {
-    /// Restores the next keys. After `budget`, it begins no more of them. A key that fails does not stop the others.
+    /// Rewinds the next keys. After `budget`, it begins no more of them. A key that fails does not stop the others.
     #[boxed]
-    pub async fn restore_page(
+    pub async fn rewind_page(
         &self,
         bucket: &Bucket,
         request: &BucketRestoreRequest,
         budget: Duration,
     ) -> Result<BucketRestorePage, OperationError> {
-        self.check_restore(bucket, request)?;
+        self.check_rewind(bucket, request)?;
         let listed = self
             .histories(bucket, &request.prefix, request.after.as_deref())
             .await?;
@@ -50,7 +50,7 @@ impl Objects {
         let mut results = stream::iter(0..listed.keys.len())
             .take_while(|index| future::ready(*index == 0 || began.elapsed() < budget))
             .map(|index| {
-                self.restore_key(bucket, &listed.keys[index], request)
+                self.rewind_key(bucket, &listed.keys[index], request)
                     .boxed()
             })
             .buffered(KEYS_AT_ONCE)
@@ -87,7 +87,7 @@ impl Objects {
     }
 
     /// Goes on if the bucket's settings change, as they may well during an incident.
-    async fn restore_key(
+    async fn rewind_key(
         &self,
         bucket: &Bucket,
         history: &KeyHistory,
@@ -96,11 +96,11 @@ impl Objects {
         let mut reloaded: Option<Arc<Bucket>> = None;
         for _ in 0..ATTEMPTS_MAX {
             let object = self.object(
-                &Restorer,
+                &Rewinder,
                 reloaded.as_deref().unwrap_or(bucket),
                 &history.key,
             );
-            match object.restore(&history.versions, request).await {
+            match object.rewind(&history.versions, request).await {
                 Err(OperationError::BucketChanged) => {}
                 result => return result,
             }
@@ -108,14 +108,14 @@ impl Objects {
             let current = current
                 .filter(|it| it.reference.id == bucket.reference.id)
                 .ok_or(CatalogError::NoSuchBucket)?;
-            self.check_restore(&current, request)?;
+            self.check_rewind(&current, request)?;
             reloaded = Some(current);
         }
         Err(OperationError::BucketChanged)
     }
 
     /// Whether the bucket's history begins before that time. Imported versions and replicas can be older than their bucket, so it
-    /// looks for one until `budget` is over. A restore to an earlier time would hide every object.
+    /// looks for one until `budget` is over. A rewind to an earlier time would hide every object.
     pub async fn reaches_back(
         &self,
         bucket: &Bucket,
@@ -145,8 +145,8 @@ impl Objects {
         }
     }
 
-    /// Checks that the bucket can be restored to that time.
-    pub fn check_restore(
+    /// Checks that the bucket can be rewound to that time.
+    pub fn check_rewind(
         &self,
         bucket: &Bucket,
         request: &BucketRestoreRequest,

@@ -1,10 +1,10 @@
-//! The keys of a link that keep failing. Each has a register, so that the link can go on without forgetting it.
+//! A link's retry queue: the keys that keep failing. Each has a register, so that the link can go on without forgetting it.
 //!
 //! A register's name holds the hash of its key, and the time before which the key has held nothing up. So one listing tells all
 //! that a run needs.
 
 use crate::key::KeyWork;
-use crate::record::{Life, LinkName};
+use crate::record::{LinkIncarnation, LinkName};
 use crate::{ReplicationError, Replicator};
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, CatalogError, ReplicationRecord};
@@ -19,8 +19,8 @@ const KEYS_MAX: usize = 10_000;
 const RECORD_BYTES_MAX: usize = 15 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(crate) struct ParkedKey {
-    pub(crate) life: Life,
+pub(crate) struct RetryEntry {
+    pub(crate) link_incarnation: LinkIncarnation,
     pub(crate) work: KeyWork,
     pub(crate) error: String,
     /// Tells the record from that of an earlier failure.
@@ -28,11 +28,11 @@ pub(crate) struct ParkedKey {
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("replication-parked", types: [ParkedKey]);
+ringfort_pins::pin!("replication-parked", types: [RetryEntry]);
 
-impl ReplicationRecord for ParkedKey {}
+impl ReplicationRecord for RetryEntry {}
 
-pub(crate) struct ParkedKeys<'a> {
+pub(crate) struct RetryQueue<'a> {
     catalog: &'a Catalog,
     folder: String,
     /// The time, by the key's hash.
@@ -40,9 +40,9 @@ pub(crate) struct ParkedKeys<'a> {
 }
 
 impl Replicator {
-    /// A link's parked keys. They seem to be none until they are [loaded](ParkedKeys::load).
-    pub(crate) fn parked(&self, link: &LinkName) -> ParkedKeys<'_> {
-        ParkedKeys {
+    /// A link's retry queue. It seems empty until it is [loaded](RetryQueue::load).
+    pub(crate) fn retry_queue(&self, link: &LinkName) -> RetryQueue<'_> {
+        RetryQueue {
             catalog: &self.catalog,
             folder: format!("parked/{link}/"),
             index: Mutex::default(),
@@ -54,7 +54,7 @@ pub(crate) fn hash_of(key: &ObjectKey) -> String {
     blake3::hash(key.as_bytes()).to_hex()[..32].to_owned()
 }
 
-impl ParkedKeys<'_> {
+impl RetryQueue<'_> {
     pub(crate) async fn load(&self) -> Result<(), CatalogError> {
         let names = self.catalog.replication_records(&self.folder);
         let names = names.await?;
@@ -66,7 +66,7 @@ impl ParkedKeys<'_> {
         Ok(())
     }
 
-    /// How many there are, and the earliest of their times.
+    /// How many keys are queued, and the earliest of their times.
     pub(crate) fn summary(&self) -> (u64, Option<u64>) {
         let index = self.index.lock();
         (index.len() as u64, index.values().min().copied())
@@ -79,15 +79,19 @@ impl ParkedKeys<'_> {
         index.into_iter().collect()
     }
 
-    pub(crate) async fn get(&self, hash: &str) -> Result<Option<ParkedKey>, CatalogError> {
+    pub(crate) async fn get(&self, hash: &str) -> Result<Option<RetryEntry>, CatalogError> {
         match self.register(hash) {
             Some(register) => self.catalog.replication_record(&register).await,
             None => Ok(None),
         }
     }
 
-    /// A key that is parked already keeps its time. It is the earlier one, unless a copy has found older versions.
-    pub(crate) async fn park(&self, key: ParkedKey, since_ms: u64) -> Result<(), ReplicationError> {
+    /// A key that is queued already keeps its time. It is the earlier one, unless a copy has found older versions.
+    pub(crate) async fn enqueue(
+        &self,
+        key: RetryEntry,
+        since_ms: u64,
+    ) -> Result<(), ReplicationError> {
         let hash = hash_of(&key.work.key);
         let (before, count) = {
             let index = self.index.lock();
@@ -108,14 +112,15 @@ impl ParkedKeys<'_> {
         Ok(())
     }
 
-    /// Removes the key unless it is another record than `read`: this run may have lost its lease to one that has parked it again.
+    /// Removes the key unless it is another record than `read`: this run may have lost its lease to one that has queued it again.
     pub(crate) async fn remove(
         &self,
         hash: &str,
-        read: Option<&ParkedKey>,
+        read: Option<&RetryEntry>,
     ) -> Result<(), CatalogError> {
         if let Some(register) = self.register(hash) {
-            let remove = |slot: &mut Option<ParkedKey>| drop(slot.take_if(|it| Some(&*it) == read));
+            let remove =
+                |slot: &mut Option<RetryEntry>| drop(slot.take_if(|it| Some(&*it) == read));
             let removed = self.catalog.update_replication_record(&register, remove);
             removed.await?;
             self.index.lock().remove(hash);
@@ -123,8 +128,8 @@ impl ParkedKeys<'_> {
         Ok(())
     }
 
-    async fn write(&self, register: &str, key: Option<&ParkedKey>) -> Result<(), CatalogError> {
-        let replace = |slot: &mut Option<ParkedKey>| *slot = key.cloned();
+    async fn write(&self, register: &str, key: Option<&RetryEntry>) -> Result<(), CatalogError> {
+        let replace = |slot: &mut Option<RetryEntry>| *slot = key.cloned();
         let written = self.catalog.update_replication_record(register, replace);
         written.await
     }
@@ -144,7 +149,7 @@ impl ParkedKeys<'_> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::plan::Reason;
+    use crate::plan::SyncReason;
     use ringfort_catalog::testing::OneNode;
     use ringfort_ring::id::Generation;
     use ringfort_types::id::BucketId;
@@ -155,22 +160,22 @@ mod tests {
             OneNode::default().catalog(),
             ObjectKey::parse("key").unwrap(),
         );
-        let [deposed, current] = [(); 2].map(|()| ParkedKeys {
+        let [deposed, current] = [(); 2].map(|()| RetryQueue {
             catalog: &catalog,
             folder: "parked/link/".to_owned(),
             index: Mutex::default(),
         });
-        let failure = |failed_ms| ParkedKey {
-            life: Life {
+        let failure = |failed_ms| RetryEntry {
+            link_incarnation: LinkIncarnation {
                 bucket: BucketId([1; 16]),
                 since: Generation(0),
             },
-            work: KeyWork::new(key.clone(), Reason::Change),
+            work: KeyWork::new(key.clone(), SyncReason::Change),
             error: String::new(),
             failed_ms,
         };
-        deposed.park(failure(1), 0).await.unwrap();
-        current.park(failure(2), 0).await.unwrap();
+        deposed.enqueue(failure(1), 0).await.unwrap();
+        current.enqueue(failure(2), 0).await.unwrap();
         let hash = hash_of(&key);
         deposed.remove(&hash, Some(&failure(1))).await.unwrap();
         assert_eq!(current.get(&hash).await.unwrap(), Some(failure(2)));
