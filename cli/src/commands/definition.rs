@@ -4,6 +4,7 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{print_json, printable};
 use crate::failure::Failure;
 use clap::Args;
+use ringfort_admin_api::client::AdminError;
 use ringfort_catalog::ROOT_ACCOUNT;
 use serde::Serialize;
 
@@ -28,6 +29,16 @@ impl AccountArgs {
             named => Some(Some(named.to_vec())),
         }
     }
+}
+
+/// Whether release 0.3.0 has refused a request without `accounts`. Such a request must name the accounts that it keeps.
+pub(super) fn needs_accounts<T>(response: &Result<T, AdminError>) -> bool {
+    matches!(response, Err(AdminError::Refused { problem, .. }) if problem.message.contains("missing field `accounts`"))
+}
+
+/// The `accounts` that keep those of a listed remote or tier. A new one gets `root`.
+pub(super) fn kept_accounts(listed: Option<Option<Vec<String>>>) -> Option<Option<Vec<String>>> {
+    listed.or_else(|| Some(Some(vec![ROOT_ACCOUNT.to_owned()])))
 }
 
 /// The accounts of a remote or a tier, in words.

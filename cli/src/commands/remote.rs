@@ -1,7 +1,9 @@
 //! `ringfort remote`: the other S3 stores to which buckets can be replicated.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::definition::{AccountArgs, account_list, print_removed, print_unreadable};
+use crate::commands::definition::{
+    AccountArgs, account_list, kept_accounts, needs_accounts, print_removed, print_unreadable,
+};
 use crate::commands::output::{bytes, print_json, print_table, printable};
 use crate::commands::quota::{self, Limit};
 use crate::commands::replication::failure;
@@ -78,14 +80,21 @@ pub(crate) struct AddArgs {
 pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
     match command {
         RemoteCommand::Add(args) => {
-            let (NameArgs { name, admin }, request) = (&args.remote, args.request()?);
-            let added = admin
-                .client()?
-                .call(PutRemote {
+            let (NameArgs { name, admin }, mut request) = (&args.remote, args.request()?);
+            let client = admin.client()?;
+            let put = |body| {
+                client.call(PutRemote {
                     name: name.clone(),
-                    body: request,
+                    body,
                 })
-                .await;
+            };
+            let mut added = put(request.clone()).await;
+            if needs_accounts(&added) {
+                let all = client.call(GetRemotes {}).await.map_err(failure)?.remotes;
+                let listed = all.into_iter().find(|it| it.name == *name);
+                request.accounts = kept_accounts(listed.map(|it| it.accounts));
+                added = put(request).await;
+            }
             show(admin, &added.map_err(failure)?, "was tested and defined")?;
         }
         RemoteCommand::Test(NameArgs { name, admin }) => {

@@ -1,7 +1,9 @@
 //! `ringfort tier`: storage classes that live in another S3 store. With `--wait`, exit code 1 if anything is left undone.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::definition::{account_list, print_removed, print_unreadable};
+use crate::commands::definition::{
+    account_list, kept_accounts, needs_accounts, print_removed, print_unreadable,
+};
 use crate::commands::output::{bytes, moment, print_json, print_table, printable};
 use crate::commands::remote::StoreArgs;
 use crate::commands::replication::failure;
@@ -83,14 +85,21 @@ pub(crate) struct AddArgs {
 pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
     match command {
         TierCommand::Add(args) => {
-            let (ClassArgs { class, admin }, request) = (&args.tier, args.request()?);
-            let added = admin
-                .client()?
-                .call(PutTier {
+            let (ClassArgs { class, admin }, mut request) = (&args.tier, args.request()?);
+            let client = admin.client()?;
+            let put = |body| {
+                client.call(PutTier {
                     name: class.clone(),
-                    body: request,
+                    body,
                 })
-                .await;
+            };
+            let mut added = put(request.clone()).await;
+            if needs_accounts(&added) {
+                let all = client.call(GetTiers {}).await.map_err(failure)?.tiers;
+                let listed = all.into_iter().find(|it| it.name == *class);
+                request.accounts = kept_accounts(listed.map(|it| it.accounts));
+                added = put(request).await;
+            }
             let added = added.map_err(failure)?;
             let outcome = if added.warnings.is_empty() {
                 "was tested and defined"
