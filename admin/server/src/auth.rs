@@ -21,7 +21,7 @@ pub(crate) const CSRF_HEADER: &str = "x-ringfort-request";
 
 pub(crate) async fn authenticate(state: &AdminState, client: Client) -> Result<Caller, ApiError> {
     let Some(bearer) = token::bearer(&client.headers) else {
-        return Box::pin(session::resume(state, client)).await;
+        return session::resume(state, client).await;
     };
     if state.access.accepts(bearer) {
         return Ok(Caller::with_token(client));
@@ -69,7 +69,7 @@ async fn find_key(
     id: &str,
     sts_token: Option<&str>,
 ) -> Result<Option<Arc<AccessKey>>, ApiError> {
-    match Box::pin(sts::signer(&state.identities, id, sts_token)).await {
+    match sts::signer(&state.identities, id, sts_token).await {
         Ok(key) => Ok(Some(key)),
         Err(error) if error.status() < 500 => Ok(None),
         Err(error) => Err(ApiError::unavailable(format!(

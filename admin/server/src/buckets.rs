@@ -47,7 +47,7 @@ pub(crate) async fn create(
     let created = state
         .catalog
         .create_sharded_bucket(&name, owner, request.shards, &sharing);
-    match Box::pin(created).await? {
+    match created.await? {
         CreateOutcome::New(bucket) => Ok(to_info(&bucket, None)),
         CreateOutcome::AlreadyYours(_) | CreateOutcome::Exists => Err(ApiError::new(
             StatusCode::CONFLICT,
@@ -80,7 +80,7 @@ pub(crate) async fn lookup(
     let Ok(name) = BucketName::parse(name) else {
         return Ok(None);
     };
-    Ok(Box::pin(state.catalog.bucket_fresh(&name)).await?)
+    Ok(state.catalog.bucket_fresh(&name).await?)
 }
 
 fn to_info(bucket: &Bucket, usage: Option<UsageInfo>) -> BucketInfo {

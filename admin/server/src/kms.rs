@@ -49,7 +49,7 @@ pub(crate) async fn rotate(
     let (name, source) = (KeyName::parse(&wanted.name)?, wanted.source.map(to_source));
     let warnings = match wanted.skip_gateway_check {
         true => Vec::new(),
-        false => Box::pin(kms_gateways::check(&state, &name, source)).await?,
+        false => kms_gateways::check(&state, &name, source).await?,
     };
     let key = to_version(&catalog.kms().rotate(&name, source, wanted.force).await?);
     caller.changed("", "RotateKmsKey", &key.name, &key.fingerprint);

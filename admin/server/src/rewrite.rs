@@ -125,7 +125,7 @@ pub(crate) async fn preview_relocation(
     _: Caller,
     PostRelocationPreview { body: request }: PostRelocationPreview,
 ) -> Result<RelocationPage, ApiError> {
-    Ok(Box::pin(relocation_page(&state.catalog, &request)).await?)
+    Ok(relocation_page(&state.catalog, &request).await?)
 }
 
 /// What may surprise an operator who encrypts this bucket.

@@ -126,7 +126,7 @@ impl Catalog {
     /// # Errors
     /// If a register or a node could not be reached. The buckets before it are done.
     #[boxed]
-    pub async fn overtake_generations(&self) -> Result<usize, CatalogError> {
+    pub async fn raise_generations(&self) -> Result<usize, CatalogError> {
         let mut count = 0;
         for register in self.registers.all_names(PREFIX).await? {
             count += usize::from(self.overtake(&register).await?);

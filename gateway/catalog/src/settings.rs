@@ -175,7 +175,7 @@ impl Catalog {
             if next.settings_bytes() > SETTINGS_BYTES_MAX.max(record.settings_bytes()) {
                 return Err(CatalogError::InvalidState(TOO_MANY_SETTINGS));
             }
-            let next = Box::pin(self.follow_settings(&bucket.name, next, false)).await?;
+            let next = self.follow_settings(&bucket.name, next, false).await?;
             if self.registers.swap(&register, &found, Some(&next)).await? == CasOutcome::Done {
                 self.forget_bucket(&bucket.name);
                 return self.settled_bucket(&bucket.name).await.map(drop);

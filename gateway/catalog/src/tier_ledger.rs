@@ -54,7 +54,7 @@ impl Catalog {
         name: String,
     ) -> Result<LedgerRegister<T>, CatalogError> {
         let registers = self.registers.in_bucket(LEDGER);
-        let found = Box::pin(registers.read(&name)).await?;
+        let found = registers.read(&name).await?;
         Ok(LedgerRegister {
             registers,
             name,
@@ -73,7 +73,7 @@ impl Catalog {
         limit: usize,
     ) -> Result<(Vec<String>, bool), CatalogError> {
         let registers = self.registers.in_bucket(LEDGER);
-        Box::pin(registers.complete_page(prefix, after, limit)).await
+        registers.complete_page(prefix, after, limit).await
     }
 }
 
@@ -106,7 +106,7 @@ impl<T: LedgerRecord> LedgerRegister<T> {
             value,
             extensions: before.map(|it| it.extensions.clone()).unwrap_or_default(),
         };
-        let written = Box::pin(registers.replace(&self.name, &self.found, stored)).await?;
+        let written = registers.replace(&self.name, &self.found, stored).await?;
         Ok(written.map(|found| self.found = found).is_some())
     }
 
@@ -115,7 +115,7 @@ impl<T: LedgerRecord> LedgerRegister<T> {
     /// # Errors
     /// If it could not be written.
     pub async fn remove(self) -> Result<bool, CatalogError> {
-        let swapped = Box::pin(self.registers.swap(&self.name, &self.found, None)).await?;
+        let swapped = self.registers.swap(&self.name, &self.found, None).await?;
         Ok(swapped == CasOutcome::Done)
     }
 }

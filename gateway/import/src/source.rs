@@ -66,7 +66,7 @@ pub(crate) async fn store_request(
     let json = serde_json::to_vec(request).expect("serialising plain data does not fail");
     let mut pages = 0;
     for bytes in json.chunks(ImportPages::PAGE_BYTES_MAX) {
-        Box::pin(secrets.write(revision, pages, bytes.to_vec())).await?;
+        secrets.write(revision, pages, bytes.to_vec()).await?;
         pages += 1;
     }
     Ok(pages)
@@ -81,11 +81,7 @@ pub(crate) async fn load_request(
     };
     let mut json = Vec::new();
     for page in 0..pages {
-        json.extend(
-            Box::pin(secrets.read(revision, page))
-                .await?
-                .ok_or_else(lost)?,
-        );
+        json.extend(secrets.read(revision, page).await?.ok_or_else(lost)?);
     }
     serde_json::from_slice(&json).map_err(|_| lost())
 }

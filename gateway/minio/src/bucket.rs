@@ -111,17 +111,17 @@ impl BucketPlan {
         source.report_unsupported();
         let mut encryption = source.read("encryption", xml::encryption::read_encryption);
         if let Some(encryption) = &mut encryption {
-            Box::pin(source.check_key(catalog, encryption)).await?;
+            source.check_key(catalog, encryption).await?;
         }
         let mut policy = match source.document("policy") {
             Some(document) => {
-                Box::pin(access::policy(
+                access::policy(
                     catalog,
                     bucket.as_str(),
                     dialect,
                     document,
                     &mut source.omissions,
-                ))
+                )
                 .await?
             }
             None => None,
@@ -176,7 +176,7 @@ impl BucketPlan {
         };
         // MinIO has no block above its buckets, so its policies tell the whole truth.
         if dialect == Dialect::S3 {
-            plan.public_access = Box::pin(plan.find_public_access(catalog, bucket)).await?;
+            plan.public_access = plan.find_public_access(catalog, bucket).await?;
         }
         Ok(plan)
     }
@@ -237,19 +237,23 @@ impl BucketPlan {
         self.set_versioning_and_tags(catalog, bucket).await?;
         // Undoes an earlier `finish`: the source may no longer be public, and copied versions would get the bucket's defaults.
         let private = Sharing::new(ObjectOwnership::default(), &bucket.owner);
-        Box::pin(catalog.set_sharing(bucket, &private)).await?;
-        Box::pin(catalog.set_policy(bucket, None)).await?;
+        catalog.set_sharing(bucket, &private).await?;
+        catalog.set_policy(bucket, None).await?;
         if bucket.lifecycle.is_some() {
-            Box::pin(catalog.set_lifecycle(bucket, None)).await?;
+            catalog.set_lifecycle(bucket, None).await?;
         }
         if bucket.lock.is_some() {
-            Box::pin(catalog.set_object_lock(bucket, &BucketLock::default())).await?;
+            catalog
+                .set_object_lock(bucket, &BucketLock::default())
+                .await?;
         }
         // MinIO enforces quotas late, so its buckets can hold more.
         if self.quota.is_some() && bucket.quota != Quota::default() {
-            Box::pin(catalog.set_bucket_quota(bucket, Quota::default())).await?;
+            catalog.set_bucket_quota(bucket, Quota::default()).await?;
         }
-        Box::pin(catalog.set_setting(bucket, Setting::BucketEncryption.spec().tag, None)).await
+        catalog
+            .set_setting(bucket, Setting::BucketEncryption.spec().tag, None)
+            .await
     }
 
     /// Applies all settings, once the objects are complete.
@@ -260,16 +264,20 @@ impl BucketPlan {
         self.set_versioning_and_tags(catalog, bucket).await?;
         // The access block limits the policy, and the policy the ACL.
         for (setting, encoded) in &self.settings {
-            Box::pin(catalog.set_setting(bucket, setting.spec().tag, encoded.clone())).await?;
+            catalog
+                .set_setting(bucket, setting.spec().tag, encoded.clone())
+                .await?;
         }
-        Box::pin(catalog.set_policy(bucket, self.policy.as_ref())).await?;
-        Box::pin(catalog.set_sharing(bucket, &self.sharing)).await?;
-        Box::pin(catalog.set_lifecycle(bucket, self.lifecycle.as_ref())).await?;
+        catalog.set_policy(bucket, self.policy.as_ref()).await?;
+        catalog.set_sharing(bucket, &self.sharing).await?;
+        catalog
+            .set_lifecycle(bucket, self.lifecycle.as_ref())
+            .await?;
         if let Some(quota) = self.quota {
-            Box::pin(catalog.set_bucket_quota(bucket, quota)).await?;
+            catalog.set_bucket_quota(bucket, quota).await?;
         }
         if self.has_lock {
-            Box::pin(catalog.set_object_lock(bucket, &self.lock)).await?;
+            catalog.set_object_lock(bucket, &self.lock).await?;
         }
         Ok(())
     }
@@ -281,9 +289,9 @@ impl BucketPlan {
     ) -> Result<(), CatalogError> {
         // Neither versions nor object lock can be undone, even if the source's bucket was replaced.
         if self.versioning != Versioning::Unversioned && bucket.lock.is_none() {
-            Box::pin(catalog.set_versioning(bucket, self.versioning)).await?;
+            catalog.set_versioning(bucket, self.versioning).await?;
         }
-        Box::pin(catalog.set_bucket_tags(bucket, &self.tags)).await
+        catalog.set_bucket_tags(bucket, &self.tags).await
     }
 }
 

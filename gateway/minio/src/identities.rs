@@ -78,7 +78,7 @@ pub async fn plan_identities(
     export: &IamExport,
     destination: &IamDestination<'_>,
 ) -> Result<IamReport, CatalogError> {
-    let existing = Box::pin(Existing::read(catalog, destination)).await?;
+    let existing = Existing::read(catalog, destination).await?;
     Ok(Plan::new(export, destination, &existing).report)
 }
 
@@ -91,8 +91,8 @@ pub async fn apply_identities(
     export: &IamExport,
     destination: &IamDestination<'_>,
 ) -> Result<IamReport, CatalogError> {
-    let existing = Box::pin(Existing::read(catalog, destination)).await?;
+    let existing = Existing::read(catalog, destination).await?;
     let plan = Plan::new(export, destination, &existing);
-    Box::pin(apply::apply(catalog, destination, &plan, &existing)).await?;
+    apply::apply(catalog, destination, &plan, &existing).await?;
     Ok(plan.report)
 }

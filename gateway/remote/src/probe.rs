@@ -55,7 +55,7 @@ impl RemoteStore {
         let checked = match (&stored.version_id, expiry) {
             (Some(_), _) => Err(has_versions(bucket)),
             (None, Some(expiry)) => Err(expires(bucket, &expiry)),
-            (None, None) => Box::pin(self.read_back(object)).await,
+            (None, None) => self.read_back(object).await,
         };
         let deleted = self.delete_object(object).await;
         checked?;

@@ -152,7 +152,7 @@ impl RemoteStore {
     {
         let mut backoff = self.backoff();
         loop {
-            let failure = match Box::pin(attempt()).await {
+            let failure = match attempt().await {
                 Ok(value) => return Ok(value),
                 Err(failure) => failure,
             };

@@ -315,7 +315,7 @@ impl RemoteStore {
     }
 
     async fn once(&self, request: &S3Request) -> Result<(HeaderMap, Bytes), RemoteError> {
-        let answer = Box::pin(self.attempt_document(request)).await;
+        let answer = self.attempt_document(request).await;
         answer.map_err(|failure| {
             let (Failure::Permanent(error)
             | Failure::Transient(error)

@@ -53,7 +53,7 @@ impl<B: Broker> Reconnecting<B> {
         }
         *current = None;
         let shared = Arc::new(Shared {
-            connection: Box::pin(self.broker.connect()).await?,
+            connection: self.broker.connect().await?,
             has_failed: AtomicBool::new(false),
         });
         Ok(Arc::clone(current.insert(shared)))
@@ -69,7 +69,9 @@ impl<B: Broker> Publisher for Reconnecting<B> {
         Box::pin(async move {
             let shared = self.connection().await?;
             let mut guard = FailureGuard(Some(&shared.has_failed));
-            Box::pin(self.broker.publish(&shared.connection, messages, now_ms)).await?;
+            self.broker
+                .publish(&shared.connection, messages, now_ms)
+                .await?;
             guard.0.take();
             Ok(())
         })

@@ -137,6 +137,6 @@ impl Producer {
         let produced = partition
             .map_err(SendError::new)?
             .produce(records, Compression::NoCompression);
-        Box::pin(produced).await.map(drop).map_err(SendError::new)
+        produced.await.map(drop).map_err(SendError::new)
     }
 }

@@ -128,7 +128,7 @@ async fn cipher(
     salt: &[u8],
 ) -> Result<(LessSafeKey, Nonce), ApiError> {
     let secret = match key {
-        SealingKey::Cluster => Box::pin(state.catalog.session_key()).await?.to_vec(),
+        SealingKey::Cluster => state.catalog.session_key().await?.to_vec(),
         SealingKey::AdminToken => state.access.token_hash.to_vec(),
     };
     let derived = blake3::derive_key("ringfort admin cookie 1", &[salt, &secret].concat());

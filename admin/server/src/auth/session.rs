@@ -122,12 +122,10 @@ pub(super) async fn resume(state: &AdminState, client: Client) -> Result<Caller,
 
 pub(super) async fn end(state: &AdminState, caller: &Caller) -> Result<(), ApiError> {
     if let Some(session) = &caller.session {
-        Box::pin(
-            state
-                .catalog
-                .sign_out(identity(caller), (session.expires_ms, session.id)),
-        )
-        .await?;
+        state
+            .catalog
+            .sign_out(identity(caller), (session.expires_ms, session.id))
+            .await?;
     }
     Ok(())
 }

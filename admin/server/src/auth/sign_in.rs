@@ -104,7 +104,7 @@ pub(crate) async fn create(
             code,
             state: flow,
             iss,
-        } => match Box::pin(oidc::finish(&state, &client, &code, &flow, iss.as_deref())).await? {
+        } => match oidc::finish(&state, &client, &code, &flow, iss.as_deref()).await? {
             Ok(credential) => credential,
             Err(choice) => return Ok((StatusCode::CONFLICT, Json(choice)).into_response()),
         },

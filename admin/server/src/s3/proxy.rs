@@ -129,13 +129,7 @@ async fn forward(
     let client = &caller.client;
     // Whoever has the name already says nothing about whose bucket is meant.
     let existing = bucket.filter(|_| !proxied.creates_bucket(&client.method));
-    let key = Box::pin(acting_key(
-        state,
-        caller,
-        proxied.account.as_deref(),
-        existing,
-    ))
-    .await?;
+    let key = acting_key(state, caller, proxied.account.as_deref(), existing).await?;
     let mut request = Request::builder()
         .method(&client.method)
         .uri(proxied.uri)

@@ -35,11 +35,11 @@ pub async fn signer(
         check(&key, key_id, now_ms)?;
         return Ok(key);
     }
-    let signing_key = Box::pin(catalog.session_key()).await;
+    let signing_key = catalog.session_key().await;
     let signing_key = signing_key.map_err(|error| refusal(&error.into()))?;
     let opened = token::open(&signing_key, token).ok_or(ErrorCode::InvalidToken)?;
     let turn = catalog.turn();
-    let key = Arc::new(Box::pin(session(catalog, &signing_key, opened, key_id, now_ms)).await?);
+    let key = Arc::new(session(catalog, &signing_key, opened, key_id, now_ms).await?);
     sessions.insert(hash, (turn, Arc::clone(&key)));
     Ok(key)
 }

@@ -145,7 +145,7 @@ async fn admit(
         Ok(parsed) => parsed,
         Err(why) => return Ok(Err(why.to_string())),
     };
-    match Box::pin(catalog.admit_policy(parsed, None)).await {
+    match catalog.admit_policy(parsed, None).await {
         Ok(rules) => Ok(Ok(BucketPolicy { text, rules })),
         Err(IdentityError::Catalog(error)) => Err(error),
         Err(why) => Ok(Err(why.to_string())),

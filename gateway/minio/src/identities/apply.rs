@@ -47,7 +47,7 @@ struct Writer<'a> {
 impl Writer<'_> {
     async fn write(&mut self, plan: &Plan, existing: &Existing) -> Result<(), IdentityError> {
         let (catalog, account) = (self.catalog, self.account);
-        Box::pin(self.remove_stale(plan, existing)).await?;
+        self.remove_stale(plan, existing).await?;
         for (name, text) in &plan.policies {
             let policy = match existing.own_policies.get(name) {
                 Some(policy) if policy.document() == text => policy.clone(),
@@ -100,7 +100,7 @@ impl Writer<'_> {
                 .await?;
             self.audit("ImportUser", name);
             for (id, key) in &planned.keys {
-                Box::pin(self.put_key(&user, id, key)).await?;
+                self.put_key(&user, id, key).await?;
             }
         }
         Ok(())

@@ -69,7 +69,7 @@ pub async fn correct_boundaries(
         }
     }
     let policies = catalog.managed_policies(destination.account).await?;
-    let mut namesakes = Box::pin(catalog.list_buckets()).await?;
+    let mut namesakes = catalog.list_buckets().await?;
     namesakes.retain(|bucket| {
         let mut names = destination.source_buckets.iter();
         bucket.owner == destination.account && names.any(|it| it == bucket.name.as_str())
@@ -82,7 +82,7 @@ pub async fn correct_boundaries(
         let denied = policy
             .map(|it| denied_buckets(it, destination))
             .unwrap_or_default();
-        let origin = Box::pin(origin_of(catalog, users, export)).await?;
+        let origin = origin_of(catalog, users, export).await?;
         if origin == UserOrigin::AnotherSource {
             if destination.buckets.iter().any(|it| !denied.contains(it)) {
                 let reason = "they came from another MinIO, and their policies for all buckets also cover the new ones. \
@@ -119,7 +119,7 @@ pub async fn correct_boundaries(
             continue;
         };
         if applies {
-            Box::pin(replace(catalog, policy, &text)).await?;
+            replace(catalog, policy, &text).await?;
         }
         let reason = format!(
             "once the buckets are open, it admits the users of an earlier import to {names}"

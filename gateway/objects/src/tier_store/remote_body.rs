@@ -42,8 +42,8 @@ enum ReadPurpose {
 impl TierStores {
     /// Finds the tier of a body of `size` bytes, and its list.
     pub async fn open_body(&self, body: &TieredBody, size: u64) -> Result<RemoteBody, ReadError> {
-        let client = Box::pin(self.readable(&body.tier)).await?;
-        Box::pin(client.open_body(body, size)).await
+        let client = self.readable(&body.tier).await?;
+        client.open_body(body, size).await
     }
 }
 
@@ -213,7 +213,7 @@ impl RemoteBody {
 
     async fn get(&self, segment: usize, range: Range<u64>) -> Result<Download, ReadError> {
         let key = self.client.key_of(self.name, Piece::Segment(segment));
-        let download = Box::pin(self.client.get(key, range)).await?;
+        let download = self.client.get(key, range).await?;
         self.purpose.check(&download)?;
         Ok(download)
     }

@@ -77,7 +77,7 @@ impl VersionChecker<'_> {
             return Ok(CheckOutcome::Gone);
         };
         let read = if let Some(body) = &stored.remote {
-            match Box::pin(self.read_remote(to_check, body, stored.size)).await {
+            match self.read_remote(to_check, body, stored.size).await {
                 Err(ReadError::Corrupt(why)) if stored.body.named_chunks().len() > 0 => {
                     Err(ReadError::Corrupt(format!(
                         "{why}. Do not delete it: its restored copy replaces that object when it expires"
@@ -97,7 +97,7 @@ impl VersionChecker<'_> {
                 ..
             })
         ) && let Some(envelope) = stored.body.envelope()
-            && let Err(error) = Box::pin(self.kms.verify(envelope)).await
+            && let Err(error) = self.kms.verify(envelope).await
         {
             return Ok(CheckOutcome::Undecryptable(error));
         }
@@ -281,7 +281,7 @@ mod tests {
                 is_quick: true,
                 budget: Duration::MAX,
             };
-            let outcome = Box::pin(checker.check(&to_check)).await.unwrap();
+            let outcome = checker.check(&to_check).await.unwrap();
             assert_eq!(matches!(outcome, CheckOutcome::Undecryptable(_)), is_named);
         }
     }

@@ -111,7 +111,7 @@ impl HistoryListing {
     /// See [`RemoteError`].
     pub async fn next_page(&mut self) -> Result<Option<Vec<KeyHistory>>, RemoteError> {
         loop {
-            match Box::pin(self.step()).await? {
+            match self.step().await? {
                 Some(histories) if histories.is_empty() => {}
                 found => return Ok(found),
             }
