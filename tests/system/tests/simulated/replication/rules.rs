@@ -151,7 +151,7 @@ fn only_an_operator_lets_two_accounts_write_into_one_copy() {
         here.send("DELETE /bucket?replication", "").await;
         put("other::free").await.unwrap();
         let shared = AddReplication {
-            destination: "other/bucket".to_owned(),
+            target: "other/bucket".to_owned(),
             ..rule()
         };
         replicator.add_rule("rented", &shared).await.unwrap();
