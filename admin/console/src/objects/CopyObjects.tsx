@@ -1,10 +1,12 @@
 import { useQuery } from "@tanstack/react-query";
 import { useState } from "react";
+import { hasStatus } from "../api/error";
 import { useBuckets } from "../buckets/queries";
 import { useDebounced } from "../lib/useDebounced";
 import { copyObject, moveObject } from "../s3/copy";
 import { listFolder, listObjects, walk } from "../s3/list";
 import type { ObjectRef } from "../s3/request";
+import { encryption } from "../s3/settings";
 import type { Task } from "../tasks/Task";
 import { startTask } from "../tasks/TaskViews";
 import { FormDialog } from "../ui/Dialog";
@@ -12,8 +14,9 @@ import type { FormValues } from "../ui/Form";
 import { Checkbox, Field } from "../ui/fields";
 import { Loaded } from "../ui/states";
 import { Notice } from "../ui/status";
+import { encryptionHeaders, NO_OPTIONS } from "../uploads/options";
 import { parentFolder } from "./links";
-import { folderPrefix, ownName, type Placement, placeAll, placeAs, refuseOverlap } from "./placement";
+import { folderPrefix, ownName, type Placement, placeAll, placeAs, refuseOverlap, unlessEdited } from "./placement";
 import { describeExtent, Names, objectsOf, type SelectionProps, subjectOf, totalOf, useExtent } from "./selection";
 
 const ACTIONS = {
@@ -39,25 +42,30 @@ export function CopyObjects({ action, bucket, prefix, entries, onDone }: Props) 
   const extent = useExtent([bucket, entries], objectsOf(bucket, entries));
   const only = entries.length === 1 ? entries[0] : undefined;
   const home = only ? only.key.slice(0, -ownName(only.key).length) : prefix;
+  const name = only ? ownName(only.key).slice(0, only.kind === "folder" ? -1 : undefined) : "";
 
   async function start(values: FormValues) {
     const toBucket = values.text("bucket").trim() || bucket;
-    const typed = action === "Rename" ? home : values.text("folder");
-    const folder = typed === home ? home : folderPrefix(typed);
-    const placements = only ? [placeAs(only, folder, values.text("name"))] : placeAll(entries, prefix, folder);
+    const folder = action === "Rename" ? home : unlessEdited(home, values.text("folder"), folderPrefix);
+    const placements = only
+      ? [placeAs(only, folder, unlessEdited(name, values.text("name")))]
+      : placeAll(entries, prefix, folder);
     if (toBucket === bucket) refuseOverlap(placements);
-    const run = (task: Task) =>
-      task.forEach(placeObjects(task, bucket, placements), ({ key, to }) =>
+    async function run(task: Task) {
+      const namedKey = toBucket === bucket ? undefined : await task.send(() => namedKeyOf(toBucket));
+      await task.forEach(placeObjects(task, bucket, placements), ({ key, to }) =>
         act(
           {
             source: { bucket, key },
             destination: { bucket: toBucket, key: to },
             mayReplace: values.has("replace"),
+            namedKey,
             onProgress: (bytes) => task.advance({ bytes }),
           },
           task,
         ),
       );
+    }
     startTask({ verbs: [...verbs], subject: subjectOf(entries), total: totalOf(extent.data), run }, () =>
       onDone?.({ bucket: toBucket, key: placements[0]?.to ?? "" }),
     );
@@ -67,15 +75,7 @@ export function CopyObjects({ action, bucket, prefix, entries, onDone }: Props) 
     <FormDialog title={`${action} ${subjectOf(entries)}`} submit={action} isDisabled={!extent.data} onSubmit={start}>
       {!only && <Names entries={entries} />}
       {action !== "Rename" && <Destination initialBucket={bucket} initialFolder={home} />}
-      {only && (
-        <Field
-          label="Name"
-          name="name"
-          isRequired
-          autoFocus={action === "Rename"}
-          defaultValue={only.kind === "folder" ? ownName(only.key).slice(0, -1) : ownName(only.key)}
-        />
-      )}
+      {only && <Field label="Name" name="name" isRequired autoFocus={action === "Rename"} defaultValue={name} />}
       <Checkbox
         name="replace"
         label="Replace objects of the same name"
@@ -92,6 +92,13 @@ export function CopyObjects({ action, bucket, prefix, entries, onDone }: Props) 
       </Loaded>
     </FormDialog>
   );
+}
+
+/** Someone who may not read a bucket's settings may still write to it. */
+async function namedKeyOf(bucket: string) {
+  const setting = await encryption.get(bucket).catch((error) => (hasStatus(error, 403) ? null : Promise.reject(error)));
+  if (setting?.algorithm !== "aws:kms") return undefined;
+  return encryptionHeaders({ ...NO_OPTIONS, encryption: setting.algorithm, kmsKey: setting.key });
 }
 
 /** The objects, with those of each folder in its stead. */

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { folderPrefix, ownName, placeAll, placeAs, refuseOverlap } from "./placement";
+import { folderPrefix, ownName, placeAll, placeAs, refuseOverlap, unlessEdited } from "./placement";
 
 const item = (key: string) => ({ key, kind: key.endsWith("/") ? ("folder" as const) : ("object" as const) });
 const check = (keys: string[], prefix: string, folder: string) => () =>
@@ -10,6 +10,11 @@ test("names and typed folders", () => {
   expect(["", "/", "a", "/a/b/"].map(folderPrefix)).toEqual(["", "", "a/", "a/b/"]);
   expect(placeAs(item("a/b/"), "a/", "c").to).toBe("a/c/");
   expect(() => placeAs(item("a"), "", "b/")).toThrow("slash");
+});
+
+test("a name keeps the line breaks that its field cannot show", () => {
+  expect(["ab", "ac"].map((typed) => unlessEdited("a\r\nb", typed))).toEqual(["a\r\nb", "ac"]);
+  expect(["/a/", "/b"].map((typed) => unlessEdited("/a/", typed, folderPrefix))).toEqual(["/a/", "b/"]);
 });
 
 test("nothing goes where something is still to be read", () => {

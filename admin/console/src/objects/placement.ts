@@ -13,6 +13,10 @@ export const ownName = (key: string) => key.slice(key.slice(0, -1).lastIndexOf("
 /** The prefix of a folder as a user types it. */
 export const folderPrefix = (typed: string) => typed.replace(/^\/+/, "").replace(/[^/]$/, "$&/");
 
+/** A text field drops line breaks, so one that nobody edited stands for the original. */
+export const unlessEdited = (original: string, typed: string, read = (text: string) => text) =>
+  typed === original.replace(/[\r\n]/g, "") || typed === original ? original : read(typed);
+
 export function placeAs({ kind, key }: Item, folder: string, name: string): Placement {
   if (kind === "object" && name.endsWith("/") && name !== ownName(key))
     throw new Error("Only the name of a folder can end in a slash.");

@@ -10,11 +10,15 @@ import { text } from "./xml";
 
 const COPY_BYTES_MAX = 5 * 1024 ** 3;
 const PART_BYTES = 1024 ** 3;
+/** How long the server's word is enough for someone who may write the copy, but not read it. */
+const UNREAD_COPY_TRUSTED_MS = 30_000;
 
 export interface Copy {
   source: ObjectRef;
   destination: ObjectRef;
   mayReplace: boolean;
+  /** The destination's default SSE-KMS, as headers. Keeping SSE-S3 there would bypass that key. */
+  namedKey?: HeaderMap;
   onProgress?: (bytes: number) => void;
 }
 
@@ -22,8 +26,10 @@ const pick = (headers: HeaderMap, names: RegExp) =>
   Object.fromEntries(Object.entries(headers).filter(([name]) => names.test(name)));
 
 /** A copy inherits neither the storage class nor the encryption. */
-const placementOf = (stored: HeaderMap) =>
-  pick(stored, /^x-amz-(storage-class|server-side-encryption|website-redirect-location)/);
+const placementOf = (stored: HeaderMap, { namedKey }: Copy) => ({
+  ...pick(stored, /^x-amz-(storage-class|server-side-encryption|website-redirect-location)/),
+  ...(stored["x-amz-server-side-encryption"] === "AES256" && namedKey),
+});
 
 const conditionOf = ({ mayReplace }: Copy): HeaderMap => (mayReplace ? {} : { "if-none-match": "*" });
 
@@ -32,8 +38,8 @@ const sourceHeaders = ({ bucket, key, version }: ObjectRef, etag: string) => ({
   "x-amz-copy-source-if-match": etag,
 });
 
-/** Returns the ETag of what it copied, once the server has confirmed the copy. */
-export async function copyObject(copy: Copy, context: Context): Promise<string> {
+/** Returns the headers of what it copied and the ETag of the copy, once the server has confirmed it. */
+export async function copyObject(copy: Copy, context: Context) {
   const { source, destination } = copy;
   const stored = await context.send(() => headObject(source));
   // S3 ignores an empty condition, so nothing is safe without the ETag.
@@ -41,15 +47,13 @@ export async function copyObject(copy: Copy, context: Context): Promise<string> 
   const { etag } = stored;
   const size = Number(stored["content-length"]);
   try {
-    if (size > COPY_BYTES_MAX) {
-      await copyParts(copy, stored, sourceHeaders(source, etag), context);
-    } else {
-      // This takes no signal: a move that is stopped must still learn whether it has made a copy.
-      const headers = { ...sourceHeaders(source, etag), ...placementOf(stored), ...conditionOf(copy) };
-      await context.send(() => s3Xml("PUT", "PutObject", destination, { headers }));
-      copy.onProgress?.(size);
-    }
-    return etag;
+    const from = sourceHeaders(source, etag);
+    if (size > COPY_BYTES_MAX) return { stored, etag, copyEtag: await copyParts(copy, stored, from, context) };
+    // This takes no signal: a move that is stopped must still learn whether it has made a copy.
+    const headers = { ...from, ...placementOf(stored, copy), ...conditionOf(copy) };
+    const result = await context.send(() => s3Xml("PUT", "PutObject", destination, { headers }));
+    copy.onProgress?.(size);
+    return { stored, etag, copyEtag: text(result, "ETag") };
   } catch (error) {
     // A long copy reports this after its 200.
     if (!hasStatus(error, 412, 200) || error.code !== "PreconditionFailed") throw error;
@@ -65,7 +69,7 @@ export async function copyObject(copy: Copy, context: Context): Promise<string> 
 async function copyParts(copy: Copy, stored: HeaderMap, from: HeaderMap, { send, signal }: Context) {
   const { source, destination } = copy;
   const settings = {
-    ...placementOf(stored),
+    ...placementOf(stored, copy),
     // The proxy replaces this header with its own.
     ...(stored["x-ringfort-cache-control"] && { "cache-control": stored["x-ringfort-cache-control"] }),
     ...pick(stored, /^(x-amz-meta-|expires$|content-(type|language|disposition|encoding)$)/),
@@ -80,7 +84,7 @@ async function copyParts(copy: Copy, stored: HeaderMap, from: HeaderMap, { send,
       etags.push(text(await send(() => s3Xml("PUT", "PutObject", destination, { query, headers, signal })), "ETag"));
       copy.onProgress?.(end - start);
     }
-    await send(() => completeUpload(destination, uploadId, etags, conditionOf(copy)));
+    return await send(() => completeUpload(destination, uploadId, etags, conditionOf(copy)));
   } catch (error) {
     await send(() => abortUpload(destination, uploadId)).catch((cause) => {
       throw new Error(`${messageOf(error)} The parts that were copied still take up space.`, { cause });
@@ -89,14 +93,36 @@ async function copyParts(copy: Copy, stored: HeaderMap, from: HeaderMap, { send,
   }
 }
 
-/** Deletes the source only after its copy is confirmed, and only if it still has the content that was copied. */
+/** Tells one write from another, even of the same content. */
+const fingerprintOf = (headers: HeaderMap) =>
+  JSON.stringify(pick(headers, /^(etag|last-modified|content-type|x-amz-(version-id|tagging-count|meta-.*))$/));
+
+/** Deletes the source only while its copy exists, and only if it is still what was copied. */
 export async function moveObject(move: Copy, context: Context) {
-  const etag = await copyObject(move, context);
-  try {
-    await context.send(() => s3("DELETE", "DeleteObject", move.source, { headers: { "if-match": etag } }));
-  } catch (error) {
-    if (hasStatus(error, 404)) return;
-    if (hasStatus(error, 412)) throw new Error("The object changed after it was copied, so both stay.");
-    throw new Error(`The object was copied, but its original could not be deleted. ${messageOf(error)}`);
+  const { source, destination } = move;
+  const { stored, etag, copyEtag } = await copyObject(move, context);
+  const copiedMs = Date.now();
+  const changed = "The object changed after it was copied, so both stay.";
+  async function hasCopy() {
+    try {
+      return (await headObject(destination))?.etag === copyEtag;
+    } catch (error) {
+      if (hasStatus(error, 403) && Date.now() - copiedMs < UNREAD_COPY_TRUSTED_MS) return true;
+      throw error;
+    }
   }
+  async function deleteOrRefuse() {
+    const current = await headObject(source);
+    if (!current) return;
+    if (fingerprintOf(current) !== fingerprintOf(stored)) return changed;
+    if (!(await hasCopy())) return "The copy was deleted or replaced meanwhile, so the original stays.";
+    await s3("DELETE", "DeleteObject", source, { headers: { "if-match": etag } });
+  }
+  // Hours can pass before a new session, so the checks are repeated with the deletion.
+  const refusal = await context.send(deleteOrRefuse).catch((error) => {
+    if (hasStatus(error, 404)) return;
+    if (hasStatus(error, 412)) return changed;
+    return `The object was copied, but its original could not be deleted. ${messageOf(error)}`;
+  });
+  if (refusal) throw new Error(refusal);
 }

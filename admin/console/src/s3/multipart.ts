@@ -18,9 +18,10 @@ export async function createUpload(object: ObjectRef, headers: HeaderMap) {
   return text(await s3Xml("POST", "PutObject", object, { query: { uploads: "" }, headers }), "UploadId");
 }
 
+/** Returns the object's ETag. */
 export async function completeUpload(object: ObjectRef, uploadId: string, etags: string[], headers?: HeaderMap) {
   const xml = { CompleteMultipartUpload: { Part: etags.map((ETag, index) => ({ PartNumber: index + 1, ETag })) } };
-  await s3Xml("POST", "PutObject", object, { query: { uploadId }, xml, headers });
+  return text(await s3Xml("POST", "PutObject", object, { query: { uploadId }, xml, headers }), "ETag");
 }
 
 export async function abortUpload(object: ObjectRef, uploadId: string) {
