@@ -115,7 +115,7 @@ fn only_an_operator_lets_two_accounts_write_into_one_copy() {
             replicator.add_remote(remote, request).await.unwrap();
         }
         let put = async |destination: &str| {
-            let document = document("", &format!("arn:ringfort:s3:{target}"));
+            let document = document("", &format!("arn:ringfort:s3:{destination}"));
             let rules = ringfort_s3::xml::replication::read_replication(document.as_bytes());
             replicator.put_rules(&bucket().await, rules.unwrap()).await
         };
