@@ -80,8 +80,23 @@ fn directives(written: &str) -> String {
 }
 
 /// Log targets of earlier releases, and the crates that now hold their code.
-const MOVED_TARGETS: [(&str, &str); 14] = [
+const MOVED_TARGETS: [(&str, &str); 20] = [
     ("ringfort::process", "ringfort_server"),
+    (
+        "ringfort::process::first_key",
+        "ringfort_server::folder::first_key",
+    ),
+    ("ringfort::process::kms", "ringfort_server::settings::kms"),
+    (
+        "ringfort::process::recovery",
+        "ringfort_server::member::recovery",
+    ),
+    (
+        "ringfort::process::removed",
+        "ringfort_server::member::removed",
+    ),
+    ("ringfort::process::s3", "ringfort_server::listen::s3"),
+    ("ringfort::process::tls", "ringfort_server::listen::tls"),
     ("ringfort_gateway::admin", "ringfort_admin_server"),
     ("ringfort_gateway::catalog", "ringfort_catalog"),
     ("ringfort_gateway::iam", "ringfort_access::iam"),

@@ -169,13 +169,6 @@ impl Body {
         self.key.as_ref().map(BodyKey::data_key)
     }
 
-    /// Makes [`Self::place`] store this envelope around [`Self::data_key`], instead of what the writer was given.
-    pub fn wrap_key(&mut self, envelope: Vec<u8>) {
-        self.key = self
-            .data_key()
-            .map(|key| BodyKey::wrapped(key.clone(), envelope));
-    }
-
     /// The place for its head, with its key, and the inline bytes for the Accept.
     ///
     /// # Errors

@@ -9,8 +9,6 @@ use super::query::Query;
 pub const PAGE_MAX: u32 = 1_000;
 /// Buckets in one page of ListBuckets.
 pub const BUCKETS_PAGE_MAX: u32 = 10_000;
-/// Parts of one upload.
-pub const PART_NUMBER_MAX: u16 = 10_000;
 
 /// What a listing selects. As on AWS, policies can tell an empty prefix or delimiter from none.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
