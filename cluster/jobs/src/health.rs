@@ -1,6 +1,5 @@
 //! Whether this process gets anywhere with one item of a shared job. Pure.
 
-use crate::holder::Activity;
 use crate::{Backoff, Interrupted, Step};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -8,6 +7,8 @@ use tokio::time::Instant;
 /// An item is stalled once this many attempts in a row, over this long, have made no progress.
 const STALLED_ATTEMPTS: u32 = 3;
 const STALLED_AFTER: Duration = Duration::from_secs(300);
+/// How long an attempt may take to fail. Clients of other stores retry for this long.
+const ATTEMPT_MAX: Duration = Duration::from_secs(150);
 
 /// The attempts at one item since it last made progress.
 #[derive(Clone, Debug)]
@@ -16,7 +17,7 @@ pub(crate) struct JobHealth {
     pub(crate) since: Instant,
     /// When the last of them ended.
     pub(crate) last_attempt: Instant,
-    /// After this, another process may have got further, and the record says nothing.
+    /// Without another attempt by this time, the record says nothing: the work may be going well, here or in another process.
     expires: Instant,
     pub(crate) failures: u32,
     pub(crate) lost_leases: u32,
@@ -27,14 +28,14 @@ impl JobHealth {
     /// The record after another attempt; `None` if the item is healthy. Waiting for another holder changes nothing.
     pub(crate) fn after(
         before: Option<Self>,
-        (outcome, activity): (&Result<Step, Interrupted>, Activity),
+        (outcome, has_lost_lease): (&Result<Step, Interrupted>, bool),
         backoff: Backoff,
         now: Instant,
     ) -> Option<Self> {
-        let before = before.filter(|it| it.is_current(now) && !activity.has_progressed);
+        let before = before.filter(|it| now < it.expires);
         let error = match outcome {
             Ok(_) => return None,
-            Err(Interrupted::Superseded) if !activity.has_lost_lease => return before,
+            Err(Interrupted::Superseded) if !has_lost_lease => return before,
             Err(Interrupted::Superseded) => None,
             Err(Interrupted::Failed(why)) => Some(why.clone()),
         };
@@ -44,19 +45,15 @@ impl JobHealth {
         Some(Self {
             since: before.map_or(now, |it| it.since),
             last_attempt: now,
-            expires: now + STALLED_AFTER + backoff.max,
+            expires: now + backoff.max + ATTEMPT_MAX,
             failures: count(|it| it.failures, error.is_some()),
             lost_leases: count(|it| it.lost_leases, error.is_none()),
             last_error: error.or_else(|| before?.last_error.clone()),
         })
     }
 
-    fn is_current(&self, now: Instant) -> bool {
-        now < self.expires
-    }
-
     pub(crate) fn is_stalled(&self, now: Instant) -> bool {
-        self.is_current(now)
+        now < self.expires
             && self.failures.saturating_add(self.lost_leases) >= STALLED_ATTEMPTS
             && self.last_attempt - self.since >= STALLED_AFTER
     }
@@ -76,50 +73,39 @@ impl JobHealth {
 mod tests {
     use super::*;
 
-    type Attempt = (Result<Step, Interrupted>, Activity);
+    type Attempt = (Result<Step, Interrupted>, bool);
 
-    fn attempt(error: Option<&str>, has_progressed: bool, has_lost_lease: bool) -> Attempt {
-        let interrupted = error.map_or(Interrupted::Superseded, |why| {
-            Interrupted::Failed(why.to_owned())
-        });
-        let activity = Activity {
-            has_progressed,
-            has_lost_lease,
-        };
-        (Err(interrupted), activity)
-    }
+    const FAILED: Attempt = (Err(Interrupted::Failed(String::new())), false);
+    const LOST: Attempt = (Err(Interrupted::Superseded), true);
+    const WAITED: Attempt = (Err(Interrupted::Superseded), false);
+    const SUCCEEDED: Attempt = (Ok(Step::More), false);
 
-    /// Whether the item is stalled after each attempt, which are 100 s apart.
-    fn stalls(attempts: &[&Attempt]) -> Vec<bool> {
+    /// The attempts are 100 s apart. Returns the indexes of those after which the item is stalled.
+    fn stalls(attempts: &[Attempt]) -> Vec<usize> {
         let (mut health, mut now) = (None, Instant::now());
-        let after_each = attempts.iter().map(|(outcome, activity)| {
+        let is_stalled_after = |index: &usize| {
+            let (outcome, has_lost_lease) = &attempts[*index];
             now += Duration::from_secs(100);
             let backoff = Backoff::seconds(1, 5);
-            health = JobHealth::after(health.take(), (outcome, *activity), backoff, now);
+            health = JobHealth::after(health.take(), (outcome, *has_lost_lease), backoff, now);
             health.as_ref().is_some_and(|it| it.is_stalled(now))
-        });
-        after_each.collect()
+        };
+        (0..attempts.len()).filter(is_stalled_after).collect()
     }
 
     #[test]
-    fn failures_and_lost_leases_stall_an_item_until_it_makes_progress() {
-        let failed = attempt(Some("down"), false, false);
-        let lost = attempt(None, false, true);
-        let advanced = attempt(Some("down"), true, false);
-        let succeeded = (Ok(Step::More), Activity::default());
-        for end in [&advanced, &succeeded] {
-            assert_eq!(
-                stalls(&[&failed, &lost, &failed, &lost, end, &failed]),
-                [false, false, false, true, false, false]
-            );
-        }
+    fn failures_and_lost_leases_stall_an_item_until_it_succeeds() {
+        assert_eq!(
+            stalls(&[FAILED, LOST, FAILED, LOST, SUCCEEDED, FAILED]),
+            [3]
+        );
     }
 
     #[test]
     fn old_failures_do_not_count_while_another_process_works() {
-        let failed = attempt(Some("down"), false, false);
-        let waited = attempt(None, false, false);
-        let attempts = [[&failed; 4], [&waited; 4], [&failed; 4]].concat();
-        assert_eq!(stalls(&attempts)[6..9], [true, false, false]);
+        assert_eq!(
+            stalls(&[FAILED, FAILED, FAILED, FAILED, WAITED, WAITED, FAILED]),
+            [3, 4]
+        );
     }
 }

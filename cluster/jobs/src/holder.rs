@@ -1,9 +1,11 @@
 //! Takes one lease, and renews it while work goes on.
 
+use crate::Interrupted;
 use crate::lease::{Claimant, Lease, LeaseTerms};
-use crate::{Interrupted, report};
+use crate::report::{self, HealthTable};
 use parking_lot::Mutex;
 use ringfort_wire::environment::Environment;
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -21,23 +23,16 @@ pub trait Renew: Send {
 pub struct LeaseHolder {
     environment: Environment,
     terms: LeaseTerms,
-    /// The item of a scheduler that it contends for.
-    pub(crate) subject: Option<String>,
+    /// The item that a scheduler has made it for, and that scheduler's record of health.
+    pub(crate) item: Option<(String, Arc<HealthTable>)>,
     state: Mutex<State>,
 }
 
 struct State {
     claimant: Claimant,
     renewal_due: Instant,
-    activity: Activity,
-}
-
-/// What has happened under a lease.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Activity {
-    pub(crate) has_progressed: bool,
     /// Whether work was cancelled because the record had changed.
-    pub(crate) has_lost_lease: bool,
+    has_lost_lease: bool,
 }
 
 impl LeaseHolder {
@@ -47,11 +42,11 @@ impl LeaseHolder {
         Self {
             environment: environment.clone(),
             terms,
-            subject: None,
+            item: None,
             state: Mutex::new(State {
                 claimant: Claimant::new(environment.random_id(), terms.length),
                 renewal_due: Instant::now(),
-                activity: Activity::default(),
+                has_lost_lease: false,
             }),
         }
     }
@@ -70,7 +65,18 @@ impl LeaseHolder {
     /// # Errors
     /// `Superseded` while somebody else holds it.
     pub fn acquire(&self, stored: Lease) -> Result<Lease, Interrupted> {
-        self.state.lock().claimant.observe(stored, Instant::now());
+        self.acquire_after(stored, self.terms.length)
+    }
+
+    /// Like [`Self::acquire`], for a stored lease that is known to last only `length`.
+    ///
+    /// # Errors
+    /// `Superseded` while somebody else holds it.
+    pub fn acquire_after(&self, stored: Lease, length: Duration) -> Result<Lease, Interrupted> {
+        self.state
+            .lock()
+            .claimant
+            .observe(stored, Instant::now() + length);
         match self.remaining() {
             Some(wait) if !wait.is_zero() => Err(Interrupted::Superseded),
             _ => Ok(self.renewal()),
@@ -94,13 +100,15 @@ impl LeaseHolder {
         self.state.lock().renewal_due <= Instant::now()
     }
 
-    /// Tells the scheduler that the work has advanced, so that a later failure backs off from the start.
+    /// Tells the scheduler that the work has advanced, which makes the item healthy and resets its backoff.
     pub fn note_progress(&self) {
-        self.state.lock().activity.has_progressed = true;
+        if let Some((subject, health)) = &self.item {
+            health.lock().remove(subject);
+        }
     }
 
-    pub(crate) fn take_activity(&self) -> Activity {
-        std::mem::take(&mut self.state.lock().activity)
+    pub(crate) fn take_has_lost_lease(&self) -> bool {
+        std::mem::take(&mut self.state.lock().has_lost_lease)
     }
 
     /// Awaits `work`, and renews the lease meanwhile. A renewal is never cancelled, because `record` would be out of date.
@@ -112,7 +120,10 @@ impl LeaseHolder {
         record: &mut impl Renew,
         work: impl Future<Output = T>,
     ) -> Result<T, Interrupted> {
-        let _shown = self.subject.as_deref().and_then(report::working_on);
+        let _shown = self
+            .item
+            .as_ref()
+            .and_then(|(subject, _)| report::working_on(subject));
         let ended = Notify::new();
         let work = async {
             let output = work.await;
@@ -143,7 +154,7 @@ impl LeaseHolder {
                     tracing::debug!(%why, "cannot renew a lease; trying again");
                 }
                 Err(interrupted) => {
-                    self.state.lock().activity.has_lost_lease = true;
+                    self.state.lock().has_lost_lease = true;
                     return Err(interrupted);
                 }
             }

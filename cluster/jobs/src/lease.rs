@@ -44,7 +44,7 @@ impl LeaseTerms {
 pub(crate) struct Claimant {
     pub(crate) id: [u8; 16],
     length: Duration,
-    /// The lease of another holder, and since when it has had this value.
+    /// The lease of another holder, and when it runs out unless it changes.
     observed: Option<(Lease, Instant)>,
     issued_until_ms: u64,
 }
@@ -59,19 +59,19 @@ impl Claimant {
         }
     }
 
-    /// Notes the stored lease.
-    pub(crate) fn observe(&mut self, stored: Lease, now: Instant) {
+    /// Notes the stored lease. If its value is new, it runs out at `expires`.
+    pub(crate) fn observe(&mut self, stored: Lease, expires: Instant) {
         if stored.until_ms == 0 || stored.holder == self.id {
             self.observed = None;
         } else if self.observed.is_none_or(|(seen, _)| seen != stored) {
-            self.observed = Some((stored, now));
+            self.observed = Some((stored, expires));
         }
     }
 
     /// How long the observed lease must still stay unchanged. `None`: nobody else holds it.
     pub(crate) fn remaining(&self, now: Instant) -> Option<Duration> {
-        let (_, since) = self.observed?;
-        Some((since + self.length).saturating_duration_since(now))
+        let (_, expires) = self.observed?;
+        Some(expires.saturating_duration_since(now))
     }
 
     /// A lease that begins now. It differs from the last one, even if the wall clock stands still.
@@ -101,10 +101,10 @@ mod tests {
             for _ in 0..5 {
                 now += LENGTH * 2;
                 lease = holder.issue(holders_clock_ms);
-                other.observe(lease, now);
+                other.observe(lease, now + LENGTH);
                 assert_eq!(other.remaining(now), Some(LENGTH));
             }
-            other.observe(lease, now + LENGTH / 2);
+            other.observe(lease, now + LENGTH / 2 + LENGTH);
             assert_eq!(other.remaining(now + LENGTH / 2), Some(LENGTH / 2));
             assert_eq!(other.remaining(now + LENGTH), Some(Duration::ZERO));
         }
@@ -118,7 +118,7 @@ mod tests {
             until_ms: 0,
         };
         for lease in [claimant.issue(5_000), released, Lease::default()] {
-            claimant.observe(lease, now);
+            claimant.observe(lease, now + LENGTH);
             assert_eq!(claimant.remaining(now), None);
         }
     }

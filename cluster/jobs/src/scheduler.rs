@@ -134,7 +134,7 @@ impl<J: SharedJob> Scheduler<'_, J> {
         while let Some(item) = self.queue.start(Instant::now()) {
             let holder = self.holders.remove(&item).unwrap_or_else(|| {
                 let mut holder = LeaseHolder::new(self.environment, self.pace.lease);
-                holder.subject = Some(self.job.describe(&item));
+                holder.item = Some((self.job.describe(&item), Arc::clone(&self.health)));
                 holder
             });
             let job = Arc::clone(&self.job);
@@ -150,7 +150,7 @@ impl<J: SharedJob> Scheduler<'_, J> {
         let (subject, now) = (self.job.describe(&item), Instant::now());
         let before = self.health.lock().remove(&subject);
         let known_error = before.as_ref().and_then(|it| it.last_error.clone());
-        let attempt = (outcome, holder.take_activity());
+        let attempt = (outcome, holder.take_has_lost_lease());
         let health = JobHealth::after(before, attempt, self.pace.backoff, now);
         let pause = match (outcome, &health) {
             (Err(Interrupted::Failed(why)), Some(health)) => {
@@ -187,7 +187,7 @@ mod tests {
     use tokio::sync::watch;
     use tokio::time::sleep;
 
-    /// One item, whose every run fails. The fourth makes progress first.
+    /// One item, whose runs fail. The fourth makes progress first, and the fortieth makes progress and goes on.
     struct Failing {
         runs: Arc<Mutex<Vec<Instant>>>,
     }
@@ -214,11 +214,14 @@ mod tests {
         }
 
         async fn run(&self, _: &Self::Item, holder: &LeaseHolder) -> Result<Step, Interrupted> {
-            let mut runs = self.runs.lock();
-            runs.push(Instant::now());
-            if runs.len() == 4 {
+            self.runs.lock().push(Instant::now());
+            let count = self.runs.lock().len();
+            if count == 4 || count == 40 {
                 report::progress(7, None, "keys");
                 holder.note_progress();
+            }
+            if count == 40 {
+                pending::<()>().await;
             }
             Err(Interrupted::Failed("the store is down".to_owned()))
         }
@@ -250,7 +253,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn an_item_without_progress_is_listed_as_stalled() {
+    async fn an_item_without_progress_is_listed_as_stalled_until_it_advances() {
         let (_, statuses) = fail_for(400).await;
         let stalled = &statuses[1];
         assert_eq!(stalled.name, "copy");
@@ -259,5 +262,7 @@ mod tests {
         assert_eq!(progress.unit, report::STALLED_UNIT);
         assert!((380..390).contains(&progress.done), "{progress:?}");
         assert_eq!(stalled.last_error.as_ref().unwrap().0, "the store is down");
+        let (gaps, statuses) = fail_for(570).await;
+        assert_eq!((gaps.len(), statuses.len()), (39, 1));
     }
 }

@@ -5,6 +5,7 @@ use futures_util::future::BoxFuture;
 use ringfort_catalog::Bucket;
 use ringfort_types::event::KeyEvent;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Takes the events of all subscriptions of one kind.
 ///
@@ -39,4 +40,12 @@ pub struct Delivery<'a> {
     pub name: &'a str,
     /// 1 to about 1,000 events, in the order of the log.
     pub events: &'a [KeyEvent],
+    pub(crate) has_advanced: &'a AtomicBool,
+}
+
+impl Delivery<'_> {
+    /// Says that some events have arrived and will not be sent again. If the delivery then fails, its backoff starts over.
+    pub fn note_progress(&self) {
+        self.has_advanced.store(true, Ordering::Relaxed);
+    }
 }

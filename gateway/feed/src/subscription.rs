@@ -13,12 +13,21 @@ use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, Renew, Schedule, S
 use ringfort_ring::id::Era;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
 /// How long a quiet log keeps the lease.
 const QUIET_MAX: Duration = Duration::from_secs(1);
+const BACKOFF: Backoff = Backoff {
+    first: Duration::from_millis(100),
+    max: Duration::from_secs(10),
+};
+/// How many failures in a row a gateway retries alone.
+const FAILURES_BEFORE_HANDOVER: u32 = 2;
+/// The holder of the lease during the pause after later failures.
+const NOBODY: [u8; 16] = [0; 16];
 const ERROR_MAX_CHARS: usize = 400;
 
 /// The consumer's answer: an error is its sentence.
@@ -36,10 +45,7 @@ impl SharedJob for SubscriptionJob {
             at_once: usize::MAX,
             lease: LEASE,
             recheck_after: Duration::ZERO,
-            backoff: Backoff {
-                first: Duration::from_millis(100),
-                max: Duration::from_secs(10),
-            },
+            backoff: BACKOFF,
         }
     }
 
@@ -105,10 +111,9 @@ impl Feeds {
         }
         progress.delivered_before_ms = status.delivered_before_ms;
         self.shared.behind.lock().insert(key.clone(), status);
-        let Ok(lease) = holder.acquire(progress.lease) else {
+        let Ok(lease) = acquire(holder, &progress) else {
             let remaining = holder.remaining().unwrap_or_default();
-            if progress.last_error.is_some() {
-                // Its holder is backing off.
+            if progress.lease.holder == NOBODY {
                 sleep(remaining).await;
             } else {
                 let _has_news = timeout(remaining.min(QUIET_MAX), news.changed()).await;
@@ -127,6 +132,15 @@ impl Feeds {
         held.save(lease).await?;
         held.catch_up(news).await
     }
+}
+
+/// Other gateways wait only half of a pause. So they try first, and may reach what one gateway cannot.
+fn acquire(holder: &LeaseHolder, progress: &Progress) -> Result<Lease, Interrupted> {
+    if progress.lease.holder != NOBODY {
+        return holder.acquire(progress.lease);
+    }
+    let pause = BACKOFF.pause(progress.failures.saturating_sub(1));
+    holder.acquire_after(progress.lease, pause / 2)
 }
 
 /// A subscription whose lease this gateway holds.
@@ -156,8 +170,7 @@ impl HeldSubscription<'_> {
                 Ok(true) => {
                     worked = Instant::now();
                     self.progress.last_error = None;
-                    self.progress.failures = 0;
-                    self.holder.note_progress();
+                    self.note_progress();
                 }
                 Ok(false) if worked.elapsed() >= QUIET_MAX => {
                     self.save(Lease::default()).await?;
@@ -220,12 +233,17 @@ impl HeldSubscription<'_> {
         }
         if !events.is_empty() {
             let (consumer, owner, name) = (self.consumer, self.owner.clone(), &self.key.1);
+            let has_advanced = &AtomicBool::new(false);
             let delivering = consumer.deliver(Delivery {
                 bucket: &owner.bucket,
                 name,
                 events: &events,
+                has_advanced,
             });
             if let Err(why) = self.await_consumer(delivering).await? {
+                if has_advanced.load(Ordering::Relaxed) {
+                    self.note_progress();
+                }
                 return Ok(Err(why));
             }
             metrics::delivered(name, events.len());
@@ -260,12 +278,27 @@ impl HeldSubscription<'_> {
         Ok(caught.unwrap_or_else(|_| Err("the consumer has panicked".to_owned())))
     }
 
-    /// Records a failed delivery. It keeps the lease, so that other gateways pause too.
+    fn note_progress(&mut self) {
+        self.progress.failures = 0;
+        self.holder.note_progress();
+    }
+
+    /// Records a failed delivery. It leaves a lease for the pause, so that other gateways wait too.
     async fn fail(mut self, why: &str) -> Result<Step, Interrupted> {
         metrics::failed(&self.key.1);
+        let pause = match self.progress.failures {
+            // Another gateway would repeat what has arrived of this delivery.
+            ..FAILURES_BEFORE_HANDOVER => self.holder.renewal(),
+            failures => Lease {
+                holder: NOBODY,
+                until_ms: self.feeds.now_ms() + BACKOFF.pause_ms(failures),
+            },
+        };
         self.progress.failures = self.progress.failures.saturating_add(1);
         self.progress.last_error = Some(why.chars().take(ERROR_MAX_CHARS).collect());
-        self.save(self.holder.renewal()).await?;
+        self.save(pause).await?;
+        // This gateway has seen the pause begin, and need not wait for it again after its own backoff.
+        let _is_paused = acquire(self.holder, &self.progress);
         let bucket = self.owner.bucket.name.as_str();
         Err(Interrupted::Failed(format!(
             "cannot deliver events of {bucket}: {why}"

@@ -35,17 +35,13 @@ impl Consumer for Notifier {
 
     fn deliver<'a>(&'a self, delivery: Delivery<'a>) -> BoxFuture<'a, Result<(), String>> {
         let (_, target) = delivery.name.split_once('/').unwrap_or_default();
-        Box::pin(self.notify(delivery.bucket, target, delivery.events))
+        Box::pin(self.notify(delivery, target))
     }
 }
 
 impl Notifier {
-    async fn notify(
-        &self,
-        bucket: &Bucket,
-        target: &str,
-        events: &[KeyEvent],
-    ) -> Result<(), String> {
+    async fn notify(&self, delivery: Delivery<'_>, target: &str) -> Result<(), String> {
+        let Delivery { bucket, events, .. } = delivery;
         let messages = messages(bucket, target, events);
         if messages.is_empty() {
             return Ok(());
@@ -58,6 +54,9 @@ impl Notifier {
         let (arrived, pending): (Vec<_>, Vec<_>) = messages.into_iter().partition(has_arrived);
         let sent = self.send(&client, &pending, earlier.is_some()).await;
         sent.map_err(|Undelivered { delivered, error }| {
+            if delivered > 0 {
+                delivery.note_progress();
+            }
             let acknowledged = arrived
                 .into_iter()
                 .chain(pending.into_iter().take(delivered));

@@ -80,6 +80,7 @@ impl Replicator {
         };
         let (mut progress, was_cut) = self.claim(name, link_incarnation, holder).await?;
         let retry_queue = self.retry_queue(name);
+        let pass_before = progress.pass.clone();
         let work = async {
             if was_cut || progress.failing_keys > 0 || progress.rules.is_none() {
                 retry_queue.load().await?;
@@ -102,6 +103,9 @@ impl Replicator {
         };
         // If a lost lease cancels the work on a key, the next look at that key settles it.
         let outcome = holder.hold(&mut record, work).await?;
+        if progress.pass != pass_before {
+            holder.note_progress();
+        }
         if was_cut || outcome.is_err() {
             progress.doubt(self.now_ms());
         }

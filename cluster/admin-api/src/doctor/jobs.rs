@@ -7,8 +7,9 @@ use crate::jobs::JobList;
 use ringfort_jobs::report::STALLED_UNIT;
 
 /// Jobs whose features explain their own failures, with the start of those findings' codes.
-const OWN_FINDINGS: [(&str, &str); 3] = [
+const OWN_FINDINGS: [(&str, &str); 4] = [
     ("feed", "feed-"),
+    ("feed", "replication-"),
     ("replication", "replication-"),
     ("tiers", "tier-"),
 ];
@@ -24,10 +25,10 @@ pub fn diagnose_jobs(list: &JobList, findings: &mut Vec<Finding>) {
             continue;
         };
         let about = format!("{} {subject}", job.name);
-        let own = OWN_FINDINGS.iter().find(|(name, _)| *name == job.name);
-        let explains = |it: &Finding| {
-            it.about == about
-                || (it.is_problem && own.is_some_and(|(_, code)| it.code.starts_with(code)))
+        let explains = |finding: &Finding| {
+            let is_own =
+                |(name, code): &(&str, &str)| *name == job.name && finding.code.starts_with(code);
+            finding.about == about || (finding.is_problem && OWN_FINDINGS.iter().any(is_own))
         };
         if progress.unit == STALLED_UNIT && !findings.iter().any(explains) {
             let what = format!(

@@ -5,7 +5,7 @@ use crate::leases::{LongStep, skew_clocks};
 use crate::lifecycle::set_day;
 use ringfort_catalog::RewriteAction;
 use ringfort_control::recover::RecoveryOptions;
-use ringfort_feed::{Gap, SubscriptionStatus, WatchError};
+use ringfort_feed::{Consumer, Delivery, Gap, SubscriptionStatus, WatchError};
 use ringfort_objects::swap::RewriteOutcome;
 use ringfort_rewrite::rewrite_version;
 use ringfort_s3::event::event_name;
@@ -289,6 +289,67 @@ fn idle_feeds_cost_one_question_a_second_for_each_node() {
             process.line.sent.load(Ordering::Relaxed),
             10 * store.cluster.machines.len()
         );
+    });
+}
+
+/// Fails every delivery, and counts them.
+#[derive(Default)]
+struct Refusing {
+    /// Whether it gets some events through first.
+    advances: bool,
+    calls: AtomicUsize,
+}
+
+impl Consumer for Refusing {
+    fn kind(&self) -> &'static str {
+        "sink"
+    }
+
+    fn deliver<'a>(
+        &'a self,
+        delivery: Delivery<'a>,
+    ) -> futures_util::future::BoxFuture<'a, Result<(), String>> {
+        self.calls.fetch_add(1, Ordering::Relaxed);
+        if self.advances {
+            delivery.note_progress();
+        }
+        Box::pin(async { Err("refused".to_owned()) })
+    }
+}
+
+#[test]
+fn only_a_delivery_that_gets_nowhere_backs_off() {
+    for (advances, expected) in [(false, 8..30), (true, 300..600)] {
+        on_store(Versioning::Enabled, async move |store| {
+            let consumer = Arc::new(Refusing {
+                advances,
+                ..Refusing::default()
+            });
+            for machine in &store.cluster.gateways.0 {
+                machine.lock().register(consumer.clone());
+            }
+            store.subscribe("sink").await;
+            store.send(0, Method::PUT, "k").await;
+            pass_ms(60_000).await;
+            let calls = consumer.calls.load(Ordering::Relaxed);
+            assert!(expected.contains(&calls), "{calls}");
+        });
+    }
+}
+
+#[test]
+fn a_gateway_that_cannot_deliver_soon_leaves_it_to_one_that_can() {
+    on_store(Versioning::Enabled, async |store| {
+        store.cluster.gateways.0[0]
+            .lock()
+            .register(Arc::new(Refusing::default()));
+        let (sink, mut expected) = (store.subscribe("sink").await, Vec::new());
+        for _ in 0..3 {
+            expected.push(store.send(0, Method::PUT, "k").await);
+            pass_ms(5_500).await;
+            assert_eq!(named(&sink.events()), expected);
+            pass_ms(2_000).await;
+        }
     });
 }
 
