@@ -164,9 +164,9 @@ fn hold(status: &str) -> String {
 #[test]
 fn a_long_move_ends_despite_clocks_and_a_kill() {
     on_store(LONG_DAY_S, async |store| {
-        store.remote.behave(Behaviour::Slow(7_000));
+        store.remote.behave(Behaviour::Slow(12_000));
         skew_clocks(&store.cluster);
-        let version = store.put("k", LARGE, &[IN_TIER]).await;
+        let version = store.put("k", 3 * LARGE, &[IN_TIER]).await;
         let step = LongStep {
             cluster: &store.cluster,
             job: "tiers",
