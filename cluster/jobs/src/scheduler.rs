@@ -34,6 +34,9 @@ pub trait SharedJob: Send + Sync + 'static {
     /// Names a piece of work that has its own lease, such as a bucket.
     type Item: Clone + Ord + Send + Sync + 'static;
 
+    /// Whether the scheduler reports the ends of passes. A job that runs it beside other loops reports them itself.
+    const REPORTS_PASSES: bool = true;
+
     /// Its pace.
     fn schedule(&self) -> Schedule;
 
@@ -172,7 +175,7 @@ impl<J: SharedJob> Scheduler<'_, J> {
     }
 
     fn end_pass_if_idle(&self) {
-        if !self.queue.is_running() {
+        if J::REPORTS_PASSES && !self.queue.is_running() {
             report::pass_finished();
         }
     }

@@ -39,6 +39,8 @@ pub(crate) struct SubscriptionJob(pub(crate) Feeds);
 impl SharedJob for SubscriptionJob {
     type Item = SubscriptionKey;
 
+    const REPORTS_PASSES: bool = false;
+
     fn schedule(&self) -> Schedule {
         Schedule {
             list_every: None,

@@ -21,6 +21,8 @@ pub(crate) struct RetentionJob(pub(crate) Feeds);
 impl SharedJob for RetentionJob {
     type Item = BucketId;
 
+    const REPORTS_PASSES: bool = false;
+
     fn schedule(&self) -> Schedule {
         Schedule {
             list_every: None,

@@ -128,6 +128,8 @@ pub(super) struct TierScan {
 impl SharedJob for TierScan {
     type Item = ();
 
+    const REPORTS_PASSES: bool = false;
+
     fn schedule(&self) -> Schedule {
         Schedule {
             list_every: Some(POLL_EVERY),

@@ -49,6 +49,8 @@ impl SharedJob for QueueJob {
     /// The name of a task's register.
     type Item = String;
 
+    const REPORTS_PASSES: bool = false;
+
     fn schedule(&self) -> Schedule {
         Schedule {
             list_every: Some(POLL_EVERY),
@@ -86,35 +88,14 @@ impl SharedJob for QueueJob {
     }
 
     async fn run(&self, name: &String, holder: &LeaseHolder) -> Result<Step, Interrupted> {
-        let gate = self.outage_gate.lock().await;
-        if self.has_outage.load(Relaxed) {
-            sleep(OUTAGE_GAP).await;
+        match self.attempt(name, holder).await {
+            // A later listing finds the task again. Keeping each one through an outage would fill the memory.
+            Err(Interrupted::Failed(why)) => {
+                report::error(why);
+                Ok(Step::Done)
+            }
+            outcome => outcome,
         }
-        drop(gate);
-        let register = self
-            .tiers
-            .catalog
-            .ledger_register::<Task>(name.clone())
-            .await?;
-        let Some(task) = register.value().cloned() else {
-            return Ok(Step::Done);
-        };
-        let mut stored = Lease::default();
-        if task.pause_ms == LEASE_MS {
-            stored.until_ms = task.touched_ms.saturating_add(LEASE_MS);
-        } else if self.tiers.now_ms().abs_diff(task.touched_ms) < task.pause_ms {
-            return Ok(Step::Done);
-        }
-        let mut held = HeldTask {
-            register,
-            task: task.clone(),
-        };
-        if !held.save_lease(holder.acquire(stored)?).await? {
-            return Err(Interrupted::Superseded);
-        }
-        let result = holder.hold(&mut held, self.perform(&task)).await?;
-        self.record(held, result).await?;
-        Ok(Step::Done)
     }
 }
 
@@ -169,6 +150,38 @@ impl QueueJob {
             has_outage: AtomicBool::new(false),
             outage_gate: tokio::sync::Mutex::default(),
         }
+    }
+
+    async fn attempt(&self, name: &str, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let gate = self.outage_gate.lock().await;
+        if self.has_outage.load(Relaxed) {
+            sleep(OUTAGE_GAP).await;
+        }
+        drop(gate);
+        let register = self
+            .tiers
+            .catalog
+            .ledger_register::<Task>(name.to_owned())
+            .await?;
+        let Some(task) = register.value().cloned() else {
+            return Ok(Step::Done);
+        };
+        let mut stored = Lease::default();
+        if task.pause_ms == LEASE_MS {
+            stored.until_ms = task.touched_ms.saturating_add(LEASE_MS);
+        } else if self.tiers.now_ms().abs_diff(task.touched_ms) < task.pause_ms {
+            return Ok(Step::Done);
+        }
+        let mut held = HeldTask {
+            register,
+            task: task.clone(),
+        };
+        if !held.save_lease(holder.acquire(stored)?).await? {
+            return Err(Interrupted::Superseded);
+        }
+        let result = holder.hold(&mut held, self.perform(&task)).await?;
+        self.record(held, result).await?;
+        Ok(Step::Done)
     }
 
     /// Removes a task that is done, and pauses any other.
