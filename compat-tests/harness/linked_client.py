@@ -51,6 +51,10 @@ class LinkedBucket:
         cluster.admin("kms", "create", "linked")
         cluster.admin("layout", "apply", "--yes", "--class", "STANDARD:code=2+1")
         wait_until(cluster.is_whole, "the partitions of the code", 60)
+        # A gateway writes replicas until it has the new layout, which takes seconds. A preview makes it fetch that layout.
+        for admin in cluster.gateway_admin:
+            at = ("--admin-endpoint", f"http://{admin}", "--admin-token", cluster.admin_token)
+            cluster.run("rewrite", "relocate", "--preview", "--json", *at)
         self.s3.create_bucket(Bucket=self.name)
         cluster.admin("target", "add", "hook", self.webhook.url)
         self.s3.put_bucket_notification_configuration(
@@ -70,7 +74,8 @@ class LinkedBucket:
         found = {key: sorted(it[0] for it in history["Versions"] + history["DeleteMarkers"]) for key, history in stored.items()}
         assert found == {key: sorted(ids) for key, ids in self.acknowledged.items()}
         assert self.cluster.status()["replication"]["has_codes"]
-        assert self.cluster.admin("rewrite", "relocate", "--preview")["groups"] == [], "some bodies are not coded"
+        misplaced = self.cluster.admin("rewrite", "relocate", "--preview")["groups"]
+        assert misplaced == [], f"some bodies are not coded: {misplaced}"
         changes = sum(map(len, self.acknowledged.values()))
         wait_until(lambda: sum(map(len, first_deliveries(self.webhook.messages())[0].values())) >= changes, "every event", 120, 0.5)
         delivered, duplicates = first_deliveries(self.webhook.messages())
