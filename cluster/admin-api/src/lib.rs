@@ -8,6 +8,7 @@ pub mod backup;
 pub mod bucket_restore;
 pub mod capacity;
 pub mod change;
+pub mod claim;
 pub mod client;
 pub mod doctor;
 pub mod endpoint;
