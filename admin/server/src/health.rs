@@ -6,7 +6,7 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::status;
 use axum::extract::Extension;
-use ringfort_admin_api::doctor::{diagnose, foreign_caller};
+use ringfort_admin_api::doctor::report;
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::health::{
     ControlState, Diagnosis, DiskHealthState, FeatureState, GetDiagnosis, ReplicationState,
@@ -325,27 +325,29 @@ pub(crate) async fn doctor(
     _: Caller,
     _: GetDiagnosis,
 ) -> Result<Diagnosis, ApiError> {
-    let caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
-    let (status, jobs) = tokio::join!(status::gather(&state), crate::jobs::gather(&state));
-    let mut findings = Vec::from_iter(caller.map(foreign_caller));
-    findings.extend(diagnose(&status));
+    let status = evidence(&state, foreign.as_ref().map(|calls| &*calls.0)).await;
+    let mut diagnosis = report(&status);
+    let findings = &mut diagnosis.findings;
     // The records of keys need a quorum, and its loss is reported already.
     if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
         findings.extend(crate::kms::findings(state.catalog.kms()).await);
-        // Jobs are unknown only without a layout.
-        if let Ok(jobs) = jobs {
-            crate::kms_gateways::diagnose(&jobs, &mut findings);
-            ringfort_admin_api::doctor::diagnose_jobs(&jobs, &mut findings);
+        if let Some(jobs) = &status.jobs {
+            crate::kms_gateways::diagnose(jobs, findings);
+            ringfort_admin_api::doctor::diagnose_jobs(jobs, findings);
         }
         findings.extend(crate::kms::secrets_on_disk(&state).await);
         findings.sort_by_key(|finding| !finding.is_problem);
     }
-    Ok(Diagnosis {
-        findings,
-        release: status.release,
-        replication: status.replication,
-        features: status.features,
-    })
+    Ok(diagnosis)
+}
+
+/// The status, with the evidence that only the health report needs.
+pub(crate) async fn evidence(state: &AdminState, foreign: Option<&ForeignCalls>) -> ClusterStatus {
+    let (mut status, jobs) = tokio::join!(status::gather(state), crate::jobs::gather(state));
+    // Jobs are unknown only without a layout.
+    status.jobs = jobs.ok();
+    status.foreign_caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
+    status
 }
 
 /// Rows and chunks that replicas missed while this process wrote.

@@ -14,28 +14,60 @@ mod nodes;
 mod replication;
 mod tiers;
 
-pub use foreign::foreign_caller;
 pub use jobs::diagnose_jobs;
 pub use kms::{
     diagnose_keys, gateway_lacks_key, key_files_differ, keys_unchecked, no_master_key,
     secret_on_disk, vault_token_fails,
 };
 
-use crate::health::Finding;
+use crate::claim::{Claim, ClaimKind};
+use crate::health::{Cause, Diagnosis, Finding, HealthState};
 use crate::message::ClusterStatus;
+
+type Look = fn(&ClusterStatus, &mut Vec<Finding>);
+
+/// Who looks for findings, and the kind of claim that they speak against unless they name another.
+const LOOKS: &[(Look, ClaimKind)] = &[
+    (foreign::look, ClaimKind::Cluster),
+    (cluster::look, ClaimKind::Cluster),
+    (codes::look, ClaimKind::Redundant),
+    (nodes::look, ClaimKind::Cluster),
+    (disks::look, ClaimKind::Redundant),
+    (feeds::look, ClaimKind::Events),
+    (replication::look, ClaimKind::RemoteCopy),
+    (tiers::look, ClaimKind::Tier),
+];
+
+/// Who states claims.
+const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[];
+
+/// The whole report.
+#[must_use]
+pub fn report(status: &ClusterStatus) -> Diagnosis {
+    let findings = diagnose(status);
+    let worst = findings.iter().find(|finding| finding.is_problem);
+    Diagnosis {
+        release: status.release.clone(),
+        replication: status.replication.clone(),
+        features: status.features.clone(),
+        claims: CLAIMS.iter().flat_map(|claims| claims(status)).collect(),
+        state: worst.map_or(HealthState::Healthy, |_| HealthState::Degraded),
+        headline: worst.map_or("No problems.".to_owned(), |it| it.what.clone()),
+        at_ms: status.at_ms,
+        findings,
+    }
+}
 
 /// Everything that is wrong; what is urgent first, then in the order of the status.
 #[must_use]
 pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
-    foreign::look(status, &mut findings);
-    cluster::look(status, &mut findings);
-    codes::look(status, &mut findings);
-    nodes::look(status, &mut findings);
-    disks::look(status, &mut findings);
-    feeds::look(status, &mut findings);
-    replication::look(status, &mut findings);
-    tiers::look(status, &mut findings);
+    for (look, kind) in LOOKS {
+        look(status, &mut findings);
+        for finding in &mut findings {
+            finding.claim.get_or_insert(*kind);
+        }
+    }
     findings.sort_by_key(|finding| (!finding.is_problem, rank(&finding.code)));
     findings
 }
@@ -69,9 +101,9 @@ fn problem(code: &str, about: &str, what: String, remedy: impl Into<String>) -> 
         code: code.to_owned(),
         about: about.to_owned(),
         is_problem: true,
-        may_pass: false,
         what,
         remedy: remedy.into(),
+        ..Finding::default()
     }
 }
 
@@ -86,6 +118,28 @@ impl Finding {
     /// Marks a finding that may pass within seconds.
     fn passing(mut self) -> Self {
         self.may_pass = true;
+        self
+    }
+
+    /// Names the kind of claim that it speaks against.
+    #[must_use]
+    pub fn of(mut self, claim: ClaimKind) -> Self {
+        self.claim = Some(claim);
+        self
+    }
+
+    /// Says what is at risk.
+    #[must_use]
+    pub fn risking(mut self, risk: impl Into<String>) -> Self {
+        self.risk = risk.into();
+        self
+    }
+
+    /// Makes it a consequence of the problem with this code, if the report has one. An empty `about` matches any subject.
+    #[must_use]
+    pub fn caused_by(mut self, code: &str, about: &str) -> Self {
+        let (code, about) = (code.to_owned(), about.to_owned());
+        self.caused_by = Some(Cause { code, about });
         self
     }
 }

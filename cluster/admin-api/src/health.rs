@@ -1,6 +1,7 @@
 //! The cluster's health, as the admin API reports it: each node's state, and which data lacks replicas. Fields
 //! are only ever added.
 
+use crate::claim::{Claim, ClaimKind};
 use crate::endpoints;
 use crate::figures::{bytes, moment, span};
 use serde::{Deserialize, Serialize};
@@ -229,6 +230,39 @@ pub struct Finding {
     pub what: String,
     /// What to do.
     pub remedy: String,
+    /// The kind of claim that it speaks against; `None`: the server's release does not say.
+    #[serde(default)]
+    pub claim: Option<ClaimKind>,
+    /// What is at risk; empty: nothing beyond what is wrong.
+    #[serde(default)]
+    pub risk: String,
+    /// The problem that it follows from, and with which it ends. That one has no cause itself.
+    #[serde(default)]
+    pub caused_by: Option<Cause>,
+}
+
+/// Names the finding that another one follows from.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct Cause {
+    /// Its code.
+    pub code: String,
+    /// What it is about.
+    pub about: String,
+}
+
+/// The whole report in a word.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum HealthState {
+    /// No claim needs an operator.
+    Healthy,
+    /// An operator has to act, but requests are served and nothing is known to be lost.
+    Degraded,
+    /// Requests fail, or objects cannot be read.
+    Critical,
+    /// The server's release does not say.
+    #[default]
+    Unknown,
 }
 
 /// What is wrong with a cluster.
@@ -243,6 +277,18 @@ pub struct Diagnosis {
     pub features: FeatureState,
     /// Everything found, what is urgent first.
     pub findings: Vec<Finding>,
+    /// Everything that the store promises, with its evidence.
+    #[serde(default)]
+    pub claims: Vec<Claim>,
+    /// The whole report in a word.
+    #[serde(default)]
+    pub state: HealthState,
+    /// The whole report in a line, which names the worst cause.
+    #[serde(default)]
+    pub headline: String,
+    /// When the evidence was gathered, by the clock of the process that answers, in milliseconds since 1970.
+    #[serde(default)]
+    pub at_ms: u64,
 }
 
 /// Comparisons that were begun.

@@ -7,6 +7,7 @@ use ringfort_wire::foreign::ANOTHER_CLUSTER;
 use std::net::IpAddr;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    findings.extend(status.foreign_caller.map(foreign_caller));
     for node in &status.nodes {
         if node
             .error
@@ -29,8 +30,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 }
 
 /// The finding of a process that members of another cluster keep calling.
-#[must_use]
-pub fn foreign_caller(from: IpAddr) -> Finding {
+fn foreign_caller(from: IpAddr) -> Finding {
     problem(
         "called-by-another-cluster",
         "",

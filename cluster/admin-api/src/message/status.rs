@@ -76,6 +76,12 @@ pub struct ClusterStatus {
     /// The consumers of change feeds that fail or lag: at most 20, the worst first.
     #[serde(default)]
     pub subscriptions_behind: Vec<crate::feed::SubscriptionInfo>,
+    /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
+    #[serde(skip)]
+    pub jobs: Option<crate::jobs::JobList>,
+    /// The address from which another cluster keeps calling this process. Gathered only for the health report.
+    #[serde(skip)]
+    pub foreign_caller: Option<std::net::IpAddr>,
 }
 
 /// A gateway that runs as a separate process.
