@@ -342,6 +342,7 @@ impl BodyWriter {
     }
 
     fn add_chunk(&mut self, outgoing: OutgoingChunk) {
+        ringfort_jobs::Heartbeat::current().beat();
         let transfer = Transfer {
             index: self.chunks.len(),
             data: outgoing.data.clone(),

@@ -109,6 +109,7 @@ impl Coordinator {
         chunk: ChunkRef,
         range: Range<u32>,
     ) -> impl Future<Output = Result<Bytes, ReadError>> + use<> {
+        ringfort_jobs::Heartbeat::current().beat();
         let fetch = self.start_fetch(ChunkRead {
             chunk,
             range,

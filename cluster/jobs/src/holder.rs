@@ -2,10 +2,9 @@
 
 use crate::Interrupted;
 use crate::lease::{Claimant, Lease, LeaseTerms};
-use crate::report::{self, HealthTable};
+use crate::report;
 use parking_lot::Mutex;
 use ringfort_wire::environment::Environment;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
@@ -23,8 +22,6 @@ pub trait Renew: Send {
 pub struct LeaseHolder {
     environment: Environment,
     terms: LeaseTerms,
-    /// The item that a scheduler has made it for, and that scheduler's record of health.
-    pub(crate) item: Option<(String, Arc<HealthTable>)>,
     state: Mutex<State>,
 }
 
@@ -42,7 +39,6 @@ impl LeaseHolder {
         Self {
             environment: environment.clone(),
             terms,
-            item: None,
             state: Mutex::new(State {
                 claimant: Claimant::new(environment.random_id(), terms.length),
                 renewal_due: Instant::now(),
@@ -100,13 +96,6 @@ impl LeaseHolder {
         self.state.lock().renewal_due <= Instant::now()
     }
 
-    /// Tells the scheduler that the work has advanced, which makes the item healthy and resets its backoff.
-    pub fn note_progress(&self) {
-        if let Some((subject, health)) = &self.item {
-            health.lock().remove(subject);
-        }
-    }
-
     pub(crate) fn take_has_lost_lease(&self) -> bool {
         std::mem::take(&mut self.state.lock().has_lost_lease)
     }
@@ -120,10 +109,7 @@ impl LeaseHolder {
         record: &mut impl Renew,
         work: impl Future<Output = T>,
     ) -> Result<T, Interrupted> {
-        let _shown = self
-            .item
-            .as_ref()
-            .and_then(|(subject, _)| report::working_on(subject));
+        let _shown = report::working();
         let ended = Notify::new();
         let work = async {
             let output = work.await;

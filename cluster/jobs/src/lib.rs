@@ -9,6 +9,7 @@
 mod backoff;
 mod health;
 mod holder;
+mod item;
 mod lease;
 mod outcome;
 mod queue;
@@ -20,6 +21,7 @@ mod steps;
 
 pub use backoff::Backoff;
 pub use holder::{LeaseHolder, Renew};
+pub use item::{HANGS, Heartbeat};
 pub use lease::{Lease, LeaseTerms};
 pub use outcome::{Interrupted, Step};
 pub use rate_limiter::RateLimiter;

@@ -2,10 +2,9 @@
 //!
 //! Outside a job, these functions do nothing. Of the tasks that a job spawns, only the scheduler's count as part of it.
 
-use crate::health::JobHealth;
+use crate::item::{Heartbeat, ItemTracker};
 use parking_lot::Mutex;
 use ringfort_wire::message::{JobProgress, JobState, JobStatus};
-use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::sync::{Arc, Weak};
 use tokio::time::Instant;
@@ -16,9 +15,6 @@ const STALLED_LISTED_MAX: usize = 8;
 
 /// The unit of progress that marks the status of a stalled item. [`JobStatus`] cannot gain a field or a state.
 pub const STALLED_UNIT: &str = "seconds without progress";
-
-/// A scheduler's items that are not healthy, by their descriptions.
-pub(crate) type HealthTable = Mutex<BTreeMap<String, JobHealth>>;
 
 tokio::task_local! {
     pub(crate) static CURRENT: Arc<Mutex<Tracker>>;
@@ -33,8 +29,8 @@ pub(crate) struct Tracker {
     has_pass_failed: bool,
     /// How many items it is working on under their leases.
     leases_held: usize,
-    /// One for each scheduler that the job runs.
-    health: Vec<Weak<HealthTable>>,
+    /// The items of its schedulers.
+    items: Vec<Weak<ItemTracker>>,
 }
 
 impl Tracker {
@@ -50,25 +46,25 @@ impl Tracker {
             job.state = JobState::Running;
         }
         let (mut stalled, now) = (Vec::new(), Instant::now());
-        for table in self.health.iter().filter_map(Weak::upgrade) {
-            for (subject, health) in table.lock().iter() {
-                if health.failures > 0 && job.state == JobState::Idle {
-                    job.state = JobState::Failing;
-                }
-                if health.is_stalled(now) && stalled.len() < STALLED_LISTED_MAX {
-                    stalled.push(JobStatus {
-                        name: job.name.clone(),
-                        subject: Some(subject.clone()),
-                        state: JobState::Failing,
-                        progress: Some(JobProgress {
-                            done: age_s(health.since),
-                            total: None,
-                            unit: STALLED_UNIT.to_owned(),
-                        }),
-                        last_error: Some((shorten(&health.cause()), age_s(health.last_attempt))),
-                        ..JobStatus::default()
-                    });
-                }
+        for item in self.items.iter().filter_map(Weak::upgrade) {
+            if item.is_failing() && job.state == JobState::Idle {
+                job.state = JobState::Failing;
+            }
+            if let Some(stall) = item.stall(now)
+                && stalled.len() < STALLED_LISTED_MAX
+            {
+                stalled.push(JobStatus {
+                    name: job.name.clone(),
+                    subject: Some(item.subject.clone()),
+                    state: JobState::Failing,
+                    progress: Some(JobProgress {
+                        done: age_s(stall.since),
+                        total: None,
+                        unit: STALLED_UNIT.to_owned(),
+                    }),
+                    last_error: Some((shorten(&stall.cause), age_s(stall.seen))),
+                    ..JobStatus::default()
+                });
             }
         }
         std::iter::once(job).chain(stalled).collect()
@@ -95,14 +91,17 @@ pub(crate) fn job_name() -> Option<String> {
     CURRENT.try_with(|job| job.lock().status.name.clone()).ok()
 }
 
-/// A new table, which the current job's status covers until it is dropped.
-pub(crate) fn health_table() -> Arc<HealthTable> {
-    let table = Arc::default();
+/// A new item, which the current job's status covers until it is dropped.
+pub(crate) fn add_item(subject: String) -> Arc<ItemTracker> {
+    let item = Arc::new(ItemTracker::new(subject));
     update(|job| {
-        job.health.retain(|it| it.strong_count() > 0);
-        job.health.push(Arc::downgrade(&table));
+        if job.items.len() == job.items.capacity() {
+            job.items.retain(|it| it.strong_count() > 0);
+            job.items.reserve(job.items.len());
+        }
+        job.items.push(Arc::downgrade(&item));
     });
-    table
+    item
 }
 
 /// Shows a job as running until it is dropped.
@@ -114,10 +113,11 @@ impl Drop for Working {
     }
 }
 
-pub(crate) fn working_on(subject: &str) -> Option<Working> {
+pub(crate) fn working() -> Option<Working> {
+    let item = ItemTracker::current()?;
     let job = CURRENT.try_with(Arc::clone).ok()?;
     let mut tracker = job.lock();
-    tracker.status.subject = Some(subject.to_owned());
+    tracker.status.subject = Some(item.subject.clone());
     tracker.leases_held += 1;
     drop(tracker);
     Some(Working(job))
@@ -158,6 +158,14 @@ pub fn advance(count: u64) {
         }
         job.enter(JobState::Running);
     });
+}
+
+/// Says that the current item of a shared job has advanced, which makes it healthy and resets its backoff.
+pub fn note_progress() {
+    if let Some(item) = ItemTracker::current() {
+        *item.health.lock() = None;
+    }
+    Heartbeat::current().beat();
 }
 
 /// Records an error. The job counts as failing until a later pass makes progress or ends without one.

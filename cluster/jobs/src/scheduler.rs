@@ -1,8 +1,9 @@
 //! Runs a shared job in one process: finds its items, works on several at once, backs off after failures, and records their health.
 
 use crate::health::JobHealth;
+use crate::item::ItemTracker;
 use crate::queue::WorkQueue;
-use crate::report::{self, HealthTable};
+use crate::report;
 use crate::{Backoff, Interrupted, LeaseHolder, LeaseTerms, Step};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_wire::environment::Environment;
@@ -69,8 +70,7 @@ pub async fn schedule<J: SharedJob>(job: J, environment: &Environment) {
         pace,
         environment,
         queue: WorkQueue::new(pace.at_once),
-        holders: BTreeMap::new(),
-        health: report::health_table(),
+        resting: BTreeMap::new(),
         tasks: JoinSet::new(),
     };
     let next_listing = || discover(&*job, &pulse).boxed();
@@ -80,7 +80,7 @@ pub async fn schedule<J: SharedJob>(job: J, environment: &Environment) {
         tokio::select! {
             biased;
             Some(joined) = scheduler.tasks.join_next() => match joined {
-                Ok((item, holder, outcome)) => scheduler.finish(item, holder, &outcome),
+                Ok((item, state, outcome)) => scheduler.finish(item, state, &outcome),
                 Err(error) if error.is_panic() => std::panic::resume_unwind(error.into_panic()),
                 // The process is ending.
                 Err(_) => return,
@@ -113,13 +113,17 @@ struct Scheduler<'a, J: SharedJob> {
     pace: Schedule,
     environment: &'a Environment,
     queue: WorkQueue<J::Item>,
-    /// Those of the items that are between two runs.
-    holders: BTreeMap<J::Item, LeaseHolder>,
-    health: Arc<HealthTable>,
+    /// The items that are between two runs.
+    resting: BTreeMap<J::Item, ItemState>,
     tasks: JoinSet<Finished<J::Item>>,
 }
 
-type Finished<K> = (K, LeaseHolder, Result<Step, Interrupted>);
+struct ItemState {
+    holder: LeaseHolder,
+    tracker: Arc<ItemTracker>,
+}
+
+type Finished<K> = (K, ItemState, Result<Step, Interrupted>);
 
 impl<J: SharedJob> Scheduler<'_, J> {
     fn add(&mut self, listed: Result<Vec<J::Item>, Interrupted>) {
@@ -135,25 +139,27 @@ impl<J: SharedJob> Scheduler<'_, J> {
 
     fn start_ready(&mut self) {
         while let Some(item) = self.queue.start(Instant::now()) {
-            let holder = self.holders.remove(&item).unwrap_or_else(|| {
-                let mut holder = LeaseHolder::new(self.environment, self.pace.lease);
-                holder.item = Some((self.job.describe(&item), Arc::clone(&self.health)));
-                holder
+            let state = self.resting.remove(&item).unwrap_or_else(|| ItemState {
+                holder: LeaseHolder::new(self.environment, self.pace.lease),
+                tracker: report::add_item(self.job.describe(&item)),
             });
             let job = Arc::clone(&self.job);
             let run = async move {
-                let outcome = job.run(&item, &holder).await;
-                (item, holder, outcome)
+                let tracker = Arc::clone(&state.tracker);
+                let run = job.run(&item, &state.holder).boxed();
+                let outcome = tracker.track(run).await;
+                (item, state, outcome)
             };
-            self.tasks.spawn(report::in_current_job(run.boxed()));
+            self.tasks.spawn(report::in_current_job(run));
         }
     }
 
-    fn finish(&mut self, item: J::Item, holder: LeaseHolder, outcome: &Result<Step, Interrupted>) {
-        let (subject, now) = (self.job.describe(&item), Instant::now());
-        let before = self.health.lock().remove(&subject);
+    fn finish(&mut self, item: J::Item, state: ItemState, outcome: &Result<Step, Interrupted>) {
+        let subject = &state.tracker.subject;
+        let now = Instant::now();
+        let before = state.tracker.health.lock().take();
         let known_error = before.as_ref().and_then(|it| it.last_error.clone());
-        let attempt = (outcome, holder.take_has_lost_lease());
+        let attempt = (outcome, state.holder.take_has_lost_lease());
         let health = JobHealth::after(before, attempt, self.pace.backoff, now);
         let pause = match (outcome, &health) {
             (Err(Interrupted::Failed(why)), Some(health)) => {
@@ -165,9 +171,9 @@ impl<J: SharedJob> Scheduler<'_, J> {
             }
             _ => self.pace.recheck_after,
         };
-        self.health.lock().extend(health.map(|it| (subject, it)));
+        *state.tracker.health.lock() = health;
         if self.queue.finish(&item, outcome, pause, now) {
-            self.holders.insert(item, holder);
+            self.resting.insert(item, state);
         }
         if !matches!(outcome, Ok(Step::More) | Err(Interrupted::Superseded)) {
             self.end_pass_if_idle();
@@ -184,13 +190,14 @@ impl<J: SharedJob> Scheduler<'_, J> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::JobRunner;
+    use crate::{HANGS, Heartbeat, JobRunner};
     use parking_lot::Mutex;
     use ringfort_wire::message::{JobState, JobStatus};
     use tokio::sync::watch;
     use tokio::time::sleep;
 
-    /// One item, whose runs fail. The fourth makes progress first, and the fortieth makes progress and goes on.
+    /// One item, whose runs fail. The fourth makes progress first, and the fortieth makes progress, moves data for an
+    /// hour, and then hangs.
     struct Failing {
         runs: Arc<Mutex<Vec<Instant>>>,
     }
@@ -216,14 +223,18 @@ mod tests {
             Ok(vec!["photos"])
         }
 
-        async fn run(&self, _: &Self::Item, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        async fn run(&self, _: &Self::Item, _: &LeaseHolder) -> Result<Step, Interrupted> {
             self.runs.lock().push(Instant::now());
             let count = self.runs.lock().len();
             if count == 4 || count == 40 {
                 report::progress(7, None, "keys");
-                holder.note_progress();
+                report::note_progress();
             }
             if count == 40 {
+                for _ in 0..6 {
+                    sleep(Duration::from_mins(10)).await;
+                    Heartbeat::current().beat();
+                }
                 pending::<()>().await;
             }
             Err(Interrupted::Failed("the store is down".to_owned()))
@@ -267,5 +278,13 @@ mod tests {
         assert_eq!(stalled.last_error.as_ref().unwrap().0, "the store is down");
         let (gaps, statuses) = fail_for(570).await;
         assert_eq!((gaps.len(), statuses.len()), (39, 1));
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_long_step_is_stalled_only_once_it_stops_moving_data() {
+        let (_, statuses) = fail_for(570 + 74 * 60).await;
+        assert_eq!(statuses.len(), 1);
+        let (_, statuses) = fail_for(570 + 76 * 60).await;
+        assert_eq!(statuses[1].last_error.as_ref().unwrap().0, HANGS);
     }
 }

@@ -1,6 +1,6 @@
 //! Work that proceeds in steps from a stored cursor, with pauses between them.
 
-use crate::{Interrupted, Lease, LeaseHolder, Renew, Step};
+use crate::{Interrupted, Lease, LeaseHolder, Renew, Step, report};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -102,7 +102,7 @@ async fn step_for_a_while<J: SteppedJob>(
             return Ok(Step::Done);
         }
         latest.lock().clone_from(cursor);
-        holder.note_progress();
+        report::note_progress();
         // Clients come first: stay idle for half of the time.
         sleep(began.elapsed().min(length)).await;
     }

@@ -282,7 +282,7 @@ impl HeldSubscription<'_> {
 
     fn note_progress(&mut self) {
         self.progress.failures = 0;
-        self.holder.note_progress();
+        ringfort_jobs::report::note_progress();
     }
 
     /// Records a failed delivery. It leaves a lease for the pause, so that other gateways wait too.

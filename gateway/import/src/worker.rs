@@ -14,8 +14,8 @@ use metrics::counter;
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, CatalogError, ImportRecord, JobClaim, StoredImport as _};
 use ringfort_jobs::{
-    Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob, Step, report,
-    schedule,
+    Backoff, Heartbeat, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob,
+    Step, report, schedule,
 };
 use ringfort_objects::Objects;
 use ringfort_wire::task::boxed;
@@ -146,7 +146,6 @@ pub(crate) struct Worker {
 /// Saves a phase's progress with each renewal.
 struct PhaseRecord<'a> {
     worker: &'a Worker,
-    holder: &'a LeaseHolder,
     claim: &'a mut Claim,
     progress: &'a Mutex<Progress>,
 }
@@ -160,10 +159,17 @@ impl Renew for PhaseRecord<'_> {
             let job = &claim.record().job;
             (job.phase, job.cursor.checked)
         };
+        let activity = |claim: &Claim| {
+            let job = &claim.record().job;
+            (job.cursor.bytes_ahead, job.info("", 0).total)
+        };
         let before = position(self.claim);
+        let activity_before = activity(self.claim);
         self.worker.save(self.claim, self.progress, lease).await?;
         if position(self.claim) != before {
-            self.holder.note_progress();
+            report::note_progress();
+        } else if activity(self.claim) != activity_before {
+            Heartbeat::current().beat();
         }
         Ok(())
     }
@@ -194,7 +200,6 @@ impl Worker {
         }));
         let mut record = PhaseRecord {
             worker: self,
-            holder,
             claim,
             progress: &progress,
         };

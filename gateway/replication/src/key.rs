@@ -310,7 +310,9 @@ fn paced(body: BodyStream, remote: Arc<Remote>) -> BodyStream {
             (!piece.is_empty()).then_some(Ok::<_, HttpError>(piece))
         }))
     });
+    let heartbeat = ringfort_jobs::Heartbeat::current();
     let paced = pieces.try_flatten().and_then(move |piece: Bytes| {
+        heartbeat.beat();
         let remote = Arc::clone(&remote);
         async move {
             if let Some(limiter) = &remote.limiter {

@@ -104,7 +104,7 @@ impl Replicator {
         // If a lost lease cancels the work on a key, the next look at that key settles it.
         let outcome = holder.hold(&mut record, work).await?;
         if progress.pass != pass_before {
-            holder.note_progress();
+            ringfort_jobs::report::note_progress();
         }
         if was_cut || outcome.is_err() {
             progress.doubt(self.now_ms());
