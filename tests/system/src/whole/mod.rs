@@ -13,6 +13,7 @@
 //! - [`cluster`]: all of them;
 //! - [`workload`]: what clients do; `ballast`: a large object that is there before they begin;
 //! - [`feed`]: clients and a consumer of a change feed;
+//! - [`stores`]: the other stores, for tiers, replication and imports;
 //! - [`joins`]: who joins meanwhile;
 //! - [`fault`], [`faults`]: what goes wrong meanwhile; `damage`: what takes away synced bytes, and whose;
 //! - [`operator`]: what people do about it;
@@ -48,6 +49,7 @@ pub mod rest;
 mod rewrites;
 pub mod run;
 pub mod settings;
+pub mod stores;
 pub mod theme;
 pub mod trace;
 pub mod workload;

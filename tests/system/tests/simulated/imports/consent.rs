@@ -1,7 +1,8 @@
 //! Sources that have lost their data, and buckets that would become public.
 
-use super::source::{error, omit};
 use super::*;
+use ringfort_tests::whole::stores::denial::error;
+use ringfort_tests::whole::stores::source::omit;
 
 const FORCE: ImportAction = ImportAction::Finish { force: true };
 

@@ -1,8 +1,9 @@
 //! Sources that fail or lie, and gateways that die.
 
-use super::source::{error, omit};
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
+use ringfort_tests::whole::stores::denial::error;
+use ringfort_tests::whole::stores::source::omit;
 
 fn is_listing(uri: &str) -> bool {
     uri.contains("versions")

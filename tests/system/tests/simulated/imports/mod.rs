@@ -5,7 +5,6 @@
 mod consent;
 mod faults;
 mod passes;
-mod source;
 
 use bytes::Bytes;
 use http::Method;
@@ -19,7 +18,7 @@ use ringfort_tests::clients::document::Element;
 use ringfort_tests::model::digest::md5_base64;
 use ringfort_tests::whole::calm::on_cluster;
 use ringfort_tests::whole::cluster::Cluster;
-use source::Source;
+use ringfort_tests::whole::stores::source::Source;
 use std::sync::Arc;
 use std::time::Duration;
 

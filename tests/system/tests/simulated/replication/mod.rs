@@ -6,7 +6,6 @@ mod exact;
 mod faults;
 mod plain;
 mod rules;
-mod wire;
 
 use bytes::Bytes;
 use ringfort_admin_api::replication::{
@@ -23,10 +22,10 @@ use ringfort_tests::whole::calm::on_cluster;
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::many::quick_folder;
 use ringfort_tests::whole::settings::Settings;
+use ringfort_tests::whole::stores::wire::{Fate, Wire};
 use ringfort_tests::whole::trace::Trace;
 use std::sync::Arc;
 use std::time::Duration;
-use wire::{Fate, Wire};
 
 const STATUS: &str = "x-amz-replication-status";
 const TAGS: &str = "<Tagging><TagSet><Tag><Key>a</Key><Value>b c</Value></Tag></TagSet></Tagging>";
@@ -60,7 +59,7 @@ fn on_sites(is_plain: bool, test: impl AsyncFnOnce(Site, Site) + Send + 'static)
         second.form().await.unwrap();
         let site = |cluster: &Arc<Cluster>, other: &Cluster| Site {
             cluster: Arc::clone(cluster),
-            wire: Arc::new(Wire::new(Arc::clone(&other.gateways), is_plain)),
+            wire: Arc::new(Wire::new(other.gateways.clone(), is_plain)),
         };
         let second = Arc::new(second);
         let (here, there) = (site(&first, &second), site(&second, &first));

@@ -1,7 +1,7 @@
 //! What is deleted from a tier, what is spared, and when a tier can be removed.
 
-use super::remote::with_wrong_bit;
 use super::*;
+use ringfort_tests::whole::stores::tier_store::with_wrong_bit;
 use tokio::time::{Instant, timeout};
 
 #[test]

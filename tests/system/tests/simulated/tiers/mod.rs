@@ -6,11 +6,9 @@ mod deleting;
 mod disasters;
 mod faults;
 mod reading;
-mod remote;
 mod restores;
 
 use bytes::Bytes;
-use remote::{Behaviour, Remote};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AllowedAccounts, Bucket, DefinitionError, DefinitionKind};
 use ringfort_feed::Start;
@@ -25,6 +23,7 @@ use ringfort_tests::model::digest::md5_base64;
 use ringfort_tests::whole::calm::on_cluster_with;
 use ringfort_tests::whole::cluster::Cluster;
 use ringfort_tests::whole::settings::Settings;
+use ringfort_tests::whole::stores::tier_store::{Behaviour, TierStore};
 use ringfort_tiers::{RestoreOutcome, TierStatus, Tiers};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::ObjectHead;
@@ -43,7 +42,7 @@ const LONG_DAY_S: u64 = 86_400;
 /// A cluster with a tier, and the bucket `bucket`, which has object lock.
 struct Store {
     cluster: Arc<Cluster>,
-    remote: Arc<Remote>,
+    remote: Arc<TierStore>,
 }
 
 /// A version as clients name it.
@@ -65,7 +64,7 @@ fn on_store_with(
     test: impl AsyncFnOnce(Store) + Send + 'static,
 ) {
     on_cluster_with(seed, settings, move |cluster| async move {
-        let store = Store::open(cluster, Remote::new(seed), day_s).await;
+        let store = Store::open(cluster, TierStore::new(seed), day_s).await;
         Box::pin(test(store)).await;
     });
 }
@@ -115,7 +114,7 @@ impl Version {
 }
 
 impl Store {
-    async fn open(cluster: Arc<Cluster>, remote: Arc<Remote>, day_s: u64) -> Self {
+    async fn open(cluster: Arc<Cluster>, remote: Arc<TierStore>, day_s: u64) -> Self {
         for gateway in &cluster.gateways.0 {
             let config = &mut gateway.lock().config;
             config.source_client = SourceClient(Some(remote.clone()));

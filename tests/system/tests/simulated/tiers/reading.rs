@@ -1,6 +1,5 @@
 //! Bodies move to a tier, and every reader finds them there.
 
-use super::remote::with_wrong_bit;
 use super::*;
 use crate::verify::verify;
 use futures_util::TryStreamExt as _;
@@ -10,6 +9,7 @@ use ringfort_catalog::RewriteAction;
 use ringfort_objects::history::ReplicaBody;
 use ringfort_rewrite::rewrite_version;
 use ringfort_tests::clients::document::Element;
+use ringfort_tests::whole::stores::tier_store::with_wrong_bit;
 
 const SSE_C: [(&str, &str); 3] = [
     ("x-amz-server-side-encryption-customer-algorithm", "AES256"),

@@ -1,8 +1,8 @@
 //! RestoreObject's temporary copies.
 
-use super::remote::with_wrong_bit;
 use super::*;
 use ringfort_s3::error::ErrorCode;
+use ringfort_tests::whole::stores::tier_store::with_wrong_bit;
 use ringfort_types::tier::TierRestore;
 
 fn code(result: Result<RestoreOutcome, OperationError>) -> Option<ErrorCode> {

@@ -1,12 +1,13 @@
-//! A source for imports: the cluster's own bucket `source`, under the name `bucket`, behind a proxy that a test can make misbehave.
+//! A source for imports: a cluster's bucket `source`, under the name `bucket`, behind a proxy that a test can make misbehave.
 
+use super::denial::error;
+use super::tier_store::decode;
+use crate::clients::client::{Client, Request};
+use crate::clients::cluster::Cluster;
 use bytes::Bytes;
 use http::{Method, Response};
 use parking_lot::Mutex;
-use percent_encoding::percent_decode_str;
 use ringfort_http_client::{HttpClient, Limits, ResponseFuture};
-use ringfort_tests::clients::client::{Client, Request};
-use ringfort_tests::clients::cluster::Cluster;
 use std::time::Duration;
 
 const BUCKETS: &str = "<ListAllMyBucketsResult><Buckets><Bucket><Name>bucket</Name></Bucket></Buckets></ListAllMyBucketsResult>";
@@ -14,15 +15,18 @@ const BUCKETS: &str = "<ListAllMyBucketsResult><Buckets><Bucket><Name>bucket</Na
 /// Gets the path with its query, and changes the response.
 type Fault = Box<dyn FnMut(&str, &mut Response<Bytes>) + Send>;
 
-pub(super) struct Source {
+/// The proxy. It panics at a request that is no read.
+pub struct Source {
     cluster: Cluster,
     fault: Mutex<Fault>,
     /// The path and query of each request.
-    pub(super) requests: Mutex<Vec<String>>,
+    pub requests: Mutex<Vec<String>>,
 }
 
 impl Source {
-    pub(super) fn new(cluster: Cluster) -> Self {
+    /// One that works.
+    #[must_use]
+    pub fn new(cluster: Cluster) -> Self {
         Self {
             cluster,
             fault: Mutex::new(Box::new(|_, _| ())),
@@ -30,16 +34,17 @@ impl Source {
         }
     }
 
-    pub(super) fn misbehave(&self, fault: impl FnMut(&str, &mut Response<Bytes>) + Send + 'static) {
+    /// From now on, `fault` sees each response.
+    pub fn misbehave(&self, fault: impl FnMut(&str, &mut Response<Bytes>) + Send + 'static) {
         *self.fault.lock() = Box::new(fault);
     }
 
-    pub(super) fn recover(&self) {
+    /// Leaves responses alone again.
+    pub fn recover(&self) {
         self.misbehave(|_, _| ());
     }
 
     async fn forward(&self, request: &http::Request<Bytes>) -> Response<Bytes> {
-        let decode = |text: &str| percent_decode_str(text).decode_utf8().unwrap().into_owned();
         let Some(key) = request.uri().path().strip_prefix("/bucket") else {
             return Response::new(BUCKETS.into());
         };
@@ -84,7 +89,7 @@ impl HttpClient for Source {
                 matches!(*request.method(), Method::GET | Method::HEAD),
                 "the source is only read"
             );
-            let uri = request.uri().path_and_query().unwrap().as_str();
+            let uri = request.uri().path_and_query().map_or("", |it| it.as_str());
             self.requests.lock().push(uri.to_owned());
             let mut response = self.forward(&request).await;
             (self.fault.lock())(uri, &mut response);
@@ -93,16 +98,8 @@ impl HttpClient for Source {
     }
 }
 
-pub(super) fn error(status: u16, code: &str, message: &str) -> Response<Bytes> {
-    let body = format!("<Error><Code>{code}</Code><Message>{message}</Message></Error>");
-    Response::builder()
-        .status(status)
-        .body(body.into())
-        .unwrap()
-}
-
 /// Removes the versions whose entry in a listing contains `text`.
-pub(super) fn omit(response: &mut Response<Bytes>, text: &str) {
+pub fn omit(response: &mut Response<Bytes>, text: &str) {
     let listing = String::from_utf8_lossy(response.body());
     let entries =
         listing

@@ -1,5 +1,7 @@
 //! The way from one simulated cluster to another, which a test can make misbehave.
 
+use super::denial::access_denied;
+use crate::clients::reach::Reach;
 use bytes::Bytes;
 use http::{Request, Response};
 use http_body_util::{BodyExt as _, Full};
@@ -7,19 +9,20 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
 use ringfort_s3::replication::{INCARNATION_HEADER, OBJECT_LOCK_HEADER};
-use ringfort_tests::clients::reach::Reach as _;
-use ringfort_tests::whole::gateway::Gateways;
 use std::sync::Arc;
 
 /// What happens to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Fate {
+pub enum Fate {
+    /// It is served.
     Answered,
+    /// It never arrives.
     Dropped,
     /// It has its effect, but the answer is lost.
     Unanswered,
     /// The sender gives up, and it arrives at [`Wire::release`].
     Held,
+    /// It gets 403.
     Refused,
     /// The answer is that of a store without encryption.
     Unencrypted,
@@ -28,18 +31,21 @@ pub(super) enum Fate {
 /// Gets the method, the path and the query as one line.
 type Fault = Box<dyn FnMut(&str) -> Fate + Send>;
 
-pub(super) struct Wire {
-    gateways: Arc<Gateways>,
+/// Carries requests to the first gateway of a cluster.
+pub struct Wire {
+    gateways: Arc<dyn Reach>,
     /// Whether the cluster passes for any other S3 store.
     is_plain: bool,
     fault: Mutex<Fault>,
     held: Mutex<Vec<Request<Bytes>>>,
     /// The line of each request.
-    pub(super) requests: Mutex<Vec<String>>,
+    pub requests: Mutex<Vec<String>>,
 }
 
 impl Wire {
-    pub(super) fn new(gateways: Arc<Gateways>, is_plain: bool) -> Self {
+    /// One that works. `is_plain`: it hides that the cluster is a Ringfort.
+    #[must_use]
+    pub fn new(gateways: Arc<dyn Reach>, is_plain: bool) -> Self {
         Self {
             gateways,
             is_plain,
@@ -49,12 +55,13 @@ impl Wire {
         }
     }
 
-    pub(super) fn misbehave(&self, fault: impl FnMut(&str) -> Fate + Send + 'static) {
+    /// From now on, `fault` decides about each request.
+    pub fn misbehave(&self, fault: impl FnMut(&str) -> Fate + Send + 'static) {
         *self.fault.lock() = Box::new(fault);
     }
 
     /// Gives the next request that contains `text` this fate.
-    pub(super) fn once(&self, text: &'static str, fate: Fate) {
+    pub fn once(&self, text: &'static str, fate: Fate) {
         let mut fate = Some(fate);
         self.misbehave(move |line| {
             let fate = fate.take_if(|_| line.contains(text));
@@ -62,19 +69,22 @@ impl Wire {
         });
     }
 
-    pub(super) fn cut(&self) {
+    /// Drops every request.
+    pub fn cut(&self) {
         self.misbehave(|_| Fate::Dropped);
     }
 
-    pub(super) fn mend(&self) {
+    /// Serves every request.
+    pub fn mend(&self) {
         self.misbehave(|_| Fate::Answered);
     }
 
     /// Lets the held requests arrive, and returns the statuses of their answers.
-    pub(super) async fn release(&self) -> Vec<u16> {
+    pub async fn release(&self) -> Vec<u16> {
         let (held, mut statuses) = (std::mem::take(&mut *self.held.lock()), Vec::new());
         for request in held {
-            statuses.push(self.forward(request).await.unwrap().status().as_u16());
+            let answer = self.forward(request).await;
+            statuses.extend(answer.map(|it| it.status().as_u16()));
         }
         statuses
     }
@@ -102,7 +112,7 @@ impl Wire {
 impl HttpClient for Wire {
     fn send(&self, request: Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
         Box::pin(async move {
-            let uri = request.uri().path_and_query().unwrap();
+            let uri = request.uri().path_and_query().map_or("", |it| it.as_str());
             let line = format!("{} {uri}", request.method());
             let fate = (self.fault.lock())(&line);
             self.requests.lock().push(line);
@@ -120,10 +130,7 @@ impl HttpClient for Wire {
                         .remove("x-amz-server-side-encryption");
                     response
                 }),
-                Fate::Refused => {
-                    let body = "<Error><Code>AccessDenied</Code><Message>No</Message></Error>";
-                    Response::builder().status(403).body(body.into()).ok()
-                }
+                Fate::Refused => Some(access_denied()),
             };
             response.ok_or_else(|| HttpError::Unreachable("the line is cut".to_owned()))
         })
