@@ -38,6 +38,16 @@ pub fn moment(ms: u64) -> String {
     format!("{}T{hour:02}:{minute:02}:{second:02}Z", time.date())
 }
 
+/// A name as one word of a shell command.
+#[must_use]
+pub fn quoted(name: &str) -> String {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_./:,@+=".contains(c);
+    match !name.is_empty() && name.chars().all(is_plain) {
+        true => name.to_owned(),
+        false => format!("'{}'", name.replace('\'', r"'\''")),
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -52,6 +62,13 @@ mod tests {
         assert_eq!(span(59), "59s");
         assert_eq!(span(3_725), "1h 2m");
         assert_eq!(span(90_061), "1d 1h");
+    }
+
+    #[test]
+    fn a_name_stays_one_word() {
+        assert_eq!(quoted("n-3.example"), "n-3.example");
+        assert_eq!(quoted(""), "''");
+        assert_eq!(quoted("it's $(x)"), r"'it'\''s $(x)'");
     }
 
     #[test]
