@@ -131,6 +131,13 @@ impl AdminClient {
         self
     }
 
+    /// The same client, which sends its requests through `http`.
+    #[must_use]
+    pub fn through(mut self, http: Arc<dyn HttpClient>) -> Self {
+        self.http = http;
+        self
+    }
+
     /// Sends a request to its endpoint, and returns the response.
     ///
     /// # Errors

@@ -1,5 +1,6 @@
 //! All machines of a run.
 
+use super::admin;
 use super::clock::SimulatedClock;
 use super::gateway::{GatewayMachine, Gateways};
 use super::joins::authority;
@@ -14,6 +15,7 @@ use crate::clients::cluster::AccessKey;
 use crate::clients::reach::Reach;
 use crate::random::mix;
 use parking_lot::Mutex;
+use ringfort_admin_api::client::AdminClient;
 use ringfort_catalog::NewKey;
 use ringfort_catalog::Role;
 use ringfort_ring::assign::first_layout;
@@ -173,6 +175,12 @@ impl Cluster {
         let environment = self.client_clock.environment(seed);
         let grace = super::settings::coordinator().delete_grace;
         clients::cluster::Cluster::new(reach, access, environment).with_delete_grace(grace)
+    }
+
+    /// A client of a gateway's admin API, with the admin token. It outlives the gateway's restarts.
+    #[must_use]
+    pub fn admin(&self, gateway: usize) -> AdminClient {
+        admin::client(Arc::clone(&self.gateways), gateway)
     }
 
     async fn make_key(&self) -> Result<(), String> {

@@ -1,5 +1,6 @@
 //! The kinds of fault that a seed can draw.
 
+use super::feature::Feature;
 use serde::{Deserialize, Serialize};
 
 /// A kind of fault.
@@ -57,7 +58,20 @@ pub enum Fault {
     ClockSpike,
     /// New bodies get another erasure code, or replicas.
     Recoded,
+    /// Another store does not answer.
+    StoreDown,
+    /// Another store loses requests and answers.
+    StoreFlaky,
+    /// Another store denies requests.
+    StoreDenies,
+    /// Another store loses what it had acknowledged.
+    StoreLoses,
+    /// Another store takes writes of its own.
+    StoreWrites,
 }
+
+/// The features that use another store.
+const WITH_STORES: &[Feature] = &[Feature::Tiers, Feature::Replication, Feature::Import];
 
 impl Fault {
     /// All of them.
@@ -88,6 +102,20 @@ impl Fault {
         Self::HungDisk,
         Self::ClockSpike,
         Self::Recoded,
+        Self::StoreDown,
+        Self::StoreFlaky,
+        Self::StoreDenies,
+        Self::StoreLoses,
+        Self::StoreWrites,
+    ];
+
+    /// Those that only seeds with features draw, each with the features of which it needs one, and its chance in permille.
+    pub(super) const OF_FEATURES: &[(Self, &[Feature], u64)] = &[
+        (Self::StoreDown, WITH_STORES, 300),
+        (Self::StoreFlaky, WITH_STORES, 300),
+        (Self::StoreDenies, WITH_STORES, 300),
+        (Self::StoreLoses, WITH_STORES, 300),
+        (Self::StoreWrites, WITH_STORES, 300),
     ];
 
     /// Those that strain the engine. Each is drawn by itself.
@@ -116,6 +144,7 @@ impl Fault {
                 | Self::FlippedBit
                 | Self::Recoded
         ) && !Self::OF_THE_ENGINE.contains(&self)
+            && !Self::OF_FEATURES.iter().any(|(fault, ..)| *fault == self)
     }
 
     /// Whether a disk may lose what it had synced.

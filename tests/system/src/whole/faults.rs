@@ -284,6 +284,11 @@ impl<'a> Faults<'a> {
                 // Long enough for partitions to move, more often than not.
                 self.later(2 * long_ms, End::Replicas);
             }
+            Fault::StoreDown
+            | Fault::StoreFlaky
+            | Fault::StoreDenies
+            | Fault::StoreLoses
+            | Fault::StoreWrites => {}
             Fault::Reclassed => self.redefine_class(node),
             Fault::Recoded => {
                 let code = self

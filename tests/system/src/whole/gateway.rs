@@ -1,9 +1,11 @@
 //! One gateway: a process that keeps nothing but a layout, and the ends of its clients' connections.
 
+use super::admin;
 use super::clock::SimulatedClock;
 use super::node::{Process, World, ask_layout, copy_folder, folder_of};
 use crate::clients::reach::{Connecting, Reach, Stream};
 use crate::random::mix;
+use axum::Router;
 use parking_lot::Mutex;
 use ringfort_control::file::create_folder;
 use ringfort_control::follow::{FollowPace, follow_layout};
@@ -17,6 +19,7 @@ use ringfort_wire::transport::Transport;
 use std::io;
 use std::sync::Arc;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
+use tokio::sync::watch;
 
 /// Bytes on their way between a client and a gateway, each direction.
 const PIPE_BYTES: usize = 64 << 10;
@@ -29,6 +32,8 @@ pub struct GatewayMachine {
     pub config: GatewayConfig,
     /// The process, while there is one.
     pub running: Option<(Process, Arc<Gateway>)>,
+    /// Built on first use, because most processes never need it.
+    admin: Option<Router>,
     consumers: Vec<Arc<dyn Consumer>>,
     id: NodeId,
     world: World,
@@ -43,6 +48,7 @@ impl GatewayMachine {
             clock,
             config: GatewayConfig::default(),
             running: None,
+            admin: None,
             consumers: Vec::new(),
             id,
             world: world.clone(),
@@ -104,10 +110,18 @@ impl GatewayMachine {
             return;
         };
         process.kill();
+        self.admin = None;
         let from = folder_of(&self.world, self.id, self.starts);
         self.starts += 1;
         let to = folder_of(&self.world, self.id, self.starts);
         copy_folder(&from, &to).expect("the folder of the simulation can be written");
+    }
+
+    /// The admin API of the process that runs now, and what tells of its death.
+    pub(super) fn admin(&mut self) -> Option<(Router, watch::Receiver<bool>)> {
+        let (process, gateway) = self.running.as_ref()?;
+        let router = self.admin.get_or_insert_with(|| admin::router(gateway));
+        Some((router.clone(), process.stops()))
     }
 
     fn connect(&mut self) -> io::Result<Box<dyn Stream>> {
@@ -125,6 +139,12 @@ impl GatewayMachine {
 pub struct Gateways(pub Vec<Mutex<GatewayMachine>>);
 
 impl Gateways {
+    /// A gateway, if it runs.
+    #[must_use]
+    pub fn running(&self, gateway: usize) -> Option<Arc<Gateway>> {
+        Some(Arc::clone(&self.0[gateway].lock().running.as_ref()?.1))
+    }
+
     /// Probes a gateway as a load balancer does.
     pub(super) async fn check_ready(&self, gateway: usize) -> Result<(), String> {
         const PROBE: &[u8] = b"GET /health/ready HTTP/1.1\r\nHost: g\r\nConnection: close\r\n\r\n";

@@ -5,6 +5,9 @@
 //! the same seed gives the same trace, byte by byte.
 //!
 //! - [`settings`]: what a seed decides before anything runs; [`theme`]: what it concentrates on; [`limits`]: its page sizes;
+//! - [`feature`]: which features it uses; [`part`]: how their workloads and checks join a run;
+//! - [`objects`]: clients that use all of a seed's features on the same objects, and their model;
+//! - [`admin`]: the admin API of a gateway;
 //! - [`trace`]: what happened, as a hash and, if asked for, in words;
 //! - [`clock`]: time and randomness of a process;
 //! - [`network`]: what carries requests between processes, late, or not at all; `link`: a narrow part of it;
@@ -24,6 +27,7 @@
 //! - [`run`](mod@run): one seed from its begin to its verdict;
 //! - [`many`]: many seeds, each in a process of its own.
 
+pub mod admin;
 mod ballast;
 pub mod calm;
 pub mod clock;
@@ -33,6 +37,7 @@ mod damage;
 pub mod disk;
 pub mod fault;
 pub mod faults;
+pub mod feature;
 pub mod feed;
 pub mod gateway;
 mod incident;
@@ -43,7 +48,9 @@ pub mod many;
 pub mod mutation;
 pub mod network;
 pub mod node;
+pub mod objects;
 pub mod operator;
+pub mod part;
 pub mod pieces;
 pub mod rest;
 mod rewrites;

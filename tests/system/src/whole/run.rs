@@ -5,9 +5,12 @@ use super::closing::Closing;
 use super::cluster::Cluster;
 use super::fault::Fault;
 use super::faults::{Faults, Happened, NOT_STARTED};
+use super::feature::Features;
 use super::feed::FeedRun;
 use super::incident::Incident;
 use super::joins::join_in_pairs;
+use super::objects::Model;
+use super::part::{Parts, Run};
 use super::rest::{await_rest, await_scrubbed};
 use super::rewrites;
 use super::settings::{Bias, Settings};
@@ -70,6 +73,8 @@ pub struct Report {
     pub segments: u64,
     /// What went wrong, by plan.
     pub faults: Happened,
+    /// The features that did some work.
+    pub features: Features,
     /// Broken promises, each with what shows it.
     pub violations: Vec<(String, Vec<String>)>,
 }
@@ -130,7 +135,7 @@ pub fn run(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report {
 }
 
 async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report {
-    let settings = Settings::draw(seed, bias.theme_of(seed)).biased(bias);
+    let settings = Settings::of(seed, bias);
     let trace = Trace::new(is_shown);
     trace.note("settings", &[], || format!("{settings:?}"));
     let cluster = Cluster::new(seed, &settings, folder, &trace, bias.lie);
@@ -245,8 +250,15 @@ async fn use_it(
     seed: u64,
     report: &mut Report,
 ) -> Result<(), String> {
+    let parts = Parts::of(cluster, settings);
     cluster.form().await?;
-    let clients = cluster.clients(seed);
+    let (clients, model) = (cluster.clients(seed), Model::new(settings));
+    let run = Run {
+        cluster,
+        clients: &clients,
+        settings,
+        model: &model,
+    };
     let register = workload::register(&clients, settings, seed).await?;
     let ballast = Ballast::put(&clients, settings).await?;
     let mut feed = None;
@@ -256,6 +268,7 @@ async fn use_it(
     if settings.theme == Theme::WrongDate {
         start_ahead(cluster, &register).await?;
     }
+    parts.prepare(run).await?;
     let network = &cluster.world.network;
     network.set_accept_jitter(settings.accept_jitter_ms);
     let until = Instant::now() + settings.lasts;
@@ -276,21 +289,23 @@ async fn use_it(
     let feeding = feed
         .as_mut()
         .map(|it| Box::pin(it.run(cluster, &clients, stops.clone())));
-    let (happened, (), beside, joins, versions, contests, rewritten, _) = tokio::join!(
+    let (happened, (), beside, joins, versions, contests, rewritten, _, worked) = tokio::join!(
         going_wrong,
-        register.run(stops),
+        register.run(stops.clone()),
         beside,
         joining,
         versions,
         contests,
         OptionFuture::from(rewriting),
-        OptionFuture::from(feeding)
+        OptionFuture::from(feeding),
+        parts.work(run, &stops)
     );
     report
         .asked
         .extend(rewritten.map(|count| ("rewrite".to_owned(), count)));
     network.set_accept_jitter(0);
     report.faults = happened?;
+    worked?;
     let segments = cluster.machines.iter().map(|it| it.lock().segments());
     report.segments = count(segments.max().unwrap_or(0));
     report.asked.insert("join".to_owned(), joins.decided);
@@ -342,6 +357,9 @@ async fn use_it(
         let broken = ("a large object stays whole".to_owned(), vec![why]);
         report.violations.push(broken);
     }
+    if at_rest.is_ok() {
+        at_rest = parts.check(run, report).await;
+    }
     let layout = cluster.layout();
     let disks = layout.iter().flat_map(|layout| &layout.disks);
     let given_up = disks.filter(|disk| disk.given_up > Epoch(0));
@@ -366,5 +384,10 @@ async fn use_it(
     if cluster.lie.is_some() || !report.violations.is_empty() {
         return Ok(());
     }
-    Box::pin(close(cluster, &clients, settings, report)).await
+    parts.disrupt(run, report).await?;
+    if model.has_losses() || !report.violations.is_empty() {
+        return Ok(());
+    }
+    Box::pin(close(cluster, &clients, settings, report)).await?;
+    parts.check_emptied(run, report).await
 }

@@ -1,6 +1,7 @@
 //! What a seed decides before anything runs: how large the cluster is, how long it is used, what may go wrong.
 
 use super::fault::Fault;
+use super::feature::{self, Feature, Features};
 use super::limits::Limits;
 use super::mutation::Mutation;
 use super::theme::Theme;
@@ -15,6 +16,7 @@ use ringfort_ring::code::Code;
 use ringfort_ring::level::Level;
 use ringfort_ring::liveness::LivenessSettings;
 use ringfort_storage_node::repair::{GarbagePace, JoinPace, ScrubPace, SweepPace};
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 /// Partitions: few, so that each has something.
@@ -40,6 +42,8 @@ const STRAINS: u64 = 0x73_7472_6169;
 const SEGMENTS: u64 = 0x7365_676d;
 /// For the draws about limits and the theme.
 const THEMES: u64 = 0x74_6865_6d65;
+/// For the draws that go with features.
+const WITH_FEATURES: u64 = 0x7769_7468;
 /// And for the draw about storage classes.
 const CLASSES: u64 = 0x63_6c61_7373;
 /// The storage class that clients use in seeds that define it.
@@ -56,6 +60,10 @@ pub struct Bias {
     pub theme: Option<Theme>,
     /// What goes wrong; nothing here: what the seed says.
     pub faults: Vec<Fault>,
+    /// Only these of the faults remain, possibly none. All other draws stay the same.
+    pub only_faults: Option<BTreeSet<Fault>>,
+    /// The features, as far as the seed allows them. `None`: the seed's, or none if there is a lie, a theme or a fault.
+    pub features: Option<Features>,
     /// Clients pause at least this long on average, in milliseconds. A seed then has the same faults and takes less CPU time.
     pub least_pause_ms: u64,
 }
@@ -69,6 +77,17 @@ impl Bias {
             .or(is_mixed.then_some(Theme::Mixed))
             .unwrap_or(Theme::of(seed))
     }
+
+    /// The features that a seed is asked to run with. [`Settings::of`] leaves out those that it excludes.
+    #[must_use]
+    pub fn features_of(&self, seed: u64) -> Features {
+        let is_narrowed = self.lie.is_some() || self.theme.is_some() || !self.faults.is_empty();
+        match &self.features {
+            Some(features) => features.clone(),
+            None if is_narrowed => Features::new(),
+            None => feature::draw(seed),
+        }
+    }
 }
 
 /// A seed's cluster.
@@ -76,6 +95,8 @@ impl Bias {
 pub struct Settings {
     /// What the seed concentrates on.
     pub theme: Theme,
+    /// What the objects of the model use. Without any, only the other workloads run.
+    pub features: Features,
     /// The sizes of pages and batches.
     pub limits: Limits,
     /// The feature level.
@@ -126,6 +147,7 @@ impl Settings {
     pub fn calm() -> Self {
         Self {
             theme: Theme::Mixed,
+            features: Features::new(),
             limits: Limits::usual(),
             partitions: PARTITIONS,
             level: Level::NEWEST,
@@ -150,9 +172,47 @@ impl Settings {
         }
     }
 
-    /// The same with the faults that are asked for, or that a lie needs to be seen.
+    /// The settings with which a seed runs.
     #[must_use]
-    pub fn biased(mut self, bias: &Bias) -> Self {
+    pub fn of(seed: u64, bias: &Bias) -> Self {
+        let mut settings = Self::draw(seed, bias.theme_of(seed)).biased(bias);
+        settings.features = feature::allowed(&bias.features_of(seed), &settings);
+        if !settings.features.is_empty() {
+            settings.fit_features(seed, bias);
+        }
+        if let Some(only) = &bias.only_faults {
+            settings.faults.retain(|fault| only.contains(fault));
+        }
+        settings
+    }
+
+    /// Whether the seed has a feature.
+    #[must_use]
+    pub fn has(&self, feature: Feature) -> bool {
+        self.features.contains(&feature)
+    }
+
+    /// Adds what the features need. No draw depends on which features there are, so that a seed can be shrunk.
+    fn fit_features(&mut self, seed: u64, bias: &Bias) {
+        let mut random = Random::new(mix(seed ^ WITH_FEATURES));
+        let code = match self.nodes {
+            0..=4 => "2+1",
+            5..=6 => random.pick(&["2+1", "2+2", "3+1"]),
+            _ => random.pick(&["2+2", "4+2"]),
+        };
+        if self.has(Feature::Codes) && self.code.is_none() {
+            self.code = code.parse().ok();
+        }
+        for (fault, needs, permille) in Fault::OF_FEATURES {
+            let is_drawn = random.chance(*permille) && bias.faults.is_empty();
+            if is_drawn && needs.iter().any(|it| self.has(*it)) {
+                self.faults.push(*fault);
+            }
+        }
+    }
+
+    /// The same with the faults that are asked for, or that a lie needs to be seen.
+    fn biased(mut self, bias: &Bias) -> Self {
         if !bias.faults.is_empty() {
             self.faults.clone_from(&bias.faults);
             if self.faults.contains(&Fault::Reweighed) {
@@ -178,8 +238,7 @@ impl Settings {
     }
 
     /// The settings of a seed. Each seed has its own few kinds of faults: all at once would hide what one of them shows.
-    #[must_use]
-    pub fn draw(seed: u64, theme: Theme) -> Self {
+    fn draw(seed: u64, theme: Theme) -> Self {
         let mut random = Random::new(seed);
         let mut faults: Vec<Fault> = Vec::new();
         for fault in Fault::ALL.iter().filter(|fault| fault.is_drawn()) {
@@ -247,7 +306,7 @@ impl Settings {
 
     /// Whether a day of lifecycle rules lasts [`LIFECYCLE_DAY`].
     pub(super) fn has_short_days(&self) -> bool {
-        self.has_versions || self.theme == Theme::BusyKeys
+        self.has_versions || self.theme == Theme::BusyKeys || !self.features.is_empty()
     }
 
     /// Small segments and early checkpoints, so that all of the engine has its part in a short run.

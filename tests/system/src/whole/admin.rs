@@ -1,0 +1,85 @@
+//! The real admin API of a simulated gateway, and the real client, with no socket between them.
+
+use super::gateway::Gateways;
+use axum::Router;
+use axum::body::{Body, to_bytes};
+use bytes::Bytes;
+use http::{Request, Response};
+use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_server::{
+    AdminAccess, AdminState, S3Backend, TrafficReporter, by_the_control_set, hash_token,
+};
+use ringfort_gateway::Gateway;
+use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
+use ringfort_s3::origin::Peer;
+use std::sync::Arc;
+use tower::ServiceExt as _;
+
+const TOKEN: &str = "an-admin-token-that-all-may-know";
+
+/// The routes of a process that is only a gateway.
+pub(super) fn router(gateway: &Arc<Gateway>) -> Router {
+    let (coordinator, backend) = (gateway.coordinator(), Arc::clone(gateway));
+    ringfort_admin_server::router(AdminState {
+        catalog: gateway.catalog().clone(),
+        coordinator: Arc::clone(coordinator),
+        feeds: gateway.objects().feeds().clone(),
+        identities: Arc::clone(gateway.identities()),
+        notifier: gateway.notifier().clone(),
+        tiers: gateway.tiers().clone(),
+        access: AdminAccess {
+            token_hash: hash_token(TOKEN),
+            authority: None,
+        },
+        s3: S3Backend {
+            connect: Arc::new(move |peer, key| Arc::clone(&backend).connect_as(peer, key)),
+            port: None,
+            public_url: None,
+        },
+        traffic: TrafficReporter::default(),
+        trusted_proxies: Arc::default(),
+        oidc_client_secret: None,
+        secret_files: Arc::default(),
+        lifecycle_day: gateway.config().lifecycle_day,
+        default_object_ownership: gateway.config().default_object_ownership,
+        join_tokens: None,
+        change_layout: Some(by_the_control_set(Arc::clone(coordinator))),
+        recover: None,
+    })
+}
+
+pub(super) fn client(gateways: Arc<Gateways>, gateway: usize) -> AdminClient {
+    let client = AdminClient::new(&format!("http://g{gateway}:9001"), TOKEN);
+    let client = client.expect("a valid endpoint");
+    client.through(Arc::new(InProcess { gateways, gateway }))
+}
+
+/// Hands requests to whichever process runs on a gateway's machine.
+struct InProcess {
+    gateways: Arc<Gateways>,
+    gateway: usize,
+}
+
+impl HttpClient for InProcess {
+    fn send(&self, request: Request<Bytes>, limits: Limits) -> ResponseFuture<'_> {
+        let admin = self.gateways.0[self.gateway].lock().admin();
+        let is_down = || HttpError::Unreachable("the gateway is down".to_owned());
+        Box::pin(async move {
+            let (router, mut dies) = admin.ok_or_else(is_down)?;
+            let mut request = request.map(Body::from);
+            request.extensions_mut().insert(Peer::default());
+            let answering = async {
+                let Ok(response) = router.oneshot(request).await;
+                let (head, body) = response.into_parts();
+                let body = to_bytes(body, limits.body_bytes_max).await;
+                let body = body.map_err(|error| HttpError::Unreachable(error.to_string()))?;
+                Ok(Response::from_parts(head, body))
+            };
+            tokio::select! {
+                biased;
+                _ = dies.changed() => Err(is_down()),
+                answer = answering => answer,
+            }
+        })
+    }
+}

@@ -1,0 +1,110 @@
+//! The features that a seed can draw, and what each of them needs and excludes.
+
+use super::fault::Fault;
+use super::settings::Settings;
+use crate::random::{Random, mix};
+use ringfort_ring::level::Level;
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+
+/// Sets the draws about features apart from the others of a seed.
+const FEATURES: u64 = 0x6665_6174;
+
+/// A feature that the objects of a seed use.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Feature {
+    /// The main bucket keeps versions.
+    Versions,
+    /// Versions get retentions and legal holds.
+    Locks,
+    /// Bodies are erasure coded.
+    Codes,
+    /// Bodies are encrypted.
+    Encryption,
+    /// Objects are uploaded in parts.
+    Multipart,
+    /// Bodies go to a tier.
+    Tiers,
+    /// A consumer follows the buckets' change feeds.
+    Feed,
+    /// Versions are replicated to a second cluster.
+    Replication,
+    /// A bucket is imported from another store.
+    Import,
+    /// Rules expire objects, and move them if there is a tier.
+    Lifecycle,
+    /// Versions are encrypted, rewrapped and relocated in place.
+    Rewrites,
+    /// Disks run out of room: one, or all together.
+    FullDisks,
+}
+
+/// Some features.
+pub type Features = BTreeSet<Feature>;
+
+impl Feature {
+    /// All of them. A feature comes after those that it needs.
+    pub const ALL: &[Self] = &[
+        Self::Versions,
+        Self::Locks,
+        Self::Codes,
+        Self::Encryption,
+        Self::Multipart,
+        Self::Tiers,
+        Self::Feed,
+        Self::Replication,
+        Self::Import,
+        Self::Lifecycle,
+        Self::Rewrites,
+        Self::FullDisks,
+    ];
+
+    /// The feature of that name.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        let mut all = Self::ALL.iter().copied();
+        all.find(|one| format!("{one:?}") == name)
+    }
+
+    /// The feature without which this one cannot be used.
+    #[must_use]
+    pub fn needs(self) -> Option<Self> {
+        matches!(self, Self::Locks | Self::Replication).then_some(Self::Versions)
+    }
+
+    /// Why a seed with these settings cannot have the feature. This is the only table of exclusions.
+    #[must_use]
+    pub fn exclusion(self, settings: &Settings) -> Option<&'static str> {
+        use Feature::{Codes, FullDisks, Lifecycle, Locks, Multipart, Versions};
+        let has = |fault| settings.faults.contains(&fault);
+        match self {
+            Versions | Locks | Multipart | Lifecycle | FullDisks => None,
+            _ if settings.level < Level::NEWEST => Some("the feature level is too low"),
+            Codes if has(Fault::Resized) => Some("a code needs its number of replicas"),
+            _ => None,
+        }
+    }
+}
+
+/// The features of a seed, before exclusions. Seeds differ in how many they have: few hide nothing, and many meet each other.
+pub(super) fn draw(seed: u64) -> Features {
+    let mut random = Random::new(mix(seed ^ FEATURES));
+    let permille = random.pick(&[0, 200, 400, 400, 600, 900]);
+    let all = Feature::ALL.iter().copied();
+    let mut drawn: Features = all.filter(|_| random.chance(permille)).collect();
+    let needed: Vec<_> = drawn.iter().filter_map(|it| it.needs()).collect();
+    drawn.extend(needed);
+    drawn
+}
+
+/// Those of the wanted features that the settings allow, and that have what they need.
+pub(super) fn allowed(wanted: &Features, settings: &Settings) -> Features {
+    let mut allowed = Features::new();
+    for feature in wanted {
+        let has_needs = feature.needs().is_none_or(|it| allowed.contains(&it));
+        if has_needs && feature.exclusion(settings).is_none() {
+            allowed.insert(*feature);
+        }
+    }
+    allowed
+}

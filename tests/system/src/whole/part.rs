@@ -1,0 +1,125 @@
+//! How a workload with its checks joins a run. To add one, implement [`Part`] and name it in `Parts::of`.
+
+use super::cluster::Cluster;
+use super::objects::Model;
+use super::run::Report;
+use super::settings::Settings;
+use crate::clients::cluster::Cluster as Clients;
+use futures_util::future::{LocalBoxFuture, join_all};
+use ringfort_gateway::config::GatewayConfig;
+use tokio::sync::watch;
+
+/// What the parts of a run share.
+#[derive(Clone, Copy)]
+pub struct Run<'a> {
+    /// The cluster.
+    pub cluster: &'a Cluster,
+    /// Its S3 side.
+    pub clients: &'a Clients,
+    /// What the seed has decided.
+    pub settings: &'a Settings,
+    /// What the clients of [`objects`](super::objects) have stored.
+    pub model: &'a Model,
+}
+
+/// One step of a part. An error ends the run, as a cluster that does not heal. Other broken promises go into the report.
+pub type Step<'a> = LocalBoxFuture<'a, Result<(), String>>;
+
+/// A workload with its checks. A run takes these steps in this order, and each step for one part after the other.
+pub trait Part {
+    /// Changes the settings of a gateway before its first start.
+    fn configure(&self, _config: &mut GatewayConfig) {}
+
+    /// Sets things up. Nothing is wrong yet.
+    fn prepare<'a>(&'a self, _run: Run<'a>) -> Step<'a> {
+        nothing()
+    }
+
+    /// Runs beside the faults and all other parts, until `stop` turns true.
+    fn work<'a>(&'a self, _run: Run<'a>, _stop: watch::Receiver<bool>) -> Step<'a> {
+        nothing()
+    }
+
+    /// Checks a cluster at rest, and adds the features that did some work to the report.
+    fn check<'a>(&'a self, _run: Run<'a>, _report: &'a mut Report) -> Step<'a> {
+        nothing()
+    }
+
+    /// Does harm on purpose, once all checks have passed. The run ends here if the model has losses afterwards.
+    fn disrupt<'a>(&'a self, _run: Run<'a>, _report: &'a mut Report) -> Step<'a> {
+        nothing()
+    }
+
+    /// Checks a cluster whose objects have all been deleted.
+    fn check_emptied<'a>(&'a self, _run: Run<'a>, _report: &'a mut Report) -> Step<'a> {
+        nothing()
+    }
+}
+
+fn nothing<'a>() -> Step<'a> {
+    Box::pin(async { Ok(()) })
+}
+
+/// The parts of a seed.
+pub(super) struct Parts(Vec<Box<dyn Part>>);
+
+impl Parts {
+    /// Lets them configure the gateways, which do not run yet. A seed without features has no parts.
+    pub(super) fn of(cluster: &Cluster, settings: &Settings) -> Self {
+        let mut parts: Vec<Box<dyn Part>> = Vec::new();
+        if !settings.features.is_empty() {
+            parts.push(Box::new(super::objects::Objects::new(cluster, settings)));
+        }
+        for gateway in &cluster.gateways.0 {
+            for part in &parts {
+                part.configure(&mut gateway.lock().config);
+            }
+        }
+        Self(parts)
+    }
+
+    pub(super) async fn prepare(&self, run: Run<'_>) -> Result<(), String> {
+        for part in &self.0 {
+            part.prepare(run).await?;
+        }
+        // Transitions name a tier, which a later part than that of the buckets defines.
+        for bucket in run.model.buckets() {
+            super::objects::put_lifecycle_rules(run, bucket.name).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn work(
+        &self,
+        run: Run<'_>,
+        stop: &watch::Receiver<bool>,
+    ) -> Result<(), String> {
+        let working = self.0.iter().map(|part| part.work(run, stop.clone()));
+        join_all(working).await.into_iter().collect()
+    }
+
+    pub(super) async fn check(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        for part in &self.0 {
+            part.check(run, report).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn disrupt(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        for part in &self.0 {
+            part.disrupt(run, report).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn check_emptied(
+        &self,
+        run: Run<'_>,
+        report: &mut Report,
+    ) -> Result<(), String> {
+        for part in &self.0 {
+            part.check_emptied(run, report).await?;
+        }
+        Ok(())
+    }
+}
