@@ -37,6 +37,7 @@ mod retry_budget;
 mod rewrite;
 mod sealed_transfer;
 mod spread;
+mod suspicions;
 #[cfg(test)]
 mod tests;
 mod tiered;
@@ -61,6 +62,7 @@ pub use rewrite::{BodySwap, ClassChange, Relocation, SwapOutcome, inline_as_chun
 pub use sealed_transfer::IncomingChunk;
 pub use sealed_transfer::{chunk_prefix, export_chunks};
 pub use spread::DiskShares;
+pub use suspicions::SuspicionBatch;
 pub use tiered::SuspectBody;
 pub use types::*;
 pub use versions::{
@@ -171,6 +173,7 @@ struct Inner {
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
     suspects: tiered::Suspects,
+    suspicions: suspicions::Suspicions,
     flows: chunks::Flows,
     memory: memory::MemoryBudget,
     /// In pages.
@@ -214,6 +217,7 @@ impl Coordinator {
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 rechecks: RecheckQueue::default(),
                 suspects: tiered::Suspects::default(),
+                suspicions: suspicions::Suspicions::default(),
                 straggling: Arc::new(Semaphore::new(
                     straggling_bytes.min(memory.straggling_bytes_max()),
                 )),

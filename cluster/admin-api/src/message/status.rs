@@ -58,6 +58,9 @@ pub struct ClusterStatus {
     /// Why they could not be read.
     #[serde(default)]
     pub tiers_error: Option<String>,
+    /// Lost versions, and the scheduled verification; `None` from older releases.
+    #[serde(default)]
+    pub damage: Option<crate::damage::DamageState>,
     /// Who decides the layout.
     #[serde(default)]
     pub control: ControlState,
