@@ -46,7 +46,7 @@ chaos *options='--ci':
 # Long runs with fresh seeds (all simulations, S3 model, policies, fuzzing, and as root real faults): `just soak 100000`.
 soak seeds='100000':
     cargo test --workspace --profile checked --no-run
-    target/checked/simulate --whole --first now --seeds {{seeds}}
+    ./run-tests simulate 60
     target/checked/simulate --first now --seeds {{seeds}}
     target/checked/simulate --cluster --first now --seeds {{seeds}}
     target/checked/simulate --versions --first now --seeds {{seeds}}

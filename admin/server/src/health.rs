@@ -333,7 +333,6 @@ pub(crate) async fn doctor(
         findings.extend(crate::kms::findings(state.catalog.kms()).await);
         if let Some(jobs) = &status.jobs {
             crate::kms_gateways::diagnose(jobs, findings);
-            ringfort_admin_api::doctor::diagnose_jobs(jobs, findings);
         }
         findings.extend(crate::kms::secrets_on_disk(&state).await);
         findings.sort_by_key(|finding| !finding.is_problem);

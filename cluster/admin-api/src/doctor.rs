@@ -14,7 +14,6 @@ mod nodes;
 mod replication;
 mod tiers;
 
-pub use jobs::diagnose_jobs;
 pub use kms::{
     diagnose_keys, gateway_lacks_key, key_files_differ, keys_unchecked, no_master_key,
     secret_on_disk, vault_token_fails,
@@ -36,10 +35,11 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (feeds::look, ClaimKind::Events),
     (replication::look, ClaimKind::RemoteCopy),
     (tiers::look, ClaimKind::Tier),
+    (jobs::look, ClaimKind::Jobs),
 ];
 
 /// Who states claims.
-const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[];
+const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[jobs::claims];
 
 /// The whole report.
 #[must_use]

@@ -1,46 +1,120 @@
-//! Findings about shared jobs that make no progress.
+//! Whether the shared jobs of all processes make progress.
 
 use super::problem;
+use crate::claim::{Claim, ClaimKind};
 use crate::figures::span;
 use crate::health::Finding;
-use crate::jobs::JobList;
+use crate::jobs::{JobInfo, JobList};
+use crate::message::ClusterStatus;
+use ringfort_jobs::HANGS;
 use ringfort_jobs::report::STALLED_UNIT;
 
-/// Jobs whose features explain their own failures, with the start of those findings' codes.
-const OWN_FINDINGS: [(&str, &str); 4] = [
-    ("feed", "feed-"),
-    ("feed", "replication-"),
-    ("replication", "replication-"),
-    ("tiers", "tier-"),
-];
+/// An item without progress.
+struct Stall<'a> {
+    process: &'a str,
+    job: &'a str,
+    item: &'a str,
+    seconds: u64,
+    cause: &'a str,
+}
 
-/// Adds a problem for each stalled item, unless `findings` has one for its feature.
-pub fn diagnose_jobs(list: &JobList, findings: &mut Vec<Finding>) {
-    let jobs = list.processes.iter();
-    let jobs = jobs.flat_map(|process| process.jobs.iter().map(|job| (&process.name, job)));
-    for (process, job) in jobs {
-        let (Some(progress), Some(subject), Some(error)) =
-            (&job.progress, &job.subject, &job.last_error)
-        else {
-            continue;
-        };
-        let about = format!("{} {subject}", job.name);
-        let explains = |finding: &Finding| {
-            let is_own =
-                |(name, code): &(&str, &str)| *name == job.name && finding.code.starts_with(code);
-            finding.about == about || (finding.is_problem && OWN_FINDINGS.iter().any(is_own))
-        };
-        if progress.unit == STALLED_UNIT && !findings.iter().any(explains) {
-            let what = format!(
-                "On {process}, the job `{}` has made no progress with {subject} for {}: {}.",
-                job.name,
-                span(progress.done),
-                error.message.trim_end_matches('.')
-            );
-            let remedy = "Remove the cause; the job then goes on by itself. `ringfort jobs --errors` shows its attempts on each gateway.";
-            findings.push(problem("job-stalled", &about, what, remedy));
-        }
+impl<'a> Stall<'a> {
+    fn of(process: &'a str, job: &'a JobInfo) -> Option<Self> {
+        let progress = job.progress.as_ref().filter(|it| it.unit == STALLED_UNIT)?;
+        Some(Self {
+            process,
+            job: &job.name,
+            item: job.subject.as_deref()?,
+            seconds: progress.done,
+            cause: job.last_error.as_ref()?.message.trim_end_matches('.'),
+        })
     }
+
+    fn sentence(&self) -> String {
+        format!(
+            "The job `{}` is stuck: on {}, it has made no progress with {} for {}: {}.",
+            self.job,
+            self.process,
+            self.item,
+            span(self.seconds),
+            self.cause
+        )
+    }
+
+    /// Whether a feature's problem is about the same link, subscription, tier or import.
+    fn is_explained_by(&self, finding: &Finding) -> bool {
+        use ClaimKind::{Events, Import, RemoteCopy, Tier};
+        let is_feature = matches!(finding.claim, Some(Events | Import | RemoteCopy | Tier));
+        let is_named = !finding.about.is_empty() && self.names(&finding.about);
+        finding.is_problem && is_feature && is_named
+    }
+
+    /// Items and subjects name their parts in different orders, as in `link photos/dr` and `photos to dr`.
+    fn names(&self, subject: &str) -> bool {
+        let words = |text: &'a str| text.split([' ', '/', ':']);
+        let known: Vec<&str> = words(self.item).chain(words(self.cause)).collect();
+        let mut wanted = subject.split([' ', '/', ':']);
+        wanted.all(|word| word == "to" || known.contains(&word))
+    }
+}
+
+/// One for each item, although several gateways may have tried it.
+fn stalls(list: &JobList) -> Vec<Stall<'_>> {
+    let mut stalls: Vec<Stall<'_>> = Vec::new();
+    for process in &list.processes {
+        let jobs = process.jobs.iter();
+        stalls.extend(jobs.filter_map(|job| Stall::of(&process.name, job)));
+    }
+    stalls.sort_by_key(|it| (it.job, it.item));
+    stalls.dedup_by_key(|it| (it.job, it.item));
+    stalls
+}
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    for stall in status.jobs.iter().flat_map(stalls) {
+        let remedy = match stall.cause {
+            HANGS => format!("Restart {}: the job resumes where it stopped.", stall.process),
+            _ => "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows its attempts on each gateway.".to_owned(),
+        };
+        let about = format!("{} {}", stall.job, stall.item);
+        let mut finding = problem("job-stalled", &about, stall.sentence(), remedy)
+            .risking("Its work stays undone.");
+        if let Some(cause) = findings.iter().find(|it| stall.is_explained_by(it)) {
+            finding = finding.caused_by(&cause.code, &cause.about);
+        }
+        findings.push(finding);
+    }
+}
+
+pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
+    let unknown = |why| vec![Claim::unknown(ClaimKind::Jobs, "", why, None, false)];
+    let Some(list) = &status.jobs else {
+        return unknown("The jobs could not be listed.".to_owned());
+    };
+    if let Some(stall) = stalls(list).first() {
+        let since_ms = status
+            .at_ms
+            .checked_sub(stall.seconds.saturating_mul(1_000));
+        return vec![Claim::broken(
+            ClaimKind::Jobs,
+            "",
+            stall.sentence(),
+            since_ms,
+        )];
+    }
+    // Others take over the items of a process that is cut off.
+    let processes = list.processes.iter();
+    let mut running = processes.filter(|it| it.state != "unreachable");
+    if let Some((name, why)) = running.find_map(|it| Some((&it.name, it.detail.as_ref()?))) {
+        return unknown(format!("The jobs of {name} are unknown, because {why}."));
+    }
+    let evidence = "No process that answers has a job without progress.".to_owned();
+    vec![Claim::confirmed(
+        ClaimKind::Jobs,
+        "",
+        evidence,
+        status.at_ms,
+    )]
 }
 
 #[cfg(test)]
@@ -48,10 +122,10 @@ mod tests {
     use super::*;
     use crate::jobs::{JobError, JobInfo, JobProgress, ProcessJobs};
 
-    fn job(name: &str, unit: &str) -> JobInfo {
+    fn job(name: &str, item: &str, unit: &str) -> JobInfo {
         JobInfo {
             name: name.to_owned(),
-            subject: Some("bucket photos".to_owned()),
+            subject: Some(item.to_owned()),
             state: "failing".to_owned(),
             progress: Some(JobProgress {
                 done: 360,
@@ -69,31 +143,38 @@ mod tests {
     }
 
     #[test]
-    fn a_stalled_item_is_one_problem_unless_its_feature_has_one() {
+    fn each_stalled_item_is_one_problem_and_only_its_own_feature_explains_it() {
         let gateway = ProcessJobs {
             name: "g1".to_owned(),
             role: "gateway".to_owned(),
             state: "up".to_owned(),
             detail: None,
             jobs: vec![
-                job("lifecycle", "expired"),
-                job("rewrite", STALLED_UNIT),
-                job("tiers", STALLED_UNIT),
+                job("lifecycle", "bucket photos", "expired"),
+                job("rewrite", "bucket photos", STALLED_UNIT),
+                job("tiers", "tier DEEP_ARCHIVE", STALLED_UNIT),
+                job("tiers", "tier GLACIER", STALLED_UNIT),
             ],
         };
-        let list = JobList {
-            processes: vec![gateway.clone(), gateway],
+        let status = ClusterStatus {
+            jobs: Some(JobList {
+                processes: vec![gateway.clone(), gateway],
+            }),
+            ..ClusterStatus::default()
         };
-        let mut findings = vec![problem("tier-failing", "GLACIER", String::new(), "")];
-        diagnose_jobs(&list, &mut findings);
-        let [_, stalled] = &findings[..] else {
+        let failing = problem("tier-failing", "GLACIER", String::new(), "");
+        let mut findings = vec![failing.of(ClaimKind::Tier)];
+        look(&status, &mut findings);
+        let [_, rewrite, other_tier, same_tier] = &findings[..] else {
             panic!("{findings:?}");
         };
-        assert!(stalled.is_problem);
-        assert_eq!(stalled.about, "rewrite bucket photos");
+        assert_eq!(rewrite.about, "rewrite bucket photos");
         assert!(
-            stalled.what.ends_with(": the disks are full."),
-            "{stalled:?}"
+            rewrite.what.ends_with(": the disks are full."),
+            "{rewrite:?}"
         );
+        assert!(rewrite.caused_by.is_none() && other_tier.caused_by.is_none());
+        assert!(same_tier.caused_by.is_some());
+        assert!(claims(&status)[0].needs_action());
     }
 }

@@ -3,6 +3,8 @@
 
 use super::run::{ENDS, Report, run};
 use super::settings::Bias;
+use std::collections::BTreeSet;
+use std::fmt::Debug;
 use std::io;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -10,6 +12,9 @@ use std::time::Duration;
 
 /// The argument that makes this binary run one seed: see [`child`].
 pub const CHILD: &str = "--whole-seed";
+
+/// An empty list of features or faults, in a flag.
+pub const NONE: &str = "none";
 
 /// A run that takes longer than this hangs: it needs seconds. Time spent waiting for a processor does not count.
 const HANGS_AFTER: Duration = Duration::from_secs(1_200);
@@ -26,18 +31,39 @@ pub fn kept() -> Vec<u64> {
     seeds.collect()
 }
 
+/// The flags of `simulate --whole` that give this bias.
+#[must_use]
+pub fn flags_of(bias: &Bias) -> Vec<String> {
+    let mut flags = Vec::new();
+    flags.extend(bias.lie.map(|lie| ("--mutation", lie.name().to_owned())));
+    flags.extend(bias.theme.map(|theme| ("--theme", format!("{theme:?}"))));
+    flags.extend(bias.faults.iter().map(|it| ("--fault", format!("{it:?}"))));
+    flags.extend(bias.features.iter().map(|it| ("--features", list(it))));
+    flags.extend(
+        bias.only_faults
+            .iter()
+            .map(|it| ("--only-faults", list(it))),
+    );
+    if bias.least_pause_ms > 0 {
+        flags.push(("--pause-ms", bias.least_pause_ms.to_string()));
+    }
+    let words = flags.into_iter().map(|(it, value)| [it.to_owned(), value]);
+    words.flatten().collect()
+}
+
+fn list(names: &BTreeSet<impl Debug>) -> String {
+    let names: Vec<String> = names.iter().map(|it| format!("{it:?}")).collect();
+    match names.is_empty() {
+        true => NONE.to_owned(),
+        false => names.join(","),
+    }
+}
+
 /// Runs a seed in a process of its own, of `binary`, which calls [`child`] when its first argument is [`CHILD`].
 #[must_use]
 pub fn run_seed(binary: &Path, seed: u64, bias: &Bias) -> Report {
     let mut command = Command::new(binary);
-    if let Some(lie) = bias.lie {
-        command.args(["--mutation", lie.name()]);
-    }
-    command.args(["--theme", &format!("{:?}", bias.theme_of(seed))]);
-    for fault in &bias.faults {
-        command.args(["--fault", &format!("{fault:?}")]);
-    }
-    command.args(["--pause-ms", &bias.least_pause_ms.to_string()]);
+    command.args(flags_of(bias));
     let ran = command.args([CHILD, &seed.to_string()]).output();
     let told = ran.map_err(|error| error.to_string()).and_then(|output| {
         let last = output

@@ -25,7 +25,7 @@
 //! - [`rest`]: what must hold when nothing goes wrong any more; [`pieces`]: the same for erasure codes;
 //! - `incident`: what some themes do then; `closing`: the checks that end every run;
 //! - [`run`](mod@run): one seed from its begin to its verdict;
-//! - [`many`]: many seeds, each in a process of its own.
+//! - [`many`]: many seeds, each in a process of its own; [`pairs`]: what has met in them; [`shrink`]: what a failing one needs.
 
 pub mod admin;
 mod ballast;
@@ -50,12 +50,14 @@ pub mod network;
 pub mod node;
 pub mod objects;
 pub mod operator;
+pub mod pairs;
 pub mod part;
 pub mod pieces;
 pub mod rest;
 mod rewrites;
 pub mod run;
 pub mod settings;
+pub mod shrink;
 pub mod stores;
 pub mod theme;
 pub mod trace;

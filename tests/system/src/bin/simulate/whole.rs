@@ -1,28 +1,42 @@
-//! `simulate --whole`: runs many seeds of the real code, on all cores.
-//!
-//! `--theme NAME` gives every seed the same theme.
-//! `--fault NAME`, which can be repeated, replaces the faults that a seed draws. `--pause-ms N` makes clients pause at least that
-//! long between requests: with 200, a seed has the same faults, fewer operations, and takes less time.
+//! `simulate --whole`: runs many seeds of the real code, on all cores. [`USAGE`] explains the flags.
 
 use parking_lot::Mutex;
 use ringfort_tests::whole::fault::Fault;
 use ringfort_tests::whole::faults::Happened;
-use ringfort_tests::whole::many::{CHILD, child, kept, run_seed};
+use ringfort_tests::whole::feature::Feature;
+use ringfort_tests::whole::many::{CHILD, NONE, child, flags_of, kept, run_seed};
 use ringfort_tests::whole::mutation::Mutation;
+use ringfort_tests::whole::pairs::PairCoverage;
 use ringfort_tests::whole::run::{LIVENESS, Report};
 use ringfort_tests::whole::settings::Bias;
+use ringfort_tests::whole::shrink::shrink;
 use ringfort_tests::whole::theme::Theme;
 use ringfort_tests::whole::workload::Asked;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::process::ExitCode;
-use std::sync::atomic::{AtomicUsize, Ordering};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
-/// Of so many seeds one is run twice: its trace must be the same.
+const USAGE: &str = "\
+simulate --whole [FLAGS]
+  --minutes M          run fresh seeds for this long
+  --seeds N            run this many seeds (default: 200)
+  --first SEED         begin at this seed, or at a fresh one with `now` (default: 0, or `now` with --minutes)
+  --workers N          run this many at once (default: one for each core)
+  --stop-after N       stop once this many have failed
+  --shrink N           shrink this many of the failing seeds (default: 3)
+  --trace SEED         run one seed, and print what happens
+  --features A,B       replace the features that seeds draw; `none` is the empty list
+  --only-faults A,B    keep only these of the faults that seeds draw
+  --fault NAME         replace the faults that seeds draw; can be repeated
+  --theme NAME         give every seed this theme
+  --pause-ms N         make clients pause at least this long, which saves CPU time
+  --mutation NAME      tell one lie that the checks must notice; --mutations tries each
+With --fault, --theme or --mutation, seeds have only the features that --features names.";
+
+/// The first of every so many seeds runs twice: its trace must be the same. Later in a run, fewer do.
 const TWICE_EVERY: usize = 8;
-/// A long run repeats only about this number of seeds.
-const TWICE_MAX: usize = 100;
+const TWICE_EVERY_LATER: usize = 64;
 /// A long run reports its progress after this many seeds.
 const PROGRESS_EVERY: u64 = 500;
 /// A disk with at least this number of segments has many.
@@ -31,6 +45,10 @@ const MANY_SEGMENTS: u64 = 200;
 struct Arguments {
     seeds: u64,
     first: u64,
+    duration: Option<Duration>,
+    workers: u64,
+    failures_max: u64,
+    shrunk_max: u64,
     bias: Bias,
 }
 
@@ -38,7 +56,8 @@ struct Arguments {
 #[derive(Default)]
 struct Sums {
     seeds: u64,
-    broken: u64,
+    /// The failing seeds, each with its place in the run and the first promise that it broke, if any.
+    broken: Vec<(usize, u64, Option<String>)>,
     twice: u64,
     events: u64,
     operations: u64,
@@ -54,6 +73,7 @@ struct Sums {
     faults: Happened,
     asked: Asked,
     themes: BTreeMap<Theme, u64>,
+    pairs: PairCoverage,
 }
 
 pub(crate) fn main(words: &[String]) -> ExitCode {
@@ -68,7 +88,7 @@ pub(crate) fn main(words: &[String]) -> ExitCode {
         Ok(Wish::Many(arguments)) => run_many(&arguments),
         Ok(Wish::Mutations(arguments)) => run_mutations(&arguments),
         Err(why) => {
-            eprintln!("{why}");
+            eprintln!("{why}\n\n{USAGE}");
             ExitCode::from(2)
         }
     }
@@ -82,12 +102,18 @@ enum Wish {
 }
 
 fn parse(words: &[String]) -> Result<Wish, String> {
+    let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let mut many = Arguments {
         seeds: 200,
         first: 0,
+        duration: None,
+        workers: cores as u64,
+        failures_max: u64::MAX,
+        shrunk_max: 3,
         bias: Bias::default(),
     };
     let (mut bias, mut runs_mutations) = (Bias::default(), false);
+    let (mut seeds, mut first, mut child) = (None, None, None);
     let mut words = words.iter();
     while let Some(word) = words.next() {
         let mut value = || words.next().ok_or(format!("{word} needs a value"));
@@ -97,8 +123,14 @@ fn parse(words: &[String]) -> Result<Wish, String> {
         };
         match word.as_str() {
             "--whole" => {}
-            "--seeds" => many.seeds = number(value()?)?,
-            "--first" => many.first = number(value()?)?,
+            "--seeds" => seeds = Some(number(value()?)?),
+            "--first" => first = Some(number(value()?)?),
+            "--minutes" => many.duration = Some(parse_minutes(value()?)?),
+            "--workers" => many.workers = number(value()?)?.clamp(1, 1_024),
+            "--stop-after" => many.failures_max = number(value()?)?.max(1),
+            "--shrink" => many.shrunk_max = number(value()?)?,
+            "--features" => bias.features = Some(parse_list(value()?, Feature::parse)?),
+            "--only-faults" => bias.only_faults = Some(parse_list(value()?, Fault::parse)?),
             "--pause-ms" => bias.least_pause_ms = number(value()?)?,
             "--mutations" => runs_mutations = true,
             "--mutation" => {
@@ -117,11 +149,19 @@ fn parse(words: &[String]) -> Result<Wish, String> {
                 let found = found.ok_or(format!("no fault is called {name}"))?;
                 bias.faults.push(found);
             }
-            "--trace" => return Ok(Wish::Child(number(value()?)?, bias, true)),
-            CHILD => return Ok(Wish::Child(number(value()?)?, bias, false)),
+            "--trace" => child = Some((number(value()?)?, true)),
+            CHILD => child = Some((number(value()?)?, false)),
             other => return Err(format!("unknown argument {other}")),
         }
     }
+    if let Some((seed, is_shown)) = child {
+        return Ok(Wish::Child(seed, bias, is_shown));
+    }
+    if many.duration.is_some() {
+        (many.seeds, many.first) = (u64::MAX, super::now_us());
+    }
+    many.seeds = seeds.unwrap_or(many.seeds);
+    many.first = first.unwrap_or(many.first);
     many.bias = bias;
     Ok(match runs_mutations {
         true => Wish::Mutations(many),
@@ -129,50 +169,71 @@ fn parse(words: &[String]) -> Result<Wish, String> {
     })
 }
 
+fn parse_minutes(text: &str) -> Result<Duration, String> {
+    let minutes = text.parse::<f64>().ok().filter(|it| *it > 0.0);
+    let duration = minutes.and_then(|it| Duration::try_from_secs_f64(it * 60.0).ok());
+    duration.ok_or(format!("{text} is no number of minutes"))
+}
+
+fn parse_list<T: Ord>(text: &str, parse: fn(&str) -> Option<T>) -> Result<BTreeSet<T>, String> {
+    let names = text.split(',').filter(|name| *name != NONE);
+    let parsed = names.map(|name| parse(name).ok_or(format!("nothing is called {name}")));
+    parsed.collect()
+}
+
 fn run_many(arguments: &Arguments) -> ExitCode {
     let binary = std::env::current_exe().expect("a process knows its program");
-    let began = Instant::now();
+    let (began, bias) = (Instant::now(), &arguments.bias);
     // First those that once found something; not where one seed is looked at.
-    let is_unbiased = arguments.bias == Bias::default();
-    let mut seeds = match arguments.seeds > 1 && is_unbiased {
+    let kept = match arguments.seeds > 1 && *bias == Bias::default() {
         true => kept(),
         false => Vec::new(),
     };
-    let kept = seeds.len();
-    seeds.extend(arguments.first..arguments.first + arguments.seeds);
-    let next = AtomicUsize::new(0);
-    let workers = std::thread::available_parallelism().map_or(1, usize::from);
+    let fresh = arguments.first..arguments.first.saturating_add(arguments.seeds);
+    eprintln!("seeds from {}", arguments.first);
+    let seeds = Mutex::new(kept.iter().copied().chain(fresh).enumerate());
     let all = Mutex::new(Sums::default());
+    let next = || {
+        let is_over = arguments.duration.is_some_and(|it| began.elapsed() >= it)
+            || all.lock().broken.len() as u64 >= arguments.failures_max;
+        seeds.lock().next().filter(|_| !is_over)
+    };
     let work = || {
-        loop {
-            let place = next.fetch_add(1, Ordering::Relaxed);
-            let Some(seed) = seeds.get(place).copied() else {
-                return;
-            };
-            let is_twice = place.is_multiple_of(TWICE_EVERY.max(seeds.len() / TWICE_MAX));
-            let (report, is_broken) = judge(&binary, (seed, &arguments.bias), is_twice);
+        while let Some((place, seed)) = next() {
+            let is_twice = place.is_multiple_of(match place < TWICE_EVERY_LATER {
+                true => TWICE_EVERY,
+                false => TWICE_EVERY_LATER,
+            });
+            let (report, is_broken) = judge(&binary, (seed, bias), is_twice);
             let mut all = all.lock();
-            all.count(&report, is_twice, is_broken);
-            *all.themes.entry(arguments.bias.theme_of(seed)).or_default() += 1;
+            all.count(&report, is_twice);
+            *all.themes.entry(bias.theme_of(seed)).or_default() += 1;
+            if is_broken {
+                let promise = report.violations.first().map(|(it, _)| it.clone());
+                all.broken.push((place + 1, seed, promise));
+            }
             if all.seeds.is_multiple_of(PROGRESS_EVERY) {
-                eprintln!("{} done, {} broken", all.seeds, all.broken);
+                eprintln!("{} done, {} broken", all.seeds, all.broken.len());
             }
         }
     };
     std::thread::scope(|scope| {
-        for _ in 0..workers {
+        for _ in 0..arguments.workers {
             scope.spawn(work);
         }
     });
-    let all = all.into_inner();
+    let mut all = all.into_inner();
     let seconds = began.elapsed().as_secs_f64();
+    all.broken.sort();
+    print_failures(&binary, arguments, &all);
     println!(
-        "{} seeds from {}, and {kept} that once found something, {} of them run twice: {} broken; {seconds:.1} s, \
+        "{} seeds from {}, and {} that once found something, {} of them run twice: {} broken; {seconds:.1} s, \
          {:.1} seeds/s",
-        arguments.seeds,
+        all.seeds.saturating_sub(kept.len() as u64),
         arguments.first,
+        kept.len(),
         all.twice,
-        all.broken,
+        all.broken.len(),
         super::count(all.seeds) / seconds,
     );
     println!(
@@ -194,9 +255,38 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         "number of seeds with at least {MANY_SEGMENTS} segments on a disk: {}",
         all.with_many_segments
     );
-    match all.broken {
-        0 => ExitCode::SUCCESS,
-        _ => ExitCode::FAILURE,
+    if arguments.duration.is_some() {
+        let never = all.pairs.never_met();
+        println!("number of seeds with each pair:\n{}", all.pairs);
+        println!("{} pairs never met: {}", never.len(), never.join(" "));
+    }
+    match all.broken.is_empty() {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    }
+}
+
+/// Prints how to replay each failing seed. The first few are shrunk, each for another promise.
+fn print_failures(binary: &Path, arguments: &Arguments, all: &Sums) {
+    let mut shrunk = BTreeSet::new();
+    for (place, seed, promise) in &all.broken {
+        let mut bias = arguments.bias.clone();
+        if let Some(promise) = promise
+            && (shrunk.len() as u64) < arguments.shrunk_max
+            && shrunk.insert(promise)
+        {
+            bias = shrink(*seed, &bias, |bias| {
+                let broken = run_seed(binary, *seed, bias).violations;
+                broken.iter().any(|(it, _)| it == promise)
+            });
+        }
+        let flags = [flags_of(&bias), vec![format!("--trace {seed}")]].concat();
+        println!(
+            "number {place} of the run failed ({}). Replay it: {} --whole {}",
+            promise.as_deref().unwrap_or("see above"),
+            binary.display(),
+            flags.join(" ")
+        );
     }
 }
 
@@ -262,10 +352,10 @@ fn first_caught(binary: &Path, arguments: &Arguments, lie: Mutation) -> Option<(
 }
 
 impl Sums {
-    fn count(&mut self, report: &Report, is_twice: bool, is_broken: bool) {
+    fn count(&mut self, report: &Report, is_twice: bool) {
         self.seeds += 1;
         self.twice += u64::from(is_twice);
-        self.broken += u64::from(is_broken);
+        self.pairs.add(report);
         self.events += report.events;
         self.operations += report.operations;
         self.acknowledged += report.acknowledged;
