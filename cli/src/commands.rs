@@ -71,7 +71,7 @@ pub(crate) enum Command {
     /// Check settings without starting anything
     #[command(subcommand)]
     Config(config::ConfigCommand),
-    /// Show nodes, disks and replication
+    /// Show whether the cluster is ready and replicated, and its problems
     Status(status::StatusArgs),
     /// Exit with 0 if the process on this machine is ready for requests
     Ready(ready::ReadyArgs),

@@ -215,7 +215,12 @@ pub(crate) fn routes(admin: Router, metrics: Metrics, ready: ReadinessCheck) -> 
     let open = Router::new()
         .route(
             "/metrics",
-            get(async move || ([(header::CONTENT_TYPE, PROMETHEUS_TEXT)], metrics.render())),
+            get(move || async move {
+                (
+                    [(header::CONTENT_TYPE, PROMETHEUS_TEXT)],
+                    metrics.render().await,
+                )
+            }),
         )
         .route("/health/live", get(async || "alive\n"))
         .route(

@@ -1,10 +1,13 @@
 //! `/metrics`: the recorder, and the figures that are read from a node on request.
 
+mod claims;
 mod health;
 
 use crate::failure::Failure;
 use metrics::{Unit, counter, describe_counter, describe_gauge, gauge};
 use metrics_exporter_prometheus::{Matcher, PrometheusBuilder, PrometheusHandle};
+use parking_lot::Mutex;
+use ringfort_admin_server::HealthSampler;
 use ringfort_jobs::{JobRunner, report};
 use ringfort_storage_node::node::Node;
 use ringfort_storage_node::repair::{GarbageTotals, JoinTotals, SweepTotals};
@@ -108,6 +111,8 @@ pub const SECONDS: [f64; 14] = [
 pub(crate) struct Metrics {
     recorder: PrometheusHandle,
     nodes: Arc<Vec<Arc<Node>>>,
+    sampler: HealthSampler,
+    gauges: Arc<Mutex<claims::HealthGauges>>,
 }
 
 /// A counter that appears with its first event has no rise that an alert could see. Not so what is labelled by request.
@@ -142,6 +147,7 @@ pub fn describe() {
     ringfort_gateway::metrics::describe();
     ringfort_wire::metrics::describe();
     crate::listen::tls::describe_metrics();
+    claims::describe();
     health::describe();
     describe_gauge!(
         DISK_FREE_BYTES,
@@ -279,15 +285,23 @@ fn describe_garbage() {
 
 impl Metrics {
     /// Of a process with these nodes.
-    pub(crate) fn new(recorder: PrometheusHandle, nodes: Vec<Arc<Node>>) -> Self {
+    pub(crate) fn new(
+        recorder: PrometheusHandle,
+        nodes: Vec<Arc<Node>>,
+        sampler: HealthSampler,
+    ) -> Self {
         Self {
             recorder,
             nodes: Arc::new(nodes),
+            sampler,
+            gauges: Arc::new(Mutex::new(claims::HealthGauges::new())),
         }
     }
 
     /// The text that Prometheus reads.
-    pub(crate) fn render(&self) -> String {
+    pub(crate) async fn render(&self) -> String {
+        let health = self.sampler.latest().await;
+        self.gauges.lock().set(health.as_deref());
         self.sweeps();
         self.scrubs();
         self.joins();

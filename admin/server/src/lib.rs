@@ -16,6 +16,7 @@ mod error;
 mod feed;
 mod handler;
 mod health;
+mod health_sampler;
 mod identities;
 mod import;
 mod jobs;
@@ -50,6 +51,7 @@ mod traffic;
 mod verify;
 
 pub use auth::token::{AdminAccess, hash_token};
+pub use health_sampler::HealthSampler;
 pub use layout::{ChangeLayout, by_the_control_set};
 pub use recovery::Recover;
 pub use s3::share::parse_endpoint;

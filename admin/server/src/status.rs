@@ -69,6 +69,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
             status.revoked = layout.revoked.iter().map(NodeId::to_string).collect();
             health::hints_waiting(coordinator, &mut status.replication);
             gathered.add_to(&mut status, &layout);
+            status.partitions.without_room = without_room(&layout, &status.nodes);
             status
         }
         None => empty(),
@@ -293,6 +294,27 @@ fn judge_partitions(layout: &Layout, serving: &BTreeSet<DiskId>) -> (PartitionsS
     (status, is_ready)
 }
 
+/// How many partitions have a quorum only with disks that are full.
+fn without_room(layout: &Layout, nodes: &[NodeState]) -> u64 {
+    let disks = || {
+        let reachable = nodes.iter().filter(|node| node.is_reachable);
+        let disks = reachable.flat_map(|node| &node.disks);
+        disks.filter(|disk| disk.writes_closed.is_none())
+    };
+    let is_full = |disk: &DiskState| disk.health.as_ref().is_some_and(|it| it.is_full);
+    if !disks().any(is_full) {
+        return 0;
+    }
+    let without_quorum = |counts_full: bool| {
+        let counted = disks().filter(|disk| counts_full || !is_full(disk));
+        let counted: BTreeSet<_> = counted.map(|disk| &disk.id).collect();
+        let ids = layout.disks.iter().map(|disk| disk.id);
+        let serving = ids.filter(|id| counted.contains(&id.to_string())).collect();
+        judge_partitions(layout, &serving).0.without_quorum
+    };
+    without_quorum(false).saturating_sub(without_quorum(true))
+}
+
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
@@ -380,6 +402,16 @@ mod tests {
         assert_eq!(status.nodes[1].disks[0].partitions, 3);
         assert!(status.nodes[0].is_reachable);
         assert_eq!(status.nodes[0].disks[0].rows, 5);
+    }
+
+    #[test]
+    fn a_partition_lacks_room_once_most_of_its_disks_are_full() {
+        let replies = (0..4).map(|number| reply(number, None)).collect();
+        let mut nodes = of_layout(&layout(), replies).nodes;
+        for (at, wanted) in [(0, 0), (1, 2), (2, 4)] {
+            nodes[at].disks[0].health.get_or_insert_default().is_full = true;
+            assert_eq!(without_room(&layout(), &nodes), wanted);
+        }
     }
 
     #[test]

@@ -1,20 +1,24 @@
-//! `ringfort doctor`: what is wrong with the cluster and what to do, in sentences. Exit code 1 if something is.
+//! `ringfort doctor`: prints the health report. Exit code 1 if it has a problem.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::print_json;
+use crate::commands::output::{print_json, print_table, printable, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
-use ringfort_admin_api::doctor::confirmed;
+use ringfort_admin_api::claim::{Claim, ClaimState};
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::doctor::{SECOND_LOOK, conclude, confirmed};
 use ringfort_admin_api::health::{Diagnosis, Finding, GetDiagnosis};
 use std::process::ExitCode;
-use std::time::Duration;
 
-/// The pause between two checks, to rule out brief problems: a missed answer, a layout on its way.
-const SECOND_LOOK: Duration = Duration::from_secs(3);
+/// A healthy store's report has at most so many lines, unless it is verbose.
+const HEALTHY_LINES_MAX: usize = 5;
 
 /// Whom to ask.
 #[derive(Args)]
 pub(crate) struct DoctorArgs {
+    /// Also list every consequence, every note, and every claim with its evidence and age
+    #[arg(long, short)]
+    verbose: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -22,53 +26,231 @@ pub(crate) struct DoctorArgs {
 /// Runs the command.
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
-    let mut diagnosis = client
-        .call(GetDiagnosis {})
-        .await
-        .map_err(Failure::failed)?;
-    if diagnosis.findings.iter().any(|finding| finding.may_pass) {
-        tokio::time::sleep(SECOND_LOOK).await;
-        let second = client
-            .call(GetDiagnosis {})
+    let mut report = look(&client).await.map_err(Failure::failed)?;
+    if report.findings.iter().any(|finding| finding.may_pass) {
+        report = look_again(&client, &report)
             .await
             .map_err(Failure::failed)?;
-        diagnosis = Diagnosis {
-            findings: confirmed(&diagnosis.findings, second.findings.clone()),
-            ..second
-        };
     }
-    let is_ill = diagnosis.findings.iter().any(|finding| finding.is_problem);
     if args.admin.json {
-        print_json(&diagnosis)?;
+        print_json(&report)?;
+    } else if args.verbose {
+        print_verbose(&report);
     } else {
-        print(&diagnosis);
+        print_lines(&brief(&report));
     }
-    Ok(match is_ill {
+    Ok(match report.has_problems() {
         false => ExitCode::SUCCESS,
         true => ExitCode::from(FAILED),
     })
 }
 
-fn print(diagnosis: &Diagnosis) {
-    anstream::println!("{}", diagnosis.replication.sentence);
-    anstream::println!("Feature level {}.", diagnosis.features.sentence());
-    let (problems, notes): (Vec<_>, Vec<_>) = diagnosis
-        .findings
-        .iter()
-        .partition(|finding| finding.is_problem);
-    for finding in &problems {
-        print_finding("PROBLEM", finding);
-    }
-    for finding in &notes {
-        print_finding("note", finding);
-    }
-    match problems.len() {
-        0 => anstream::println!("\nNo problems."),
-        1 => anstream::println!("\n1 problem."),
-        count => anstream::println!("\n{count} problems."),
+/// Gets the report.
+pub(crate) async fn look(client: &AdminClient) -> Result<Diagnosis, AdminError> {
+    let report = client.call(GetDiagnosis {}).await?;
+    // Release 0.3.0 sends findings alone.
+    Ok(match report.headline.is_empty() {
+        true => conclude(report),
+        false => report,
+    })
+}
+
+/// Gets the report again after a pause, without what has passed.
+pub(crate) async fn look_again(
+    client: &AdminClient,
+    first: &Diagnosis,
+) -> Result<Diagnosis, AdminError> {
+    tokio::time::sleep(SECOND_LOOK).await;
+    Ok(confirmed(first, look(client).await?))
+}
+
+/// Prints lines that may hold clients' names.
+pub(crate) fn print_lines(lines: &[String]) {
+    for line in lines {
+        anstream::println!("{}", printable(line));
     }
 }
 
-fn print_finding(kind: &str, finding: &Finding) {
-    anstream::println!("\n{kind}  {}\n   To do: {}", finding.what, finding.remedy);
+fn brief(report: &Diagnosis) -> Vec<String> {
+    let mut lines = match report.has_problems() {
+        true => problems(report, false),
+        false => vec![report.headline.clone(), checked(report)],
+    };
+    let notes = report.causes().filter(|it| !it.is_problem);
+    lines.extend(notes.map(|it| format!("note  {} To do: {}", it.what, it.remedy)));
+    let features = &report.features;
+    if features.level < features.newest && features.obstacles.is_empty() {
+        lines.push(format!("note  Feature level {}.", features.sentence()));
+    }
+    if report.has_problems() {
+        lines.push(count_of_problems(report));
+    } else if lines.len() > HEALTHY_LINES_MAX {
+        let more = lines.split_off(HEALTHY_LINES_MAX - 1).len();
+        lines.push(format!(
+            "{more} more notes: `ringfort doctor --verbose` shows them."
+        ));
+    }
+    lines
+}
+
+/// What a healthy report rests on.
+fn checked(report: &Diagnosis) -> String {
+    let named = |label: &str, state| {
+        let claims = report.claims.iter().filter(|claim| claim.state == state);
+        let mut kinds: Vec<_> = claims.map(|claim| claim.kind).collect();
+        kinds.dedup();
+        let is_open = |kind| {
+            let mut claims = report.claims.iter();
+            claims.any(|it| it.kind == kind && it.state > state)
+        };
+        kinds.retain(|kind| !is_open(*kind));
+        let names: Vec<_> = kinds.iter().map(|kind| kind.name()).collect();
+        (!names.is_empty()).then(|| format!("{label}: {}.", names.join(", ").replace('_', " ")))
+    };
+    let parts = [
+        named("Confirmed", ClaimState::Confirmed),
+        named("Not confirmed yet", ClaimState::Unknown),
+    ];
+    let parts: Vec<_> = parts.into_iter().flatten().collect();
+    match parts.is_empty() {
+        true => report.replication.sentence.clone(),
+        false => parts.join(" "),
+    }
+}
+
+/// A paragraph for each cause that is a problem, worst first.
+pub(crate) fn problems(report: &Diagnosis, is_verbose: bool) -> Vec<String> {
+    let causes = report.causes().filter(|it| it.is_problem);
+    causes
+        .flat_map(|cause| paragraph(report, cause, is_verbose))
+        .collect()
+}
+
+fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<String> {
+    let label = if cause.is_problem { "PROBLEM" } else { "note" };
+    let mut lines = vec![format!("{label}  {}", cause.what)];
+    for it in report.consequences(cause) {
+        if is_verbose {
+            let parts = [it.what.as_str(), &it.risk, &it.remedy];
+            let parts: Vec<_> = parts.into_iter().filter(|it| !it.is_empty()).collect();
+            lines.push(format!("   Also: {}", parts.join(" ")));
+        } else if it.is_problem {
+            lines.push(format!("   Also: {}.", it.summary()));
+        }
+    }
+    // A consequence may put more at risk than its cause would alone.
+    let all = std::iter::once(cause).chain(report.consequences(cause));
+    let risky = all.filter(|it| !it.risk.is_empty() && it.is_problem == cause.is_problem);
+    if let Some(worst) = risky.min_by_key(|it| it.claim) {
+        lines.push(format!("   At risk: {}", worst.risk));
+    }
+    lines.extend([format!("   To do: {}", cause.remedy), String::new()]);
+    lines
+}
+
+fn count_of_problems(report: &Diagnosis) -> String {
+    match report.causes().filter(|it| it.is_problem).count() {
+        0 => report.headline.clone(),
+        1 => "1 problem.".to_owned(),
+        count => format!("{count} problems."),
+    }
+}
+
+fn print_verbose(report: &Diagnosis) {
+    print_lines(&[
+        report.replication.sentence.clone(),
+        format!("Feature level {}.", report.features.sentence()),
+        String::new(),
+    ]);
+    if !report.claims.is_empty() {
+        let rows = report.claims.iter().map(|it| claim_row(it, report.at_ms));
+        print_table(&["CLAIM", "OF", "STATE", "AGE", "EVIDENCE"], rows.collect());
+        anstream::println!();
+    }
+    for cause in report.causes() {
+        print_lines(&paragraph(report, cause, true));
+    }
+    print_lines(&[count_of_problems(report)]);
+}
+
+fn claim_row(claim: &Claim, now_ms: u64) -> Vec<String> {
+    let state = match (claim.is_overdue, claim.needs_action()) {
+        (true, _) => "OVERDUE".to_owned(),
+        (false, true) => claim.state.name().to_uppercase(),
+        (false, false) => claim.state.name().to_owned(),
+    };
+    let age = claim.at_ms.map(|at_ms| now_ms.saturating_sub(at_ms));
+    vec![
+        claim.kind.name().replace('_', " "),
+        match claim.subject.as_str() {
+            "" => "-".to_owned(),
+            subject => subject.to_owned(),
+        },
+        state,
+        age.map_or("-".to_owned(), |age_ms| span(age_ms / 1_000)),
+        claim.evidence.clone(),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_admin_api::claim::ClaimKind;
+
+    fn finding(code: &str, is_problem: bool, what: &str) -> Finding {
+        Finding {
+            code: code.to_owned(),
+            is_problem,
+            what: what.to_owned(),
+            remedy: "Act.".to_owned(),
+            ..Finding::default()
+        }
+    }
+
+    #[test]
+    fn a_healthy_store_fits_in_five_lines_and_says_what_is_not_confirmed() {
+        let report = conclude(Diagnosis {
+            findings: vec![finding("a", false, "A note."); 7],
+            claims: vec![
+                Claim::confirmed(ClaimKind::Serving, "", String::new(), 0),
+                Claim::confirmed(ClaimKind::Tier, "A", String::new(), 0),
+                Claim::unknown(ClaimKind::Tier, "B", String::new(), None, false),
+            ],
+            ..Diagnosis::default()
+        });
+        assert_eq!(
+            brief(&report),
+            [
+                "No problems.",
+                "Confirmed: serving. Not confirmed yet: tier.",
+                "note  A note. To do: Act.",
+                "note  A note. To do: Act.",
+                "5 more notes: `ringfort doctor --verbose` shows them."
+            ]
+        );
+    }
+
+    #[test]
+    fn a_cause_is_printed_once_with_its_consequences_and_its_worst_risk() {
+        let short = finding("partitions-short", true, "Partitions lack a replica. More.");
+        let down = finding("node-silent", true, "Node n3 is down.");
+        let report = conclude(Diagnosis {
+            findings: vec![
+                short.of(ClaimKind::Redundant).risking("Much."),
+                down.of(ClaimKind::Cluster).risking("Little."),
+            ],
+            ..Diagnosis::default()
+        });
+        assert_eq!(
+            brief(&report),
+            [
+                "PROBLEM  Node n3 is down.",
+                "   Also: Partitions lack a replica.",
+                "   At risk: Much.",
+                "   To do: Act.",
+                "",
+                "1 problem."
+            ]
+        );
+    }
 }

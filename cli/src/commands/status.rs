@@ -1,19 +1,29 @@
-//! `ringfort status`: nodes, disks, partitions, and what is wrong with them. Exit code 1 if the cluster is not
-//! ready, so that a script can wait for it.
+//! `ringfort status`: a summary and the problems; with `--verbose`, also nodes, disks and partitions. Exit code 1 if the cluster
+//! is not ready, so that a script can wait for it.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::doctor;
 use crate::commands::layout::moves;
 use crate::commands::output::{bytes, moment, print_json, print_table, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
-use ringfort_admin_api::health::{ControlState, ReplicationState};
+use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::health::{ControlState, Diagnosis, HealthState, ReplicationState};
 use ringfort_admin_api::layout::LayoutPlan;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, GatewayState, GetStatus, NodeState};
 use std::process::ExitCode;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// Containers run this command as their health check, with ten seconds. A slow key store or remote must not fail that.
+const REPORT_TIMEOUT: Duration = Duration::from_secs(7);
 
 /// Whom to ask.
 #[derive(Args)]
 pub(crate) struct StatusArgs {
+    /// Also show the layout, nodes, disks, scrubs, tiers and remote copies
+    #[arg(long, short)]
+    verbose: bool,
     #[command(flatten)]
     admin: AdminArgs,
 }
@@ -21,15 +31,31 @@ pub(crate) struct StatusArgs {
 /// Runs the command.
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
-    let status = client.call(GetStatus {}).await.map_err(Failure::failed)?;
-    if args.admin.json {
-        print_json(&status)?;
-    } else {
-        print_status(&status);
-        let left = moves::left(&client).await;
-        if let Some(line) = left.ok().as_ref().and_then(still_to_move) {
-            anstream::println!("\n{line}");
+    let report = async {
+        match args.admin.json {
+            true => None,
+            false => Some(health(&client).await),
         }
+    };
+    let (status, report) = tokio::join!(client.call(GetStatus {}), report);
+    let status = status.map_err(Failure::failed)?;
+    if let Some(report) = report {
+        let mut lines = summary(&status, report.as_ref());
+        let left = moves::left(&client).await;
+        let left = left.ok().as_ref().and_then(still_to_move);
+        lines.extend(left.map(|line| format!("moves       {line}")));
+        doctor::print_lines(&lines);
+        if args.verbose {
+            print_details(&status);
+        }
+        if let Some(report) = report.ok().filter(Diagnosis::has_problems) {
+            let mut problems = doctor::problems(&report, false);
+            // The empty line that ends the last paragraph goes before the first.
+            problems.rotate_right(1);
+            doctor::print_lines(&problems);
+        }
+    } else {
+        print_json(&status)?;
     }
     Ok(match status.is_ready {
         true => ExitCode::SUCCESS,
@@ -46,25 +72,63 @@ fn still_to_move(left: &LayoutPlan) -> Option<String> {
     }
 }
 
-fn print_status(status: &ClusterStatus) {
+/// The report that `doctor` prints, or why there is none.
+async fn health(client: &AdminClient) -> Result<Diagnosis, String> {
+    let deadline = Instant::now() + REPORT_TIMEOUT;
+    let first = timeout_at(deadline, doctor::look(client)).await;
+    let first = first.map_err(|_| "the checks take long".to_owned())?;
+    let first = first.map_err(|error| error.to_string())?;
+    if !first.needs_second_look() {
+        return Ok(first);
+    }
+    // Without a second look, the first one stands.
+    let second = timeout_at(deadline, doctor::look_again(client, &first)).await;
+    Ok(second.ok().and_then(Result::ok).unwrap_or(first))
+}
+
+fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<String> {
+    // The report may be seconds newer than the status.
+    let replication = report.map_or(&status.replication, |it| &it.replication);
+    let health = match report {
+        Ok(report) if report.state == HealthState::Healthy => report.headline.clone(),
+        Ok(report) => format!(
+            "{}: {}",
+            report.state.name().to_uppercase(),
+            report.headline
+        ),
+        Err(why) => format!("UNKNOWN: {why}. Run `ringfort doctor`."),
+    };
+    let state = match status.is_ready {
+        true => "ready".to_owned(),
+        false => format!("NOT READY: {}", status.reason),
+    };
+    let up = || status.nodes.iter().filter(|node| node.is_reachable);
+    let disks = up().flat_map(|node| &node.disks);
+    let mut lines = vec![
+        format!(
+            "replicated  {}: {}",
+            is_replicated(replication),
+            replication.sentence
+        ),
+        format!("health      {health}"),
+        format!(
+            "state       {state}; {} of {} nodes answer, and their disks hold {}",
+            up().count(),
+            status.nodes.len(),
+            bytes(disks.map(|disk| disk.live_bytes).sum())
+        ),
+    ];
+    if status.cluster_id.is_some() {
+        lines.push(format!("margin      {}", status.capacity.weakest()));
+    }
+    lines
+}
+
+fn print_details(status: &ClusterStatus) {
     let (partitions, replication) = (&status.partitions, &status.replication);
-    anstream::println!(
-        "replicated  {}: {}",
-        is_replicated(replication),
-        replication.sentence
-    );
     anstream::println!(
         "cluster     {}",
         status.cluster_id.as_deref().unwrap_or("(not formed yet)")
-    );
-    anstream::println!(
-        "state       {}: {}",
-        if status.is_ready {
-            "ready"
-        } else {
-            "NOT READY"
-        },
-        status.reason
     );
     anstream::println!(
         "layout      version {}, era {}, {} replicas",

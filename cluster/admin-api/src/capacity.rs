@@ -74,6 +74,18 @@ impl CapacityState {
             bodies,
         }
     }
+
+    /// What every object survives.
+    #[must_use]
+    pub fn weakest(&self) -> FaultTolerance {
+        let bodies = self.bodies.iter().map(|storage| storage.can_fail);
+        bodies.fold(self.rows, |one, other| FaultTolerance {
+            disks: one.disks.min(other.disks),
+            nodes: one.nodes.min(other.nodes),
+            zones: one.zones.min(other.zones),
+            partitions_unavailable: one.partitions_unavailable.max(other.partitions_unavailable),
+        })
+    }
 }
 
 impl BodyStorage {

@@ -28,7 +28,41 @@ pub enum ClaimKind {
     /// Background jobs make progress.
     Jobs,
     /// Processes, clocks, disks and settings are as the guarantees need them.
+    #[serde(other)]
     Cluster,
+}
+
+impl ClaimKind {
+    /// Every kind.
+    pub const ALL: [Self; 10] = [
+        Self::Serving,
+        Self::Readable,
+        Self::Keys,
+        Self::Tier,
+        Self::Redundant,
+        Self::RemoteCopy,
+        Self::Events,
+        Self::Import,
+        Self::Jobs,
+        Self::Cluster,
+    ];
+
+    /// Its name in JSON and in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Serving => "serving",
+            Self::Readable => "readable",
+            Self::Keys => "keys",
+            Self::Tier => "tier",
+            Self::Redundant => "redundant",
+            Self::RemoteCopy => "remote_copy",
+            Self::Events => "events",
+            Self::Import => "import",
+            Self::Jobs => "jobs",
+            Self::Cluster => "cluster",
+        }
+    }
 }
 
 /// What the evidence says about a claim.
@@ -41,6 +75,21 @@ pub enum ClaimState {
     Unknown,
     /// It is known to be false.
     Broken,
+}
+
+impl ClaimState {
+    /// Every state.
+    pub const ALL: [Self; 3] = [Self::Confirmed, Self::Unknown, Self::Broken];
+
+    /// Its name in JSON and in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Confirmed => "confirmed",
+            Self::Unknown => "unknown",
+            Self::Broken => "broken",
+        }
+    }
 }
 
 /// One promise, with its evidence.

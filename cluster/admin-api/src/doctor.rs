@@ -1,8 +1,9 @@
-//! What is wrong with a cluster and what to do, in sentences. Pure: from what `status` gathered to findings.
+//! The health report. Pure: from the gathered evidence to claims, and to findings that say what to do.
 //!
-//! A finding has a subject, a consequence, and the command or action that helps. *Problems* need an
-//! operator; *notes* resolve on their own. Left out: whatever no process can know, such as what a node's log says.
+//! A finding says what happened, what is at risk, and the command or action that helps. *Problems* need an operator; *notes*
+//! resolve on their own. Left out: whatever no process can know, such as what a node's log says.
 
+mod causes;
 mod cluster;
 mod codes;
 mod disks;
@@ -13,14 +14,16 @@ mod kms;
 mod nodes;
 mod replication;
 mod tiers;
+mod verdict;
 
 pub use kms::{
     diagnose_keys, gateway_lacks_key, key_files_differ, keys_unchecked, no_master_key,
     secret_on_disk, vault_token_fails,
 };
+pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
 use crate::claim::{Claim, ClaimKind};
-use crate::health::{Cause, Diagnosis, Finding, HealthState};
+use crate::health::{Cause, Diagnosis, Finding};
 use crate::message::ClusterStatus;
 
 type Look = fn(&ClusterStatus, &mut Vec<Finding>);
@@ -39,26 +42,23 @@ const LOOKS: &[(Look, ClaimKind)] = &[
 ];
 
 /// Who states claims.
-const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[jobs::claims];
+const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[cluster::claims, jobs::claims];
 
 /// The whole report.
 #[must_use]
 pub fn report(status: &ClusterStatus) -> Diagnosis {
-    let findings = diagnose(status);
-    let worst = findings.iter().find(|finding| finding.is_problem);
-    Diagnosis {
+    conclude(Diagnosis {
         release: status.release.clone(),
         replication: status.replication.clone(),
         features: status.features.clone(),
+        findings: diagnose(status),
         claims: CLAIMS.iter().flat_map(|claims| claims(status)).collect(),
-        state: worst.map_or(HealthState::Healthy, |_| HealthState::Degraded),
-        headline: worst.map_or("No problems.".to_owned(), |it| it.what.clone()),
         at_ms: status.at_ms,
-        findings,
-    }
+        ..Diagnosis::default()
+    })
 }
 
-/// Everything that is wrong; what is urgent first, then in the order of the status.
+/// Everything that is wrong, not grouped yet; what is urgent first, then in the order of the status.
 #[must_use]
 pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
@@ -68,32 +68,8 @@ pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
             finding.claim.get_or_insert(*kind);
         }
     }
-    findings.sort_by_key(|finding| (!finding.is_problem, rank(&finding.code)));
+    findings.sort_by_key(|finding| (!finding.is_problem, finding.claim));
     findings
-}
-
-/// The findings of the first check that the second check confirms.
-#[must_use]
-pub fn confirmed(first: &[Finding], second: Vec<Finding>) -> Vec<Finding> {
-    let is_in_first = |finding: &Finding| {
-        first
-            .iter()
-            .any(|other| (&other.code, &other.about) == (&finding.code, &finding.about))
-    };
-    let mut left = second;
-    left.retain(|finding| !finding.may_pass || is_in_first(finding));
-    left
-}
-
-/// What stops clients comes first, what may lose data next.
-fn rank(code: &str) -> u8 {
-    match code {
-        "partitions-without-quorum" => 0,
-        "disk-full" => 1,
-        "partitions-short" => 2,
-        "control-without-majority" => 3,
-        _ => 4,
-    }
 }
 
 fn problem(code: &str, about: &str, what: String, remedy: impl Into<String>) -> Finding {

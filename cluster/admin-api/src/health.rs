@@ -236,7 +236,7 @@ pub struct Finding {
     /// What is at risk; empty: nothing beyond what is wrong.
     #[serde(default)]
     pub risk: String,
-    /// The problem that it follows from, and with which it ends. That one has no cause itself.
+    /// The problem that it is a part of, and with which it ends. That one has no cause itself.
     #[serde(default)]
     pub caused_by: Option<Cause>,
 }
@@ -260,9 +260,25 @@ pub enum HealthState {
     Degraded,
     /// Requests fail, or objects cannot be read.
     Critical,
-    /// The server's release does not say.
+    /// There is no report.
     #[default]
     Unknown,
+}
+
+impl HealthState {
+    /// Every state.
+    pub const ALL: [Self; 4] = [Self::Healthy, Self::Degraded, Self::Critical, Self::Unknown];
+
+    /// Its name in JSON and in metrics.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Healthy => "healthy",
+            Self::Degraded => "degraded",
+            Self::Critical => "critical",
+            Self::Unknown => "unknown",
+        }
+    }
 }
 
 /// What is wrong with a cluster.
@@ -275,7 +291,7 @@ pub struct Diagnosis {
     /// The feature level.
     #[serde(default)]
     pub features: FeatureState,
-    /// Everything found, what is urgent first.
+    /// Everything found, what is urgent first. Consequences follow their cause.
     pub findings: Vec<Finding>,
     /// Everything that the store promises, with its evidence.
     #[serde(default)]

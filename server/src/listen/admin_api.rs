@@ -5,7 +5,6 @@ use crate::folder;
 use crate::listen::s3::S3Listeners;
 use crate::secrets::read_secret;
 use crate::settings::gateway::GatewayFlags;
-use axum::Router;
 use ringfort_admin_server::{
     AdminAccess, AdminState, JoinTokens, Recover, S3Backend, TrafficReporter, by_the_control_set,
     parse_endpoint,
@@ -58,14 +57,14 @@ impl AdminApi {
         self.secret_files = folder::secret_files(data).into();
     }
 
-    /// Starts reporting traffic, and returns the routes. Only a storage node has `join_tokens` and `recover`.
+    /// Starts reporting traffic, and returns what the routes need. Only a storage node has `join_tokens` and `recover`.
     pub(crate) fn start(
         self,
         gateway: &Arc<Gateway>,
         access: AdminAccess,
         join_tokens: Option<JoinTokens>,
         recover: Option<Arc<dyn Recover>>,
-    ) -> Router {
+    ) -> AdminState {
         let coordinator = gateway.coordinator();
         let backend = Arc::clone(gateway);
         let reporter = TrafficReporter::default();
@@ -73,7 +72,7 @@ impl AdminApi {
         spawn_boxed(coordinator.jobs().supervise("traffic-report", move || {
             job.0.clone().run(Arc::clone(&job.1), traffic::take)
         }));
-        ringfort_admin_server::router(AdminState {
+        AdminState {
             catalog: gateway.catalog().clone(),
             coordinator: Arc::clone(coordinator),
             feeds: gateway.objects().feeds().clone(),
@@ -95,6 +94,6 @@ impl AdminApi {
             join_tokens,
             change_layout: Some(by_the_control_set(Arc::clone(coordinator))),
             recover,
-        })
+        }
     }
 }

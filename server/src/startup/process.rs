@@ -9,7 +9,7 @@ use crate::listen::{self, AdminListener, Endpoint, ReadinessCheck};
 use crate::metrics::{self, Metrics};
 use axum::{Extension, Router};
 use metrics_exporter_prometheus::PrometheusHandle;
-use ringfort_admin_server::{AdminAccess, JoinTokens, Recover};
+use ringfort_admin_server::{AdminAccess, HealthSampler, JoinTokens, Recover};
 use ringfort_coordinator::Coordinator;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::JobRunner;
@@ -114,15 +114,16 @@ impl Process {
 
     /// Returns the routes of the admin port: the API, metrics and health checks.
     pub(super) fn start_admin_api(&self, parts: &Parts) -> Router {
-        let metrics = Metrics::new(self.recorder.clone(), parts.nodes.clone());
-        metrics.start_upkeep(parts.gateway.coordinator().jobs(), &self.stops);
-        let api = self.plan.admin.clone().start(
+        let state = self.plan.admin.clone().start(
             &parts.gateway,
             parts.access.clone(),
             parts.join_tokens.clone(),
             parts.recovery.clone(),
         );
-        let api = api.layer(Extension(Arc::clone(&parts.foreign)));
+        let sampler = HealthSampler::new(state.clone(), Arc::clone(&parts.foreign));
+        let metrics = Metrics::new(self.recorder.clone(), parts.nodes.clone(), sampler);
+        metrics.start_upkeep(parts.gateway.coordinator().jobs(), &self.stops);
+        let api = ringfort_admin_server::router(state).layer(Extension(Arc::clone(&parts.foreign)));
         listen::routes(api, metrics, Arc::clone(&parts.ready))
     }
 

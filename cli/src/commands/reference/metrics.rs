@@ -16,6 +16,11 @@ rare status, appear with their first event.";
 /// What names begin with after `ringfort_`, and the head of their section. The first match counts.
 const SECTIONS: &[(&[&str], &str)] = &[
     (
+        &["health_"],
+        "Health\n\nThe [health report](../guide/monitor.md#claims), as this process sees it. A scrape renews it if it is older \
+         than 30 seconds,\nor than 2 seconds for each node of a larger cluster.",
+    ),
+    (
         &["s3_", "lifecycle_", "quota_", "rate_", "hints_"],
         "S3\n\n`operation` is the AWS name of an S3, IAM or STS operation, an unsupported sub-resource such as `torrent`, `Preflight`, \
          `Website`,\n`Health`, `Refused` (bad HTTP framing) or `Unknown` (rejected before the operation was known).",

@@ -1,23 +1,36 @@
 //! Findings about the whole cluster: replicas, moves, the control set, zones, releases, what the process sees.
 
 use super::{note, problem};
+use crate::claim::{Claim, ClaimKind};
+use crate::figures::quoted;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
 
+/// A node of the control set that has run for so long should have looked at the replicas.
+const FIRST_LOOK_S: u64 = 30;
+const NO_DECISIONS: &str = "nothing can join or move, and lost replicas are not rebuilt";
+
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if status.cluster_id.is_none() {
-        findings.push(problem(
+        let finding = problem(
             "not-formed",
             "",
             "The cluster has not formed yet: not all of the nodes that `ringfort cluster init` was told to expect have \
              joined."
                 .to_owned(),
             "Start the missing nodes with their join tokens; `ringfort cluster token --role node` creates more.",
-        ));
+        );
+        findings.push(
+            finding
+                .of(ClaimKind::Serving)
+                .risking("Every request gets 503."),
+        );
         return;
     }
-    replicas(status, findings);
+    findings.extend(quorum(status));
+    findings.extend(room(status));
+    findings.extend(replicas(status).map(|finding| finding.of(ClaimKind::Redundant)));
     places(status, findings);
     moves(status, findings);
     control(status, findings);
@@ -26,88 +39,164 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     views(status, findings);
 }
 
+/// What the nodes' answers confirm. A problem of the same kind breaks it when the report is concluded.
+pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
+    if status.cluster_id.is_none() {
+        return Vec::new();
+    }
+    let serving = format!(
+        "All {} partitions have a quorum, and room for writes.",
+        status.partitions.total
+    );
+    let cluster = format!(
+        "{} of {} nodes answer, and agree on the time and the release.",
+        status.nodes.iter().filter(|node| node.is_reachable).count(),
+        status.nodes.len()
+    );
+    vec![
+        Claim::confirmed(ClaimKind::Serving, "", serving, status.at_ms),
+        Claim::confirmed(ClaimKind::Cluster, "", cluster, status.at_ms),
+    ]
+}
+
 /// Names, separated by commas.
 fn names<'a>(nodes: impl Iterator<Item = &'a NodeState>) -> String {
     let names: Vec<&str> = nodes.map(|node| node.name.as_str()).collect();
     names.join(", ")
 }
 
-fn replicas(status: &ClusterStatus, findings: &mut Vec<Finding>) {
-    let (replication, partitions) = (&status.replication, &status.partitions);
-    let without_quorum = replication.without_quorum.max(partitions.without_quorum);
-    if without_quorum > 0 {
-        let or_fragments = if replication.has_codes {
-            ", or enough fragments"
-        } else {
-            ""
-        };
-        let silent = names(status.nodes.iter().filter(|node| !node.is_reachable));
-        let remedy = match silent.as_str() {
-            "" => "Bring back the disks named below. If a majority of a partition's replicas is lost for good, `ringfort \
-                   unsafe-recover` continues with the rest, but what only the lost ones held is gone."
-                .to_owned(),
-            silent => format!(
-                "Start {silent} again first: each node that returns may restore the majority of some partitions."
-            ),
-        };
-        findings.push(
-            problem(
-                "partitions-without-quorum",
-                "",
-                format!(
-                    "{without_quorum} of {} partitions lack a majority of their replicas{or_fragments}: requests for their keys get 503.",
-                    partitions.total
-                ),
-                remedy,
-            )
-            .passing(),
-        );
+fn without_quorum(status: &ClusterStatus) -> u64 {
+    let seen_here = status.partitions.without_quorum;
+    status.replication.without_quorum.max(seen_here)
+}
+
+/// Whether partitions lack a quorum that this node's return may give them.
+pub(super) fn is_missed_for_quorum(status: &ClusterStatus, node: &NodeState) -> bool {
+    without_quorum(status) > 0
+        && !node.is_reachable
+        && node.disks.iter().any(|disk| disk.partitions > 0)
+}
+
+/// A lost quorum is one problem, which names all nodes that are down.
+fn quorum(status: &ClusterStatus) -> Option<Finding> {
+    let (count, total) = (without_quorum(status), status.partitions.total);
+    if count == 0 {
+        return None;
     }
-    if replication.seen_by.is_none() {
-        findings.push(
-            problem(
-                "replication-unknown",
-                "",
-                replication.sentence.clone(),
-                format!(
-                    "Start a node of the control set ({}): until one answers, lost replicas are not rebuilt.",
-                    status.control.members.join(", ")
-                ),
-            )
-            .passing(),
-        );
+    let nodes = status.nodes.iter();
+    let down: Vec<_> = nodes
+        .filter(|it| is_missed_for_quorum(status, it))
+        .collect();
+    let listed = names(down.iter().copied());
+    let because = match down.len() {
+        0 => String::new(),
+        1 => format!("Node {listed} is down, so "),
+        _ => format!("Nodes {listed} are down, so "),
+    };
+    let give_up = down
+        .iter()
+        .map(|it| format!("--give-up {}", quoted(&it.name)));
+    let remedy = match down.is_empty() {
+        true => "Bring back the disks that `ringfort status --verbose` shows without writes. If they are lost for good, \
+                 `ringfort unsafe-recover --dry-run` shows what continuing without them would lose."
+            .to_owned(),
+        false => format!(
+            "Start {listed} again: that loses nothing. Only if that is impossible, run `ringfort unsafe-recover {} --dry-run` \
+             on a remaining node to see what would be lost, then repeat it without --dry-run.",
+            give_up.collect::<Vec<_>>().join(" ")
+        ),
+    };
+    let finding = problem(
+        "partitions-without-quorum",
+        "",
+        format!("{because}{count} of {total} partitions have no quorum."),
+        remedy,
+    );
+    let finding = finding
+        .of(ClaimKind::Serving)
+        .passing()
+        .risking(match count >= total {
+            true => "Every request gets 503.",
+            false => "Requests for the keys of these partitions get 503.",
+        });
+    let mut disks = status.nodes.iter().flat_map(|node| &node.disks);
+    let is_dead = |disk: &&DiskState| {
+        disk.partitions > 0 && (disk.writes_closed.is_some() || disk.lost_class.is_some())
+    };
+    Some(match disks.find(is_dead).filter(|_| down.is_empty()) {
+        Some(disk) if disk.lost_class.is_some() => finding.caused_by("class-lost", &disk.id),
+        Some(disk) => finding.caused_by("disk-closed", &disk.id),
+        None => finding,
+    })
+}
+
+fn room(status: &ClusterStatus) -> Option<Finding> {
+    let (count, total) = (status.partitions.without_room, status.partitions.total);
+    (count > 0).then(|| {
+        problem(
+            "writes-refused",
+            "",
+            format!("{count} of {total} partitions take no new objects: too many of their disks are full."),
+            "Delete objects, or add a disk or a node.",
+        )
+        .of(ClaimKind::Serving)
+        .risking("Writes get 503. Reads and deletes still work.")
+    })
+}
+
+fn replicas(status: &ClusterStatus) -> Option<Finding> {
+    let replication = &status.replication;
+    let what = replication.sentence.clone();
+    let is_repairing = replication.missing_chunks + replication.hints_waiting > 0
+        || !replication.differing.is_empty();
+    Some(if replication.seen_by.is_none() {
+        unseen_replicas(status)
     } else if replication.partitions_short > 0 {
         let remedy = match replication.left_s {
             Some(_) => {
-                "Nothing, if the replicas are being rebuilt: `ringfort status` shows the progress. If they wait for a node \
-                 or disk, see the findings about it."
+                "Wait for the rebuild: `ringfort layout apply --wait` returns when it is done."
             }
             None => {
-                "See the findings about nodes and disks: the missing replicas are on one of them. If it is out, \
-                 `ringfort layout plan` shows whether the other disks have room for them."
+                "Wait a minute for the rebuild to begin. If it does not, `ringfort layout plan` shows whether the disks have \
+                 room for it."
             }
         };
-        findings
-            .push(problem("partitions-short", "", replication.sentence.clone(), remedy).passing());
-    } else if partitions.degraded > 0 {
-        findings.push(
-            problem(
-                "views-differ",
-                "",
-                replication.sentence.clone(),
-                "Check the network between this process and the nodes that it does not reach.",
-            )
-            .passing(),
-        );
-    } else if !replication.is_whole {
-        findings.push(note(
+        problem("partitions-short", "", what, remedy)
+            .risking(format!(
+                "Fewer failures are survived. Now: {}.",
+                status.capacity.weakest()
+            ))
+            .passing()
+    } else if status.partitions.degraded > 0 {
+        let remedy = "Check the network between this process and the nodes that it does not reach.";
+        problem("views-differ", "", what, remedy).passing()
+    } else if is_repairing {
+        note(
             "replicas-differ",
             "",
-            replication.sentence.clone(),
-            "Nothing: the next sweep repairs it, usually within a minute. `ringfort repair` does it now. If it lasts, \
-             see `ringfort jobs --errors`, and look for unreadable objects with `ringfort verify --objects`.",
-        ));
+            what,
+            "Nothing: the next sweep repairs it, usually within a minute. `ringfort repair` does it now.",
+        )
+    } else {
+        return None;
+    })
+}
+
+/// No conductor has reported. That is normal just after a start.
+fn unseen_replicas(status: &ClusterStatus) -> Finding {
+    let (code, what) = ("replication-unknown", status.replication.sentence.clone());
+    let is_starting = |node: &NodeState| {
+        status.control.answering.contains(&node.name)
+            && node.uptime_s.is_some_and(|up_s| up_s < FIRST_LOOK_S)
+    };
+    if status.nodes.iter().any(is_starting) {
+        return note(code, "", what, "Nothing: the control set has just started.").passing();
     }
+    let members = status.control.members.join(", ");
+    let remedy = format!("Start or restart a node of the control set ({members}).");
+    problem(code, "", what, remedy)
+        .risking("Lost replicas are not rebuilt.")
+        .passing()
 }
 
 /// Disks that get no partitions: an operator must act if too few disks do.
@@ -154,10 +243,10 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                     used.len(),
                     to_use.join(", ")
                 ),
-                format!("Run `ringfort layout apply --use {name}`."),
-            ));
+                format!("Run `ringfort layout apply --use {}`.", quoted(name)),
+            ).of(ClaimKind::Redundant));
         }
-    } else if let Some(name) = empty.first() {
+    } else if let Some(name) = empty.first().map(|name| quoted(name)) {
         findings.push(note(
             "disks-unused",
             "",
@@ -200,6 +289,13 @@ fn moves(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 }
 
 fn control(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    aside(status, findings);
+    findings.extend(control_margin(status));
+    control_shape(status, findings);
+}
+
+/// Members of the control set that do not answer.
+fn control_margin(status: &ClusterStatus) -> Option<Finding> {
     let control = &status.control;
     let (members, answering) = (control.members.len(), control.answering.len());
     let most = members / 2 + 1;
@@ -210,67 +306,72 @@ fn control(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         .filter(|name| !control.answering.contains(name) && !is_aside(name))
         .map(String::as_str)
         .collect();
-    aside(status, findings);
-    if answering < most {
-        findings.push(
-            problem(
-                "control-without-majority",
-                "",
-                format!(
-                    "Only {answering} of the {members} nodes of the control set answer and can decide: nothing can join or \
-                     move, and lost replicas are not rebuilt."
-                ),
-                match silent.is_empty() {
-                    true => "See the findings about the nodes that cannot decide.".to_owned(),
-                    false => format!("Start {} again.", silent.join(", ")),
-                },
-            )
-            .passing(),
-        );
+    let finding = if answering < most {
+        problem(
+            "control-without-majority",
+            "",
+            format!(
+                "Only {answering} of the {members} nodes of the control set answer and can decide."
+            ),
+            match silent.is_empty() {
+                true => "Run `ringfort unsafe-recover` without --give-up: that loses nothing."
+                    .to_owned(),
+                false => format!("Start {} again.", silent.join(", ")),
+            },
+        )
+        .risking(format!("Until it has a majority, {NO_DECISIONS}."))
     } else if members > 1 && answering == most && !silent.is_empty() {
-        let others = match others_for_control(status, members) {
-            Some(names) => {
-                format!(
-                    ", or replace the nodes that do not answer: `ringfort layout apply --control {names}`"
-                )
-            }
-            None => String::new(),
-        };
-        findings.push(
-            problem(
-                "control-without-margin",
-                "",
-                format!(
-                    "{} of the {members} nodes of the control set do not answer. If one more fails, nothing can join or \
-                     move, and lost replicas are not rebuilt.",
-                    members - answering
-                ),
-                format!("Start {} again{others}.", silent.join(", ")),
-            )
-            .passing(),
-        );
-    }
-    let able: Vec<&NodeState> = status
-        .nodes
-        .iter()
-        .filter(|node| node.watch.standing != "out")
-        .collect();
+        let others = choose_control(status, members, Prefer::Members)
+            .map_or(String::new(), |command| {
+                format!(", or replace the nodes that do not answer: {command}")
+            });
+        problem(
+            "control-without-margin",
+            "",
+            format!("Only {answering} of the {members} nodes of the control set answer."),
+            format!("Start {} again{others}.", silent.join(", ")),
+        )
+        .risking(format!("If one more fails, {NO_DECISIONS}."))
+    } else {
+        return None;
+    };
+    let mut nodes = status.nodes.iter();
+    let down = nodes.find(|node| !node.is_reachable && silent.contains(&node.name.as_str()));
+    Some(match down {
+        Some(node) => finding
+            .passing()
+            .caused_by(super::nodes::absence_code(node), &node.name),
+        None => finding.passing(),
+    })
+}
+
+/// A control set that survives less than the cluster would allow.
+fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let control = &status.control;
+    let members = control.members.len();
+    let run = |command: Option<String>| match command {
+        Some(command) => format!("Run {command}."),
+        None => "Start the nodes that are down, and run `ringfort doctor` again.".to_owned(),
+    };
     if members > 0 && members.is_multiple_of(2) {
+        let choose = |count| choose_control(status, count, Prefer::Members);
         findings.push(problem(
             "control-even",
             "",
             format!("The control set has {members} nodes. One node fewer would survive just as many failures."),
-            "Run `ringfort layout apply --control …` with 1, 3 or 5 nodes.",
+            run(choose((members + 1).min(5)).or_else(|| choose(members - 1))),
         ));
-    } else if let Some(names) = others_for_control(status, 3).filter(|_| members == 1) {
+    } else if members == 1
+        && let Some(command) = choose_control(status, 3, Prefer::Members)
+    {
         findings.push(note(
             "control-alone",
             "",
             format!(
-                "{} alone decides the layout: without it, nothing can join or move, and lost replicas are not rebuilt.",
+                "{} alone decides the layout: without it, {NO_DECISIONS}.",
                 control.members.join(", ")
             ),
-            format!("Run `ringfort layout apply --control {names}`."),
+            run(Some(command)),
         ));
     }
     let zone_of = |name: &String| {
@@ -278,22 +379,34 @@ fn control(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         node.map_or("", |node| node.zone.as_str())
     };
     let zones: BTreeSet<&str> = control.members.iter().map(zone_of).collect();
-    let all: BTreeSet<&str> = able.iter().map(|node| node.zone.as_str()).collect();
+    let able = status
+        .nodes
+        .iter()
+        .filter(|node| node.watch.standing != "out");
+    let all: BTreeSet<&str> = able.map(|node| node.zone.as_str()).collect();
     if members >= 3 && zones.len() == 1 && all.len() > 1 {
-        findings.push(problem(
+        let zone = zones.first().copied().unwrap_or("");
+        let finding = problem(
             "control-in-one-zone",
             "",
-            format!(
-                "All nodes of the control set are in zone {}: if that zone fails, lost replicas are not rebuilt.",
-                zones.first().copied().unwrap_or("")
-            ),
-            "Run `ringfort layout apply --control …` with nodes of different zones.",
-        ));
+            format!("All nodes of the control set are in zone {zone}."),
+            run(choose_control(status, members, Prefer::Zones)),
+        );
+        findings.push(finding.risking(format!("If that zone fails, {NO_DECISIONS}.")));
     }
 }
 
-/// So many nodes that could decide the layout: those that do and answer, then others, of further zones first.
-fn others_for_control(status: &ClusterStatus, count: usize) -> Option<String> {
+/// What matters most in a new control set.
+#[derive(Clone, Copy)]
+enum Prefer {
+    /// Keep the members that answer.
+    Members,
+    /// Use as many zones as possible.
+    Zones,
+}
+
+/// The command that makes `count` able nodes the control set; `None` if there are too few.
+fn choose_control(status: &ClusterStatus, count: usize, prefer: Prefer) -> Option<String> {
     let control = &status.control;
     let mut able: Vec<&NodeState> = status
         .nodes
@@ -302,29 +415,49 @@ fn others_for_control(status: &ClusterStatus, count: usize) -> Option<String> {
         .filter(|node| !control.lost.contains(&node.name))
         .collect();
     let mut chosen: Vec<&NodeState> = Vec::new();
-    while chosen.len() < count && !able.is_empty() {
-        let is_new = |node: &NodeState| !control.answering.contains(&node.name);
-        let is_repeated = |node: &NodeState| chosen.iter().any(|one| one.zone == node.zone);
-        let best = (0..able.len()).min_by_key(|at| (is_new(able[*at]), is_repeated(able[*at])))?;
+    while chosen.len() < count {
+        let cost = |node: &NodeState| {
+            let is_new = usize::from(!control.answering.contains(&node.name));
+            let in_zone = chosen.iter().filter(|one| one.zone == node.zone).count();
+            match prefer {
+                Prefer::Members => (is_new, in_zone),
+                Prefer::Zones => (in_zone, is_new),
+            }
+        };
+        let best = (0..able.len()).min_by_key(|at| cost(able[*at]))?;
         chosen.push(able.remove(best));
     }
-    (chosen.len() == count).then(|| {
-        let names: Vec<&str> = chosen.iter().map(|node| node.name.as_str()).collect();
-        names.join(",")
-    })
+    let names: Vec<&str> = chosen.iter().map(|node| node.name.as_str()).collect();
+    Some(control_command(&names))
+}
+
+fn control_command(names: &[impl std::borrow::Borrow<str>]) -> String {
+    format!(
+        "`ringfort layout apply --control {}`",
+        quoted(&names.join(","))
+    )
 }
 
 /// Nodes that answer and decide nothing.
 fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let control = &status.control;
+    let members = control.members.len();
     for name in &control.lost {
-        findings.push(problem(
-            "control-lost",
-            name,
-            format!("{name} has lost its `control` file and can no longer take part in decisions about the layout."),
-            "Replace it in the control set: `ringfort layout apply --control …`. If too few nodes are left to decide that, \
-             run `ringfort unsafe-recover` without --give-up.",
-        ));
+        let choose = |count| choose_control(status, count, Prefer::Members);
+        let remedy = match (control.answering.len() > members / 2, choose(members), choose(1)) {
+            (true, Some(command), _) => format!("Replace it in the control set: {command}."),
+            // A node that has left the control set is no longer bound by what it forgot.
+            (true, None, Some(command)) => format!(
+                "Take it out of the control set, and in again: run {command}, then {}.",
+                control_command(&control.members)
+            ),
+            _ => "Start all nodes, then run `ringfort unsafe-recover` without --give-up: that loses nothing.".to_owned(),
+        };
+        let what = format!(
+            "Node {name} has lost its `control` file: it can no longer take part in decisions about the layout."
+        );
+        let risk = format!("Without a majority of the control set, {NO_DECISIONS}.");
+        findings.push(problem("control-lost", name, what, remedy).risking(risk));
     }
     if !control.recovering.is_empty() {
         findings.push(
@@ -351,16 +484,18 @@ fn zones(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let zones: BTreeSet<&str> = holding.map(|node| node.zone.as_str()).collect();
     let are_named = zones.iter().any(|zone| !zone.is_empty());
     if are_named && zones.len() < usize::from(status.replicas) {
-        findings.push(problem(
+        let finding = problem(
             "too-few-zones",
             "",
             format!(
-                "There are {} zones for {} replicas: if a zone fails, some partitions lose more than one replica.",
+                "There are {} zones for {} replicas.",
                 zones.len(),
                 status.replicas
             ),
             "Add nodes in other zones, or correct the names: `ringfort layout apply --zone NODE=ZONE`.",
-        ));
+        );
+        findings
+            .push(finding.risking("If a zone fails, some partitions lose more than one replica."));
     }
 }
 
@@ -386,7 +521,7 @@ fn releases(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "Processes run different releases: {}.",
                 mix.collect::<Vec<_>>().join("; ")
             ),
-            "Finish the upgrade: only consecutive releases work together.",
+            "Finish the upgrade: restart the others with the new release, one at a time. Only consecutive releases work together.",
         ));
     }
 }

@@ -1,6 +1,7 @@
 //! Findings about an address that two clusters claim, as each of them sees it.
 
 use super::problem;
+use crate::figures::quoted;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use ringfort_wire::foreign::ANOTHER_CLUSTER;
@@ -15,14 +16,16 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             .is_some_and(|why| why.contains(ANOTHER_CLUSTER))
         {
             let (name, address) = (&node.name, &node.address);
+            let (word, listen) = (quoted(name), quoted(address));
             findings.push(problem(
                 "address-of-another-cluster",
                 name,
                 format!("Another cluster answers at {address}, the address of node {name}: clients of that machine see other data."),
                 format!(
                     "If a second store was created there by mistake, copy what clients wrote to it, and stop it. Then start {name} \
-                     with its old folder. If that is lost, run `ringfort layout apply --out {name}`, and start `ringfort node \
-                     --join TOKEN` there with an empty folder."
+                     with its old folder. If that is lost, run `ringfort layout apply --out {word}`, get a token with \
+                     `ringfort cluster token --role node`, and start `ringfort node --data EMPTY_FOLDER --name {word} --listen \
+                     {listen} --join TOKEN` there."
                 ),
             ));
         }

@@ -1,17 +1,21 @@
 //! Findings about a node: whether it is up, its standing, its clock, garbage that it cannot collect.
 
+use super::cluster::is_missed_for_quorum;
 use super::{note, problem};
-use crate::figures::{moment, span};
+use crate::figures::{moment, quoted, span};
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 
-/// What helps where too few nodes are left.
-const ADD_A_NODE: &str = "add another node with the same name or address (`ringfort cluster token --role node` on a storage \
-                          node, then `ringfort node --join TOKEN`)";
+/// An upgrade and its rollback restart a node twice, which is no fault.
+const FLAPS_MIN: u64 = 3;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for node in &status.nodes {
-        presence(node, can_spare(status, node), findings);
+        let finding = presence(node, can_spare(status, node));
+        findings.extend(finding.map(|it| match is_missed_for_quorum(status, node) {
+            true => it.caused_by("partitions-without-quorum", ""),
+            false => it,
+        }));
     }
     clocks(status, findings);
     horizons(status, findings);
@@ -32,71 +36,96 @@ fn can_spare(status: &ClusterStatus, node: &NodeState) -> bool {
     places.count() >= usize::from(status.replicas)
 }
 
-fn presence(node: &NodeState, can_spare: bool, findings: &mut Vec<Finding>) {
-    let (name, watch) = (node.name.as_str(), &node.watch);
-    let condition = watch.condition.as_deref();
-    match watch.standing.as_str() {
-        "out" => {
-            let remedy = if node.is_reachable {
-                "Nothing: it comes back in by itself when it has been up for long enough."
-                    .to_owned()
-            } else if can_spare && name.ends_with(&format!("-replaced-{:.8}", node.id)) {
-                "Wait: another node has replaced it, and it is removed when its data is rebuilt."
-                    .to_owned()
-            } else if !can_spare {
-                format!(
-                    "Start it: it comes back in by itself and is filled again. If it is lost for good, {ADD_A_NODE}: too \
-                     few are left to take its data."
-                )
-            } else {
-                format!(
-                    "Start it: it comes back in by itself and is filled again. If it is lost for good, run `ringfort layout \
-                     apply --drain {name}`, and `--remove {name}` when it holds nothing."
-                )
-            };
-            findings.push(problem(
-                "node-out",
-                name,
-                match can_spare {
-                    true => format!("Node {name} is out: its data is rebuilt on other nodes."),
-                    false => format!(
-                        "Node {name} is out, but too few other nodes are left to take its data."
-                    ),
-                },
-                remedy,
-            ));
-            return;
-        }
-        "maintenance" => {
-            let silent = if node.is_reachable {
-                ""
-            } else {
-                " and does not answer"
-            };
-            findings.push(problem(
-                "node-in-maintenance",
-                name,
-                format!("Node {name} is in maintenance{silent}: its data is not rebuilt elsewhere, however long it is down."),
-                format!("When you have finished, run `ringfort layout apply --in {name}`."),
-            ));
-            return;
-        }
-        _ => {}
+/// The code of the finding about a node that does not answer.
+pub(super) fn absence_code(node: &NodeState) -> &'static str {
+    match node.watch.standing.as_str() {
+        "out" => "node-out",
+        "maintenance" => "node-in-maintenance",
+        _ => "node-silent",
     }
-    if node.is_reachable {
-        heard(node, condition, findings);
-        return;
+}
+
+fn presence(node: &NodeState, can_spare: bool) -> Option<Finding> {
+    match node.watch.standing.as_str() {
+        "out" => Some(out(node, can_spare)),
+        "maintenance" => Some(in_maintenance(node)),
+        _ if node.is_reachable => heard(node),
+        _ => Some(silent(node, can_spare)),
     }
-    let since = if condition == Some("down") && watch.since_ms > 0 {
-        format!(" (since {})", moment(watch.since_ms))
+}
+
+/// What helps where too few nodes are left to take the data of one that is out.
+fn add_a_node(node: &NodeState) -> String {
+    format!(
+        "add another node in its place: get a token with `ringfort cluster token --role node`, and run `ringfort node --data \
+         EMPTY_FOLDER --name {} --listen {} --join TOKEN`",
+        quoted(&node.name),
+        quoted(&node.address)
+    )
+}
+
+fn out(node: &NodeState, can_spare: bool) -> Finding {
+    let (name, word) = (&node.name, quoted(&node.name));
+    let start = format!("Start {name}: it comes back in by itself. If it is lost for good,");
+    let remedy = if node.is_reachable {
+        "Nothing: it comes back in by itself when it has been up for long enough.".to_owned()
+    } else if can_spare && name.ends_with(&format!("-replaced-{:.8}", node.id)) {
+        "Wait: another node has replaced it, and it is removed when its data is rebuilt.".to_owned()
+    } else if can_spare {
+        format!(
+            "{start} run `ringfort layout apply --drain {word} --wait`, then `ringfort layout apply --remove {word}`."
+        )
     } else {
-        String::new()
+        format!("{start} {}.", add_a_node(node))
     };
-    let why = node.error.as_deref().unwrap_or("it does not answer");
-    let follows = match (
-        &watch.held,
-        watch.due_ms.filter(|_| condition == Some("down")),
-    ) {
+    let state = if node.is_reachable {
+        "out"
+    } else {
+        "down and out"
+    };
+    let follows = match can_spare {
+        true => "its data is rebuilt on other nodes",
+        false => "too few other nodes are left to take its data",
+    };
+    problem(
+        "node-out",
+        name,
+        format!("Node {name} is {state}: {follows}."),
+        remedy,
+    )
+}
+
+fn in_maintenance(node: &NodeState) -> Finding {
+    let name = &node.name;
+    let (state, start) = match node.is_reachable {
+        true => ("is in", ""),
+        false => ("is down for", "start it, and "),
+    };
+    problem(
+        "node-in-maintenance",
+        name,
+        format!(
+            "Node {name} {state} maintenance: its data is not rebuilt elsewhere, however long it is down."
+        ),
+        format!(
+            "When you have finished, {start}run `ringfort layout apply --in {}`.",
+            quoted(name)
+        ),
+    )
+}
+
+fn silent(node: &NodeState, can_spare: bool) -> Finding {
+    let (name, watch) = (node.name.as_str(), &node.watch);
+    let is_down = watch.condition.as_deref() == Some("down");
+    let since = match is_down && watch.since_ms > 0 {
+        true => format!(" since {}", moment(watch.since_ms)),
+        false => String::new(),
+    };
+    let why = node
+        .error
+        .as_ref()
+        .map_or(String::new(), |why| format!(" ({why})"));
+    let follows = match (&watch.held, watch.due_ms.filter(|_| is_down)) {
         (Some(held), _) => format!(" Its data is not rebuilt elsewhere: {held}."),
         (None, Some(due_ms)) => format!(
             " If it stays down, its data is rebuilt elsewhere starting at {}.",
@@ -104,38 +133,31 @@ fn presence(node: &NodeState, can_spare: bool, findings: &mut Vec<Finding>) {
         ),
         (None, None) => String::new(),
     };
-    let state = match condition {
-        Some("down") => "is down",
-        Some("suspect") => "does not answer other nodes either",
-        Some("up") => "answers other nodes, but not this process",
-        _ => "does not answer",
+    let state = match watch.condition.as_deref() {
+        Some("up") => "is down, or cut off from this process",
+        _ => "is down",
     };
-    let finding = problem(
+    let then = match can_spare {
+        true => String::new(),
+        false => format!(", and {}", add_a_node(node)),
+    };
+    problem(
         "node-silent",
         name,
+        format!("Node {name} {state}: {} has not answered{since}{why}.{follows}", node.address),
         format!(
-            "Node {name} ({}) {state}{since}: {why}.{follows}",
-            node.address
+            "Start {name}, or check its log and its network. If it is lost for good, run `ringfort layout apply --out {}`{then}.",
+            quoted(name)
         ),
-        match can_spare {
-            true => format!(
-                "Start it, or check its log and its network. If it is lost for good, do not wait: `ringfort layout apply \
-                 --out {name}`. If you are working on it: `ringfort layout apply --maintenance {name}`."
-            ),
-            false => format!(
-                "Start it, or check its log and its network. If it is lost for good, give it up (`ringfort layout apply --out \
-                 NODE`) and {ADD_A_NODE}: too few are left to take its data."
-            ),
-        },
-    );
-    findings.push(finding.passing());
+    )
+    .passing()
 }
 
-/// It answers here; what do the others say?
-fn heard(node: &NodeState, condition: Option<&str>, findings: &mut Vec<Finding>) {
+/// The node answers here, but the others may not agree.
+fn heard(node: &NodeState) -> Option<Finding> {
     let (name, watch) = (node.name.as_str(), &node.watch);
-    match condition {
-        Some("down" | "suspect") => findings.push(
+    match watch.condition.as_deref()? {
+        "down" | "suspect" => Some(
             problem(
                 "node-missed",
                 name,
@@ -144,27 +166,34 @@ fn heard(node: &NodeState, condition: Option<&str>, findings: &mut Vec<Finding>)
             )
             .passing(),
         ),
-        Some("returning") => {
+        "returning" => {
             let until = watch.due_ms.map_or(String::new(), |due_ms| {
                 format!(" until {}", moment(due_ms))
             });
-            let often = match watch.flaps {
-                0 | 1 => String::new(),
-                flaps => format!(" It went down {flaps} times recently, and each time it is watched for twice as long."),
-            };
-            let what = format!("Node {name} is back and is being watched{until}.{often}");
-            findings.push(match watch.flaps {
-                0 | 1 => note("node-returning", name, what, "Nothing."),
-                _ => problem(
+            let flaps = watch.flaps;
+            Some(match flaps < FLAPS_MIN {
+                true => note(
+                    "node-returning",
+                    name,
+                    format!("Node {name} is back and is being watched{until}."),
+                    "Nothing.",
+                ),
+                false => problem(
                     "node-flaps",
                     name,
-                    what,
-                    format!("Find out why it keeps failing: check its log, its memory and its network. Meanwhile, `ringfort \
-                             layout apply --out {name}` takes it out."),
+                    format!(
+                        "Node {name} went down {flaps} times recently. It is back and is being watched{until}, each time for \
+                         twice as long."
+                    ),
+                    format!(
+                        "Find out why it keeps failing: check its log, its memory and its network. Meanwhile, `ringfort layout \
+                         apply --out {}` takes it out.",
+                        quoted(name)
+                    ),
                 ),
-            });
+            })
         }
-        _ => {}
+        _ => None,
     }
 }
 
@@ -196,21 +225,21 @@ fn clocks(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if apart_ms <= borne_ms / 2 {
         return;
     }
-    let follows = if apart_ms > borne_ms {
-        "beyond that, writes are refused or delayed"
-    } else {
-        "that is close to the limit"
+    let risk = match apart_ms > borne_ms {
+        true => "Writes are refused or delayed.",
+        false => "That is close to the limit, beyond which writes are refused or delayed.",
     };
     findings.push(
         problem(
             "clocks-astray",
             "",
             format!(
-                "Clocks differ by {apart_ms} ms: {} is ahead of {}. Up to {borne_ms} ms are allowed; {follows}.",
+                "Clocks differ by {apart_ms} ms: {} is ahead of {}. Up to {borne_ms} ms are allowed.",
                 last.1, first.1
             ),
             "Synchronise all machines with the same time servers (chrony or systemd-timesyncd), and check that it works.",
         )
+        .risking(risk)
         .passing(),
     );
 }

@@ -1,6 +1,8 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 //! A healthy cluster of three nodes, and what is found when one thing is wrong with it.
 
+mod report;
+
 use super::*;
 use crate::health::{
     ControlState, DiskHealthState, FeatureState, NodeWatchState, ReplicationState,
@@ -113,7 +115,7 @@ fn check(change: impl FnOnce(&mut ClusterStatus), wanted: &[&str], words: &[&str
         );
     }
     if let Some(first) = findings.first() {
-        let all = format!("{} {}", first.what, first.remedy);
+        let all = format!("{} {} {}", first.what, first.risk, first.remedy);
         for word in words {
             assert!(all.contains(word), "`{word}` is not in: {all}");
         }
@@ -167,7 +169,7 @@ fn nodes_that_are_not_there_are_named_with_what_follows() {
         },
         &["node-silent n3"],
         &[
-            "is down (since 2023-11-14T22:13:20Z)",
+            "is down: 127.0.0.1:3 has not answered since 2023-11-14T22:13:20Z",
             "connection refused",
             "elsewhere starting at 2023-11-14T22:14:20Z",
             "add another node",
@@ -226,6 +228,7 @@ fn a_node_that_comes_and_goes_is_a_problem_and_one_that_came_back_is_none() {
         }
     };
     check(back(1), &["*node-returning n1"], &["watched until"]);
+    check(back(2), &["*node-returning n1"], &[]);
     check(back(3), &["node-flaps n1"], &["3 times", "twice as long"]);
 }
 
@@ -304,7 +307,8 @@ fn what_lacks_replicas_comes_first() {
     check(
         |status| {
             status.replication.is_whole = false;
-            status.replication.sentence = "Not compared yet.".to_owned();
+            status.replication.differing = vec!["n2".to_owned()];
+            status.replication.sentence = "Differences are being repaired.".to_owned();
         },
         &["*replicas-differ"],
         &["ringfort repair"],
@@ -494,7 +498,11 @@ fn what_decides_the_layout_is_looked_at() {
             status.control.answering = status.control.members.clone();
         }
     };
-    check(control(&["n1", "n2"]), &["control-even"], &["2 nodes"]);
+    check(
+        control(&["n1", "n2"]),
+        &["control-even"],
+        &["2 nodes", "--control n1,n2,n3`"],
+    );
     check(control(&["n1"]), &["*control-alone"], &["n1 alone"]);
     check(
         |status| {
@@ -509,7 +517,7 @@ fn what_decides_the_layout_is_looked_at() {
             }
         },
         &["control-in-one-zone"],
-        &["zone a"],
+        &["zone a", "--control n1,b,c`"],
     );
 }
 
@@ -522,7 +530,7 @@ fn who_answers_and_cannot_decide_is_told() {
             status.control.lost.push("n3".to_owned());
         },
         &["control-lost n3"],
-        &["n3 has lost", "--control", "unsafe-recover"],
+        &["n3 has lost", "--control n1`, then", "--control n1,n2,n3`"],
     );
     check(
         |status| {
@@ -530,7 +538,7 @@ fn who_answers_and_cannot_decide_is_told() {
             status.control.recovering = vec!["n2".to_owned(), "n3".to_owned()];
         },
         &["control-without-majority", "recovery-pending"],
-        &["Only 1 of the 3 nodes", "See the findings"],
+        &["Only 1 of the 3 nodes", "unsafe-recover"],
     );
 }
 
@@ -612,32 +620,6 @@ fn a_cluster_without_a_layout_says_only_that() {
         |status| status.cluster_id = None,
         &["not-formed"],
         &["join tokens"],
-    );
-}
-
-#[test]
-fn what_may_pass_counts_when_it_is_seen_twice() {
-    let look = |at: &[usize], closed: bool| {
-        let (_, findings) = found(|status| {
-            for index in at {
-                status.nodes[*index].watch.condition = Some("suspect".to_owned());
-            }
-            if closed {
-                status.nodes[0].disks[0].writes_closed = Some("why".to_owned());
-            }
-        });
-        findings
-    };
-    let codes = |findings: Vec<Finding>| -> Vec<String> {
-        findings.into_iter().map(|finding| finding.about).collect()
-    };
-    assert_eq!(
-        codes(confirmed(&look(&[1], false), look(&[1, 2], true))),
-        ["n2", "1111aaaa-rest"]
-    );
-    assert_eq!(
-        codes(confirmed(&look(&[1], false), look(&[], false))),
-        Vec::<String>::new()
     );
 }
 
