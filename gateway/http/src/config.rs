@@ -62,6 +62,8 @@ pub struct GatewayConfig {
     pub crowded_stall_timeout: Duration,
     /// How long a day of lifecycle rules lasts. Only tests make it shorter than 24 hours; the same on every gateway.
     pub lifecycle_day: Duration,
+    /// The minimum size of every part of an upload but the last. Only tests make it smaller than S3's.
+    pub part_bytes_min: u64,
     /// Once shutdown has begun, `/health/ready` says so for this long before new connections are refused, so that a
     /// load balancer can turn away first.
     pub drain_delay: Duration,
@@ -95,6 +97,7 @@ impl Default for GatewayConfig {
             download_stall_timeout: Duration::from_secs(300),
             crowded_stall_timeout: Duration::from_secs(25),
             lifecycle_day: Duration::from_hours(24),
+            part_bytes_min: ringfort_objects::limits::PART_BYTES_MIN,
             drain_delay: Duration::from_secs(1),
             shutdown_grace: Duration::from_secs(30),
         }

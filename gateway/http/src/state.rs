@@ -57,6 +57,7 @@ impl Gateway {
                 config.source_client.0.clone(),
             ))
             .with_lifecycle_day(config.lifecycle_day)
+            .with_part_bytes_min(config.part_bytes_min)
             .with_default_encryption(config.default_encryption.clone());
         let notifier = Notifier::new(catalog.clone(), config.webhook_client.clone());
         objects.feeds().register(Arc::new(notifier.clone()));

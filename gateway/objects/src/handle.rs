@@ -26,6 +26,7 @@ pub struct Objects {
     feeds: Feeds,
     tier_stores: TierStores,
     lifecycle_day: LifecycleDay,
+    pub(crate) part_bytes_min: u64,
     default_encryption: Option<ManagedEncryption>,
 }
 
@@ -39,6 +40,7 @@ impl Objects {
             tier_stores: TierStores::new(catalog.clone(), None),
             catalog,
             lifecycle_day: LifecycleDay::lasting(Duration::from_hours(24)),
+            part_bytes_min: crate::limits::PART_BYTES_MIN,
             default_encryption: None,
         }
     }
@@ -47,6 +49,13 @@ impl Objects {
     #[must_use]
     pub fn with_lifecycle_day(mut self, length: Duration) -> Self {
         self.lifecycle_day = LifecycleDay::lasting(length);
+        self
+    }
+
+    /// Sets the minimum size of every part of an upload but the last.
+    #[must_use]
+    pub fn with_part_bytes_min(mut self, bytes: u64) -> Self {
+        self.part_bytes_min = bytes;
         self
     }
 

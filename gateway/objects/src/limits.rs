@@ -6,6 +6,10 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/qfacts.html>).
 pub const PUT_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024;
 
+/// The minimum size of every part but the last
+/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/qfacts.html>).
+pub const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;
+
 /// The largest object.
 pub(crate) const OBJECT_BYTES_MAX: u64 = 5 * 1024 * 1024 * 1024 * 1024;
 

@@ -11,10 +11,6 @@ use ringfort_s3::xml::read_complete::CompletePart;
 use ringfort_types::manifest::{BodyList, OpenUpload, PartHead, PartSummary, StoredChecksum};
 use std::collections::BTreeMap;
 
-/// The minimum size of every part but the last
-/// (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/qfacts.html>).
-const PART_BYTES_MIN: u64 = 5 * 1024 * 1024;
-
 /// The object that the parts make.
 #[derive(Debug)]
 pub(super) struct AssembledObject {
@@ -34,6 +30,7 @@ pub(super) fn assemble(
     upload: &OpenUpload,
     asked: &[CompletePart],
     there: Vec<ListedPart>,
+    part_bytes_min: u64,
 ) -> Result<AssembledObject, S3Error> {
     let mut there: BTreeMap<u16, PartHead> = there
         .into_iter()
@@ -47,7 +44,7 @@ pub(super) fn assemble(
         check_named(upload, part, &head)?;
         used.push((part.number, head));
     }
-    check_sizes(&used)?;
+    check_sizes(&used, part_bytes_min)?;
     let size = used
         .iter()
         .map(|(_, head)| head.size)
@@ -133,18 +130,18 @@ fn check_unnamed(upload: &OpenUpload, number: u16) -> Result<(), S3Error> {
     ))
 }
 
-fn check_sizes(used: &[(u16, PartHead)]) -> Result<(), S3Error> {
+fn check_sizes(used: &[(u16, PartHead)], part_bytes_min: u64) -> Result<(), S3Error> {
     let Some((_, all_but_last)) = used.split_last() else {
         return Err(malformed("Part is missing"));
     };
     match all_but_last
         .iter()
-        .find(|(_, head)| head.size < PART_BYTES_MIN)
+        .find(|(_, head)| head.size < part_bytes_min)
     {
         None => Ok(()),
         Some((number, head)) => Err(S3Error::new(ErrorCode::EntityTooSmall)
             .with_extra("ETag", ETag::from_md5(head.md5).as_str())
-            .with_extra("MinSizeAllowed", PART_BYTES_MIN.to_string())
+            .with_extra("MinSizeAllowed", part_bytes_min.to_string())
             .with_extra("PartNumber", number.to_string())
             .with_extra("ProposedSize", head.size.to_string())),
     }
@@ -203,12 +200,21 @@ fn common_algorithm(used: &[(u16, PartHead)]) -> Option<ChecksumAlgorithm> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::limits::PART_BYTES_MIN;
     use ringfort_s3::checksum::Hasher;
     use ringfort_s3::stored_checksums::to_stored;
     use ringfort_types::id::{ChunkId, UploadId};
     use ringfort_types::manifest::{ChecksumKind, ChunkRef};
 
     const MIB: u64 = 1024 * 1024;
+
+    fn assemble(
+        upload: &OpenUpload,
+        asked: &[CompletePart],
+        there: Vec<ListedPart>,
+    ) -> Result<AssembledObject, S3Error> {
+        super::assemble(upload, asked, there, PART_BYTES_MIN)
+    }
 
     fn upload(checksum: Option<(ChecksumKind, bool)>) -> OpenUpload {
         OpenUpload {

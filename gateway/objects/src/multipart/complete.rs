@@ -81,7 +81,7 @@ impl ObjectHandle<'_> {
                 .iter_mut()
                 .for_each(|part| part.checksum = None);
         }
-        let mut assembled = match assemble(upload, &listed, stored) {
+        let mut assembled = match assemble(upload, &listed, stored, self.objects.part_bytes_min) {
             Ok(assembled) => assembled,
             Err(error) => {
                 // Parts are cleared once their upload ends, perhaps with this same list, so we may have read leftovers. If the

@@ -85,6 +85,12 @@ impl Cluster {
         later(last.unwrap_or(0))
     }
 
+    /// The time by the clients' clock, in milliseconds since 1970.
+    #[must_use]
+    pub fn now_ms(&self) -> u64 {
+        self.environment.now_ms()
+    }
+
     /// The time for a signature.
     #[must_use]
     pub fn now(&self) -> OffsetDateTime {

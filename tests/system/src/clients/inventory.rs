@@ -46,12 +46,13 @@ impl Inventory {
         for (path, entry) in self.list(VERSIONS, "Version").await? {
             let (id, etag) = (entry.text_of("VersionId"), entry.text_of("ETag"));
             let read = self.get(&path, &[("versionId", id)]).await?;
-            // The ETag of an upload in parts depends on where they were cut.
-            let is_intact = if etag.contains('-') {
-                read.etag() == etag && body::torn(&body::id_of(&read.body), &read.body).is_none()
-            } else {
-                body::etag(&read.body) == etag
-            };
+            // The ETag of an upload in parts depends on where they were cut, and that of an encrypted version can be opaque.
+            let may_be_opaque =
+                etag.contains('-') || read.header("x-amz-server-side-encryption").is_some();
+            let is_intact = body::etag(&read.body) == etag
+                || may_be_opaque
+                    && read.etag() == etag
+                    && body::torn(&body::id_of(&read.body), &read.body).is_none();
             if !is_intact || read.body.len().to_string() != entry.text_of("Size") {
                 return Err(format!("version {id} of {path} differs from its entry"));
             }

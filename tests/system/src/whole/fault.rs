@@ -58,6 +58,8 @@ pub enum Fault {
     ClockSpike,
     /// New bodies get another erasure code, or replicas.
     Recoded,
+    /// All disks have only their reserve left.
+    AllDisksFull,
     /// Another store does not answer.
     StoreDown,
     /// Another store loses requests and answers.
@@ -102,6 +104,7 @@ impl Fault {
         Self::HungDisk,
         Self::ClockSpike,
         Self::Recoded,
+        Self::AllDisksFull,
         Self::StoreDown,
         Self::StoreFlaky,
         Self::StoreDenies,
@@ -111,6 +114,8 @@ impl Fault {
 
     /// Those that only seeds with features draw, each with the features of which it needs one, and its chance in permille.
     pub(super) const OF_FEATURES: &[(Self, &[Feature], u64)] = &[
+        (Self::AllDisksFull, &[Feature::FullDisks], 1_000),
+        (Self::AllDisksFull, &[Feature::FullDisks], 1_000),
         (Self::StoreDown, WITH_STORES, 300),
         (Self::StoreFlaky, WITH_STORES, 300),
         (Self::StoreDenies, WITH_STORES, 300),

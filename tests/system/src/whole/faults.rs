@@ -210,6 +210,13 @@ impl<'a> Faults<'a> {
                 }
                 self.later(long_ms, End::Disk(machine));
             }
+            Fault::AllDisksFull => {
+                for machine in 0..self.cluster.machines.len() {
+                    let platter = self.cluster.machines[machine].lock().disk.platter.clone();
+                    platter.set_capacity(Some(platter.used_bytes() + self.settings.reserve_bytes));
+                    self.later(2 * short_ms, End::Disk(machine));
+                }
+            }
             Fault::HungDisk => {
                 self.cluster.machines[machine].lock().disk.set_hung(true);
                 self.later(long_ms, End::Disk(machine));

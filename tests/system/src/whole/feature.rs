@@ -2,6 +2,7 @@
 
 use super::fault::Fault;
 use super::settings::Settings;
+use super::theme::Theme;
 use crate::random::{Random, mix};
 use ringfort_ring::level::Level;
 use serde::{Deserialize, Serialize};
@@ -81,6 +82,9 @@ impl Feature {
             Versions | Locks | Multipart | Lifecycle | FullDisks => None,
             _ if settings.level < Level::NEWEST => Some("the feature level is too low"),
             Codes if has(Fault::Resized) => Some("a code needs its number of replicas"),
+            Codes if settings.theme == Theme::Recovery => {
+                Some("too few nodes remain for a code; the theme Codes recovers wider clusters")
+            }
             _ => None,
         }
     }

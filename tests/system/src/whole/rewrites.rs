@@ -5,7 +5,7 @@ use super::cluster::Cluster;
 use crate::random::{Random, mix};
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
-use ringfort_catalog::{Catalog, RewriteAction};
+use ringfort_catalog::RewriteAction;
 use ringfort_coordinator::{AfterVersion, ListedVersion, VersionQuery};
 use ringfort_kms::KeyName;
 use ringfort_objects::swap::RewriteOutcome;
@@ -20,35 +20,54 @@ use tokio::time::{sleep, timeout};
 
 const REWRITERS: u64 = 3;
 
-/// Runs until it is stopped, and returns how many versions were rewritten.
+/// Rewrites versions of all buckets until it is stopped, and returns how many.
 pub(super) async fn run(cluster: &Cluster, stop: watch::Receiver<bool>) -> u64 {
-    let rewriter = async |number: u64| {
-        let (mut random, mut rewritten) = (Random::new(mix(mix(cluster.world.seed) ^ number)), 0);
-        while !*stop.borrow() {
-            sleep(Duration::from_millis(random.between(1, 100))).await;
-            let machine = &cluster.gateways.0[random.index(cluster.gateways.0.len())];
-            let Some(catalog) = machine
-                .lock()
-                .running
-                .as_ref()
-                .map(|it| it.1.catalog().clone())
-            else {
-                continue;
-            };
-            // Faults make many attempts fail, which is no broken promise.
-            let attempt = Box::pin(rewrite_some(&catalog, &mut random, &mut rewritten));
-            timeout(Duration::from_secs(3), attempt).await.ok();
-        }
-        rewritten
-    };
-    join_all((0..REWRITERS).map(&rewriter))
-        .await
-        .into_iter()
-        .sum()
+    let rewriters = (0..REWRITERS).map(|number| rewrite(cluster, number, "", 100, &stop));
+    join_all(rewriters).await.into_iter().sum()
 }
 
-async fn rewrite_some(catalog: &Catalog, random: &mut Random, rewritten: &mut u64) -> Option<()> {
+/// The same for one bucket, at a slower pace.
+pub(super) async fn run_in(cluster: &Cluster, bucket: &str, stop: &watch::Receiver<bool>) -> u64 {
+    rewrite(cluster, REWRITERS, bucket, 600, stop).await
+}
+
+/// One rewriter, in the buckets whose names begin with `prefix`.
+async fn rewrite(
+    cluster: &Cluster,
+    number: u64,
+    prefix: &str,
+    pause_max_ms: u64,
+    stop: &watch::Receiver<bool>,
+) -> u64 {
+    let (mut random, mut rewritten) = (Random::new(mix(mix(cluster.world.seed) ^ number)), 0);
+    while !*stop.borrow() {
+        sleep(Duration::from_millis(random.between(1, pause_max_ms))).await;
+        let Some(gateway) = cluster
+            .gateways
+            .running(random.index(cluster.gateways.0.len()))
+        else {
+            continue;
+        };
+        // Faults make many attempts fail, which is no broken promise.
+        let attempt = Box::pin(rewrite_some(
+            gateway.objects(),
+            prefix,
+            &mut random,
+            &mut rewritten,
+        ));
+        timeout(Duration::from_secs(3), attempt).await.ok();
+    }
+    rewritten
+}
+
+async fn rewrite_some(
+    objects: &Objects,
+    prefix: &str,
+    random: &mut Random,
+    rewritten: &mut u64,
+) -> Option<()> {
     use RewriteAction::{Encrypt, Reencrypt, Relocate, Rewrap};
+    let catalog = objects.catalog();
     if random.chance(30) {
         catalog
             .kms()
@@ -56,7 +75,11 @@ async fn rewrite_some(catalog: &Catalog, random: &mut Random, rewritten: &mut u6
             .await
             .ok()?;
     }
-    let names: Vec<_> = catalog.bucket_names("", None).try_collect().await.ok()?;
+    let names: Vec<_> = catalog
+        .bucket_names(prefix, None)
+        .try_collect()
+        .await
+        .ok()?;
     let bucket = catalog
         .bucket_fresh(names.get(random.index(names.len().max(1)))?)
         .await
@@ -76,7 +99,6 @@ async fn rewrite_some(catalog: &Catalog, random: &mut Random, rewritten: &mut u6
         .await
         .ok()?
         .entries;
-    let objects = Objects::new(catalog.clone());
     for _ in 0..listed.len().min(4) {
         let ListedVersion::Version { key, version, .. } = &listed[random.index(listed.len())]
         else {

@@ -2,36 +2,36 @@
 
 use crate::recorded::line::Outcome;
 use crate::whole::run::Report;
-use ringfort_types::event::{EventKind, KeyEvent};
+use ringfort_types::event::{Cause, EventKind, KeyEvent};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// A request, and what became of it.
 #[derive(Debug)]
-pub(super) struct Sent {
-    pub(super) key: String,
-    pub(super) kind: EventKind,
-    pub(super) etag: Option<String>,
+pub(in crate::whole) struct Sent {
+    pub(in crate::whole) key: String,
+    pub(in crate::whole) kind: EventKind,
+    pub(in crate::whole) etag: Option<String>,
     /// Whether its success means that it has changed something.
-    pub(super) is_change: bool,
-    pub(super) called: u64,
-    pub(super) returned: Option<u64>,
-    pub(super) returned_ms: u64,
-    pub(super) outcome: Outcome,
-    pub(super) request_id: Option<String>,
+    pub(in crate::whole) is_change: bool,
+    pub(in crate::whole) called: u64,
+    pub(in crate::whole) returned: Option<u64>,
+    pub(in crate::whole) returned_ms: u64,
+    pub(in crate::whole) outcome: Outcome,
+    pub(in crate::whole) request_id: Option<String>,
     /// The version that it has created.
-    pub(super) created: Option<String>,
+    pub(in crate::whole) created: Option<String>,
 }
 
 /// A status has said that everything before a time was delivered, when the consumer had this many events.
-pub(super) struct Watermark {
-    pub(super) before_ms: u64,
-    pub(super) delivered: usize,
+pub(in crate::whole) struct Watermark {
+    pub(in crate::whole) before_ms: u64,
+    pub(in crate::whole) delivered: usize,
 }
 
 /// The first delivery of each event, with its place among all deliveries.
 type Firsts<'a> = [(usize, &'a KeyEvent)];
 
-pub(super) fn judge(
+pub(in crate::whole) fn judge(
     sent: &[Sent],
     events: &[KeyEvent],
     watermarks: &[Watermark],
@@ -45,6 +45,7 @@ pub(super) fn judge(
         .collect();
     let by_request: BTreeMap<_, _> = firsts
         .iter()
+        .rev()
         .map(|(at, it)| (&it.event.source.request_id, *at))
         .collect();
     let acknowledged = sent.iter().filter(|it| it.outcome == Outcome::Ok);
@@ -88,6 +89,14 @@ fn check_sources(sent: &[Sent], firsts: &Firsts<'_>) -> Result<(), String> {
         .filter(|it| matches!(it.outcome, Outcome::Ok | Outcome::Unknown))
         .collect();
     for (_, found @ KeyEvent { key, event }) in firsts {
+        // The replay judges what rules do. A restore goes on after its request.
+        let is_restore = matches!(
+            event.kind,
+            EventKind::RestoreCompleted { .. } | EventKind::RestoreDelete
+        );
+        if is_restore || event.source.cause == Cause::Lifecycle {
+            continue;
+        }
         let etag = event.object.as_ref().map(|it| &it.etag);
         let fits = |it: &Sent, request_id| {
             (it.key.as_str(), it.kind, it.request_id.as_ref())
@@ -133,7 +142,10 @@ fn check_replay(firsts: &Firsts<'_>, stored: &BTreeSet<[String; 3]>) -> Result<(
             .map(|it| it.etag.clone())
             .unwrap_or_default();
         let was_there = match event.kind {
-            EventKind::Put | EventKind::DeleteMarkerCreated => {
+            EventKind::Put
+            | EventKind::Copy
+            | EventKind::CompleteMultipartUpload
+            | EventKind::DeleteMarkerCreated => {
                 versions.insert(name, etag);
                 continue;
             }

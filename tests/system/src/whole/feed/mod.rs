@@ -1,6 +1,6 @@
 //! Clients change a few keys of a bucket with a feed, and a consumer that often fails takes its events. `check` judges them.
 
-mod check;
+pub(super) mod check;
 mod sink;
 
 pub use sink::Sink;

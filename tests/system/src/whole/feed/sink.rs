@@ -27,7 +27,7 @@ impl Sink {
         Self::with(kind, None)
     }
 
-    pub(super) fn flaky(kind: &'static str, seed: u64) -> Arc<Self> {
+    pub(in crate::whole) fn flaky(kind: &'static str, seed: u64) -> Arc<Self> {
         Self::with(kind, Some(Mutex::new(Random::new(seed))))
     }
 

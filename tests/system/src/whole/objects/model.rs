@@ -1,8 +1,23 @@
-//! What the buckets must hold.
+//! What the buckets must hold: their keys, and the promises that answers have broken.
 
+use super::key::{Broken, Entry, Key, Presence, Rules};
+use super::reader::Reader;
 use crate::clients::cluster::Cluster as Clients;
-use crate::whole::settings::Settings;
+use crate::whole::fault::Fault;
+use crate::whole::feature::{Feature, Features};
+use crate::whole::settings::{LIFECYCLE_DAY, MAX_CLOCK_SKEW_MS, Settings};
 use bytes::Bytes;
+use parking_lot::Mutex;
+use std::collections::BTreeMap;
+
+/// Each has its own keys: one under each prefix in each bucket.
+pub(super) const WRITERS: usize = 3;
+/// No lifecycle rule applies to these keys.
+pub(super) const KEEP: &str = "keep/";
+/// These move to the tier.
+pub(super) const COLD: &str = "cold/";
+/// These move to the tier, and expire after a day.
+pub(super) const BRIEF: &str = "brief/";
 
 /// The bucket that has all features of a seed.
 pub const MAIN: &str = "main";
@@ -41,17 +56,59 @@ pub struct Version {
     pub is_lost: bool,
 }
 
+/// A bucket's name and a key.
+pub(super) type Place = (&'static str, String);
+
 /// The model.
 pub struct Model {
     buckets: Vec<Bucket>,
+    keys: Mutex<BTreeMap<Place, Key>>,
+    /// The first of each promise: later ones often follow from it.
+    broken: Mutex<BTreeMap<&'static str, String>>,
+    worked: Mutex<Features>,
 }
 
 impl Model {
     /// The empty buckets of a seed.
     #[must_use]
-    pub fn new(_: &Settings) -> Self {
+    pub fn new(settings: &Settings) -> Self {
+        let main = Bucket {
+            name: MAIN,
+            is_versioned: settings.has(Feature::Versions),
+            has_locks: settings.has(Feature::Locks),
+        };
+        let plain = Bucket {
+            name: PLAIN,
+            is_versioned: false,
+            has_locks: false,
+        };
+        let buckets = match main.is_versioned {
+            _ if settings.features.is_empty() => Vec::new(),
+            true => vec![main, plain],
+            false => vec![main],
+        };
+        // Expiry and retention follow most replicas' clocks, which only these faults set off by more than the bound.
+        let is_off = |it: &Fault| matches!(it, Fault::ClockBeyond | Fault::ClocksFar);
+        let slack_ms = (!settings.faults.iter().any(is_off)).then_some(2 * MAX_CLOCK_SKEW_MS);
+        let day_ms = u64::try_from(LIFECYCLE_DAY.as_millis()).ok();
+        let mut keys = BTreeMap::new();
+        for bucket in &buckets {
+            for prefix in [KEEP, COLD, BRIEF] {
+                let rules = Rules {
+                    is_versioned: bucket.is_versioned,
+                    expires_after_ms: day_ms
+                        .filter(|_| prefix == BRIEF && settings.has(Feature::Lifecycle)),
+                    slack_ms,
+                };
+                let places = (0..WRITERS).map(|writer| (bucket.name, format!("{prefix}{writer}")));
+                keys.extend(places.map(|place| (place, Key::new(rules))));
+            }
+        }
         Self {
-            buckets: Vec::new(),
+            buckets,
+            keys: Mutex::new(keys),
+            broken: Mutex::default(),
+            worked: Mutex::default(),
         }
     }
 
@@ -64,26 +121,85 @@ impl Model {
     /// All versions with a body whose id is known.
     #[must_use]
     pub fn versions(&self) -> Vec<Version> {
-        Vec::new()
+        let mut versions = Vec::new();
+        for ((bucket, name), key) in self.keys.lock().iter() {
+            versions.extend(key.known().filter_map(|entry| {
+                Some(Version {
+                    bucket,
+                    key: name.clone(),
+                    id: entry.id.clone()?,
+                    body: entry.body.clone()?.0,
+                    is_certain: entry.presence == Presence::There
+                        && key.rules.expires_after_ms.is_none(),
+                    is_encrypted: entry.is_encrypted,
+                    is_locked: entry.may_be_locked(0),
+                    is_lost: entry.is_lost,
+                })
+            }));
+        }
+        versions
     }
 
     /// Says that a version was lost on purpose, or is back. A lost one may be unreadable or gone, but never has other bytes.
-    pub fn set_lost(&self, _version: &Version, _is_lost: bool) {}
+    pub fn set_lost(&self, version: &Version, is_lost: bool) {
+        self.change(version, |entry| entry.is_lost = is_lost);
+    }
 
     /// Says that another part has deleted a version.
-    pub fn forget(&self, _version: &Version) {}
+    pub fn forget(&self, version: &Version) {
+        self.change(version, |entry| entry.presence = Presence::Gone);
+    }
+
+    fn change(&self, version: &Version, change: impl FnOnce(&mut Entry)) {
+        self.with(&(version.bucket, version.key.clone()), |key| {
+            let named = key.known().find(|it| it.id.as_ref() == Some(&version.id));
+            if let Some(write) = named.map(|it| it.write) {
+                change(&mut key.entries[write]);
+            }
+        });
+    }
 
     /// Whether any version is lost.
     #[must_use]
     pub fn has_losses(&self) -> bool {
-        false
+        self.versions().iter().any(|it| it.is_lost)
     }
 
     /// Reads every version, and compares it.
     ///
     /// # Errors
     /// The first one that is wrong, or unreadable without being lost.
-    pub async fn read_all(&self, _clients: &Clients) -> Result<(), String> {
-        Ok(())
+    pub async fn read_all(&self, clients: &Clients) -> Result<(), String> {
+        Reader::new(self, clients).read_all().await?;
+        let broken = self.take_broken().into_iter().next();
+        broken.map_or(Ok(()), |(promise, why)| Err(format!("{promise}: {why}")))
+    }
+
+    pub(super) fn places(&self) -> Vec<Place> {
+        self.keys.lock().keys().cloned().collect()
+    }
+
+    pub(super) fn with<T>(&self, place: &Place, act: impl FnOnce(&mut Key) -> T) -> T {
+        act(self.keys.lock().get_mut(place).expect("a key of the model"))
+    }
+
+    pub(super) fn judge(&self, place: &Place, judge: impl FnOnce(&mut Key) -> Result<(), Broken>) {
+        if let Err((promise, why)) = self.with(place, judge) {
+            let why = format!("/{}/{}: {why}", place.0, place.1);
+            self.broken.lock().entry(promise).or_insert(why);
+        }
+    }
+
+    pub(super) fn take_broken(&self) -> BTreeMap<&'static str, String> {
+        std::mem::take(&mut self.broken.lock())
+    }
+
+    /// Notes that a feature has done some work, if it has.
+    pub(super) fn note(&self, feature: Feature, has_worked: bool) {
+        self.worked.lock().extend(has_worked.then_some(feature));
+    }
+
+    pub(super) fn worked(&self) -> Features {
+        self.worked.lock().clone()
     }
 }

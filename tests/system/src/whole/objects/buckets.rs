@@ -1,0 +1,112 @@
+//! Gives buckets the settings that a seed's features need.
+
+use super::TIER;
+use super::model::{BRIEF, Bucket, COLD};
+use crate::clients::client::{Client, Request, create_bucket};
+use crate::random::mix;
+use crate::whole::feature::Feature;
+use crate::whole::part::Run;
+use http::Method;
+use ringfort_catalog::FeedState;
+use ringfort_s3::names::BucketName;
+use std::time::Duration;
+
+/// Sets the draw about default encryption apart from the others of a seed.
+const DEFAULTS: u64 = 0x64_6566_6175;
+
+pub(super) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
+    const VERSIONING: &str =
+        "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+    const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
+    create_bucket(run.clients, bucket.name).await?;
+    if bucket.is_versioned {
+        configure(run, bucket.name, "versioning", Some(VERSIONING)).await?;
+    }
+    if bucket.has_locks {
+        configure(run, bucket.name, "object-lock", Some(LOCK)).await?;
+    }
+    equip(run, bucket.name).await
+}
+
+pub(super) fn is_encrypted_by_default(run: Run<'_>) -> bool {
+    run.settings.has(Feature::Encryption)
+        && mix(run.cluster.world.seed ^ DEFAULTS).is_multiple_of(2)
+}
+
+/// Gives a bucket the seed's default encryption, and a feed.
+///
+/// # Errors
+/// A request failed.
+pub async fn equip(run: Run<'_>, bucket: &str) -> Result<(), String> {
+    const ENCRYPTION: &str = "<ServerSideEncryptionConfiguration><Rule><ApplyServerSideEncryptionByDefault>\
+        <SSEAlgorithm>AES256</SSEAlgorithm></ApplyServerSideEncryptionByDefault></Rule></ServerSideEncryptionConfiguration>";
+    if is_encrypted_by_default(run) {
+        configure(run, bucket, "encryption", Some(ENCRYPTION)).await?;
+    }
+    if !run.settings.has(Feature::Feed) {
+        return Ok(());
+    }
+    let gateway = run.cluster.gateways.running(0).ok_or("no gateway runs")?;
+    let name = BucketName::parse(bucket).map_err(|error| error.to_string())?;
+    let found = gateway.catalog().bucket_fresh(&name).await;
+    let found = found
+        .map_err(|error| error.to_string())?
+        .ok_or("a new bucket is missing")?;
+    // Each bucket of the model has a consumer of its name.
+    let has_consumer = run.model.buckets().iter().any(|it| it.name == bucket);
+    let turn_on = |feed: &mut FeedState| match has_consumer {
+        true => feed.requested = vec![format!("{bucket}/all")],
+        false => feed.is_enabled = true,
+    };
+    let changed = gateway.catalog().change_feed(&found, turn_on).await;
+    changed.map(drop).map_err(|error| error.to_string())
+}
+
+/// Gives a bucket the seed's lifecycle rules. Keys under `cold/` move to the tier; those under `brief/` also expire.
+///
+/// # Errors
+/// A request failed.
+pub async fn put_lifecycle_rules(run: Run<'_>, bucket: &str) -> Result<(), String> {
+    if !run.settings.has(Feature::Lifecycle) {
+        return Ok(());
+    }
+    let mut rules = vec![format!(
+        "<Filter><Prefix>{BRIEF}</Prefix></Filter><Expiration><Days>1</Days></Expiration>\
+         <NoncurrentVersionExpiration><NoncurrentDays>1</NoncurrentDays></NoncurrentVersionExpiration>\
+         <AbortIncompleteMultipartUpload><DaysAfterInitiation>1</DaysAfterInitiation></AbortIncompleteMultipartUpload>"
+    )];
+    if run.settings.has(Feature::Tiers) {
+        // Small versions move only by a rule that filters by size.
+        rules.extend([COLD, BRIEF].map(|prefix| {
+            format!(
+                "<Filter><And><Prefix>{prefix}</Prefix><ObjectSizeGreaterThan>1</ObjectSizeGreaterThan></And></Filter>\
+                 <Transition><Days>0</Days><StorageClass>{TIER}</StorageClass></Transition>\
+                 <NoncurrentVersionTransition><NoncurrentDays>0</NoncurrentDays><StorageClass>{TIER}</StorageClass>\
+                 </NoncurrentVersionTransition>"
+            )
+        }));
+    }
+    let rules = rules
+        .iter()
+        .map(|rule| format!("<Rule><Status>Enabled</Status>{rule}</Rule>"));
+    let rules = rules.collect::<Vec<_>>().concat();
+    let document = format!("<LifecycleConfiguration>{rules}</LifecycleConfiguration>");
+    configure(run, bucket, "lifecycle", Some(&document)).await
+}
+
+/// Puts a setting, or deletes it.
+pub(super) async fn configure(
+    run: Run<'_>,
+    bucket: &str,
+    setting: &str,
+    document: Option<&str>,
+) -> Result<(), String> {
+    let path = format!("/{bucket}");
+    let request = Request {
+        query: &[(setting, "")],
+        body: document.unwrap_or_default().to_owned().into(),
+        ..Request::new(document.map_or(Method::DELETE, |_| Method::PUT), &path)
+    };
+    let mut client = Client::new(run.clients, Duration::from_secs(30));
+    client.insist(request).await.map(drop)
+}
