@@ -121,6 +121,16 @@ def test_early_warnings(tmp_path):
     assert not fires_by_rates("RingfortNotMonitored", {'up{job="ringfort"}': 1}, tmp_path)
 
 
+def test_alerts_of_the_health_report(tmp_path):
+    for alert, series in [
+        ("RingfortProblem", 'ringfort_health_problems{job="ringfort", code="node-silent"}'),
+        ("RingfortDataUnreadable", 'ringfort_health_claims{job="ringfort", kind="readable", state="broken"}'),
+        ("RingfortHealthUnknown", 'ringfort_health_state{job="ringfort", state="unknown"}'),
+    ]:
+        assert fires_by_rates(alert, {series: 1}, tmp_path)
+        assert not fires_by_rates(alert, {series: 0}, tmp_path)
+
+
 def test_the_alert_for_lost_fragments(tmp_path):
     lost = 'ringfort_rebuild_unrecoverable_total{job="ringfort"}'
     assert fires_by_rates("RingfortFragmentsLost", {lost: 1}, tmp_path)
@@ -253,7 +263,7 @@ def test_alerts_of_lost_nodes(cluster_and_prometheus):
     # What is deleted while all replicas are there is soon forgotten.
     for key in keys:
         s3.delete_object(Bucket="alerts-of-nodes", Key=key)
-    prometheus.wait_fires("RingfortProcessDown", "RingfortReplicasMissing", "RingfortGarbageWaits")
+    prometheus.wait_fires("RingfortProcessDown", "RingfortReplicasMissing", "RingfortGarbageWaits", "RingfortProblem")
     wait_until(lambda: not {"RingfortUnavailable", "RingfortRequestsFail"} & prometheus.firing(), "no alert of an outage", 90)
     cluster.nodes[1].kill()
     prometheus.wait_fires("RingfortUnavailable")

@@ -116,7 +116,7 @@ def test_a_removed_node_is_shut_out(three, name):
 def test_a_revoked_gateway_is_shut_out_for_good(three, name):
     s3_client(three.endpoints[0], three.keys).put_object(Bucket=name, Key="a", Body=b"before")
     gateway = json.loads((three.folder / "g1" / "identity.json").read_text())["id"]
-    assert gateway in three.command("status").stdout
+    assert gateway in three.command("status", "--verbose").stdout
     assert "32 digits" in three.command("cluster", "revoke-certificate", gateway[:8]).stderr
     for _ in range(2):
         three.wait_for_layout(three.admin("cluster", "revoke-certificate", gateway)["version"])

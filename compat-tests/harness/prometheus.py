@@ -72,9 +72,9 @@ class Prometheus:
         return float(found[0]["value"][1]) if found else None
 
     def firing(self):
-        names = {alert["labels"]["alertname"] for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"}
-        # That one depends on the machine that runs the tests.
-        return names - {"RingfortDiskAlmostFull"}
+        firing = [alert["labels"] for alert in self.ask("alerts")["alerts"] if alert["state"] == "firing"]
+        # Free space depends on the machine that runs the tests.
+        return {it["alertname"] for it in firing if it.get("code") != "disk-nearly-full"} - {"RingfortDiskAlmostFull"}
 
     def wait_fires(self, *names):
         wait_until(lambda: set(names) <= self.firing(), f"alerts {names}", 60, 0.3)

@@ -18,6 +18,30 @@ groups:
           summary: Prometheus finds no Ringfort process
           description: No other alert can fire. Check that the processes exist, and the targets of the job `ringfort`.
 
+      - alert: RingfortProblem
+        expr: max by (code) (ringfort_health_problems{job="ringfort"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The health report has the problem {{ $labels.code }}"
+          description: "`ringfort doctor` says what happened, what is at risk, and what to run."
+
+      - alert: RingfortDataUnreadable
+        expr: max by (kind) (ringfort_health_claims{job="ringfort", kind=~"readable|keys|tier", state="broken"}) > 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "Objects cannot be read: the claim {{ $labels.kind }} is broken"
+          description: Bodies, an encryption key or a tier are missing. `ringfort doctor` says what brings them back.
+
+      - alert: RingfortHealthUnknown
+        expr: min(ringfort_health_state{job="ringfort", state="unknown"}) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: No process has a recent health report
+          description: The alerts that rest on it cannot fire. Run `ringfort doctor`, and scrape at least every two minutes.
+
       - alert: RingfortUnavailable
         expr: max(ringfort_partitions{job="ringfort", state="without_quorum"}) > 0
         for: 1m
@@ -74,7 +98,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "{{ $value }} disks have slow fsyncs"
-          description: "`ringfort status` names them. A disk that stays slow should be replaced."
+          description: "`ringfort doctor` names them. A disk that stays slow should be replaced."
 
       - alert: RingfortDamageFound
         expr: sum by (instance, disk) (increase(ringfort_scrub_found_total{job="ringfort"}[1d])) > 0
@@ -88,7 +112,7 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Damage on disk {{ $labels.disk }} of {{ $labels.instance }} could not be repaired"
-          description: No other replica has the data, or the node must restart to rebuild its index. `ringfort status` says which.
+          description: No other replica has the data, or the node must restart to rebuild its index. `ringfort doctor` says which.
 
       - alert: RingfortFragmentsLost
         expr: increase(ringfort_rebuild_unrecoverable_total{job="ringfort"}[1h]) > 0

@@ -70,7 +70,7 @@ pub(crate) async fn start(
         return Err(ApiError::new(
             StatusCode::NOT_FOUND,
             "NoSuchNode",
-            format!("no node is called {name}: `ringfort status` lists them"),
+            format!("no node is called {name}: `ringfort status --verbose` lists them"),
         ));
     }
     let asked = nodes.iter().map(|node| {

@@ -46,7 +46,7 @@ pub(crate) enum ClusterCommand {
 /// Whose certificate is revoked.
 #[derive(Args)]
 pub(crate) struct RevokeCertificateArgs {
-    /// The id of the process, from `ringfort status` or from identity.json in its folder
+    /// The id of the process, from `ringfort status --verbose` or from identity.json in its folder
     id: String,
     #[command(flatten)]
     admin: AdminArgs,

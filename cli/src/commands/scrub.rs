@@ -76,7 +76,7 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
             .into_iter()
             .map(|pass| vec![pass.node, pass.disk, pass.number.to_string()]);
         print_table(&["NODE", "DISK", "PASS"], rows.collect());
-        anstream::println!("started; `ringfort status` shows the progress");
+        anstream::println!("started; `ringfort status --verbose` shows the progress");
         return Ok(code(true));
     }
     let request = || async {
@@ -121,7 +121,7 @@ fn assess(
             let why = format!("node {}: {why}", started.node);
             return Verdict::Blocked {
                 outcome: Err(Failure::failed(format!(
-                    "{why}; the scrub continues on the other nodes, and `ringfort status` shows the progress"
+                    "{why}; the scrub continues on the other nodes, and `ringfort status --verbose` shows the progress"
                 ))),
                 progress: Progress::new(why),
                 patience: PATIENCE,

@@ -269,7 +269,7 @@ fn process_named(layout: &Layout, id: &str) -> Result<NodeId, String> {
     let found = NodeId::parse(id).or_else(|| node_named(layout, id).ok());
     found.ok_or_else(|| {
         format!(
-            "\"{id:.64}\" is not the id of a process: give all 32 digits, from `ringfort status` or from identity.json in its folder"
+            "\"{id:.64}\" is not the id of a process: give all 32 digits, from `ringfort status --verbose` or from identity.json in its folder"
         )
     })
 }

@@ -49,7 +49,7 @@ pub type IsClaimed = Arc<dyn Fn(Claim) -> BoxFuture<Result<bool, String>> + Send
 pub(crate) const NOBODY: NodeId = NodeId([0; 16]);
 /// Why a token can no longer be revoked.
 pub(crate) const USED: &str =
-    "the token has already been used: `ringfort status` lists the nodes that have joined";
+    "the token has already been used: `ringfort status --verbose` lists the nodes that have joined";
 /// Why a token is no longer valid.
 pub(crate) const OVER: &str =
     "the token has expired: create another one with `ringfort cluster token`";

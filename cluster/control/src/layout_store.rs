@@ -52,7 +52,7 @@ pub enum LayoutError {
     /// Two layouts of one version: somebody has decided twice.
     #[error(
         "two different layouts of version {version} exist, because a folder was restored from an old copy or two \
-         authorities are running: stop changing the layout, and compare `ringfort status` of all nodes"
+         authorities are running: stop changing the layout, and compare `ringfort status --verbose` of all nodes"
     )]
     Fork {
         /// The version.
