@@ -194,6 +194,7 @@ impl Settings {
 
     /// Adds what the features need. No draw depends on which features there are, so that a seed can be shrunk.
     fn fit_features(&mut self, seed: u64, bias: &Bias) {
+        self.lighten();
         let mut random = Random::new(mix(seed ^ WITH_FEATURES));
         let code = match self.nodes {
             0..=4 => "2+1",
@@ -208,6 +209,19 @@ impl Settings {
             if is_drawn && needs.iter().any(|it| self.has(*it)) {
                 self.faults.push(*fault);
             }
+        }
+    }
+
+    /// Leaves most of a seed's CPU time to the features. Seeds without features run the other workloads in full.
+    fn lighten(&mut self) {
+        self.clients = self.clients.min(2);
+        self.pause_ms = self.pause_ms.max(400);
+        self.has_ballast = false;
+        if self.theme != Theme::OlderVersions {
+            self.versions_pause_ms = self.versions_pause_ms.max(250);
+        }
+        if self.lasts > Duration::from_secs(8) {
+            (self.lasts, self.calm_ms) = (self.lasts / 2, self.calm_ms / 2);
         }
     }
 
