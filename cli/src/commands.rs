@@ -7,6 +7,7 @@ mod bucket;
 mod bucket_restore;
 mod cluster;
 mod config;
+mod damage;
 mod definition;
 mod doctor;
 mod feed;
@@ -85,6 +86,9 @@ pub(crate) enum Command {
     Scrub(scrub::ScrubArgs),
     /// Read back everything on the disks, and check that every object can be read
     Verify(verify::VerifyArgs),
+    /// List the versions that cannot be read, check them again, or accept their loss
+    #[command(subcommand)]
+    Damage(damage::DamageCommand),
     /// Show and change which disks hold which data
     #[command(subcommand)]
     Layout(layout::LayoutCommand),
@@ -168,6 +172,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Repair(args) => repair::run(args).await,
         Command::Scrub(args) => scrub::run(&args, true).await,
         Command::Verify(args) => verify::run(args).await,
+        Command::Damage(command) => damage::run(command).await,
         Command::Layout(command) => layout::run(command).await,
         Command::UnsafeRecover(args) => recover::run(args).await,
         Command::Backup(command) => backup::run(command).await,

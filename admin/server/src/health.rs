@@ -322,10 +322,11 @@ pub(crate) async fn paused_moves(layout: &Arc<Layout>) -> Option<u64> {
 
 pub(crate) async fn doctor(
     (state, foreign): (AdminState, Option<Extension<Arc<ForeignCalls>>>),
-    _: Caller,
+    caller: Caller,
     _: GetDiagnosis,
 ) -> Result<Diagnosis, ApiError> {
-    let status = evidence(&state, foreign.as_ref().map(|calls| &*calls.0)).await;
+    let mut status = evidence(&state, foreign.as_ref().map(|calls| &*calls.0)).await;
+    crate::damage::add_names(&state, &caller, &mut status).await;
     let mut diagnosis = report(&status);
     let findings = &mut diagnosis.findings;
     // The records of keys need a quorum, and its loss is reported already.

@@ -12,6 +12,7 @@ mod bucket_restore;
 mod buckets;
 mod caller;
 mod console;
+mod damage;
 mod error;
 mod feed;
 mod handler;
@@ -66,6 +67,7 @@ use ringfort_coordinator::Coordinator;
 use ringfort_feed::Feeds;
 use ringfort_notify::Notifier;
 use ringfort_objects::Objects;
+use ringfort_objects::damage::DamageLog;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_tiers::Tiers;
@@ -80,6 +82,8 @@ pub struct AdminState {
     pub catalog: Catalog,
     /// The catalog's coordinator.
     pub coordinator: Arc<Coordinator>,
+    /// The versions that cannot be read.
+    pub damage: DamageLog,
     /// The change feeds.
     pub feeds: Feeds,
     /// Resolves credentials.

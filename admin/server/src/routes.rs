@@ -70,6 +70,9 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::Maintain), repair::start_repair)
         .add(Operator(Right::Maintain), feed::change)
         .add(Operator(Right::InspectObjects), verify::page)
+        .add(Operator(Right::InspectObjects), damage::list)
+        .add(Operator(Right::InspectObjects), damage::check)
+        .add(Operator(Right::Recover), damage::accept)
         .add(Operator(Right::RestoreObjects), bucket_restore::page).with(Limits::BUCKET_RESTORE)
 
         .add(Operator(Right::ReadCluster), rewrite::list)

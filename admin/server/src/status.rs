@@ -20,20 +20,24 @@ type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
 
 pub(crate) async fn status(
     state: AdminState,
-    _: Caller,
+    caller: Caller,
     _: GetStatus,
 ) -> Result<ClusterStatus, ApiError> {
-    Ok(gather(&state).await)
+    let mut status = gather(&state).await;
+    crate::damage::add_names(&state, &caller, &mut status).await;
+    Ok(status)
 }
 
 /// Asks all nodes, and builds the status from those that answer.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
-    let (status, links, tiers) = tokio::join!(
+    let (status, damage, links, tiers) = tokio::join!(
         Box::pin(gather_nodes(state)),
+        crate::damage::for_status(state),
         crate::replication::for_status(state),
         crate::tiers::for_status(state)
     );
     ClusterStatus {
+        damage: Some(damage),
         bucket_replication_error: links.as_ref().err().cloned(),
         bucket_replication: links.unwrap_or_default(),
         tiers_error: tiers.as_ref().err().cloned(),

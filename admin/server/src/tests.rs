@@ -43,6 +43,10 @@ impl Process {
         let router = router(AdminState {
             catalog: catalog.clone(),
             coordinator: Arc::clone(catalog.coordinator()),
+            damage: ringfort_objects::damage::DamageLog::new(
+                ringfort_objects::Objects::new(catalog.clone()),
+                Default::default(),
+            ),
             feeds: ringfort_feed::Feeds::new(catalog.clone()),
             identities: IdentityService::new(catalog.clone(), &[], &[]),
             notifier: ringfort_notify::Notifier::new(catalog.clone(), Default::default()),

@@ -22,6 +22,9 @@ endpoints! {
 /// A page takes seconds, unless its reads have to run into their own timeouts.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(300);
 
+/// A date that lies further in the future is no evidence: its clock was wrong.
+pub const CLOCK_TOLERANCE_MS: u64 = 300_000;
+
 /// Which records of the damage log.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(default, deny_unknown_fields)]
@@ -122,6 +125,8 @@ pub struct DamageGroup {
     pub cause: DamageCause,
     /// The tier, or the key as `NAME:GENERATION`; empty for other causes.
     pub subject: String,
+    /// What the check of the first example has found. It names no object.
+    pub reason: String,
     /// How many versions.
     pub versions: u64,
     /// Whether there are more than were counted.
@@ -152,6 +157,42 @@ pub struct VerificationState {
     pub advanced_ms: Option<u64>,
     /// Why the pass in progress waits.
     pub error: Option<String>,
+}
+
+impl DamageCause {
+    /// What would bring such versions back, in a sentence.
+    #[must_use]
+    pub fn remedy(self, subject: &str, disks: &[String], remotes: &[String]) -> String {
+        let copy = match remotes {
+            [] => "upload the data again and delete the damaged versions".to_owned(),
+            _ => format!(
+                "copy the replicas back from {} and delete the damaged versions",
+                remotes.join(" or ")
+            ),
+        };
+        match self {
+            Self::BodyLost if disks.is_empty() => format!("No disk has the data: {copy}."),
+            Self::BodyLost => format!(
+                "If you still have the old disk {}, add it unchanged to its node's --data as a further folder and restart the node; otherwise {copy}.",
+                disks.join(" or ")
+            ),
+            Self::TieredBodyLost => format!(
+                "Put the objects back into the remote bucket of the tier {subject} and run `ringfort damage check`; otherwise {copy}."
+            ),
+            Self::KeyMissing => {
+                let (key, generation) = subject.rsplit_once(':').unwrap_or((subject, "?"));
+                format!(
+                    "Put generation {generation} of the KMS key {key} back into its source and run `ringfort damage check`; otherwise {copy}."
+                )
+            }
+            Self::WrongParity => {
+                "Download the data, upload it again, and delete the damaged versions.".to_owned()
+            }
+            Self::Suspected => {
+                "Bring back what the check waits for, and run `ringfort damage check`.".to_owned()
+            }
+        }
+    }
 }
 
 impl DamageState {

@@ -6,6 +6,7 @@
 mod causes;
 mod cluster;
 mod codes;
+mod damage;
 mod disks;
 mod feeds;
 mod foreign;
@@ -32,6 +33,7 @@ type Look = fn(&ClusterStatus, &mut Vec<Finding>);
 const LOOKS: &[(Look, ClaimKind)] = &[
     (foreign::look, ClaimKind::Cluster),
     (cluster::look, ClaimKind::Cluster),
+    (damage::look, ClaimKind::Readable),
     (codes::look, ClaimKind::Redundant),
     (nodes::look, ClaimKind::Cluster),
     (disks::look, ClaimKind::Redundant),
@@ -42,7 +44,8 @@ const LOOKS: &[(Look, ClaimKind)] = &[
 ];
 
 /// Who states claims.
-const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[cluster::claims, jobs::claims];
+const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] =
+    &[damage::claims, cluster::claims, jobs::claims];
 
 /// The whole report.
 #[must_use]

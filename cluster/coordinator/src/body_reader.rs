@@ -5,6 +5,7 @@ use super::{BucketRef, Coordinator, ReadError};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::stream::{self, Stream, TryStreamExt as _};
+use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::data_key::{DataKey, StoredKey};
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{BodyPlace, ChunkOwner, ChunkRef, ObjectHead};
@@ -55,7 +56,12 @@ impl Coordinator {
         let (coordinator, place, size) = (self.clone(), head.body.clone(), head.size);
         let start = async move {
             let owner = owner.map_err(|error| ReadError::NotEnoughReplicas(error.to_string()))?;
-            let chunks = coordinator.data_chunks(&place, size).await?;
+            let listed = coordinator.data_chunks(&place, size).await;
+            if matches!(listed, Err(ReadError::Corrupt(_))) {
+                let lost = Suspicion::of_body(owner.bucket, &owner.key, owner.owner, FoundBy::Read);
+                coordinator.suspect_damage(lost);
+            }
+            let chunks = listed?;
             let download = Download {
                 coordinator,
                 owner: Arc::new(owner),

@@ -13,6 +13,7 @@ use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::Reason;
 use ringfort_ring::slots::Slots;
+use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::data_key::DataKey;
 use ringfort_types::fragment::Geometry;
 use ringfort_types::id::ChunkId;
@@ -40,7 +41,7 @@ pub(super) struct ChunkRead {
     /// Of the plaintext if there is a key, and of the stored bytes otherwise.
     pub(super) range: Range<u32>,
     pub(super) key: Option<DataKey>,
-    /// If it is known, a replica that lacks the chunk gets a hint.
+    /// If it is known, a replica that lacks the chunk gets a hint, and a lost chunk is reported.
     pub(super) owner: Option<Arc<ChunkOwner>>,
     /// Whether the caller only wants to know that the chunk is there.
     pub(super) is_probe: bool,
@@ -144,7 +145,14 @@ impl Coordinator {
         read: ChunkRead,
     ) -> impl Future<Output = Result<Vec<Bytes>, ReadError>> + use<> {
         let (coordinator, mut task) = (self.clone(), JoinSet::new());
-        task.spawn(async move { coordinator.fetch_chunk(&read).await });
+        task.spawn(async move {
+            let fetched = coordinator.fetch_chunk(&read).await;
+            if let (Err(ReadError::Corrupt(_)), Some(owner)) = (&fetched, &read.owner) {
+                let suspicion = Suspicion::of_chunk(owner, read.chunk.id, FoundBy::Read);
+                coordinator.suspect_damage(suspicion);
+            }
+            fetched
+        });
         async move {
             let ended = task.join_next().await.expect("a task was spawned");
             ended.map_err(|error| {

@@ -20,6 +20,7 @@ mod garbage;
 mod health;
 mod hedge;
 mod hints;
+mod inline_check;
 mod jobs;
 mod key_queue;
 mod list;

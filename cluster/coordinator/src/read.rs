@@ -11,6 +11,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::acceptor::{Reason, Refusal};
 use ringfort_ring::register::reader::{Reader, Reading};
+use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::RowKey;
 use ringfort_wire::message::{ReadReply, ReadRequest};
 use ringfort_wire::task::boxed;
@@ -317,7 +318,13 @@ impl Coordinator {
                     let fetch = self.fetch_inline(bucket, row, place, wanted, &agreed.holders);
                     match Box::pin(fetch).await {
                         Some(found) => body = found,
-                        None => return Ok(None),
+                        None => {
+                            // Rows of hidden buckets are no versions.
+                            if rotten.is_some() && !row.bucket.may_use_reserve() {
+                                self.suspect_damage(Suspicion::of_row(row, FoundBy::Read));
+                            }
+                            return Ok(None);
+                        }
                     }
                 }
             }

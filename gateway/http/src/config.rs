@@ -5,6 +5,7 @@ use ringfort_access::oidc::Issuer;
 use ringfort_import::SourceClient;
 use ringfort_kms::KmsConfig;
 use ringfort_notify::WebhookClient;
+pub use ringfort_objects::damage::VerificationPace;
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
@@ -62,6 +63,8 @@ pub struct GatewayConfig {
     pub crowded_stall_timeout: Duration,
     /// How long a day of lifecycle rules lasts. Only tests make it shorter than 24 hours; the same on every gateway.
     pub lifecycle_day: Duration,
+    /// How often all versions are verified, and damaged ones checked again.
+    pub verification: VerificationPace,
     /// The minimum size of every part of an upload but the last. Only tests make it smaller than S3's.
     pub part_bytes_min: u64,
     /// Once shutdown has begun, `/health/ready` says so for this long before new connections are refused, so that a
@@ -98,6 +101,7 @@ impl Default for GatewayConfig {
             crowded_stall_timeout: Duration::from_secs(25),
             lifecycle_day: Duration::from_hours(24),
             part_bytes_min: ringfort_objects::limits::PART_BYTES_MIN,
+            verification: VerificationPace::default(),
             drain_delay: Duration::from_secs(1),
             shutdown_grace: Duration::from_secs(30),
         }

@@ -8,6 +8,7 @@ use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
 use ringfort_notify::Notifier;
 use ringfort_objects::Objects;
+use ringfort_objects::damage::DamageLog;
 use ringfort_objects::tier_store::TierStores;
 use ringfort_replication::Replicator;
 use ringfort_s3::sigv4::Verifier;
@@ -20,6 +21,7 @@ pub struct Gateway {
     coordinator: Arc<Coordinator>,
     catalog: Catalog,
     objects: Objects,
+    damage: DamageLog,
     tiers: Tiers,
     replicator: Replicator,
     notifier: Notifier,
@@ -62,6 +64,7 @@ impl Gateway {
         let notifier = Notifier::new(catalog.clone(), config.webhook_client.clone());
         objects.feeds().register(Arc::new(notifier.clone()));
         Arc::new(Self {
+            damage: DamageLog::new(objects.clone(), config.verification),
             tiers: Tiers::new(objects.clone()),
             objects,
             notifier,
@@ -91,6 +94,7 @@ impl Gateway {
             coordinator: Arc::clone(&self.coordinator),
             catalog: self.catalog.clone(),
             objects: self.objects.clone(),
+            damage: self.damage.clone(),
             tiers: self.tiers.clone(),
             replicator: self.replicator.clone(),
             notifier: self.notifier.clone(),
@@ -135,6 +139,12 @@ impl Gateway {
     #[must_use]
     pub fn objects(&self) -> &Objects {
         &self.objects
+    }
+
+    /// The versions that cannot be read.
+    #[must_use]
+    pub fn damage(&self) -> &DamageLog {
+        &self.damage
     }
 
     /// The storage classes that live in other stores.

@@ -78,7 +78,8 @@ impl ObjectHandle<'_> {
         if key.is_none() && head.body.envelope().is_some() {
             key = self
                 .open_cipher(head.body.key(), None, KeyUse::Body)
-                .await?
+                .await
+                .inspect_err(|error| self.note_failure(head, error))?
                 .data_key()
                 .cloned();
         }
@@ -121,15 +122,17 @@ impl ObjectHandle<'_> {
                 range,
             ))
         };
-        Box::pin(stream::once(start).try_flatten())
+        self.watched(head, Box::pin(stream::once(start).try_flatten()))
     }
 
     /// The chunks and parts of a body, wherever it is.
     pub(crate) async fn body_list(&self, head: &ObjectHead) -> Result<BodyList, ReadError> {
-        match self.remote_body(head).await? {
-            Some(remote) => Ok(BodyList::clone(&remote.list)),
-            None => self.coordinator().body_list(&head.body).await,
-        }
+        let list = match self.remote_body(head).await {
+            Ok(Some(remote)) => Ok(BodyList::clone(&remote.list)),
+            Ok(None) => self.coordinator().body_list(&head.body).await,
+            Err(error) => Err(error),
+        };
+        list.inspect_err(|error| self.note_failure(head, &error.clone().into()))
     }
 
     /// Decodes, verifies and stores a whole body.

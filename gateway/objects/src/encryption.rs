@@ -116,7 +116,8 @@ impl ObjectHandle<'_> {
     ) -> Result<(), OperationError> {
         version.cipher = self
             .open_cipher(version.head.body.key(), customer, usage)
-            .await?;
+            .await
+            .inspect_err(|error| self.note_failure(&version.head, error))?;
         Ok(version.cipher.open_checksums(&mut version.head.checksums)?)
     }
 

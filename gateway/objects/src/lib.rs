@@ -10,6 +10,7 @@ mod actor;
 mod body;
 mod cleanup;
 mod commit;
+pub mod damage;
 mod delete;
 mod encryption;
 mod events;

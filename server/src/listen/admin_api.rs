@@ -75,6 +75,7 @@ impl AdminApi {
         AdminState {
             catalog: gateway.catalog().clone(),
             coordinator: Arc::clone(coordinator),
+            damage: gateway.damage().clone(),
             feeds: gateway.objects().feeds().clone(),
             identities: Arc::clone(gateway.identities()),
             notifier: gateway.notifier().clone(),

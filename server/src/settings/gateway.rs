@@ -12,6 +12,7 @@ const ADMIN_PORT_SETTINGS: &[&str] = &[
     "default-encryption",
     "allow-sse-c-over-http",
     "lifecycle-day",
+    "verify-interval",
     "oidc-",
     "public-url",
     "region",
@@ -143,6 +144,10 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_BODY_MEMORY_MIB")]
             #[serde(skip_serializing_if = "Option::is_none")]
             body_memory_mib: Option<u32>,
+            /// How often every version's chunks and key are verified; 0: never. Use the same in every process [default: 7d]
+            #[arg(long, env = "RINGFORT_VERIFY_INTERVAL")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            verify_interval: Option<$crate::settings::DurationArg>,
             /// For tests: the length of a day for lifecycle rules; must be the same on every gateway [default: 24h]
             #[arg(long, env = "RINGFORT_LIFECYCLE_DAY")]
             #[serde(skip_serializing_if = "Option::is_none")]

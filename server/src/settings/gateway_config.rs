@@ -9,7 +9,7 @@ use crate::settings::kms;
 use crate::settings::oidc;
 use crate::settings::{self, DurationArg};
 use ringfort_coordinator::CoordinatorOptions;
-use ringfort_gateway::config::GatewayConfig;
+use ringfort_gateway::config::{GatewayConfig, VerificationPace};
 use ringfort_kms::KeyName;
 use ringfort_s3::encryption::ManagedEncryption;
 use std::net::SocketAddr;
@@ -37,6 +37,7 @@ impl GatewayFlags {
             shutdown_grace: drain.timeout,
             download_stall_timeout: download_stall_timeout(self.download_stall_timeout)?,
             lifecycle_day: lifecycle_day(self.lifecycle_day)?,
+            verification: verification(self.verify_interval)?,
             trusted_proxies: settings::trusted_proxies(&self.trusted_proxy)?,
             default_object_ownership: settings::object_ownership(ownership)?,
             kms: kms::config(self)?,
@@ -93,6 +94,20 @@ fn download_stall_timeout(given: Option<DurationArg>) -> Result<Duration, Failur
         ));
     }
     Ok(timeout)
+}
+
+/// How often versions are verified, from settings. A short interval also makes rechecks more frequent.
+fn verification(interval: Option<DurationArg>) -> Result<VerificationPace, Failure> {
+    let mut pace = VerificationPace::default();
+    pace.period = interval.map_or(pace.period, |span| span.0);
+    if pace.period >= Duration::from_secs(1) {
+        pace.recheck_every = pace.recheck_every.min(pace.period);
+    } else if !pace.period.is_zero() {
+        return Err(Failure::usage(
+            "--verify-interval must be 0, or at least 1s",
+        ));
+    }
+    Ok(pace)
 }
 
 /// How long a day of lifecycle rules lasts, from settings.

@@ -103,11 +103,11 @@ impl Process {
         })
     }
 
-    /// Starts the gateway's background jobs. A process without S3 only keeps its Vault token alive.
+    /// Starts the gateway's background jobs. A process without S3 only records damage and keeps its Vault token alive.
     pub(super) fn start_jobs(&self, parts: &Parts) {
         match self.plan.s3_listen {
             Some(_) => parts.gateway.start_background(&self.stops),
-            None => parts.gateway.start_token_renewal(&self.stops),
+            None => parts.gateway.start_common_jobs(&self.stops),
         }
         parts.gateway.coordinator().jobs().adopt(&self.early_jobs);
     }

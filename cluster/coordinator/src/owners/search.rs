@@ -7,8 +7,9 @@ use crate::{BucketRef, Coordinator, OlderVersion, ReadError};
 use parking_lot::Mutex;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
-use ringfort_types::id::ObjectKey;
-use ringfort_types::manifest::BodyOwner;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::{BodyOwner, KeyState};
+use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
 /// A version is usually created within this time of the start of its operation.
@@ -43,6 +44,30 @@ const fn id_of(owner: &BodyOwner) -> [u8; 16] {
 }
 
 impl Coordinator {
+    /// The version of a key whose body has this owner, if any.
+    ///
+    /// # Errors
+    /// If reading the key or listing its versions fails.
+    #[boxed]
+    pub async fn version_of(
+        &self,
+        bucket: BucketRef,
+        key: &ObjectKey,
+        owner: BodyOwner,
+    ) -> Result<Option<Ballot>, ReadError> {
+        let row = RowKey::object(bucket.id, key.clone());
+        let state = self.read::<KeyState>(bucket, &row, false).await?.state;
+        let state = state.unwrap_or_default();
+        match &state.head {
+            Some(head) if head.owner == owner => Ok(Some(head.version)),
+            _ if state.has_noted_versions() => {
+                let owners = HashSet::from([owner]);
+                Ok(self.versions_of(bucket, key, &owners).await?.remove(&owner))
+            }
+            _ => Ok(None),
+        }
+    }
+
     /// The version of each of these owners. One that is left out has no version that existed throughout the call.
     pub(super) async fn versions_of(
         &self,

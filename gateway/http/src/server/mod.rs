@@ -40,7 +40,7 @@ impl Gateway {
     /// Starts all background tasks. They run until `shutdown` turns true.
     pub fn start_background(self: &Arc<Self>, shutdown: &watch::Receiver<bool>) {
         let jobs = self.coordinator().jobs();
-        self.start_token_renewal(shutdown);
+        self.start_common_jobs(shutdown);
         let catalog = self.catalog().clone();
         jobs.spawn("seal-credentials", shutdown, move || {
             let catalog = catalog.clone();
@@ -80,16 +80,24 @@ impl Gateway {
         jobs.spawn("import", shutdown, move || {
             run_imports(catalog.clone(), objects.clone(), client.clone())
         });
+        let damage = self.damage().clone();
+        jobs.spawn("verify", shutdown, move || {
+            damage.clone().verify_on_schedule()
+        });
         let replicator = self.replicator().clone();
         let consumer = Arc::new(replicator.clone());
         self.objects().feeds().register(consumer);
         jobs.spawn("replication", shutdown, move || replicator.clone().run());
     }
 
-    /// Renews the Vault token, if there is one. A node that serves no S3 needs only this task.
-    pub fn start_token_renewal(&self, shutdown: &watch::Receiver<bool>) {
+    /// Records damage, and renews the Vault token if there is one. A node that serves no S3 needs only these tasks.
+    pub fn start_common_jobs(&self, shutdown: &watch::Receiver<bool>) {
+        let (jobs, damage) = (self.coordinator().jobs(), self.damage().clone());
+        jobs.spawn("record-damage", shutdown, move || {
+            damage.clone().record_damage()
+        });
         if self.config().kms.vault.is_some() {
-            let (jobs, kms) = (self.coordinator().jobs(), self.catalog().kms().clone());
+            let kms = self.catalog().kms().clone();
             jobs.spawn(ringfort_kms::RENEW_TOKEN_JOB, shutdown, move || {
                 let kms = kms.clone();
                 async move { kms.keep_token_alive().await }

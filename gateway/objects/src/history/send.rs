@@ -59,14 +59,15 @@ impl ObjectHandle<'_> {
         if let Some(remote) = self.remote_body(&version.head).await? {
             let chunks = remote.list.chunks.clone();
             let stored = remote.chunks(coordinator, 0..chunks.len());
-            return Ok(export_chunks(chunks, stored));
+            return Ok(export_chunks(chunks, self.watched(&version.head, stored)));
         }
         if version.head.body.is_inline() && version.head.size > 0 {
             let (chunks, stored) = stored_chunks::inline(&version.head, &version.inline)?;
             return Ok(export_chunks(chunks, stored));
         }
         let list = coordinator.body_list(&version.head.body).await?;
-        Ok(stored_chunks::export(coordinator, list.chunks))
+        let (length, stored) = stored_chunks::export(coordinator, list.chunks);
+        Ok((length, self.watched(&version.head, stored)))
     }
 
     /// Changes what the object at a position records about its replication, unless it is gone.

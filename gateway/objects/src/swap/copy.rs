@@ -103,7 +103,7 @@ impl ObjectHandle<'_> {
             None => (chunks.clone(), stored_chunks::whole(coordinator, chunks)),
         };
         let body = self
-            .copy_chunks(head, &chunks, stored, owner.clone())
+            .copy_chunks(head, &chunks, self.watched(head, stored), owner.clone())
             .await?;
         let list = BodyList {
             chunks: body.chunks().to_vec(),

@@ -35,6 +35,8 @@ pub struct RemoteBody {
 enum ReadPurpose {
     /// For its bytes.
     Use,
+    /// To see whether it is still there. So no cache may answer.
+    Check,
     /// To give up another copy. So no cache may answer, and the store must not announce an expiry.
     Evidence,
 }
@@ -44,6 +46,16 @@ impl TierStores {
     pub async fn open_body(&self, body: &TieredBody, size: u64) -> Result<RemoteBody, ReadError> {
         let client = self.readable(&body.tier).await?;
         client.open_body(body, size).await
+    }
+
+    /// Like [`Self::open_body`], but reads the list from the store, even if it is cached.
+    pub(crate) async fn open_body_fresh(
+        &self,
+        body: &TieredBody,
+        size: u64,
+    ) -> Result<RemoteBody, ReadError> {
+        let client = self.readable(&body.tier).await?;
+        client.open_for(ReadPurpose::Check, body, size).await
     }
 }
 
@@ -127,7 +139,7 @@ impl TierClient {
 impl ReadPurpose {
     fn check(self, download: &Download) -> Result<(), ReadError> {
         match self {
-            Self::Use => Ok(()),
+            Self::Use | Self::Check => Ok(()),
             Self::Evidence => download.check_kept(),
         }
     }

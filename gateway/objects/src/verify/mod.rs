@@ -3,10 +3,12 @@
 //!
 //! Every version that exists throughout is checked. The caller holds the position, so a page can go to any process, and may end
 //! in the middle of a large object. Left out: open uploads, and whether a chunk has all its replicas, which sweeps check.
+//! What it finds goes to the damage log.
 
-mod version;
+pub(crate) mod version;
 
 use crate::Objects;
+use crate::damage::wrong_parity;
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
 use ringfort_admin_api::verify::{
@@ -14,19 +16,24 @@ use ringfort_admin_api::verify::{
 };
 use ringfort_catalog::{Catalog, CatalogError};
 use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
+use ringfort_kms::KmsError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::After;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
-use version::{CheckOutcome, VersionChecker, VersionToCheck};
+use version::{CheckError, CheckOutcome, Depth, VersionChecker, VersionToCheck};
 
 /// Versions up to this size are checked several at a time.
 const SMALL_BYTES: u64 = 1 << 20;
 const SMALL_AT_ONCE: usize = 32;
+/// A page of the scheduled verification is small, so that its load is even.
+const SCHEDULED_PAGE: usize = 128;
+const SCHEDULED_BUDGET: Duration = Duration::from_millis(500);
 
 /// Why a page could not be checked.
 #[derive(Debug, thiserror::Error)]
@@ -81,6 +88,32 @@ pub async fn verify_page(
     request: &VerifyRequest,
     budget: Duration,
 ) -> Result<VerifyPage, VerifyError> {
+    let depth = match request.is_quick {
+        true => Depth::Quick,
+        false => Depth::Full,
+    };
+    scan_page(objects, request, depth, budget).await
+}
+
+/// A page of the scheduled verification, which leaves tiered bodies to the scans of their tiers.
+pub(crate) async fn scheduled_page(
+    objects: &Objects,
+    cursor: Option<String>,
+) -> Result<VerifyPage, VerifyError> {
+    let request = VerifyRequest {
+        cursor,
+        ..VerifyRequest::default()
+    };
+    scan_page(objects, &request, Depth::Local, SCHEDULED_BUDGET).await
+}
+
+#[boxed]
+async fn scan_page(
+    objects: &Objects,
+    request: &VerifyRequest,
+    depth: Depth,
+    budget: Duration,
+) -> Result<VerifyPage, VerifyError> {
     let catalog = &objects.catalog;
     let cursor = match (&request.cursor, &request.bucket) {
         (Some(text), _) => Some(Cursor::decode(text).ok_or(VerifyError::Cursor)?),
@@ -94,7 +127,7 @@ pub async fn verify_page(
         cursor,
         report: VerifyReport::default(),
     };
-    let has_more = match scan.run(objects, request.is_quick, budget).await {
+    let has_more = match scan.run(objects, depth, budget).await {
         Ok(has_more) => has_more,
         Err(CatalogError::Read(ReadError::BucketChanged)) => true,
         // It was deleted after the check had found it.
@@ -142,7 +175,7 @@ impl Scan {
     async fn run(
         &mut self,
         objects: &Objects,
-        is_quick: bool,
+        depth: Depth,
         budget: Duration,
     ) -> Result<bool, CatalogError> {
         let catalog = &objects.catalog;
@@ -154,7 +187,7 @@ impl Scan {
             kms: catalog.kms(),
             tiers: objects.tier_stores(),
             bucket: bucket.ok_or(CatalogError::NoSuchBucket)?.reference,
-            is_quick,
+            depth,
             budget,
         };
         let has_more = match self.cursor.unfinished.clone() {
@@ -172,7 +205,10 @@ impl Scan {
                 None => AfterVersion::Key(After::Start),
             },
             delimiter: None,
-            limit: checker.coordinator.scan_page(),
+            limit: match checker.depth {
+                Depth::Local => checker.coordinator.scan_page().min(SCHEDULED_PAGE),
+                _ => checker.coordinator.scan_page(),
+            },
         };
         let page = checker
             .coordinator
@@ -205,6 +241,13 @@ impl Scan {
         let outcomes = join_all(checks).await;
         for (to_check, outcome) in batch.iter().zip(outcomes) {
             let mut unfinished = None;
+            if let Some(suspicion) = suspicion(checker, to_check, &outcome) {
+                let coordinator = checker.coordinator;
+                if checker.depth == Depth::Local {
+                    coordinator.room_for_suspicion(FoundBy::Verify).await;
+                }
+                coordinator.suspect_damage(suspicion);
+            }
             match outcome {
                 Ok(CheckOutcome::Gone) => {}
                 Ok(CheckOutcome::Read {
@@ -224,13 +267,15 @@ impl Scan {
                     self.add_unreadable(to_check, error.to_string())
                 }
                 Ok(CheckOutcome::WrongParity(chunk)) => {
-                    let reason = format!("the parity of chunk {chunk} does not decode to its data");
-                    let version = self.count_faulty(to_check, reason);
+                    let version = self.count_faulty(to_check, wrong_parity(chunk));
                     self.report.parity_samples += 1;
                     self.report.wrong_parity.push(version);
                 }
-                Err(ReadError::BucketChanged) => return Err(ReadError::BucketChanged),
-                Err(error) => self.add_unreadable(to_check, error.to_string()),
+                Err(CheckError {
+                    error: ReadError::BucketChanged,
+                    ..
+                }) => return Err(ReadError::BucketChanged),
+                Err(failure) => self.add_unreadable(to_check, failure.error.to_string()),
             }
             self.cursor.after = Some((to_check.key.clone(), to_check.version.id));
             self.cursor.unfinished = unfinished;
@@ -257,6 +302,30 @@ impl Scan {
             reason,
         }
     }
+}
+
+/// What the damage log should know of an outcome.
+fn suspicion(
+    checker: &VersionChecker<'_>,
+    to_check: &VersionToCheck,
+    outcome: &Result<CheckOutcome, CheckError>,
+) -> Option<Suspicion> {
+    let chunk = match outcome {
+        Ok(CheckOutcome::Undecryptable(KmsError::KeyMissing(_) | KmsError::Corrupt(_))) => None,
+        Ok(CheckOutcome::WrongParity(chunk)) => Some(*chunk),
+        Ok(_) => return None,
+        Err(failure) => match failure.error {
+            ReadError::Corrupt(_) => failure.chunk,
+            // The schedule goes on, so it must remember what it could not check.
+            ReadError::NotEnoughReplicas(_) if checker.depth == Depth::Local => None,
+            _ => return None,
+        },
+    };
+    let (bucket, id) = (checker.bucket.id, to_check.version.id);
+    Some(Suspicion {
+        chunk,
+        ..Suspicion::of_version(bucket, &to_check.key, id, FoundBy::Verify)
+    })
 }
 
 /// The listed objects in their order: each large one alone, small ones together.

@@ -6,10 +6,12 @@ use futures_util::TryStreamExt as _;
 use futures_util::future::try_join_all;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
 use ringfort_kms::{Kms, KmsError};
+use ringfort_ring::piece::chunk_of;
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyPlace, ChunkRef, KeyState};
 use ringfort_types::tier::TieredBody;
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
 use tokio::time::Instant;
@@ -20,15 +22,15 @@ const PARITY_SAMPLE_EVERY: usize = 16;
 
 /// A version to check.
 #[derive(Clone, Serialize, Deserialize)]
-pub(super) struct VersionToCheck {
-    pub(super) key: ObjectKey,
-    pub(super) version: Version,
-    pub(super) original_id: Option<String>,
+pub(crate) struct VersionToCheck {
+    pub(crate) key: ObjectKey,
+    pub(crate) version: Version,
+    pub(crate) original_id: Option<String>,
     /// Earlier pages have read the chunks before this one.
-    pub(super) first_chunk: usize,
+    pub(crate) first_chunk: usize,
 }
 
-pub(super) enum CheckOutcome {
+pub(crate) enum CheckOutcome {
     /// It was deleted or overwritten after it was listed.
     Gone,
     /// Its stored bytes are there, but its data key does not open.
@@ -43,6 +45,33 @@ pub(super) enum CheckOutcome {
     },
 }
 
+/// Why a version was not read.
+#[derive(Debug)]
+pub(crate) struct CheckError {
+    pub(crate) error: ReadError,
+    /// The chunk that failed, if it is in the cluster.
+    pub(crate) chunk: Option<ChunkId>,
+}
+
+impl From<ReadError> for CheckError {
+    fn from(error: ReadError) -> Self {
+        Self { error, chunk: None }
+    }
+}
+
+/// How much of a body is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Depth {
+    /// All of it.
+    Full,
+    /// One byte of each chunk, of k of its fragments, or of each segment in a tier.
+    Quick,
+    /// Like `Quick`, but nothing from a tier.
+    Local,
+    /// All of the chunk with this id, or with this fragment.
+    Chunk(ChunkId),
+}
+
 /// Where a version is stored.
 #[derive(PartialEq)]
 struct VersionLocation {
@@ -53,15 +82,14 @@ struct VersionLocation {
     size: u64,
 }
 
-pub(super) struct VersionChecker<'a> {
-    pub(super) coordinator: &'a Coordinator,
-    pub(super) kms: &'a Kms,
-    pub(super) tiers: &'a TierStores,
-    pub(super) bucket: BucketRef,
-    /// Whether to read only one byte of each chunk, or of k of its fragments.
-    pub(super) is_quick: bool,
+pub(crate) struct VersionChecker<'a> {
+    pub(crate) coordinator: &'a Coordinator,
+    pub(crate) kms: &'a Kms,
+    pub(crate) tiers: &'a TierStores,
+    pub(crate) bucket: BucketRef,
+    pub(crate) depth: Depth,
     /// For how long to start new reads.
-    pub(super) budget: Duration,
+    pub(crate) budget: Duration,
 }
 
 /// The version has moved between its key and its row, so the next page starts it over.
@@ -72,21 +100,28 @@ const MOVED: CheckOutcome = CheckOutcome::Read {
 };
 
 impl VersionChecker<'_> {
-    pub(super) async fn check(&self, to_check: &VersionToCheck) -> Result<CheckOutcome, ReadError> {
+    #[boxed]
+    pub(crate) async fn check(
+        &self,
+        to_check: &VersionToCheck,
+    ) -> Result<CheckOutcome, CheckError> {
         let Some(stored) = self.locate(to_check).await? else {
             return Ok(CheckOutcome::Gone);
         };
         let read = if let Some(body) = &stored.remote {
-            match self.read_remote(to_check, body, stored.size).await {
+            let read = match self.read_remote(to_check, body, stored.size).await {
                 Err(ReadError::Corrupt(why)) if stored.body.named_chunks().len() > 0 => {
                     Err(ReadError::Corrupt(format!(
                         "{why}. Do not delete it: its restored copy replaces that object when it expires"
                     )))
                 }
                 read => read,
-            }
+            };
+            read.map_err(CheckError::from)
         } else if stored.body.is_inline() {
-            self.read_inline(to_check, &stored).await
+            self.read_inline(to_check, &stored)
+                .await
+                .map_err(CheckError::from)
         } else {
             self.read_chunks(to_check, &stored).await
         };
@@ -109,6 +144,10 @@ impl VersionChecker<'_> {
             Some(now) if now == stored => Err(error),
             Some(_) => Ok(MOVED),
         }
+    }
+
+    fn is_quick(&self) -> bool {
+        matches!(self.depth, Depth::Quick | Depth::Local)
     }
 
     async fn locate(
@@ -145,11 +184,11 @@ impl VersionChecker<'_> {
         stored: &VersionLocation,
     ) -> Result<CheckOutcome, ReadError> {
         // An inline body is in the same record as its state, so it cannot be missing.
-        if !self.is_quick && !holds(&self.read_state(&stored.row, true).await?, to_check) {
+        if !self.is_quick() && !holds(&self.read_state(&stored.row, true).await?, to_check) {
             return Ok(MOVED);
         }
         Ok(CheckOutcome::Read {
-            bytes: if self.is_quick { 0 } else { stored.size },
+            bytes: if self.is_quick() { 0 } else { stored.size },
             parity_samples: 0,
             next_chunk: None,
         })
@@ -159,12 +198,16 @@ impl VersionChecker<'_> {
         &self,
         to_check: &VersionToCheck,
         stored: &VersionLocation,
-    ) -> Result<CheckOutcome, ReadError> {
-        let chunks = self
+    ) -> Result<CheckOutcome, CheckError> {
+        let mut chunks = self
             .coordinator
             .data_chunks(&stored.body, stored.size)
             .await?;
         let (began, mut next, mut bytes) = (Instant::now(), to_check.first_chunk, 0);
+        if let Depth::Chunk(id) = self.depth {
+            chunks.retain(|chunk| chunk.id == id || chunk.id.0 == chunk_of(id.0));
+            next = 0;
+        }
         let mut parity_samples = 0;
         for batch in chunks
             .get(next..)
@@ -201,12 +244,19 @@ impl VersionChecker<'_> {
         body: &TieredBody,
         size: u64,
     ) -> Result<CheckOutcome, ReadError> {
-        let remote = self.tiers.open_body(body, size).await?;
+        if self.depth == Depth::Local {
+            return Ok(CheckOutcome::Read {
+                bytes: 0,
+                parity_samples: 0,
+                next_chunk: None,
+            });
+        }
+        let remote = self.tiers.open_body_fresh(body, size).await?;
         let (count, began) = (remote.list.chunks.len(), Instant::now());
         let (mut next, mut bytes) = (to_check.first_chunk, 0);
         let mut stored = remote.clone().chunks(self.coordinator, next..count);
         while next < count {
-            if self.is_quick {
+            if self.is_quick() {
                 next = remote.probe_from(next).await?;
                 bytes += 1;
             } else {
@@ -227,11 +277,18 @@ impl VersionChecker<'_> {
     }
 
     /// Returns how many of the body's bytes were read. A sealed chunk is checked by its MAC, which needs no key.
-    async fn read_chunk(&self, body: &BodyPlace, chunk: ChunkRef) -> Result<u64, ReadError> {
-        if self.is_quick {
-            return self.coordinator.probe_chunk(chunk).await.map(|()| 1);
+    async fn read_chunk(&self, body: &BodyPlace, chunk: ChunkRef) -> Result<u64, CheckError> {
+        let failed = |error| CheckError {
+            error,
+            chunk: Some(chunk.id),
+        };
+        if self.is_quick() {
+            let probed = self.coordinator.probe_chunk(chunk).await;
+            return probed.map(|()| 1).map_err(failed);
         }
-        self.coordinator.read_chunk(chunk, 0..chunk.len).await?;
+        let _memory = self.coordinator.reserve_whole(&chunk).await;
+        let read = self.coordinator.read_chunk(chunk, 0..chunk.len).await;
+        read.map_err(failed)?;
         Ok(body.plain_len(&chunk).unwrap_or(chunk.len).into())
     }
 }
@@ -278,7 +335,7 @@ mod tests {
                 kms: catalog.kms(),
                 tiers: objects.tier_stores(),
                 bucket: bucket.reference,
-                is_quick: true,
+                depth: Depth::Quick,
                 budget: Duration::MAX,
             };
             let outcome = checker.check(&to_check).await.unwrap();

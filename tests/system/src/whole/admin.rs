@@ -23,6 +23,7 @@ pub(super) fn router(gateway: &Arc<Gateway>) -> Router {
     ringfort_admin_server::router(AdminState {
         catalog: gateway.catalog().clone(),
         coordinator: Arc::clone(coordinator),
+        damage: gateway.damage().clone(),
         feeds: gateway.objects().feeds().clone(),
         identities: Arc::clone(gateway.identities()),
         notifier: gateway.notifier().clone(),

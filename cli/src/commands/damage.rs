@@ -1,0 +1,156 @@
+//! `ringfort damage`: the versions that cannot be read. `list` and `check` exit with 1 while any record is open.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
+use crate::commands::output::{moment, print_json, printable};
+use crate::failure::{FAILED, Failure};
+use clap::{Args, Subcommand};
+use ringfort_admin_api::damage::{
+    DamageCause, DamagePage, DamageQuery, DamagedVersion, PostDamageAccept, PostDamageCheck,
+    PostDamageList,
+};
+use ringfort_admin_api::endpoint::Endpoint;
+use std::process::ExitCode;
+
+/// What to do.
+#[derive(Subcommand)]
+pub(crate) enum DamageCommand {
+    /// List the damaged versions, and what would bring each back. Fails if there are any
+    List {
+        /// List the accepted losses instead
+        #[arg(long)]
+        accepted: bool,
+        #[command(flatten)]
+        selection: Selection,
+    },
+    /// Read the damaged versions again now, and end the records of those that are repaired or deleted. Fails if any remain
+    Check {
+        /// Check the accepted losses instead
+        #[arg(long)]
+        accepted: bool,
+        #[command(flatten)]
+        selection: Selection,
+    },
+    /// Accept losses, so that they are no longer a problem. Deletes nothing: reads of these versions still fail
+    Accept {
+        /// Accept every loss that is known now
+        #[arg(long, required_unless_present = "bucket", conflicts_with = "bucket")]
+        all: bool,
+        #[command(flatten)]
+        selection: Selection,
+    },
+}
+
+#[derive(Args)]
+pub(crate) struct Selection {
+    /// Only in this bucket
+    #[arg(long)]
+    bucket: Option<String>,
+    /// Only the versions of this key
+    #[arg(long, requires = "bucket")]
+    key: Option<String>,
+    /// Only this version
+    #[arg(long, requires = "key")]
+    version_id: Option<String>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs the command.
+pub(crate) async fn run(command: DamageCommand) -> Result<ExitCode, Failure> {
+    let (DamageCommand::List { selection, .. }
+    | DamageCommand::Check { selection, .. }
+    | DamageCommand::Accept { selection, .. }) = &command;
+    let (all, summary, is_open) = match command {
+        DamageCommand::List { accepted, .. } => {
+            let all = pages(selection, accepted, |body| PostDamageList { body }).await?;
+            let kind = if accepted { "accepted" } else { "damaged" };
+            let summary = format!("{kind} versions: {}", all.count);
+            (all, summary, !accepted)
+        }
+        DamageCommand::Check { accepted, .. } => {
+            let all = pages(selection, accepted, |body| PostDamageCheck { body }).await?;
+            let summary = format!("repaired or gone: {}; left: {}", all.page.ended, all.count);
+            (all, summary, !accepted)
+        }
+        DamageCommand::Accept { .. } => {
+            let all = pages(selection, false, |body| PostDamageAccept { body }).await?;
+            let summary = format!("accepted as lost: {}", all.count);
+            (all, summary, false)
+        }
+    };
+    if selection.admin.json {
+        print_json(&all.page)?;
+    } else {
+        anstream::println!("{summary}");
+    }
+    if !all.page.is_durable {
+        anstream::eprintln!(
+            "below feature level 4, each process has its own damage log, and forgets it when it restarts"
+        );
+    }
+    Ok(match is_open && all.count > 0 {
+        true => ExitCode::from(FAILED),
+        false => ExitCode::SUCCESS,
+    })
+}
+
+/// All pages as one. Only JSON keeps the versions; text prints them as they arrive.
+#[derive(Default)]
+struct AllPages {
+    page: DamagePage,
+    count: usize,
+}
+
+async fn pages<E: Endpoint<Response = DamagePage>>(
+    selection: &Selection,
+    is_accepted: bool,
+    request: impl Fn(DamageQuery) -> E,
+) -> Result<AllPages, Failure> {
+    let (client, mut all) = (selection.admin.client()?, AllPages::default());
+    let mut query = DamageQuery {
+        bucket: selection.bucket.clone(),
+        key: selection.key.clone(),
+        version_id: selection.version_id.clone(),
+        is_accepted,
+        cursor: None,
+    };
+    loop {
+        let page = client.call(request(query.clone())).await;
+        let page = page.map_err(needs_upgrade)?;
+        all.count += page.versions.len();
+        all.page.ended += page.ended;
+        all.page.is_durable = page.is_durable;
+        if selection.admin.json {
+            all.page.versions.extend(page.versions);
+        } else {
+            page.versions.iter().for_each(print_version);
+        }
+        query.cursor = page.next;
+        if query.cursor.is_none() {
+            return Ok(all);
+        }
+    }
+}
+
+fn print_version(it: &DamagedVersion) {
+    let cause = match it.cause {
+        DamageCause::BodyLost => "lost",
+        DamageCause::TieredBodyLost => "lost in its tier",
+        DamageCause::KeyMissing => "its key is missing",
+        DamageCause::WrongParity => "its parity is wrong",
+        DamageCause::Suspected => "may be damaged",
+    };
+    let name = match it.version_id.as_str() {
+        "" => format!("the key {}", it.key),
+        id => format!("s3://{}/{} (version {id})", it.bucket, it.key),
+    };
+    let (finder, since) = (&it.found_by, moment(it.since_ms));
+    for line in [
+        format!("{name}: {cause}"),
+        format!("  found by {finder} at {since}: {}", it.reason),
+        format!("  {}", it.remedy),
+    ] {
+        anstream::println!("{}", printable(&line));
+    }
+}

@@ -1,0 +1,110 @@
+//! The job that every process runs: it checks the process's suspicions, and looks after the records that only it knows.
+
+use super::judge::Verdict;
+use super::record::DamageRecord;
+use super::{AT_ONCE, DamageLog};
+use futures_util::future::{join, join_all};
+use ringfort_catalog::CatalogError;
+use ringfort_jobs::report;
+use ringfort_types::damage::Suspicion;
+use ringfort_wire::task::boxed;
+use std::pin::pin;
+use std::sync::atomic::Ordering;
+use std::time::Duration;
+use tokio::time::{Instant, sleep, timeout};
+
+/// A suspicion is stored once its check has taken this long. A quicker check saves two writes.
+const STORE_AFTER: Duration = Duration::from_secs(1);
+/// A check that takes longer is left to the shared job, so that other suspicions get their turn.
+const CHECK_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause after a batch. It bounds the cost of a flood, and of a client that retries a lost object.
+const PAUSE: Duration = Duration::from_millis(200);
+const POLL_EVERY: Duration = Duration::from_millis(20);
+
+impl DamageLog {
+    /// Turns this process's suspicions into records. Never returns.
+    #[boxed]
+    pub async fn record_damage(self) {
+        join(self.take_in_all(), self.tend_unsaved()).await;
+    }
+
+    /// Waits until the suspicions of this process are in the log, but no longer than `limit`.
+    pub(super) async fn await_intake(&self, limit: Duration) {
+        let until = Instant::now() + limit;
+        while Instant::now() < until
+            && (self.coordinator().suspicions_waiting() > 0
+                || self.local.is_taking_in.load(Ordering::Relaxed))
+        {
+            sleep(POLL_EVERY).await;
+        }
+    }
+
+    async fn take_in_all(&self) {
+        loop {
+            report::pass_finished();
+            let batch = self.coordinator().next_suspicions(AT_ONCE).await;
+            self.local.is_taking_in.store(true, Ordering::Relaxed);
+            let checks = batch.suspicions.into_iter().map(|it| self.take_in(it));
+            let mut outcomes = join_all(Vec::from_iter(checks)).await;
+            self.local.is_taking_in.store(false, Ordering::Relaxed);
+            if batch.has_overflowed {
+                outcomes.push(self.request_verification().await);
+            }
+            for error in outcomes.into_iter().filter_map(Result::err) {
+                report::error(format_args!("cannot store the damage log: {error}"));
+            }
+            sleep(PAUSE).await;
+        }
+    }
+
+    #[boxed]
+    async fn take_in(&self, suspicion: Suspicion) -> Result<(), CatalogError> {
+        let suspected = DamageRecord::suspected(suspicion, self.now_ms());
+        let (name, mut record) = (suspected.name(), suspected.clone());
+        let verdict = {
+            let mut check = pin!(self.judge(&mut record, true));
+            match timeout(STORE_AFTER, &mut check).await {
+                Ok(verdict) => Ok(verdict),
+                Err(_) => {
+                    let storing = self.put_unless_known(&name, &suspected);
+                    let (stored, verdict) = join(storing, timeout(CHECK_TIMEOUT, check)).await;
+                    verdict.map_err(|_| stored)
+                }
+            }
+        };
+        match verdict {
+            Ok(Verdict::Unsure(reason)) => {
+                record.reason = reason;
+                self.put_unless_known(&name, &record).await
+            }
+            Ok(verdict) => self.apply(&name, record, verdict).await.map(drop),
+            Err(stored) => stored,
+        }
+    }
+
+    /// A suspicion that is raised again keeps its date, and how far its check has got.
+    async fn put_unless_known(
+        &self,
+        name: &str,
+        record: &DamageRecord,
+    ) -> Result<(), CatalogError> {
+        match self.get(name).await {
+            Ok(Some(_)) => Ok(()),
+            _ => self.put(name, record).await,
+        }
+    }
+
+    /// Checks the records in memory. That also stores them, once the cluster can.
+    async fn tend_unsaved(&self) {
+        let mut after: Option<String> = None;
+        loop {
+            let names = self.unsaved_names("", after.as_deref(), AT_ONCE);
+            let count = self.local.unsaved.lock().len() as u64;
+            if let Err(error) = self.recheck_all(&names, count).await {
+                report::error(format_args!("cannot store the damage log: {error}"));
+            }
+            after = names.last().filter(|_| names.len() == AT_ONCE).cloned();
+            sleep(after.as_ref().map_or(self.pace.recheck_every, |_| PAUSE)).await;
+        }
+    }
+}

@@ -1,0 +1,403 @@
+//! Checks the version of a record, and brings the log in line with the result.
+//!
+//! A version is lost only if every holder has answered or was given up. Any other failure changes nothing.
+
+use super::DamageLog;
+use super::record::{Cause, DamageRecord};
+use crate::history::{ReplicationState, destination_id};
+use crate::verify::version::{CheckError, CheckOutcome, Depth, VersionChecker, VersionToCheck};
+use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_coordinator::ReadError;
+use ringfort_kms::{Envelope, KmsError};
+use ringfort_ring::layout::DiskStanding;
+use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_types::damage::{FoundBy, SuspectedVersion, Suspicion};
+use ringfort_types::id::{BucketId, ChunkId, RowKey};
+use ringfort_types::manifest::{KeyState, ObjectHead};
+use ringfort_wire::task::boxed;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// For how long one check starts new reads. The next one goes on from there.
+const READ_BUDGET: Duration = Duration::from_secs(2);
+
+/// What a check has found.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    /// The version can be read, or is gone.
+    Ended,
+    /// The version is lost, for this cause and reason.
+    Lost(Cause, String),
+    /// A record of its loss exists, so nothing was read.
+    Known(Cause),
+    /// All that was read is intact, and more is left.
+    Unfinished,
+    /// The version exists, and nothing was read.
+    Skipped,
+    /// Why the check could not tell.
+    Unsure(String),
+}
+
+/// The buckets, as they were last listed. Storage nodes know only their ids.
+#[derive(Default)]
+pub(super) struct BucketNames {
+    by_id: BTreeMap<BucketId, BucketName>,
+    /// When that listing began.
+    listed: Option<Instant>,
+}
+
+/// The version of a record.
+struct Found {
+    bucket: Arc<Bucket>,
+    head: Box<ObjectHead>,
+    row: RowKey,
+    to_check: VersionToCheck,
+}
+
+/// A record after its check.
+pub(super) struct Rechecked {
+    /// `None`: it has ended.
+    pub(super) record: Option<DamageRecord>,
+    pub(super) is_unfinished: bool,
+}
+
+impl DamageLog {
+    /// Checks a record again. Without `may_read_tier`, a tiered body is not read, because its owner pays for each request.
+    #[boxed]
+    pub(super) async fn recheck(
+        &self,
+        name: &str,
+        may_read_tier: bool,
+    ) -> Result<Rechecked, CatalogError> {
+        let Some(mut record) = self.get(name).await? else {
+            return Ok(Rechecked {
+                record: None,
+                is_unfinished: false,
+            });
+        };
+        let verdict = self.judge(&mut record, may_read_tier).await;
+        let is_unfinished = verdict == Verdict::Unfinished;
+        Ok(Rechecked {
+            record: self.apply(name, record, verdict).await?,
+            is_unfinished,
+        })
+    }
+
+    /// Checks the version, and adds to the record what it learns about it.
+    #[boxed]
+    pub(super) async fn judge(&self, record: &mut DamageRecord, may_read_tier: bool) -> Verdict {
+        let found = match self.find(record).await {
+            Ok(Some(found)) => found,
+            Ok(None) => return Verdict::Ended,
+            Err(error) => return Verdict::Unsure(error.to_string()),
+        };
+        let body_cause = (found.head.tiered()).map_or(Cause::Body, |it| Cause::Tier(it.tier));
+        if matches!(body_cause, Cause::Tier(_)) {
+            // The chunks of a restored copy are not the body.
+            record.suspicion.chunk = None;
+        }
+        if record.cause == Cause::Suspected && self.is_recorded(record, &body_cause).await {
+            return Verdict::Known(body_cause);
+        }
+        let needs_key_first = match record.cause {
+            Cause::Suspected => record.suspicion.chunk.is_none(),
+            Cause::Key(_) => true,
+            Cause::Body | Cause::Parity | Cause::Tier(_) => false,
+        };
+        if needs_key_first && let Some(verdict) = self.judge_key(record, &found.head).await {
+            return verdict;
+        }
+        if matches!(record.cause, Cause::Tier(_)) && record.cause == body_cause && !may_read_tier {
+            return Verdict::Skipped;
+        }
+        let verdict = match self.judge_body(record, &found).await {
+            Ok(verdict) => verdict,
+            Err(CheckError {
+                error: ReadError::Corrupt(why),
+                chunk,
+            }) => {
+                record.suspicion.chunk = chunk;
+                Verdict::Lost(body_cause, why)
+            }
+            Err(failure) => Verdict::Unsure(failure.error.to_string()),
+        };
+        if matches!(verdict, Verdict::Lost(Cause::Body, _))
+            && record.cause != Cause::Body
+            && record.suspicion.disks.is_empty()
+            && let Some(layout) = self.coordinator().layout()
+        {
+            // A reader does not know who held the chunk before.
+            let disks = layout.disks.iter();
+            let out = disks.filter(|disk| disk.standing == DiskStanding::Out);
+            record.add_disks(out.map(|disk| disk.id));
+        }
+        verdict
+    }
+
+    /// Reads the manifest again. `None`: the version is gone, or its bucket.
+    async fn find(&self, record: &mut DamageRecord) -> Result<Option<Found>, CatalogError> {
+        let Some(bucket) = self.bucket_of(record).await? else {
+            return Ok(None);
+        };
+        let state = self.read_suspected(&bucket, &record.suspicion).await?;
+        let state = state.unwrap_or_default();
+        let (Some(version), Some(head)) = (state.versions().newest, state.head.clone()) else {
+            return Ok(None);
+        };
+        let (key, original_id) = (record.suspicion.key.clone(), state.original_id());
+        record.suspicion.version = SuspectedVersion::Id(version.id);
+        bucket.name.as_str().clone_into(&mut record.bucket);
+        (VersionId::of(version, original_id).as_str()).clone_into(&mut record.version_id);
+        record.remotes = remotes_of(&bucket, &head);
+        let read = match record.progress {
+            Some((owner, read)) if owner == head.owner => read,
+            // A rewrite has given the version other chunks.
+            Some(_) => {
+                record.suspicion.chunk = None;
+                0
+            }
+            None => 0,
+        };
+        record.progress = Some((head.owner, read));
+        Ok(Some(Found {
+            row: RowKey::object(bucket.reference.id, key.clone()),
+            to_check: VersionToCheck {
+                key,
+                version,
+                original_id: original_id.map(str::to_owned),
+                first_chunk: usize::try_from(read).unwrap_or(0),
+            },
+            bucket,
+            head,
+        }))
+    }
+
+    async fn bucket_of(&self, record: &DamageRecord) -> Result<Option<Arc<Bucket>>, CatalogError> {
+        let id = record.suspicion.bucket;
+        let name = match BucketName::parse(&record.bucket) {
+            Ok(name) => Some(name),
+            Err(_) => self.bucket_name(id).await?,
+        };
+        let Some(name) = name else {
+            return Ok(None);
+        };
+        let bucket = self.objects.catalog.bucket_fresh(&name).await?;
+        Ok(bucket.filter(|bucket| bucket.reference.id == id))
+    }
+
+    /// Only a listing that began after the call may conclude that the bucket is gone. Those who wait share one.
+    async fn bucket_name(&self, id: BucketId) -> Result<Option<BucketName>, CatalogError> {
+        let asked = Instant::now();
+        let mut known = self.local.buckets.lock().await;
+        if !known.by_id.contains_key(&id) && known.listed.is_none_or(|began| began <= asked) {
+            let began = Instant::now();
+            let buckets = self.objects.catalog.list_buckets().await?;
+            let names = buckets.iter().map(|it| (it.reference.id, it.name.clone()));
+            (known.by_id, known.listed) = (names.collect(), Some(began));
+        }
+        Ok(known.by_id.get(&id).cloned())
+    }
+
+    async fn read_suspected(
+        &self,
+        bucket: &Bucket,
+        suspicion: &Suspicion,
+    ) -> Result<Option<KeyState>, ReadError> {
+        let (coordinator, bucket, key) = (self.coordinator(), bucket.reference, &suspicion.key);
+        let id = match suspicion.version {
+            SuspectedVersion::Newest => {
+                let row = RowKey::object(bucket.id, key.clone());
+                return Ok(coordinator.read(bucket, &row, false).await?.state);
+            }
+            SuspectedVersion::Id(id) => Some(id),
+            SuspectedVersion::OwnedBy(owner) => coordinator.version_of(bucket, key, owner).await?,
+        };
+        match id {
+            Some(id) => coordinator.read_version(bucket, key, id).await,
+            None => Ok(None),
+        }
+    }
+
+    /// Whether the version has a record with this cause, open or accepted. If the log cannot be read, the version is checked.
+    async fn is_recorded(&self, record: &DamageRecord, cause: &Cause) -> bool {
+        let lost = DamageRecord {
+            cause: cause.clone(),
+            ..record.clone()
+        };
+        matches!(self.get(&lost.name()).await, Ok(Some(_))) || self.is_accepted(&lost).await
+    }
+
+    async fn is_accepted(&self, record: &DamageRecord) -> bool {
+        match record.accepted_name() {
+            Some(name) => matches!(self.get(&name).await, Ok(Some(_))),
+            None => false,
+        }
+    }
+
+    /// `None` if nothing speaks against the key.
+    async fn judge_key(&self, record: &DamageRecord, head: &ObjectHead) -> Option<Verdict> {
+        let (kms, encoded) = (self.objects.catalog.kms(), head.body.envelope()?);
+        let mut opened = kms.verify(encoded).await;
+        // `verify` passes in a process without the key's source. That neither ends a record, nor refutes this process's own reader.
+        let is_recorded = matches!(record.cause, Cause::Key(_));
+        let was_needed = matches!(
+            record.suspicion.found_by,
+            FoundBy::Read | FoundBy::BackupLoad
+        );
+        if opened.is_ok()
+            && (is_recorded || was_needed)
+            && let Ok(envelope) = Envelope::decode(encoded)
+            && envelope.key().is_some()
+        {
+            opened = kms.open(&envelope, None).await.map(drop);
+        }
+        key_verdict(record, head, opened.err()?)
+    }
+
+    /// Reads the chunk that has failed, and then whatever else has to pass before the record may end.
+    async fn judge_body(
+        &self,
+        record: &mut DamageRecord,
+        found: &Found,
+    ) -> Result<Verdict, CheckError> {
+        let (coordinator, bucket) = (self.coordinator(), found.bucket.reference);
+        let is_inline = found.head.inline_len() > 0;
+        if is_inline {
+            let id = found.to_check.version.id;
+            coordinator.check_inline(bucket, &found.row, id).await?;
+        }
+        let checker = |depth| VersionChecker {
+            coordinator,
+            kms: self.objects.catalog.kms(),
+            tiers: self.objects.tier_stores(),
+            bucket,
+            depth,
+            budget: READ_BUDGET,
+        };
+        let mut depths: Vec<Depth> = Vec::from_iter(record.suspicion.chunk.map(Depth::Chunk));
+        match record.cause {
+            Cause::Suspected | Cause::Parity if !depths.is_empty() => {}
+            Cause::Key(_) => depths.push(Depth::Local),
+            _ if is_inline => depths.push(Depth::Local),
+            _ => depths.push(Depth::Full),
+        }
+        for depth in depths {
+            let outcome = checker(depth).check(&found.to_check).await?;
+            if let Some(verdict) = body_verdict(record, &found.head, outcome) {
+                return Ok(verdict);
+            }
+        }
+        Ok(Verdict::Ended)
+    }
+
+    /// Stores a verdict about the record that was found under `name`. Returns the record, unless it has ended.
+    #[boxed]
+    pub(super) async fn apply(
+        &self,
+        name: &str,
+        mut record: DamageRecord,
+        verdict: Verdict,
+    ) -> Result<Option<DamageRecord>, CatalogError> {
+        let is_judged = matches!(verdict, Verdict::Lost(..) | Verdict::Known(_));
+        let is_only_known = matches!(verdict, Verdict::Known(_));
+        match verdict {
+            Verdict::Ended => return self.remove(name).await.map(|()| None),
+            Verdict::Lost(cause, reason) => (record.cause, record.reason) = (cause, reason),
+            Verdict::Known(cause) => record.cause = cause,
+            Verdict::Unsure(why) if record.cause == Cause::Suspected => record.reason = why,
+            Verdict::Unsure(_) | Verdict::Unfinished | Verdict::Skipped => {}
+        }
+        let is_in_accepted = record.accepted_name().is_some_and(|it| it == name);
+        if !is_in_accepted && self.is_accepted(&record).await {
+            return self.remove(name).await.map(|()| None);
+        }
+        let new_name = record.name();
+        if !is_judged || is_in_accepted || new_name == name {
+            return self.put(name, &record).await.map(|()| Some(record));
+        }
+        match self.get(&new_name).await {
+            Ok(Some(mut known)) => {
+                known.add_disks(record.suspicion.disks);
+                record = known;
+            }
+            // That record has just ended, or cannot be read. So nothing vouches for the loss.
+            _ if is_only_known => {
+                record.cause = Cause::Suspected;
+                return self.put(name, &record).await.map(|()| Some(record));
+            }
+            _ => {
+                let (key, version) = (&record.suspicion.key, &record.version_id);
+                tracing::error!(bucket = %record.bucket, %key, %version, why = %record.reason, "a version is damaged; see `ringfort damage list`");
+            }
+        }
+        self.put(&new_name, &record).await?;
+        self.remove(name).await.map(|()| Some(record))
+    }
+}
+
+/// `None`: what was checked is intact.
+fn body_verdict(
+    record: &mut DamageRecord,
+    head: &ObjectHead,
+    outcome: CheckOutcome,
+) -> Option<Verdict> {
+    match outcome {
+        CheckOutcome::Gone => Some(Verdict::Ended),
+        CheckOutcome::Undecryptable(error) => key_verdict(record, head, error),
+        CheckOutcome::WrongParity(chunk) => {
+            record.suspicion.chunk = Some(chunk);
+            Some(Verdict::Lost(Cause::Parity, wrong_parity(chunk)))
+        }
+        CheckOutcome::Read {
+            next_chunk: Some(next),
+            ..
+        } => {
+            record.progress = Some((head.owner, next as u64));
+            Some(Verdict::Unfinished)
+        }
+        CheckOutcome::Read {
+            parity_samples: 0, ..
+        } if record.cause == Cause::Parity && record.suspicion.chunk.is_some() => Some(
+            Verdict::Unsure("too few fragments answer to check the parity".to_owned()),
+        ),
+        CheckOutcome::Read { .. } => None,
+    }
+}
+
+/// `None` if the error says nothing about this record.
+fn key_verdict(record: &DamageRecord, head: &ObjectHead, error: KmsError) -> Option<Verdict> {
+    let envelope = head
+        .body
+        .envelope()
+        .and_then(|it| Envelope::decode(it).ok());
+    match (error, envelope.as_ref().and_then(Envelope::key)) {
+        (KmsError::KeyMissing(why), Some(key)) => {
+            let cause = Cause::Key(format!("{}:{}", key.name, key.generation));
+            Some(Verdict::Lost(cause, why))
+        }
+        (KmsError::Corrupt(why), _) => Some(Verdict::Lost(Cause::Body, why)),
+        (error, _) => {
+            matches!(record.cause, Cause::Key(_)).then(|| Verdict::Unsure(error.to_string()))
+        }
+    }
+}
+
+/// The reason of a version whose parity is wrong.
+pub(crate) fn wrong_parity(chunk: ChunkId) -> String {
+    format!("the parity of chunk {chunk} does not decode to its data")
+}
+
+/// The destinations that have received a version, as `REMOTE/BUCKET`.
+fn remotes_of(bucket: &Bucket, head: &ObjectHead) -> Vec<String> {
+    let Some(rules) = bucket.settings.replication.as_deref() else {
+        return Vec::new();
+    };
+    let state = ReplicationState::of(&head.extensions);
+    let destinations = rules.destinations().into_iter().filter(|destination| {
+        let delivery = state.delivery(destination_id(destination));
+        delivery.is_some_and(|it| it.labels.is_some())
+    });
+    destinations.map(ToString::to_string).collect()
+}

@@ -1,0 +1,379 @@
+//! The shared job that verifies all versions on a schedule, and checks open records again. Each pass resumes at a stored cursor.
+
+use super::record::{ACCEPTED, LOST, OPEN, SUSPECTED};
+use super::{AT_ONCE, DamageLog};
+use crate::verify::{VerifyError, scheduled_page};
+use futures_util::future::join_all;
+use ringfort_admin_api::damage::{CLOCK_TOLERANCE_MS, VerificationState};
+use ringfort_catalog::{CatalogError, LedgerRecord, LedgerRegister};
+use ringfort_jobs::{
+    Backoff, Checkpoint, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
+    SteppedJob, report, run_steps, schedule,
+};
+use ringfort_ring::id::Era;
+use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
+use std::time::Duration;
+use tokio::time::sleep;
+
+const LEASE: Duration = Duration::from_secs(20);
+/// About how many lost bodies a pass asks tiers for, as long as none of them has come back.
+const TIER_READS_PER_PASS: u64 = 8;
+
+/// What a pass goes over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    Suspicions,
+    Losses,
+    /// The accepted losses, and then all versions.
+    Versions,
+}
+
+impl Task {
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Suspicions => "suspicions",
+            Self::Losses => "losses",
+            Self::Versions => "versions",
+        }
+    }
+
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::Suspicions => SUSPECTED,
+            Self::Losses => LOST,
+            Self::Versions => ACCEPTED,
+        }
+    }
+}
+
+/// At `damage/pass/TASK`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+struct TaskRecord {
+    lease: Lease,
+    /// Whether suspicions were dropped since the last pass began.
+    is_requested: bool,
+    running: Option<Pass>,
+    finished: Option<Pass>,
+}
+
+impl LedgerRecord for TaskRecord {}
+
+#[cfg(test)]
+ringfort_pins::pin!("damage-pass", types: [TaskRecord]);
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Pass {
+    began_ms: u64,
+    advanced_ms: u64,
+    era: Era,
+    position: Position,
+    records: u64,
+    versions: u64,
+    /// Why it waits.
+    error: Option<String>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+enum Position {
+    /// After the record with this name.
+    Records(Option<String>),
+    /// At this cursor of `verify`.
+    Versions(Option<String>),
+}
+
+impl TaskRecord {
+    /// A recovery may lose bodies, and a date in the future is no evidence. Both call for a new pass.
+    fn is_due(&self, period_ms: u64, now_ms: u64, era: Era) -> bool {
+        let is_recent = |last: &Pass| {
+            let earliest_ms = (last.began_ms).saturating_sub(period_ms.min(CLOCK_TOLERANCE_MS));
+            last.era == era
+                && (earliest_ms..last.began_ms.saturating_add(period_ms)).contains(&now_ms)
+        };
+        self.is_requested
+            || self.running.is_some()
+            || !self.finished.as_ref().is_some_and(is_recent)
+    }
+}
+
+impl DamageLog {
+    /// Verifies versions and checks records, together with the other gateways. Never returns.
+    #[boxed]
+    pub async fn verify_on_schedule(self) {
+        let environment = self.coordinator().environment().clone();
+        schedule(Passes(self), &environment).await;
+    }
+
+    /// Makes a pass over all versions begin soon, or after the one in progress.
+    #[boxed]
+    pub(super) async fn request_verification(&self) -> Result<(), CatalogError> {
+        if !self.is_durable() {
+            return Ok(());
+        }
+        for _ in 0..crate::ATTEMPTS_MAX {
+            let (mut register, mut record) = self.read_task(Task::Versions).await?;
+            if std::mem::replace(&mut record.is_requested, true) || register.set(record).await? {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    #[boxed]
+    pub(super) async fn verification(&self) -> Result<VerificationState, CatalogError> {
+        let record = match self.is_durable() {
+            true => self.read_task(Task::Versions).await?.1,
+            false => TaskRecord::default(),
+        };
+        let (running, finished) = (record.running.as_ref(), record.finished.as_ref());
+        let confirming = finished.filter(|pass| pass.era == self.era());
+        Ok(VerificationState {
+            period_ms: self.period_ms(Task::Versions),
+            confirmed_ms: confirming.map(|pass| pass.began_ms),
+            versions: confirming.map_or(0, |pass| pass.versions),
+            running_since_ms: running.map(|pass| pass.began_ms),
+            advanced_ms: running.or(finished).map(|pass| pass.advanced_ms),
+            error: running.and_then(|pass| pass.error.clone()),
+        })
+    }
+
+    /// Checks some of about `total` records again. Returns whether a check has more to read.
+    ///
+    /// Tiers are asked for a random few. If a record ends, the others probably do too, so then they are all asked for.
+    pub(super) async fn recheck_all(
+        &self,
+        names: &[String],
+        total: u64,
+    ) -> Result<bool, CatalogError> {
+        let environment = self.coordinator().environment();
+        let is_drawn = || {
+            let drawn = u128::from_le_bytes(environment.random_id()) % u128::from(total.max(1));
+            drawn < u128::from(TIER_READS_PER_PASS)
+        };
+        let checks = names.iter().map(|name| self.recheck(name, is_drawn()));
+        let outcomes = join_all(Vec::from_iter(checks)).await;
+        let mut outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
+        if total > TIER_READS_PER_PASS && outcomes.iter().any(|it| it.record.is_none()) {
+            let checks = names.iter().map(|name| self.recheck(name, true));
+            let again = join_all(Vec::from_iter(checks)).await;
+            outcomes = again.into_iter().collect::<Result<_, _>>()?;
+        }
+        Ok(outcomes.iter().any(|it| it.is_unfinished))
+    }
+
+    async fn read_task(
+        &self,
+        task: Task,
+    ) -> Result<(LedgerRegister<TaskRecord>, TaskRecord), CatalogError> {
+        let name = format!("damage/pass/{}", task.name());
+        let register = self.objects.catalog.ledger_register(name).await?;
+        let record = register.value().cloned().unwrap_or_default();
+        Ok((register, record))
+    }
+
+    fn period_ms(&self, task: Task) -> u64 {
+        let period = match task {
+            // A little less than the time between listings, so that each finds it due.
+            Task::Suspicions | Task::Losses => self.pace.recheck_every * 3 / 4,
+            Task::Versions => self.pace.period,
+        };
+        u64::try_from(period.as_millis()).unwrap_or(u64::MAX)
+    }
+
+    fn era(&self) -> Era {
+        let layout = self.coordinator().layout();
+        layout.map(|layout| layout.era).unwrap_or_default()
+    }
+}
+
+struct Passes(DamageLog);
+
+impl SharedJob for Passes {
+    type Item = Task;
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: Some(self.0.pace.recheck_every),
+            at_once: 3,
+            lease: LeaseTerms::lasting(LEASE),
+            recheck_after: self.0.pace.recheck_every,
+            backoff: Backoff::seconds(2, 10),
+        }
+    }
+
+    fn describe(&self, task: &Task) -> String {
+        task.name().to_owned()
+    }
+
+    async fn list(&self) -> Result<Vec<Task>, Interrupted> {
+        let (log, mut tasks) = (&self.0, Vec::new());
+        if !log.is_durable() {
+            return Ok(tasks);
+        }
+        if !log.pace.period.is_zero() {
+            tasks.push(Task::Versions);
+        }
+        if !log.names(OPEN, None, 1).await?.0.is_empty() {
+            tasks.extend([Task::Suspicions, Task::Losses]);
+        }
+        Ok(tasks)
+    }
+
+    async fn run(&self, task: &Task, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let (log, task) = (&self.0, *task);
+        let (mut register, mut record) = log.read_task(task).await?;
+        let (now_ms, era) = (log.now_ms(), log.era());
+        if !record.is_due(log.period_ms(task), now_ms, era) {
+            return Ok(Step::Done);
+        }
+        record.lease = holder.acquire(record.lease)?;
+        record.is_requested &= record.running.is_some();
+        let mut pass = record.running.take().unwrap_or(Pass {
+            began_ms: now_ms,
+            advanced_ms: now_ms,
+            era,
+            position: Position::Records(None),
+            records: 0,
+            versions: 0,
+            error: None,
+        });
+        let steps = PassSteps {
+            log,
+            task,
+            records_before: record.finished.as_ref().map_or(0, |last| last.records),
+        };
+        record.running = Some(pass.clone());
+        if !register.set(record).await? {
+            return Err(Interrupted::Superseded);
+        }
+        run_steps(&steps, holder, register, &mut pass).await
+    }
+}
+
+struct PassSteps<'a> {
+    log: &'a DamageLog,
+    task: Task,
+    /// How many records the last pass has met.
+    records_before: u64,
+}
+
+impl SteppedJob for PassSteps<'_> {
+    type Cursor = Pass;
+    type Claim = LedgerRegister<TaskRecord>;
+
+    async fn step(&self, pass: &mut Pass) -> Result<Step, Interrupted> {
+        let stepped = match pass.position.clone() {
+            Position::Records(after) => self.recheck_page(pass, after.as_deref()).await,
+            Position::Versions(cursor) => self.verify_page(pass, cursor).await,
+        };
+        pass.error = stepped.as_ref().err().cloned();
+        let (step, work) = stepped.map_err(Interrupted::Failed)?;
+        pass.advanced_ms = self.log.now_ms();
+        if step == Step::More {
+            let work = u32::try_from(work.max(1)).unwrap_or(u32::MAX);
+            sleep(Duration::from_secs(1) * work / self.log.pace.versions_per_s.max(1)).await;
+        }
+        Ok(step)
+    }
+
+    async fn save(
+        &self,
+        register: &mut Self::Claim,
+        pass: &Pass,
+        checkpoint: Checkpoint,
+    ) -> Result<(), Interrupted> {
+        let mut record = register.value().cloned().unwrap_or_default();
+        (record.lease, record.running) = (checkpoint.lease(), Some(pass.clone()));
+        if checkpoint == Checkpoint::Finish {
+            record.finished = record.running.take();
+        }
+        let is_saved = register.set(record).await?;
+        is_saved.then_some(()).ok_or(Interrupted::Superseded)
+    }
+}
+
+/// Each step also returns how much it has checked.
+impl PassSteps<'_> {
+    #[boxed]
+    async fn recheck_page(
+        &self,
+        pass: &mut Pass,
+        after: Option<&str>,
+    ) -> Result<(Step, u64), String> {
+        let listed = self.log.names(self.task.prefix(), after, AT_ONCE).await;
+        let (names, has_more) = listed.map_err(|error| error.to_string())?;
+        let count = names.len() as u64;
+        let total = self.records_before.max(pass.records + count);
+        let checked = self.log.recheck_all(&names, total).await;
+        if checked.map_err(|error| error.to_string())? {
+            return Ok((Step::More, count));
+        }
+        pass.records += count;
+        pass.position = match self.task {
+            _ if has_more => Position::Records(names.last().cloned()),
+            Task::Versions => Position::Versions(None),
+            Task::Suspicions | Task::Losses => return Ok((Step::Done, count)),
+        };
+        Ok((Step::More, count))
+    }
+
+    #[boxed]
+    async fn verify_page(
+        &self,
+        pass: &mut Pass,
+        cursor: Option<String>,
+    ) -> Result<(Step, u64), String> {
+        let log = self.log;
+        let page = match scheduled_page(&log.objects, cursor).await {
+            Ok(page) => page,
+            Err(VerifyError::Cursor) => {
+                (pass.position, pass.versions) = (Position::Versions(None), 0);
+                return Ok((Step::More, 0));
+            }
+            Err(error) => return Err(error.to_string()),
+        };
+        if let Some(it) = page.report.unchecked.first() {
+            return Err(format!(
+                "cannot list the bucket {}: {}",
+                it.bucket, it.reason
+            ));
+        }
+        pass.versions += page.report.versions;
+        report::progress(pass.versions, None, "versions");
+        if page.next.is_none() {
+            // What the last page has found must be in the log before the pass counts as evidence.
+            log.await_intake(LEASE).await;
+            return Ok((Step::Done, 0));
+        }
+        pass.position = Position::Versions(page.next);
+        // It reads one byte of each chunk.
+        Ok((Step::More, page.report.versions.max(page.report.bytes_read)))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_pass_is_due_after_its_period_a_recovery_or_a_clock_that_was_ahead() {
+        const DAY_MS: u64 = 86_400_000;
+        let era = Era::default();
+        let mut record = TaskRecord::default();
+        assert!(record.is_due(7 * DAY_MS, 10 * DAY_MS, era));
+        record.finished = Some(Pass {
+            began_ms: 10 * DAY_MS,
+            advanced_ms: 10 * DAY_MS,
+            era,
+            position: Position::Versions(None),
+            records: 0,
+            versions: 0,
+            error: None,
+        });
+        let due = [9, 10, 16, 17].map(|day| record.is_due(7 * DAY_MS, day * DAY_MS, era));
+        assert_eq!(due, [true, false, false, true]);
+        assert!(record.is_due(7 * DAY_MS, 10 * DAY_MS, Era(era.0 + 1)));
+        record.is_requested = true;
+        assert!(record.is_due(7 * DAY_MS, 10 * DAY_MS, era));
+    }
+}

@@ -1,0 +1,177 @@
+//! A record of the damage log, and its name. Pure.
+//!
+//! ```text
+//! damage/open/suspected/BUCKET/KEY-DETAIL
+//! damage/open/lost/CAUSE-SUBJECT/BUCKET/KEY-VERSION
+//! damage/accepted/CAUSE-SUBJECT/BUCKET/KEY-VERSION
+//! ```
+//!
+//! The bucket is its id, and the other capitals but the cause are digests. So a listing counts the records of each cause, and
+//! finds those of a key, without reading any.
+
+use ringfort_admin_api::damage::{DamageCause, DamagedVersion};
+use ringfort_catalog::LedgerRecord;
+use ringfort_ring::id::DiskId;
+use ringfort_types::damage::Suspicion;
+use ringfort_types::id::BucketId;
+use ringfort_types::manifest::BodyOwner;
+use serde::{Deserialize, Serialize};
+
+pub(super) const OPEN: &str = "damage/open/";
+pub(super) const SUSPECTED: &str = "damage/open/suspected/";
+pub(super) const LOST: &str = "damage/open/lost/";
+pub(super) const ACCEPTED: &str = "damage/accepted/";
+
+/// A version that is lost, or may be.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) struct DamageRecord {
+    /// Once a check has found the version, this names it by its id.
+    pub(super) suspicion: Suspicion,
+    pub(super) cause: Cause,
+    /// What the last check has found.
+    pub(super) reason: String,
+    pub(super) since_ms: u64,
+    /// The bucket's name and the version's id, as clients know them. Empty until a check has found the version.
+    pub(super) bucket: String,
+    pub(super) version_id: String,
+    /// The destinations that have received it.
+    pub(super) remotes: Vec<String>,
+    /// The body that the last check saw, and how many of its first chunks have been read.
+    pub(super) progress: Option<(BodyOwner, u64)>,
+}
+
+impl LedgerRecord for DamageRecord {}
+
+#[cfg(test)]
+ringfort_pins::pin!("damage-record", types: [DamageRecord]);
+
+/// Stored by position: add variants only at the end.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(super) enum Cause {
+    Suspected,
+    Body,
+    Parity,
+    /// With the tier's name.
+    Tier(String),
+    /// With `NAME:GENERATION`.
+    Key(String),
+}
+
+impl Cause {
+    fn describe(&self) -> (DamageCause, &str) {
+        match self {
+            Self::Suspected => (DamageCause::Suspected, ""),
+            Self::Body => (DamageCause::BodyLost, ""),
+            Self::Parity => (DamageCause::WrongParity, ""),
+            Self::Tier(tier) => (DamageCause::TieredBodyLost, tier),
+            Self::Key(key) => (DamageCause::KeyMissing, key),
+        }
+    }
+}
+
+impl DamageRecord {
+    pub(super) fn suspected(suspicion: Suspicion, now_ms: u64) -> Self {
+        Self {
+            suspicion,
+            cause: Cause::Suspected,
+            reason: String::new(),
+            since_ms: now_ms,
+            bucket: String::new(),
+            version_id: String::new(),
+            remotes: Vec::new(),
+            progress: None,
+        }
+    }
+
+    /// Its name while it is open.
+    pub(super) fn name(&self) -> String {
+        let it = &self.suspicion;
+        let key = key_part(it.bucket, Some(it.key.as_str()));
+        let folder = match &self.cause {
+            // One chunk may be intact, and another of the same version lost.
+            Cause::Suspected => {
+                let folder = SUSPECTED.trim_end_matches('/');
+                return format!("{folder}{key}{}", digest(&(it.version, it.chunk)));
+            }
+            Cause::Body => "body".to_owned(),
+            Cause::Parity => "parity".to_owned(),
+            Cause::Tier(tier) => format!("tier-{}", digest(tier)),
+            Cause::Key(key) => format!("key-{}", digest(key)),
+        };
+        format!("{LOST}{folder}{key}{}", digest(&it.version))
+    }
+
+    /// Its name once it is accepted; `None` for a suspicion.
+    pub(super) fn accepted_name(&self) -> Option<String> {
+        let name = self.name();
+        Some(format!("{ACCEPTED}{}", name.strip_prefix(LOST)?))
+    }
+
+    pub(super) fn add_disks(&mut self, disks: impl IntoIterator<Item = DiskId>) {
+        let known = &mut self.suspicion.disks;
+        known.extend(disks);
+        known.sort_unstable();
+        known.dedup();
+    }
+
+    pub(super) fn describe(&self) -> DamagedVersion {
+        let (cause, subject) = self.cause.describe();
+        let mut version = DamagedVersion {
+            bucket: self.bucket.clone(),
+            key: self.suspicion.key.as_str().to_owned(),
+            version_id: self.version_id.clone(),
+            cause,
+            subject: subject.to_owned(),
+            reason: self.reason.clone(),
+            found_by: self.suspicion.found_by.name().to_owned(),
+            since_ms: self.since_ms,
+            disks: self.suspicion.disks.iter().map(DiskId::to_string).collect(),
+            remotes: self.remotes.clone(),
+            remedy: String::new(),
+        };
+        version.remedy = cause.remedy(subject, &version.disks, &version.remotes);
+        version
+    }
+}
+
+/// The part that the names of all records of a bucket, or of a key, contain.
+pub(super) fn key_part(bucket: BucketId, key: Option<&str>) -> String {
+    match key {
+        Some(key) => format!("/{bucket}/{}-", digest(&key)),
+        None => format!("/{bucket}/"),
+    }
+}
+
+/// The beginning of a name that all records with the same cause share, without its last slash.
+pub(super) fn folder_of(name: &str) -> &str {
+    name.rsplitn(3, '/').last().unwrap_or(name)
+}
+
+fn digest(value: &impl Serialize) -> String {
+    let bytes = postcard::to_extend(value, Vec::new());
+    let bytes = bytes.expect("serialising plain data to a vector does not fail");
+    hex::encode(&blake3::hash(&bytes).as_bytes()[..12])
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_types::damage::FoundBy;
+    use ringfort_types::id::{ObjectKey, RowKey};
+
+    #[test]
+    fn a_name_shows_the_cause_the_bucket_and_the_key() {
+        let (bucket, key) = (BucketId([1; 16]), "a/".repeat(512));
+        let row = RowKey::object(bucket, ObjectKey::parse(&*key).unwrap());
+        let mut record = DamageRecord::suspected(Suspicion::of_row(&row, FoundBy::Read), 0);
+        assert_eq!(folder_of(&record.name()), "damage/open/suspected");
+        assert_eq!(record.accepted_name(), None);
+        record.cause = Cause::Body;
+        assert_eq!(folder_of(&record.name()), "damage/open/lost/body");
+        let accepted = record.accepted_name().unwrap();
+        assert_eq!(folder_of(&accepted), "damage/accepted/body");
+        assert!(accepted.contains(&key_part(bucket, Some(&key))));
+        assert!(!accepted.contains(&key_part(bucket, Some("a"))));
+    }
+}

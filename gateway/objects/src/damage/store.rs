@@ -1,0 +1,129 @@
+//! Keeps records in the ledger, which full disks accept. A record that the cluster cannot store stays in this process's memory:
+//! below the feature level, or while the ledger has no quorum.
+
+use super::DamageLog;
+use super::record::{DamageRecord, OPEN};
+use ringfort_catalog::CatalogError;
+use ringfort_coordinator::WriteError;
+use ringfort_ring::level::Level;
+use ringfort_wire::task::boxed;
+use std::ops::Bound;
+use std::sync::atomic::Ordering;
+
+const LEVEL: Level = Level(4);
+/// How many records a process keeps in memory, in at most 20 MB.
+const UNSAVED_MAX: usize = 10_000;
+/// How many records a process adds to full disks. Deletions need their reserve.
+const IN_RESERVE_MAX: usize = 1_000;
+
+impl DamageLog {
+    /// Whether the cluster may store the log.
+    pub(super) fn is_durable(&self) -> bool {
+        let layout = self.coordinator().layout();
+        layout.is_some_and(|layout| layout.level >= LEVEL)
+    }
+
+    #[boxed]
+    pub(super) async fn get(&self, name: &str) -> Result<Option<DamageRecord>, CatalogError> {
+        let unsaved = self.local.unsaved.lock().get(name).cloned();
+        if unsaved.is_some() || !self.is_durable() {
+            return Ok(unsaved);
+        }
+        let register = self.objects.catalog.ledger_register(name.to_owned());
+        Ok(register.await?.value().cloned())
+    }
+
+    /// After an error, this process still knows the record, and tries again later.
+    #[boxed]
+    pub(super) async fn put(&self, name: &str, record: &DamageRecord) -> Result<(), CatalogError> {
+        let is_kept = {
+            let mut unsaved = self.local.unsaved.lock();
+            let has_room = unsaved.len() < UNSAVED_MAX || unsaved.contains_key(name);
+            if has_room {
+                unsaved.insert(name.to_owned(), record.clone());
+            }
+            has_room
+        };
+        if !self.is_durable() {
+            let why = || format!("the damage log holds {UNSAVED_MAX} records below level {LEVEL}");
+            return is_kept
+                .then_some(())
+                .ok_or_else(|| CatalogError::Invalid(why()));
+        }
+        self.write(name, record).await?;
+        self.local.unsaved.lock().remove(name);
+        Ok(())
+    }
+
+    async fn write(&self, name: &str, record: &DamageRecord) -> Result<(), CatalogError> {
+        let register = self.objects.catalog.ledger_register(name.to_owned());
+        let mut register = register.await?;
+        if register.value() == Some(record) {
+            return Ok(());
+        }
+        if register.value().is_none() && name.starts_with(OPEN) {
+            let in_reserve = &self.local.in_reserve;
+            match register.set_outside_reserve(record.clone()).await {
+                Err(CatalogError::Write(WriteError::Full))
+                    if in_reserve.fetch_add(1, Ordering::Relaxed) < IN_RESERVE_MAX => {}
+                written => return written?.then_some(()).ok_or(CatalogError::Busy),
+            }
+        }
+        let is_written = register.set(record.clone()).await?;
+        is_written.then_some(()).ok_or(CatalogError::Busy)
+    }
+
+    #[boxed]
+    pub(super) async fn remove(&self, name: &str) -> Result<(), CatalogError> {
+        self.local.unsaved.lock().remove(name);
+        if !self.is_durable() {
+            return Ok(());
+        }
+        let catalog = &self.objects.catalog;
+        for _ in 0..crate::ATTEMPTS_MAX {
+            let register = catalog.ledger_register::<DamageRecord>(name.to_owned());
+            let register = register.await?;
+            if register.value().is_none() || register.remove().await? {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// The next names with a prefix, in byte order, and whether more follow.
+    #[boxed]
+    pub(super) async fn names(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Result<(Vec<String>, bool), CatalogError> {
+        // A record leaves memory only once it is stored, so this order misses none.
+        let mut unsaved = self.unsaved_names(prefix, after, limit + 1);
+        let (mut names, has_more) = match self.is_durable() {
+            true => (self.objects.catalog.ledger_names(prefix, after, limit)).await?,
+            false => (Vec::new(), false),
+        };
+        unsaved.retain(|name| !has_more || names.last().is_some_and(|last| name < last));
+        names.append(&mut unsaved);
+        names.sort_unstable();
+        names.dedup();
+        let has_more = has_more || names.len() > limit;
+        names.truncate(limit);
+        Ok((names, has_more))
+    }
+
+    pub(super) fn unsaved_names(
+        &self,
+        prefix: &str,
+        after: Option<&str>,
+        limit: usize,
+    ) -> Vec<String> {
+        let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
+        let unsaved = self.local.unsaved.lock();
+        let names = unsaved.range::<str, _>((from, Bound::Unbounded));
+        let names = names.map(|(name, _)| name.clone());
+        let names = names.take_while(|name| name.starts_with(prefix));
+        names.take(limit).collect()
+    }
+}
