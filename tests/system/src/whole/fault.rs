@@ -60,6 +60,18 @@ pub enum Fault {
     Recoded,
     /// All disks have only their reserve left.
     AllDisksFull,
+    /// A chunk rots or vanishes on too many disks.
+    LostChunk,
+    /// An older generation of a key leaves the key file.
+    LostKey,
+    /// As many nodes stop as the health report allows.
+    StoppedNode,
+    /// The same after writes have passed a full disk, and while another node is rebuilt.
+    ThinMargin,
+    /// A node is drained, possibly while another is dead or no disk has room.
+    Drain,
+    /// The cluster rebalances, or converts its bodies to another code. Nothing is wrong.
+    Reshaped,
     /// Another store does not answer.
     StoreDown,
     /// Another store loses requests and answers.
@@ -105,6 +117,12 @@ impl Fault {
         Self::ClockSpike,
         Self::Recoded,
         Self::AllDisksFull,
+        Self::LostChunk,
+        Self::LostKey,
+        Self::StoppedNode,
+        Self::ThinMargin,
+        Self::Drain,
+        Self::Reshaped,
         Self::StoreDown,
         Self::StoreFlaky,
         Self::StoreDenies,
@@ -121,6 +139,16 @@ impl Fault {
         (Self::StoreDenies, WITH_STORES, 300),
         (Self::StoreLoses, WITH_STORES, 300),
         (Self::StoreWrites, WITH_STORES, 300),
+    ];
+
+    /// Those that strike a cluster at rest, so that the truth is known, each with its weight. A seed draws at most one.
+    pub(super) const STAGED: [(Self, u64); 6] = [
+        (Self::LostChunk, 4),
+        (Self::LostKey, 2),
+        (Self::StoppedNode, 1),
+        (Self::ThinMargin, 3),
+        (Self::Drain, 2),
+        (Self::Reshaped, 1),
     ];
 
     /// Those that strain the engine. Each is drawn by itself.
@@ -149,7 +177,13 @@ impl Fault {
                 | Self::FlippedBit
                 | Self::Recoded
         ) && !Self::OF_THE_ENGINE.contains(&self)
+            && !self.is_staged()
             && !Self::OF_FEATURES.iter().any(|(fault, ..)| *fault == self)
+    }
+
+    /// Whether it waits until the clients have finished and the cluster is at rest.
+    pub(super) fn is_staged(self) -> bool {
+        Self::STAGED.iter().any(|(fault, _)| *fault == self)
     }
 
     /// Whether a disk may lose what it had synced.

@@ -123,10 +123,12 @@ impl<'a> Faults<'a> {
     }
 
     async fn begin(&mut self) {
-        if self.settings.faults.is_empty() {
+        let mut faults = self.settings.faults.clone();
+        faults.retain(|fault| !fault.is_staged());
+        if faults.is_empty() {
             return;
         }
-        let fault = self.random.pick(&self.settings.faults);
+        let fault = self.random.pick(&faults);
         let mut machine = self.random.index(self.cluster.machines.len());
         if fault.destroys() {
             machine = self.damage.victim(self.cluster, machine).await;
@@ -296,6 +298,12 @@ impl<'a> Faults<'a> {
             | Fault::StoreDenies
             | Fault::StoreLoses
             | Fault::StoreWrites => {}
+            Fault::LostChunk
+            | Fault::LostKey
+            | Fault::StoppedNode
+            | Fault::ThinMargin
+            | Fault::Drain
+            | Fault::Reshaped => unreachable!("`health` stages these"),
             Fault::Reclassed => self.redefine_class(node),
             Fault::Recoded => {
                 let code = self

@@ -7,6 +7,7 @@
 //! - [`settings`]: what a seed decides before anything runs; [`theme`]: what it concentrates on; [`limits`]: its page sizes;
 //! - [`feature`]: which features it uses; [`part`]: how their workloads and checks join a run;
 //! - [`objects`]: clients that use all of a seed's features on the same objects, and their model;
+//! - [`health`]: the health report against the truth, and the faults that really lose something;
 //! - [`admin`]: the admin API of a gateway;
 //! - [`trace`]: what happened, as a hash and, if asked for, in words;
 //! - [`clock`]: time and randomness of a process;
@@ -40,6 +41,7 @@ pub mod faults;
 pub mod feature;
 pub mod feed;
 pub mod gateway;
+pub mod health;
 mod incident;
 pub mod joins;
 pub mod limits;

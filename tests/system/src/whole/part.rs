@@ -70,6 +70,12 @@ impl Parts {
         if !settings.features.is_empty() {
             parts.push(Box::new(super::objects::Objects::new(cluster, settings)));
         }
+        if !parts.is_empty() || settings.faults.iter().any(|it| it.is_staged()) {
+            parts.push(Box::new(super::health::Health::new(
+                settings,
+                cluster.world.seed,
+            )));
+        }
         for gateway in &cluster.gateways.0 {
             for part in &parts {
                 part.configure(&mut gateway.lock().config);

@@ -2,6 +2,7 @@
 
 use super::fault::Fault;
 use super::feature::{self, Feature, Features};
+use super::health;
 use super::limits::Limits;
 use super::mutation::Mutation;
 use super::theme::Theme;
@@ -177,6 +178,8 @@ impl Settings {
     pub fn of(seed: u64, bias: &Bias) -> Self {
         let mut settings = Self::draw(seed, bias.theme_of(seed)).biased(bias);
         settings.features = feature::allowed(&bias.features_of(seed), &settings);
+        let may_add = !settings.features.is_empty() && bias.faults.is_empty();
+        health::draw_staged(&mut settings, seed, may_add);
         if !settings.features.is_empty() {
             settings.fit_features(seed, bias);
         }

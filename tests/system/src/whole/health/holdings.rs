@@ -1,0 +1,65 @@
+//! The truth about chunks: which running machine holds which piece, and how many of them can fail.
+
+use crate::whole::cluster::Cluster;
+use ringfort_engine::Engine;
+use ringfort_ring::code::Code;
+use ringfort_ring::piece::{Piece, PieceId, chunk_of};
+use ringfort_types::id::ChunkId;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// More than any run stores.
+const CHUNKS_MAX: usize = 100_000;
+
+/// A replica, fragment or whole copy on a machine.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Held {
+    pub(super) machine: usize,
+    pub(super) id: ChunkId,
+}
+
+impl Held {
+    /// `None` for a copy of the whole chunk.
+    pub(super) fn fragment(self) -> Option<u8> {
+        match PieceId::parse(self.id.0)?.piece() {
+            Piece::Fragment(index) => Some(index),
+            Piece::Whole | Piece::Small => None,
+        }
+    }
+}
+
+/// The engine of a machine that runs.
+pub(super) fn engine(cluster: &Cluster, machine: usize) -> Option<Engine> {
+    let machine = cluster.machines[machine].lock();
+    machine.running.as_ref()?.node.engines().pop()
+}
+
+/// The pieces of every chunk, under the id that manifests name.
+pub(super) fn by_chunk(cluster: &Cluster) -> BTreeMap<ChunkId, Vec<Held>> {
+    let mut chunks = BTreeMap::<_, Vec<_>>::new();
+    for machine in 0..cluster.machines.len() {
+        let ids = engine(cluster, machine).and_then(|it| it.scan_chunks(None, CHUNKS_MAX).ok());
+        for (id, _) in ids.unwrap_or_default() {
+            let pieces = chunks.entry(ChunkId(chunk_of(id.0))).or_default();
+            pieces.push(Held { machine, id });
+        }
+    }
+    chunks
+}
+
+/// The fewest machines without which the chunk cannot be read. Empty: it is lost already.
+pub(super) fn fatal_set(pieces: &[Held], code: Option<Code>) -> BTreeSet<usize> {
+    let copies = pieces.iter().filter(|it| it.fragment().is_none());
+    let mut fatal: BTreeSet<_> = copies.map(|it| it.machine).collect();
+    loop {
+        let mut left = BTreeMap::<_, Vec<_>>::new();
+        for piece in pieces.iter().filter(|it| !fatal.contains(&it.machine)) {
+            let holders = left.entry(piece.fragment()).or_default();
+            holders.push(piece.machine);
+        }
+        if left.len() < code.map_or(1, Code::k) {
+            return fatal;
+        }
+        let rarest = left.into_values().min_by_key(Vec::len);
+        fatal.extend(rarest.unwrap_or_default());
+    }
+}

@@ -1,0 +1,224 @@
+//! A chunk rots or vanishes on too many disks. The report names its versions until it is back, they are deleted, or the loss is
+//! accepted.
+
+use super::census::{self, Counted, VersionName};
+use super::holdings::{self, Held, engine, fatal_set};
+use super::periods::{CLEARS_WITHIN, LOSS_SHOWS_WITHIN, READ_SHOWS_WITHIN};
+use super::stage::Stage;
+use crate::whole::cluster::Cluster;
+use crate::whole::rest::await_rest;
+use bytes::Bytes;
+use futures_util::future::try_join_all;
+use http::Method;
+use ringfort_admin_api::claim::ClaimKind;
+use ringfort_engine::disk::Disk as _;
+use ringfort_engine::{ChunkFacts, Mutation};
+use ringfort_ring::id::DiskId;
+use ringfort_types::id::ChunkId;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::sleep;
+
+/// What befalls the pieces of a chunk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Harm {
+    Rot,
+    /// Each rots or vanishes.
+    Mixed,
+    /// All vanish, so that no disk misses anything.
+    AllVanish,
+    /// One disk is exchanged, and its rebuild meets rot on the others.
+    RotAndNewDisk,
+}
+
+/// A piece as it was before the harm.
+struct Saved {
+    held: Held,
+    facts: ChunkFacts,
+    data: Bytes,
+}
+
+impl Stage<'_> {
+    pub(super) async fn lose_chunk(&mut self) -> Result<(), String> {
+        self.write(&[]).await?;
+        await_rest(self.run.cluster, true).await?;
+        let versions = census::versions(self.run).await?;
+        let chunks: Vec<_> = versions.iter().flat_map(|it| &it.chunks).collect();
+        let chunk = *self.random.pick(&chunks);
+        let is_lost = |it: &&Counted| it.chunks.contains(&chunk);
+        let lost = versions.iter().filter(is_lost).map(|it| it.name.clone());
+        let lost: BTreeSet<_> = lost.collect();
+        let survives_a_disk = self.check_margin(&versions).await? > 0;
+        let saved = self.harm(chunk, survives_a_disk).await?;
+
+        let mut within = LOSS_SHOWS_WITHIN;
+        if self.random.chance(400) {
+            self.check_unreadable(&lost).await?;
+            within = READ_SHOWS_WITHIN;
+        }
+        self.await_broken(ClaimKind::Readable, within).await?;
+        self.checker.await_damage(&lost, within).await?;
+        self.check_unreadable(&lost).await?;
+        if self.random.chance(500) {
+            self.check_restart(ClaimKind::Readable).await?;
+        }
+        self.end_loss(&lost, &saved).await?;
+        let nothing = BTreeSet::new();
+        self.checker.await_damage(&nothing, CLEARS_WITHIN).await
+    }
+
+    async fn check_unreadable(&mut self, lost: &BTreeSet<VersionName>) -> Result<(), String> {
+        for name in lost {
+            if self.ask(Method::GET, name).await.is_ok() {
+                return Err(format!("{name:?} can be read, so nothing was lost"));
+            }
+        }
+        Ok(())
+    }
+
+    /// Harms as few pieces as lose the chunk, or all.
+    async fn harm(&mut self, chunk: ChunkId, may_exchange: bool) -> Result<Vec<Saved>, String> {
+        use Harm::{AllVanish, Mixed, Rot, RotAndNewDisk};
+        let cluster = self.run.cluster;
+        let harm = match self.random.pick(&[Rot, Mixed, AllVanish, RotAndNewDisk]) {
+            RotAndNewDisk if !may_exchange => Rot,
+            harm => harm,
+        };
+        let mut pieces = (holdings::by_chunk(cluster).remove(&chunk)).unwrap_or_default();
+        let code = (cluster.layout()).and_then(|it| it.chunk_placement().code_of(chunk.0));
+        let mut harmed = Vec::new();
+        while !pieces.is_empty() && (harm == AllVanish || !fatal_set(&pieces, code).is_empty()) {
+            harmed.push(pieces.swap_remove(self.random.index(pieces.len())));
+        }
+        self.note(&format!("{harm:?} of chunk {chunk}: {harmed:?}"));
+        let saved = try_join_all(harmed.iter().map(|it| save(cluster, *it))).await?;
+        // Nothing waits from here on, or a repair could get in between.
+        let mut deletions = Vec::new();
+        for (number, piece) in saved.iter().enumerate() {
+            let Held { machine, id } = piece.held;
+            if harm == RotAndNewDisk && number == 0 {
+                let mut machine = cluster.machines[machine].lock();
+                machine.crash(true);
+                machine.exchange_disk();
+                machine.start()?;
+            } else if harm == AllVanish || harm == Mixed && self.random.chance(500) {
+                let engine = engine(cluster, machine);
+                deletions.extend(engine.map(|it| it.submit(Mutation::DeleteChunk { id })));
+            } else {
+                rot(cluster, piece);
+            }
+        }
+        try_join_all(deletions).await.map_err(in_words)?;
+        Ok(saved)
+    }
+
+    /// Deletes the versions, or brings the chunk back, possibly after its loss was accepted.
+    async fn end_loss(
+        &mut self,
+        lost: &BTreeSet<VersionName>,
+        saved: &[Saved],
+    ) -> Result<(), String> {
+        let way = self.random.index(3);
+        if way == 0 && self.delete(lost).await {
+            return Ok(());
+        }
+        if way != 1 {
+            self.note("accepts the loss");
+            self.checker.accept_losses().await?;
+            self.checker.await_clear(CLEARS_WITHIN).await?;
+            // A reader must not open the record again.
+            self.check_unreadable(lost).await?;
+            sleep(Duration::from_secs(3)).await;
+            self.checker.await_clear(Duration::ZERO).await?;
+            let accepted = self.checker.damage(true).await?;
+            let accepted: BTreeSet<_> = accepted.iter().map(VersionName::from).collect();
+            if !accepted.is_superset(lost) {
+                return Err(format!("the accepted losses are {accepted:?}"));
+            }
+        }
+        self.note("brings the chunk back");
+        // While its partition moves, nobody knows which disks will need it.
+        let is_moving = || {
+            let layout = self.run.cluster.layout();
+            layout.is_none_or(|it| it.rows.iter().any(ringfort_ring::layout::Row::is_joint))
+        };
+        for _ in 0..CLEARS_WITHIN.as_secs() {
+            if is_moving() {
+                sleep(Duration::from_secs(1)).await;
+            }
+        }
+        let storing = saved.iter().map(|it| store(self.run.cluster, it));
+        try_join_all(storing).await.map(drop)
+    }
+
+    /// Returns whether all are gone: a lock may protect one.
+    async fn delete(&mut self, lost: &BTreeSet<VersionName>) -> bool {
+        self.note("deletes the lost versions");
+        for name in lost {
+            if self.ask(Method::DELETE, name).await.is_err() {
+                return false;
+            }
+            let mut known = self.run.model.versions().into_iter();
+            let known =
+                known.find(|it| it.bucket == name.bucket && it.key == name.key && it.id == name.id);
+            known.inspect(|it| self.run.model.forget(it));
+        }
+        true
+    }
+}
+
+async fn save(cluster: &Cluster, held: Held) -> Result<Saved, String> {
+    let engine = engine(cluster, held.machine).ok_or("a node does not run")?;
+    // A start reads the log since the checkpoint, and would give up a disk with rot in that.
+    engine.checkpoint().await.map_err(in_words)?;
+    let facts = engine.chunk_facts(held.id).await.map_err(in_words)?;
+    let facts = facts.ok_or("a piece is gone")?;
+    let data = engine.chunk(held.id, 0..facts.len_bytes).await;
+    let data = data.map_err(in_words)?.ok_or("a piece is gone")?;
+    Ok(Saved { held, facts, data })
+}
+
+/// Flips a bit in every copy of the piece's bytes on its disk. Chunks are sealed, so no other has the same.
+fn rot(cluster: &Cluster, piece: &Saved) {
+    let machine = cluster.machines[piece.held.machine].lock();
+    let (platter, data) = (&machine.disk.platter, &piece.data[..]);
+    let names = platter.list().unwrap_or_default();
+    for name in names.iter().filter(|it| it.starts_with("segment-")) {
+        let bytes = platter.bytes(name).unwrap_or_default();
+        let places = bytes.windows(data.len()).enumerate();
+        for (at, _) in places.filter(|(_, it)| it[0] == data[0] && *it == data) {
+            platter.flip_bit(name, (at + data.len() / 2) as u64, 0);
+        }
+    }
+}
+
+/// Stores a piece on the disks that should have it now.
+async fn store(cluster: &Cluster, piece: &Saved) -> Result<(), String> {
+    let layout = cluster.layout().ok_or("there is no layout")?;
+    let (id, partition) = (piece.held.id, piece.facts.partition);
+    let rule = layout.rule(partition).ok_or("a partition has no rule")?;
+    let epoch = layout.row(partition).ok_or("a partition has no row")?.epoch;
+    let is_home = |disk: DiskId| match (piece.held.fragment(), layout.slots(partition)) {
+        (Some(index), Some(slots)) => slots.index_of(disk) == Some(index),
+        _ => rule.members().iter().any(|it| it.disk == disk),
+    };
+    let engines = (0..cluster.machines.len()).filter_map(|it| engine(cluster, it));
+    for engine in engines.filter(|it| is_home(it.disk_id())) {
+        let chunk = Mutation::Chunk {
+            id,
+            partition,
+            epoch,
+            owner: piece.facts.owner.clone(),
+            digest: piece.facts.digest,
+            data: piece.data.clone(),
+        };
+        let deleted = engine.submit(Mutation::DeleteChunk { id }).await;
+        deleted.map_err(in_words)?;
+        engine.submit(chunk).await.map_err(in_words)?;
+    }
+    Ok(())
+}
+
+fn in_words(error: impl std::fmt::Display) -> String {
+    error.to_string()
+}

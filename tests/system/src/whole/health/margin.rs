@@ -1,0 +1,151 @@
+//! Green means green: as many nodes can fail as the report says, also while the cluster is degraded.
+
+use super::census::{self, Counted};
+use super::checker::{POLL_EVERY, summary};
+use super::holdings::{self, fatal_set};
+use super::periods::MISSED_WRITE_SHOWS_WITHIN;
+use super::stage::Stage;
+use crate::whole::network::short;
+use ringfort_admin_api::capacity::CapacityState;
+use ringfort_admin_api::health::Diagnosis;
+use ringfort_admin_api::message::GetStatus;
+use ringfort_ring::code::Code;
+use ringfort_types::id::ChunkId;
+use std::collections::BTreeSet;
+use tokio::time::sleep;
+
+/// A chunk, and the fewest machines whose failure loses it.
+struct Weakness {
+    chunk: ChunkId,
+    code: Option<Code>,
+    fatal: BTreeSet<usize>,
+}
+
+impl Stage<'_> {
+    /// Stops as many nodes as a green report allows. One stopped node is one cause, before and after it is out.
+    pub(super) async fn stop_nodes(&mut self) -> Result<(), String> {
+        self.write(&[]).await?;
+        self.read_all().await?;
+        let versions = census::versions(self.run).await?;
+        let stopped = self.spend_margin(&versions).await?;
+        let [machine] = stopped[..] else {
+            return Ok(());
+        };
+        let name = short(self.run.cluster.machines[machine].lock().id);
+        for _ in 0..self.random.pick(&[1, 4, 10]) {
+            check_one_cause(&self.checker.report().await?, &name)?;
+            sleep(POLL_EVERY).await;
+        }
+        Ok(())
+    }
+
+    /// Writes past a member whose disk is full. Then another node may go, and be rebuilt.
+    pub(super) async fn thin_margin(&mut self) -> Result<(), String> {
+        if self.random.chance(700) {
+            let codes = ["2+2", "3+2", "4+2"];
+            let widest = self.machines().clamp(4, 6) - 4;
+            let code = codes[self.random.index(widest + 1)];
+            self.set_code(code).await;
+        }
+        let full = self.any_machine();
+        self.fill_disk(full);
+        sleep(POLL_EVERY).await;
+        for _ in 0..4 {
+            // Writes that need the full disk are refused, which breaks no promise.
+            self.write(&[]).await.ok();
+        }
+        sleep(MISSED_WRITE_SHOWS_WITHIN).await;
+        let versions = census::versions(self.run).await?;
+        let can_fail = self.check_margin(&versions).await?;
+        if can_fail > 0 && self.random.chance(600) {
+            let other = self.another_machine(full);
+            self.stop(other);
+            for _ in 0..self.random.between(1, 12) {
+                sleep(POLL_EVERY).await;
+                self.check_margin(&versions).await?;
+            }
+        }
+        self.spend_margin(&versions).await.map(drop)
+    }
+
+    /// Compares each figure with what the disks hold, and returns how many nodes the report allows to fail.
+    pub(super) async fn check_margin(&self, versions: &[Counted]) -> Result<u64, String> {
+        let capacity = self.checker.call(GetStatus {}).await?.capacity;
+        let is_overstated = |it: &Weakness| {
+            let claimed = can_fail(&capacity, it.code);
+            claimed > 0 && claimed >= it.fatal.len() as u64
+        };
+        if let Some(weak) = self.weaknesses(versions).into_iter().find(is_overstated) {
+            // A rewrite may have replaced the chunk since the census.
+            let versions = census::versions(self.run).await.unwrap_or_default();
+            let is_needed = |it: &Counted| it.chunks.contains(&weak.chunk);
+            if versions.is_empty() || versions.iter().any(is_needed) {
+                return Err(format!(
+                    "{} nodes are said to be able to fail, but chunk {} ({:?}) is lost without machines {:?}",
+                    can_fail(&capacity, weak.code),
+                    weak.chunk,
+                    weak.code,
+                    weak.fatal
+                ));
+            }
+        }
+        Ok(can_fail(&capacity, None))
+    }
+
+    /// Stops as many nodes as the report allows, the worst for some chunk or any, and reads everything. Returns them.
+    async fn spend_margin(&mut self, versions: &[Counted]) -> Result<Vec<usize>, String> {
+        let count = self.check_margin(versions).await?;
+        let weaknesses = self.weaknesses(versions).into_iter();
+        let weakest = weaknesses.min_by_key(|it| it.fatal.len());
+        let weakest = weakest.filter(|_| self.random.chance(700));
+        let mut worst = Vec::from_iter(weakest.into_iter().flat_map(|it| it.fatal));
+        let mut stopped = Vec::new();
+        while (stopped.len() as u64) < count {
+            let index = worst.pop().unwrap_or_else(|| self.any_machine());
+            if self.run.cluster.machines[index].lock().is_up() {
+                self.stop(index);
+                stopped.push(index);
+            }
+        }
+        if !stopped.is_empty() {
+            let read = self.read_all().await;
+            read.map_err(|why| format!("without machines {stopped:?}, which could fail: {why}"))?;
+        }
+        Ok(stopped)
+    }
+
+    fn weaknesses(&self, versions: &[Counted]) -> Vec<Weakness> {
+        let held = holdings::by_chunk(self.run.cluster);
+        let placement = self.run.cluster.layout().map(|it| it.chunk_placement());
+        let weakness = |chunk: &ChunkId| {
+            let code = placement.as_ref().and_then(|it| it.code_of(chunk.0));
+            Weakness {
+                chunk: *chunk,
+                code,
+                fatal: fatal_set(held.get(chunk).map_or(&[], Vec::as_slice), code),
+            }
+        };
+        let chunks = versions.iter().flat_map(|it| &it.chunks);
+        chunks.map(weakness).collect()
+    }
+}
+
+/// How many nodes are said to be able to fail: for the chunks of one code, or else for everything.
+fn can_fail(capacity: &CapacityState, code: Option<Code>) -> u64 {
+    let code = code.map(|it| it.to_string());
+    let bodies = || capacity.bodies.iter();
+    let of_code = bodies().filter(|it| code.is_some() && it.code == code);
+    let overall = bodies().fold(capacity.rows.nodes, |least, it| {
+        least.min(it.can_fail.nodes)
+    });
+    of_code.map(|it| it.can_fail.nodes).min().unwrap_or(overall)
+}
+
+fn check_one_cause(report: &Diagnosis, node: &str) -> Result<(), String> {
+    let problems = report.findings.iter().filter(|it| it.is_problem);
+    let causes = problems.filter(|it| it.caused_by.is_none());
+    match Vec::from_iter(causes)[..] {
+        [cause] if cause.about == node => Ok(()),
+        _ => Err(format!("only {node} is stopped: {}", summary(report))),
+    }
+}

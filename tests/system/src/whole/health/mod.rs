@@ -1,0 +1,162 @@
+//! Checks the health report against the truth, in both directions: what it confirms is true, and what is true gets confirmed.
+//!
+//! - `checker`: reads reports, and waits for them; `consistency`: what holds of each;
+//! - `census`, `holdings`: the truth about versions and chunks; `periods`: the time within which each loss must show;
+//! - `stage`: strikes a green cluster with one fault, so that the truth is known exactly;
+//! - `margin`, `moves`, `lost_chunk`, `lost_key`: those faults.
+
+mod census;
+mod checker;
+mod consistency;
+mod holdings;
+mod lost_chunk;
+mod lost_key;
+mod margin;
+mod moves;
+mod periods;
+mod stage;
+
+pub use census::VersionName;
+pub use checker::Checker;
+
+use super::fault::Fault;
+use super::part::{Part, Run, Step};
+use super::run::Report;
+use super::settings::Settings;
+use crate::random::{Random, mix};
+use checker::{has_false_alarm, summary};
+use lost_key::KeyFile;
+use ringfort_admin_api::claim::{ClaimKind, ClaimState};
+use ringfort_admin_api::health::Diagnosis;
+use ringfort_gateway::config::GatewayConfig;
+use ringfort_ring::level::Level;
+use stage::Stage;
+use std::cell::RefCell;
+use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+const CONSISTENT: &str = "a report agrees with itself";
+const NO_FALSE_DAMAGE: &str = "only real losses are recorded";
+const NO_FALSE_ALARM: &str = "a healthy store shows no problem";
+const CLEARS: &str = "the report clears after the last fault";
+const GREEN: &str = "as many nodes can fail as the report says";
+
+/// Sets the draw of a staged fault apart from the others of a seed.
+const STAGED: u64 = 0x73_7461_6765;
+
+/// Gives some seeds a staged fault, and every staged fault the nodes that it needs.
+pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
+    let mut random = Random::new(mix(seed ^ STAGED));
+    if random.chance(650) && may_add {
+        let index = random.weighted(&Fault::STAGED.map(|(_, weight)| weight));
+        settings.faults.push(Fault::STAGED[index].0);
+    }
+    // Below that, each process has a damage log of its own, and there are no codes.
+    let is_newest = settings.level == Level::NEWEST;
+    settings.faults.retain(|it| is_newest || !it.is_staged());
+    let needs_spare = |it: &Fault| matches!(it, Fault::ThinMargin | Fault::Drain | Fault::Reshaped);
+    if settings.faults.iter().any(needs_spare) {
+        settings.nodes = settings.nodes.max(4);
+    }
+}
+
+/// Watches the report while clients work, and tests it afterwards.
+pub(super) struct Health {
+    key_file: Option<KeyFile>,
+    repeats_passes: bool,
+    /// The first promise that a report broke while clients worked.
+    broken: RefCell<Option<(&'static str, String)>>,
+}
+
+impl Health {
+    pub(super) fn new(settings: &Settings, seed: u64) -> Self {
+        let has = |fault| settings.faults.contains(&fault);
+        let is_drawn = Random::new(mix(seed ^ STAGED ^ 2)).chance(150);
+        Self {
+            key_file: has(Fault::LostKey).then(KeyFile::new),
+            repeats_passes: is_drawn || has(Fault::LostChunk) || has(Fault::LostKey),
+            broken: RefCell::default(),
+        }
+    }
+
+    async fn watch(&self, run: Run<'_>) {
+        let checker = Checker::new(run.cluster);
+        let mut random = Random::new(mix(run.cluster.world.seed ^ STAGED ^ 1));
+        while self.broken.borrow().is_none() {
+            sleep(Duration::from_millis(random.between(0, 3_000))).await;
+            // Faults keep many reports from coming.
+            if let Ok(report) = checker.unchecked_report().await {
+                *self.broken.borrow_mut() = judge(&report, run.settings).err();
+            }
+        }
+    }
+
+    async fn test(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        let is_damaged = report.faults.keys().any(|fault| fault.destroys());
+        let mut stage = Stage::new(run, self.key_file.as_ref(), is_damaged);
+        census::inventory(run)
+            .await?
+            .remove_lifecycle_rules()
+            .await?;
+        report.check(CLEARS, stage.await_green().await);
+        if report.violations.is_empty() {
+            let nothing = BTreeSet::new();
+            let damage = stage.checker.await_damage(&nothing, Duration::ZERO).await;
+            report.check(NO_FALSE_DAMAGE, damage);
+            let versions = census::versions(run).await?;
+            report.check(GREEN, stage.check_margin(&versions).await.map(drop));
+        }
+        for fault in run.settings.faults.iter().filter(|it| it.is_staged()) {
+            if report.violations.is_empty() {
+                *report.faults.entry(*fault).or_default() += 1;
+                stage.strike(*fault, report).await?;
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Part for Health {
+    fn configure(&self, config: &mut GatewayConfig) {
+        periods::shorten(config, self.repeats_passes);
+        config.kms.key_file = self.key_file.as_ref().map(KeyFile::reader);
+    }
+
+    fn work<'a>(&'a self, run: Run<'a>, mut stop: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            tokio::select! {
+                biased;
+                _ = stop.wait_for(|stop| *stop) => {}
+                () = self.watch(run) => {}
+            }
+            Ok(())
+        })
+    }
+
+    fn check<'a>(&'a self, _: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        if let Some((promise, why)) = self.broken.take() {
+            report.check(promise, Err(why));
+        }
+        Box::pin(async { Ok(()) })
+    }
+
+    fn disrupt<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(self.test(run, report))
+    }
+}
+
+/// Judges a report from the time in which clients work. Only another store loses anything then.
+fn judge(report: &Diagnosis, settings: &Settings) -> Result<(), (&'static str, String)> {
+    consistency::check(report).map_err(|why| (CONSISTENT, why))?;
+    let mut broken = (report.claims.iter()).filter(|it| it.state == ClaimState::Broken);
+    let is_lost = broken.any(|it| matches!(it.kind, ClaimKind::Readable | ClaimKind::Keys));
+    if is_lost && !settings.faults.contains(&Fault::StoreLoses) {
+        return Err((NO_FALSE_DAMAGE, summary(report)));
+    }
+    if settings.faults.iter().all(|it| it.is_staged()) && has_false_alarm(report) {
+        return Err((NO_FALSE_ALARM, summary(report)));
+    }
+    Ok(())
+}

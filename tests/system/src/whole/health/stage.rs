@@ -1,0 +1,225 @@
+//! Strikes a green cluster with one fault, mends it, and waits until it is green again.
+
+use super::census::{self, VersionName};
+use super::checker::{Checker, POLL_EVERY, summary};
+use super::lost_key::KeyFile;
+use super::periods::{CLEARS_WITHIN, RESTARTS_WITHIN};
+use super::{CLEARS, GREEN, NO_FALSE_ALARM};
+use crate::clients::body;
+use crate::clients::client::{Client, Request, create_bucket};
+use crate::random::{Random, mix};
+use crate::whole::fault::Fault;
+use crate::whole::objects::equip;
+use crate::whole::part::Run;
+use crate::whole::rest::await_rest;
+use crate::whole::run::Report;
+use crate::whole::settings::DISK_BYTES;
+use http::Method;
+use ringfort_admin_api::claim::{ClaimKind, ClaimState};
+use ringfort_admin_api::health::Diagnosis;
+use ringfort_ring::change::LayoutChange;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// For what the faults write themselves. They also strike what the seed's clients have left.
+const BUCKET: &str = "health";
+const PATIENCE: Duration = Duration::from_secs(30);
+
+pub(super) struct Stage<'a> {
+    pub(super) run: Run<'a>,
+    pub(super) checker: Checker<'a>,
+    pub(super) random: Random,
+    pub(super) key_file: Option<&'a KeyFile>,
+    /// Whether a disk may have damage with which it does not start again.
+    pub(super) is_damaged: bool,
+    client: Client,
+    written: u64,
+}
+
+impl<'a> Stage<'a> {
+    pub(super) fn new(run: Run<'a>, key_file: Option<&'a KeyFile>, is_damaged: bool) -> Self {
+        Self {
+            run,
+            checker: Checker::new(run.cluster),
+            random: Random::new(mix(run.cluster.world.seed ^ 0x7472_7574)),
+            key_file,
+            is_damaged,
+            client: Client::new(run.clients, PATIENCE),
+            written: 0,
+        }
+    }
+
+    pub(super) async fn strike(&mut self, fault: Fault, report: &mut Report) -> Result<(), String> {
+        self.note(&format!("{fault:?}"));
+        create_bucket(self.run.clients, BUCKET).await?;
+        equip(self.run, BUCKET).await?;
+        let (promise, outcome) = match fault {
+            Fault::LostChunk => (
+                "a lost chunk stays in the report",
+                Box::pin(self.lose_chunk()).await,
+            ),
+            Fault::LostKey => (
+                "a lost key stays in the report",
+                Box::pin(self.lose_key()).await,
+            ),
+            Fault::StoppedNode => (GREEN, Box::pin(self.stop_nodes()).await),
+            Fault::ThinMargin => (GREEN, Box::pin(self.thin_margin()).await),
+            Fault::Drain => (
+                "a drain succeeds only if the node is empty",
+                Box::pin(self.drain()).await,
+            ),
+            Fault::Reshaped => (NO_FALSE_ALARM, Box::pin(self.reshape()).await),
+            other => return Err(format!("{other:?} is not staged")),
+        };
+        report.check(promise, outcome);
+        if report.violations.is_empty() {
+            self.note("mends everything");
+            self.mend().await?;
+            report.check(CLEARS, self.await_green().await);
+        }
+        Ok(())
+    }
+
+    async fn mend(&self) -> Result<(), String> {
+        let cluster = self.run.cluster;
+        for machine in &cluster.machines {
+            let mut machine = machine.lock();
+            machine.disk.platter.set_capacity(Some(DISK_BYTES));
+            if machine.running.is_none()
+                && let Err(why) = machine.start()
+            {
+                if !self.is_damaged {
+                    return Err(why);
+                }
+                machine.crash(false);
+                machine.exchange_disk();
+                machine.start()?;
+            }
+        }
+        await_rest(cluster, true).await
+    }
+
+    pub(super) async fn await_green(&self) -> Result<(), String> {
+        self.checker.await_green(CLEARS_WITHIN).await
+    }
+
+    /// After a restart, a broken claim may be unknown for a moment, but never confirmed. The damage log keeps its records.
+    pub(super) async fn check_restart(&mut self, kind: ClaimKind) -> Result<(), String> {
+        let records = async |checker: &Checker<'_>| {
+            let records = checker.damage(false).await?;
+            let dated = records
+                .iter()
+                .map(|it| (VersionName::from(it), it.since_ms));
+            Ok::<_, String>(Vec::from_iter(dated))
+        };
+        let before = records(&self.checker).await?;
+        self.note("restarts everything");
+        self.checker.restart_everything(!self.is_damaged)?;
+        let deadline = Instant::now() + RESTARTS_WITHIN;
+        loop {
+            let report = self.checker.report().await?;
+            if says(&report, kind, ClaimState::Broken)
+                && let Ok(after) = records(&self.checker).await
+            {
+                return match before.iter().find(|it| !after.contains(it)) {
+                    Some(gone) => Err(format!("a restart has dropped the record {gone:?}")),
+                    None => Ok(()),
+                };
+            }
+            if says(&report, kind, ClaimState::Confirmed) || Instant::now() > deadline {
+                let said = summary(&report);
+                return Err(format!("after a restart, {kind:?} is not broken: {said}"));
+            }
+            sleep(POLL_EVERY / 2).await;
+        }
+    }
+
+    pub(super) async fn await_broken(
+        &self,
+        kind: ClaimKind,
+        within: Duration,
+    ) -> Result<(), String> {
+        let what = format!("call {kind:?} broken");
+        let is_broken = |report: &Diagnosis| says(report, kind, ClaimState::Broken);
+        let broken = self.checker.await_report(&what, within, is_broken);
+        broken.await.map(drop)
+    }
+
+    /// Writes an object of one to three chunks, once.
+    pub(super) async fn write(&mut self, headers: &[(&str, &str)]) -> Result<(), String> {
+        self.written += 1;
+        let path = format!("/{BUCKET}/{}", self.written);
+        let bytes = self.random.pick(&[1_500, 4_000, 9_500]);
+        let put = Request {
+            headers,
+            body: body::of(&body::id(&path, bytes)).unwrap_or_default(),
+            ..Request::new(Method::PUT, &path)
+        };
+        self.client.demand(0, put).await.map(drop)
+    }
+
+    /// Reads or deletes a version, once, through any gateway.
+    pub(super) async fn ask(&mut self, method: Method, name: &VersionName) -> Result<(), String> {
+        let path = format!("/{}/{}", name.bucket, name.key);
+        let request = Request {
+            query: &[("versionId", &name.id)],
+            ..Request::new(method, &path)
+        };
+        let gateway = self.random.index(self.run.clients.gateways());
+        self.client.demand(gateway, request).await.map(drop)
+    }
+
+    pub(super) async fn read_all(&self) -> Result<(), String> {
+        census::inventory(self.run).await?.read_all().await
+    }
+
+    /// Asks for a code for new bodies, and returns whether it fits the cluster.
+    pub(super) async fn set_code(&self, code: &str) -> bool {
+        let change = LayoutChange::SetCode {
+            class: None,
+            code: code.parse().ok(),
+            zones: Vec::new(),
+        };
+        let changed = self.run.cluster.operator.change(change).await;
+        self.note(&format!("asks for the code {code}: {changed:?}"));
+        changed.is_ok()
+    }
+
+    /// Leaves a disk less than its reserve.
+    pub(super) fn fill_disk(&self, machine: usize) {
+        self.note(&format!("fills the disk of machine {machine}"));
+        let platter = self.run.cluster.machines[machine]
+            .lock()
+            .disk
+            .platter
+            .clone();
+        platter.set_capacity(Some(platter.used_bytes() + 200_000));
+    }
+
+    pub(super) fn stop(&self, machine: usize) {
+        self.note(&format!("stops machine {machine}"));
+        self.run.cluster.machines[machine].lock().crash(true);
+    }
+
+    pub(super) fn machines(&self) -> usize {
+        self.run.cluster.machines.len()
+    }
+
+    pub(super) fn any_machine(&mut self) -> usize {
+        self.random.index(self.machines())
+    }
+
+    pub(super) fn another_machine(&mut self, one: usize) -> usize {
+        (one + 1 + self.random.index(self.machines() - 1)) % self.machines()
+    }
+
+    pub(super) fn note(&self, what: &str) {
+        let trace = &self.run.cluster.world.trace;
+        trace.note("stage", &[what.as_bytes()], || what.to_owned());
+    }
+}
+
+fn says(report: &Diagnosis, kind: ClaimKind, state: ClaimState) -> bool {
+    let mut claims = report.claims.iter();
+    claims.any(|claim| claim.kind == kind && claim.state == state)
+}
