@@ -22,6 +22,7 @@ use std::time::Duration;
 #[derive(Clone)]
 pub struct Objects {
     pub(crate) catalog: Catalog,
+    pub(crate) damage: Arc<crate::damage::LocalState>,
     quotas: Arc<Quotas>,
     feeds: Feeds,
     tier_stores: TierStores,
@@ -36,6 +37,7 @@ impl Objects {
     pub fn new(catalog: Catalog) -> Self {
         Self {
             quotas: Quotas::new(catalog.clone()),
+            damage: Arc::default(),
             feeds: Feeds::new(catalog.clone()),
             tier_stores: TierStores::new(catalog.clone(), None),
             catalog,

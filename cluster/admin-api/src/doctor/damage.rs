@@ -92,7 +92,13 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
         "{remedy} `ringfort damage list` names them; `ringfort damage accept {accept}` gives them up."
     );
     let what = format!("{what} Since {}{}.", moment(group.since_ms), names(group));
-    problem(code, subject, what, remedy).risking(risk)
+    let finding = problem(code, subject, what, remedy).risking(risk);
+    match subject.rsplit_once(':') {
+        Some((key, _)) if group.cause == DamageCause::KeyMissing => {
+            finding.caused_by("kms-key-unavailable", key)
+        }
+        _ => finding,
+    }
 }
 
 /// Why the claim is not confirmed, although no loss is known.

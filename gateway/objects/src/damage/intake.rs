@@ -6,7 +6,7 @@ use super::{AT_ONCE, DamageLog};
 use futures_util::future::{join, join_all};
 use ringfort_catalog::CatalogError;
 use ringfort_jobs::report;
-use ringfort_types::damage::Suspicion;
+use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_wire::task::boxed;
 use std::pin::pin;
 use std::sync::atomic::Ordering;
@@ -33,7 +33,7 @@ impl DamageLog {
         let until = Instant::now() + limit;
         while Instant::now() < until
             && (self.coordinator().suspicions_waiting() > 0
-                || self.local.is_taking_in.load(Ordering::Relaxed))
+                || self.local().is_taking_in.load(Ordering::Relaxed))
         {
             sleep(POLL_EVERY).await;
         }
@@ -43,10 +43,10 @@ impl DamageLog {
         loop {
             report::pass_finished();
             let batch = self.coordinator().next_suspicions(AT_ONCE).await;
-            self.local.is_taking_in.store(true, Ordering::Relaxed);
+            self.local().is_taking_in.store(true, Ordering::Relaxed);
             let checks = batch.suspicions.into_iter().map(|it| self.take_in(it));
             let mut outcomes = join_all(Vec::from_iter(checks)).await;
-            self.local.is_taking_in.store(false, Ordering::Relaxed);
+            self.local().is_taking_in.store(false, Ordering::Relaxed);
             if batch.has_overflowed {
                 outcomes.push(self.request_verification().await);
             }
@@ -77,6 +77,13 @@ impl DamageLog {
                 record.reason = reason;
                 self.put_unless_known(&name, &record).await
             }
+            // A scan also reports a body that it has found intact again.
+            Ok(known @ Verdict::Known(_)) if record.suspicion.found_by == FoundBy::TierScan => {
+                match self.apply(&name, record, known).await? {
+                    Some(open) => self.recheck(&open.name(), true).await.map(drop),
+                    None => Ok(()),
+                }
+            }
             Ok(verdict) => self.apply(&name, record, verdict).await.map(drop),
             Err(stored) => stored,
         }
@@ -99,7 +106,7 @@ impl DamageLog {
         let mut after: Option<String> = None;
         loop {
             let names = self.unsaved_names("", after.as_deref(), AT_ONCE);
-            let count = self.local.unsaved.lock().len() as u64;
+            let count = self.local().unsaved.lock().len() as u64;
             if let Err(error) = self.recheck_all(&names, count).await {
                 report::error(format_args!("cannot store the damage log: {error}"));
             }

@@ -93,7 +93,7 @@ impl DamageLog {
             Ok(None) => return Verdict::Ended,
             Err(error) => return Verdict::Unsure(error.to_string()),
         };
-        let body_cause = (found.head.tiered()).map_or(Cause::Body, |it| Cause::Tier(it.tier));
+        let body_cause = Cause::of_body(&found.head);
         if matches!(body_cause, Cause::Tier(_)) {
             // The chunks of a restored copy are not the body.
             record.suspicion.chunk = None;
@@ -190,7 +190,7 @@ impl DamageLog {
     /// Only a listing that began after the call may conclude that the bucket is gone. Those who wait share one.
     async fn bucket_name(&self, id: BucketId) -> Result<Option<BucketName>, CatalogError> {
         let asked = Instant::now();
-        let mut known = self.local.buckets.lock().await;
+        let mut known = self.local().buckets.lock().await;
         if !known.by_id.contains_key(&id) && known.listed.is_none_or(|began| began <= asked) {
             let began = Instant::now();
             let buckets = self.objects.catalog.list_buckets().await?;

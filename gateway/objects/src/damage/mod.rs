@@ -12,13 +12,13 @@ mod record;
 mod store;
 
 pub(crate) use judge::wrong_parity;
+pub use readers::LoggedDamage;
 
 use crate::Objects;
 use parking_lot::Mutex;
 use record::DamageRecord;
 use ringfort_coordinator::Coordinator;
 use std::collections::BTreeMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
 
@@ -51,11 +51,11 @@ impl Default for VerificationPace {
 pub struct DamageLog {
     objects: Objects,
     pace: VerificationPace,
-    local: Arc<LocalState>,
 }
 
+/// What one process knows beyond the stored log.
 #[derive(Default)]
-struct LocalState {
+pub(crate) struct LocalState {
     /// The records that the cluster has not stored, by name.
     unsaved: Mutex<BTreeMap<String, DamageRecord>>,
     /// How many new records this process has written into the reserve of full disks.
@@ -69,11 +69,11 @@ impl DamageLog {
     /// The log of these objects' cluster.
     #[must_use]
     pub fn new(objects: Objects, pace: VerificationPace) -> Self {
-        Self {
-            objects,
-            pace,
-            local: Arc::default(),
-        }
+        Self { objects, pace }
+    }
+
+    fn local(&self) -> &LocalState {
+        &self.objects.damage
     }
 
     fn coordinator(&self) -> &Coordinator {

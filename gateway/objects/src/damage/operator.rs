@@ -44,7 +44,7 @@ impl DamageLog {
         };
         let mut folders = BTreeMap::new();
         count(&mut folders, self.unsaved_names(OPEN, None, usize::MAX));
-        let unsaved = self.local.unsaved.lock();
+        let unsaved = self.local().unsaved.lock();
         let groups = folders.values().filter_map(|folder| {
             let examples = folder.examples.iter().filter_map(|name| unsaved.get(name));
             group(folder, examples)
@@ -152,7 +152,9 @@ impl DamageLog {
         let moves = selected.iter().map(|(name, record)| async move {
             // In this order, a check that raises the loss again finds it accepted.
             if let Some(accepted_name) = record.accepted_name() {
-                self.put(&accepted_name, record).await?;
+                let stored = self.put(&accepted_name, record).await;
+                // An acceptance that has failed must not take effect later, without its audit entry.
+                stored.inspect_err(|_| drop(self.local().unsaved.lock().remove(&accepted_name)))?;
             }
             let version = record.describe();
             accepted(&version);

@@ -1,13 +1,63 @@
-//! How readers report what they meet. The coordinator reports the chunks and inline bodies that a GET fails to read.
+//! How readers report what they meet, and learn what is known. The coordinator reports the chunks and inline bodies that a GET fails to read.
 
-use crate::ObjectHandle;
+use super::record::{Cause, DamageRecord};
+use super::{DamageLog, VerificationPace};
+use crate::{ObjectHandle, Objects};
 use futures_util::TryStreamExt as _;
+use ringfort_admin_api::damage::DamageCause;
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyStream, ReadError};
 use ringfort_kms::KmsError;
 use ringfort_types::damage::{FoundBy, Suspicion};
+use ringfort_types::id::{BucketId, ObjectKey};
 use ringfort_types::manifest::ObjectHead;
+use ringfort_wire::task::boxed;
+
+/// What the log says about a version's body.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LoggedDamage {
+    /// An operator has accepted its loss.
+    Accepted,
+    /// It is lost, or suspected.
+    Open(DamageCause),
+}
+
+impl Objects {
+    /// What the log says about the body of a version.
+    ///
+    /// # Errors
+    /// If the log cannot be read.
+    #[boxed]
+    pub async fn logged_damage(
+        &self,
+        bucket: BucketId,
+        key: &ObjectKey,
+        head: &ObjectHead,
+    ) -> Result<Option<LoggedDamage>, CatalogError> {
+        let log = DamageLog::new(self.clone(), VerificationPace::default());
+        let suspicion = Suspicion::of_version(bucket, key, head.version, FoundBy::Read);
+        let suspected = DamageRecord::suspected(suspicion, 0);
+        let lost = DamageRecord {
+            cause: Cause::of_body(head),
+            ..suspected.clone()
+        };
+        // In the order in which a record moves, so that none is missed.
+        let mut logged = None;
+        for name in [suspected.name(), lost.name()] {
+            let open = log.get(&name).await?;
+            logged = open
+                .map(|it| LoggedDamage::Open(it.describe().cause))
+                .or(logged);
+        }
+        if let Some(name) = lost.accepted_name()
+            && log.get(&name).await?.is_some()
+        {
+            logged = Some(LoggedDamage::Accepted);
+        }
+        Ok(logged)
+    }
+}
 
 impl ObjectHandle<'_> {
     /// Reports the version if this failure to read it is no mere outage.

@@ -14,7 +14,7 @@ use ringfort_catalog::LedgerRecord;
 use ringfort_ring::id::DiskId;
 use ringfort_types::damage::Suspicion;
 use ringfort_types::id::BucketId;
-use ringfort_types::manifest::BodyOwner;
+use ringfort_types::manifest::{BodyOwner, ObjectHead};
 use serde::{Deserialize, Serialize};
 
 pub(super) const OPEN: &str = "damage/open/";
@@ -58,6 +58,11 @@ pub(super) enum Cause {
 }
 
 impl Cause {
+    /// The cause if this version's body is lost.
+    pub(super) fn of_body(head: &ObjectHead) -> Self {
+        head.tiered().map_or(Self::Body, |it| Self::Tier(it.tier))
+    }
+
     fn describe(&self) -> (DamageCause, &str) {
         match self {
             Self::Suspected => (DamageCause::Suspected, ""),

@@ -25,7 +25,7 @@ impl DamageLog {
 
     #[boxed]
     pub(super) async fn get(&self, name: &str) -> Result<Option<DamageRecord>, CatalogError> {
-        let unsaved = self.local.unsaved.lock().get(name).cloned();
+        let unsaved = self.local().unsaved.lock().get(name).cloned();
         if unsaved.is_some() || !self.is_durable() {
             return Ok(unsaved);
         }
@@ -37,7 +37,7 @@ impl DamageLog {
     #[boxed]
     pub(super) async fn put(&self, name: &str, record: &DamageRecord) -> Result<(), CatalogError> {
         let is_kept = {
-            let mut unsaved = self.local.unsaved.lock();
+            let mut unsaved = self.local().unsaved.lock();
             let has_room = unsaved.len() < UNSAVED_MAX || unsaved.contains_key(name);
             if has_room {
                 unsaved.insert(name.to_owned(), record.clone());
@@ -51,7 +51,7 @@ impl DamageLog {
                 .ok_or_else(|| CatalogError::Invalid(why()));
         }
         self.write(name, record).await?;
-        self.local.unsaved.lock().remove(name);
+        self.local().unsaved.lock().remove(name);
         Ok(())
     }
 
@@ -62,7 +62,7 @@ impl DamageLog {
             return Ok(());
         }
         if register.value().is_none() && name.starts_with(OPEN) {
-            let in_reserve = &self.local.in_reserve;
+            let in_reserve = &self.local().in_reserve;
             match register.set_outside_reserve(record.clone()).await {
                 Err(CatalogError::Write(WriteError::Full))
                     if in_reserve.fetch_add(1, Ordering::Relaxed) < IN_RESERVE_MAX => {}
@@ -75,7 +75,7 @@ impl DamageLog {
 
     #[boxed]
     pub(super) async fn remove(&self, name: &str) -> Result<(), CatalogError> {
-        self.local.unsaved.lock().remove(name);
+        self.local().unsaved.lock().remove(name);
         if !self.is_durable() {
             return Ok(());
         }
@@ -120,7 +120,7 @@ impl DamageLog {
         limit: usize,
     ) -> Vec<String> {
         let from = after.map_or(Bound::Included(prefix), Bound::Excluded);
-        let unsaved = self.local.unsaved.lock();
+        let unsaved = self.local().unsaved.lock();
         let names = unsaved.range::<str, _>((from, Bound::Unbounded));
         let names = names.map(|(name, _)| name.clone());
         let names = names.take_while(|name| name.starts_with(prefix));
