@@ -1,5 +1,6 @@
 //! What a layout offers: how many bytes of objects fit, and how many failures they survive.
 
+use crate::id::PartitionId;
 use crate::layout::{DiskEntry, Layout, Member, Row};
 use crate::pool::ChunkHome;
 use crate::quorum::majority;
@@ -21,31 +22,57 @@ pub struct Capacity {
     pub unavailable: u64,
 }
 
+/// What a member contributes to its partition, best first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum MemberState {
+    /// It serves, and holds everything that it should.
+    Complete,
+    /// It serves, but may have missed writes.
+    Unverified,
+    /// It serves, but something that it should hold is missing or damaged.
+    Lacking,
+    /// It does not serve.
+    Down,
+}
+
 /// The capacity of each section, if every disk that takes part is up.
 #[must_use]
 pub fn of(layout: &Layout) -> Vec<Capacity> {
-    with_disks_up(layout, |_| true)
+    with_members(layout, |_, _| MemberState::Complete)
 }
 
-/// The capacity of each section. Disks that are not up count as failed.
+/// The capacity of each section, with the members in these states. No chunk or row survives less than it says.
 #[must_use]
-pub fn with_disks_up(layout: &Layout, is_up: impl Fn(&DiskEntry) -> bool) -> Vec<Capacity> {
-    let is_up: Vec<bool> = layout.disks.iter().map(is_up).collect();
-    let serves = |member: &Member| layout.takes_part(member) && is_up[usize::from(member.disk)];
+pub fn with_members(
+    layout: &Layout,
+    state_of: impl Fn(PartitionId, &Member) -> MemberState,
+) -> Vec<Capacity> {
     let of_section = |section: Section<'_>| {
         let mut unavailable = 0;
-        let tolerances = section.layout.rows.iter().map(|row| {
+        let rows = (section.first..).map(PartitionId).zip(&section.layout.rows);
+        let tolerances = rows.map(|(partition, row)| {
+            let state = |member: &Member| match layout.takes_part(member) {
+                true => state_of(partition, member),
+                false => MemberState::Down,
+            };
             let members = row.deciders();
-            let needed = section
-                .coding
-                .map_or(majority(members.len()), |it| it.code.k());
-            let left: Vec<Member> = members.iter().copied().filter(serves).collect();
-            unavailable += u64::from(left.len() < needed);
-            Tolerance::of(layout, &left, needed)
+            let k = section.coding.map(|it| it.code.k());
+            let serving = at_least(members, MemberState::Lacking, state).len();
+            unavailable += u64::from(serving < k.unwrap_or(majority(members.len())));
+            if let Some(k) = k {
+                return of_contents(layout, members, (k, layout.failures_max()), state);
+            }
+            let of_votes = |voters: &[Member]| {
+                let serving = at_least(voters, MemberState::Lacking, state);
+                Tolerance::of(layout, &serving, majority(voters.len()))
+            };
+            of_contents(layout, members, (1, members.len() / 2), state)
+                .min(of_votes(members))
+                .min(of_votes(row.wanted()))
         });
         Capacity {
             home: section.home,
-            usable_bytes: usable_bytes(&section),
+            usable_bytes: fitting_bytes(&section, |disk| Some(disk.capacity_bytes)),
             tolerance: tolerances.reduce(Tolerance::min).unwrap_or_default(),
             unavailable,
         }
@@ -53,7 +80,44 @@ pub fn with_disks_up(layout: &Layout, is_up: impl Fn(&DiskEntry) -> bool) -> Vec
     layout.sections().map(of_section).collect()
 }
 
-fn usable_bytes(section: &Section<'_>) -> u64 {
+/// For each section: how many more bytes of objects fit before its first disk is full. Disks of unknown room set no limit.
+#[must_use]
+pub fn free_bytes(layout: &Layout, room_of: impl Fn(&DiskEntry) -> Option<u64>) -> Vec<u64> {
+    let sections = layout.sections();
+    sections.map(|it| fitting_bytes(&it, &room_of)).collect()
+}
+
+/// What the contents of a partition survive, if reading takes `needed` members and each write had to survive `failures`.
+fn of_contents(
+    layout: &Layout,
+    members: &[Member],
+    (needed, failures): (usize, usize),
+    state: impl Fn(&Member) -> MemberState,
+) -> Tolerance {
+    let complete = at_least(members, MemberState::Complete, &state);
+    let certain = Tolerance::of(layout, &complete, needed);
+    if complete.len() == members.len() {
+        return certain;
+    }
+    // Unverified members count only as far as the write rule vouches for them.
+    let likely = at_least(members, MemberState::Unverified, &state);
+    let vouched = Tolerance::of(layout, members, needed)
+        .min(Tolerance::of_each(failures))
+        .less(members.len() - likely.len());
+    certain.max(Tolerance::of(layout, &likely, needed).min(vouched))
+}
+
+fn at_least(
+    members: &[Member],
+    worst: MemberState,
+    state: impl Fn(&Member) -> MemberState,
+) -> Vec<Member> {
+    let good = members.iter().filter(|member| state(member) <= worst);
+    good.copied().collect()
+}
+
+/// The bytes of objects at which the first disk of a section has taken `limit_of` it.
+fn fitting_bytes(section: &Section<'_>, limit_of: impl Fn(&DiskEntry) -> Option<u64>) -> u64 {
     let layout = &section.layout;
     let mut held = vec![0_u128; layout.disks.len()];
     for member in layout.rows.iter().flat_map(Row::wanted) {
@@ -61,11 +125,9 @@ fn usable_bytes(section: &Section<'_>) -> u64 {
     }
     // Each member holds one of this many equal parts of the objects.
     let parts = (layout.rows.len() * section.coding.map_or(1, |it| it.code.k())) as u128;
-    let weights = layout
-        .disks
-        .iter()
-        .map(|disk| u128::from(layout.weight_bytes(disk)));
-    let weighted = weights.zip(held).filter(|(weight, _)| *weight > 0);
-    let limits = weighted.filter_map(|(weight, held)| (weight * parts).checked_div(held));
+    let disks = layout.disks.iter().zip(held);
+    let weighted = disks.filter(|(disk, _)| layout.weight_bytes(disk) > 0);
+    let limits =
+        weighted.filter_map(|(disk, held)| (u128::from(limit_of(disk)?) * parts).checked_div(held));
     u64::try_from(limits.min().unwrap_or(0)).unwrap_or(u64::MAX)
 }

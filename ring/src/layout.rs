@@ -425,13 +425,19 @@ impl Layout {
     /// A disk's effective weight in bytes: 0 if it or its node does not take part.
     #[must_use]
     pub fn weight_bytes(&self, disk: &DiskEntry) -> u64 {
-        let node = self.nodes.get(usize::from(disk.node));
-        let is_node_out = node.is_none_or(|node| node.standing == NodeStanding::Out);
-        if is_node_out || disk.standing == DiskStanding::Out {
+        if self.is_disk_out(disk) {
             0
         } else {
             disk.capacity_bytes
         }
+    }
+
+    /// Whether a disk or its node is out.
+    #[must_use]
+    pub fn is_disk_out(&self, disk: &DiskEntry) -> bool {
+        let node = self.nodes.get(usize::from(disk.node));
+        let is_node_out = node.is_none_or(|node| node.standing == NodeStanding::Out);
+        is_node_out || disk.standing == DiskStanding::Out
     }
 
     /// The ids of the nodes that decide the layout, and of the previous ones while a change is in progress.

@@ -167,11 +167,7 @@ impl SlotSet {
         let failures = layout.failures_max();
         Self {
             slots: slots.collect(),
-            promised: Tolerance::of(layout, members, code.k()).min(Tolerance {
-                disks: failures,
-                nodes: failures,
-                zones: failures,
-            }),
+            promised: Tolerance::of(layout, members, code.k()).min(Tolerance::of_each(failures)),
         }
     }
 

@@ -50,6 +50,33 @@ impl Tolerance {
         }
     }
 
+    /// What either survives.
+    pub(crate) fn max(self, other: Self) -> Self {
+        Self {
+            disks: self.disks.max(other.disks),
+            nodes: self.nodes.max(other.nodes),
+            zones: self.zones.max(other.zones),
+        }
+    }
+
+    /// So many failures of each kind.
+    pub(crate) const fn of_each(failures: usize) -> Self {
+        Self {
+            disks: failures,
+            nodes: failures,
+            zones: failures,
+        }
+    }
+
+    /// What is left at worst once so many members have failed.
+    pub(crate) const fn less(self, members: usize) -> Self {
+        Self {
+            disks: self.disks.saturating_sub(members),
+            nodes: self.nodes.saturating_sub(members),
+            zones: self.zones.saturating_sub(members),
+        }
+    }
+
     /// Whether it survives everything that `other` does.
     #[must_use]
     pub fn covers(self, other: Self) -> bool {

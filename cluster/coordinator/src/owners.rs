@@ -10,7 +10,7 @@ pub(crate) use search::VersionCache;
 use super::{BucketRef, Coordinator, ReadError};
 use ringfort_ring::id::{Generation, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
-use ringfort_types::manifest::{BodyOwner, ChunkOwner, KeyState};
+use ringfort_types::manifest::{BodyOwner, ChunkOwner, ChunkRef, KeyState};
 use ringfort_wire::task::boxed;
 use std::collections::{HashMap, HashSet};
 
@@ -65,6 +65,37 @@ impl Coordinator {
         let owners = HashSet::from([owner.owner]);
         let named = self.named_by(bucket, &owner.key, read.state.as_ref(), &owners);
         Ok(named.await?.remove(&owner.owner).unwrap_or(Owned::Nothing))
+    }
+
+    /// A chunk as its object's manifest describes it; `None` if no version names it.
+    ///
+    /// # Errors
+    /// If reading the key, its versions or the body's chunk list fails.
+    #[boxed]
+    pub async fn chunk_in_manifest(
+        &self,
+        owner: &ChunkOwner,
+        held: Generation,
+        chunk: ChunkId,
+    ) -> Result<Option<ChunkRef>, ReadError> {
+        let row = RowKey::object(owner.bucket, owner.key.clone());
+        let bucket = self
+            .bucket_of_row(owner.bucket, owner.partition, held, &row)
+            .await?;
+        let head_in = |state: Option<KeyState>| state?.head.filter(|it| it.owner == owner.owner);
+        let mut head = head_in(self.read::<KeyState>(bucket, &row, false).await?.state);
+        if head.is_none() {
+            let sought = HashSet::from([owner.owner]);
+            let found = self.versions_of(bucket, &owner.key, &sought).await?;
+            if let Some((_, id)) = found.into_iter().next() {
+                let row = RowKey::object(bucket.id, owner.key.row_of(id));
+                head = head_in(self.read::<KeyState>(bucket, &row, false).await?.state);
+            }
+        }
+        let Some(head) = head else {
+            return Ok(None);
+        };
+        Ok(self.all_chunks(&head.body).await?.find(|it| it.id == chunk))
     }
 
     /// For each of the owners: which of its chunks a key's value, or an older version of the key, refers to. One search of the

@@ -3,7 +3,7 @@
 
 use super::*;
 use crate::assign::{Limits, advance, first_layout, settle};
-use crate::capacity::{self, Capacity};
+use crate::capacity::{self, Capacity, MemberState};
 use crate::change::{Change, Drained, LayoutChange, UNCHANGED, apply};
 use crate::class::ClassRule;
 use crate::control::check_successor;
@@ -201,14 +201,35 @@ fn capacity_and_tolerance_follow_the_code_and_the_disks() {
             "{code} {disks:?}"
         );
     }
-    let down =
-        |count| capacity::with_disks_up(&coded(&[1; 6], "4+2"), |disk| disk.node >= count)[1];
-    assert_eq!(
-        [1, 2, 3]
-            .map(down)
-            .map(|it| (it.tolerance.nodes, it.unavailable)),
-        [(1, 0), (0, 0), (0, 64)]
-    );
+}
+
+#[test]
+fn what_can_fail_counts_what_members_hold() {
+    use MemberState::{Complete, Down, Lacking, Unverified};
+    let layout = coded(&[1; 6], "4+2");
+    for (states, nodes, unavailable) in [
+        (&[][..], 2, 0),
+        (&[Down], 1, 0),
+        (&[Down, Down], 0, 0),
+        (&[Down, Down, Down], 0, 64),
+        (&[Lacking], 1, 0),
+        (&[Lacking, Down], 0, 0),
+        (&[Lacking; 3], 0, 0),
+        (&[Unverified; 6], 1, 0),
+        (&[Unverified, Down], 0, 0),
+    ] {
+        let found = capacity::with_members(&layout, |_, member| {
+            let state = states.get(usize::from(member.disk));
+            state.copied().unwrap_or(Complete)
+        })[1];
+        assert_eq!(
+            (found.tolerance.nodes, found.unavailable),
+            (nodes, unavailable),
+            "{states:?}"
+        );
+    }
+    let free = capacity::free_bytes(&layout, |disk| Some(100 + u64::from(disk.node)));
+    assert_eq!(free[1], 400);
 }
 
 #[test]

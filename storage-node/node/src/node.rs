@@ -4,6 +4,7 @@ mod disks;
 mod jobs;
 mod late_writes;
 mod monitor;
+mod progress;
 mod rounds;
 
 use crate::repair::{
@@ -112,6 +113,7 @@ struct Inner {
     disks: Arc<Disks>,
     sweeps: Mutex<SweepTotals>,
     sweep_board: SweepBoard,
+    progress: Mutex<progress::RepairProgress>,
     conductor_view: Arc<ConductorView>,
     joins: Arc<Mutex<JoinTotals>>,
     /// The coordinator for its repairs, set once the node runs.
@@ -177,6 +179,7 @@ impl Node {
                 disks,
                 sweeps: Mutex::default(),
                 sweep_board: SweepBoard::default(),
+                progress: Mutex::default(),
                 conductor_view: Arc::default(),
                 joins: Arc::default(),
                 coordinator: OnceLock::new(),

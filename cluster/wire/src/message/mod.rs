@@ -3,6 +3,7 @@
 //! A message is a kind (a number that is never reused), a postcard body and a payload of plain bytes (an inline
 //! body, a chunk), which is never copied into the body. Every kind has one line in [`requests!`].
 
+mod backlog;
 mod chunk;
 mod compare_list;
 mod control;
@@ -25,6 +26,7 @@ mod traffic;
 mod usage;
 mod versions;
 
+pub use backlog::*;
 pub use chunk::*;
 pub use compare_list::*;
 pub use control::*;
@@ -200,6 +202,8 @@ requests! {
     17 FindPieces(FindPiecesRequest) -> FindPiecesReply;
     /// How large are the partitions on a node's disks? Requires feature level 4.
     18 PartitionSizes(PartitionSizesRequest) -> PartitionSizesReply;
+    /// What has a node left to repair? Requires feature level 4.
+    19 Backlog(BacklogRequest) -> BacklogReply;
     /// The digests of what replicas hold.
     30 Digests(DigestsRequest) -> DigestsReply;
     /// List the rows of differing leaves.

@@ -35,6 +35,7 @@ impl Request {
             | Self::NodeStatus(_)
             | Self::NodeHealth(_)
             | Self::PartitionSizes(_)
+            | Self::Backlog(_)
             | Self::ClusterHealth(_)
             | Self::Releases(_)
             | Self::ControlStanding(_)

@@ -374,6 +374,7 @@ const KINDS: [(u16, &str); 60] = [
     (58, "ControlStanding"),
     (59, "Usage"),
     (18, "PartitionSizes"),
+    (19, "Backlog"),
     (60, "Releases"),
     (61, "CompareList"),
     (62, "ChangeCounts"),

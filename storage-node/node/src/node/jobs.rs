@@ -9,7 +9,8 @@ use super::rounds::Rounds;
 use crate::claim::claim_disk;
 use crate::repair::{
     BatchOutcome, Collector, GarbageMemory, GarbageReport, Joiner, LEAVE_GRACE, Leaver, Rebuilder,
-    Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, sweep_disk,
+    Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, judge_unfetchable,
+    sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
 use futures_util::future::BoxFuture;
@@ -87,6 +88,7 @@ impl Node {
         let all = async {
             tokio::join!(
                 futures_util::future::join_all(disks),
+                self.watch_moves(),
                 jobs.supervise("sweep", || self.sweep(&sweeper)),
                 jobs.supervise("collect-garbage", || self.collect_garbage(&collector)),
             );
@@ -115,7 +117,7 @@ impl Node {
             }),
             jobs.supervise("apply-layout", || self.follow_layout(disk, &taken)),
             jobs.supervise("delete-chunks", || run_deletions(disk, self.inner.pulse)),
-            jobs.supervise("fetch-chunks", || self.fetch_missing(disk, transport)),
+            jobs.supervise("fetch-chunks", || self.fetch_missing(disk, joiner)),
             jobs.supervise("scrub", || scrubber.run(disk)),
             jobs.supervise("rebuild-fragments", || self.rebuild(disk, joiner)),
             jobs.supervise("compact", || compact(disk)),
@@ -192,12 +194,13 @@ impl Node {
         }
     }
 
-    async fn fetch_missing(&self, disk: &DiskReplica, transport: &dyn Transport) {
+    async fn fetch_missing(&self, disk: &DiskReplica, joiner: &Joiner) {
         loop {
             let has_more = match self.layout() {
-                Some(layout) => disk.fetch_missing(transport, &layout).await,
+                Some(layout) => disk.fetch_missing(joiner.transport.as_ref(), &layout).await,
                 None => false,
             };
+            judge_unfetchable(&joiner.coordinator, disk).await;
             if !has_more {
                 report::pass_finished();
                 self.inner.pulse.wait(Duration::from_secs(1)).await;
@@ -278,6 +281,10 @@ impl Node {
             }
             whole.failed += u64::try_from(left).unwrap_or(u64::MAX);
             board.end(self.inner.environment.now_ms(), &whole);
+            self.inner
+                .progress
+                .lock()
+                .note_sweep(layout.version, whole.failed > 0);
             if whole.rows_mended + whole.chunks_noted > 0 {
                 tracing::info!(
                     rows = whole.rows_mended,

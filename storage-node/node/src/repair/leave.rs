@@ -19,23 +19,26 @@ use tokio::time::Instant;
 /// How long readers that use an older layout can still find what a disk held.
 pub(crate) const LEAVE_GRACE: Duration = Duration::from_secs(30);
 
-/// Remembers when the disk left each partition.
+/// The same for a disk that is drained. An operator waits until it is empty, and readers have the other members.
+const DRAIN_GRACE: Duration = Duration::from_secs(3);
+
+/// Remembers when each partition that the disk has left is due for its check.
 pub(crate) struct Leaver {
     grace: Duration,
-    since: BTreeMap<PartitionId, Instant>,
+    due: BTreeMap<PartitionId, Instant>,
 }
 
 impl Leaver {
     pub(crate) fn new(grace: Duration) -> Self {
         Self {
             grace,
-            since: BTreeMap::new(),
+            due: BTreeMap::new(),
         }
     }
 
     /// Whether a partition that was left is still in its grace period.
     pub(crate) fn is_waiting(&self) -> bool {
-        !self.since.is_empty()
+        !self.due.is_empty()
     }
 
     /// Deletes what is past its grace period and present on its new replicas. Returns the number of rows and chunks deleted.
@@ -51,14 +54,20 @@ impl Leaver {
     ) -> Result<(u64, u64), EngineError> {
         let now = Instant::now();
         let left = disk.left_behind(layout);
-        self.since.retain(|partition, _| {
+        self.due.retain(|partition, _| {
             left.binary_search_by_key(partition, |(one, _)| *one)
                 .is_ok()
         });
+        let is_drained = layout
+            .disk(disk.id())
+            .is_some_and(|(_, it)| it.capacity_bytes == 0);
+        let grace = match is_drained {
+            true => self.grace.min(DRAIN_GRACE),
+            false => self.grace,
+        };
         let mut due = Vec::new();
         for (partition, facts) in left {
-            let since = *self.since.entry(partition).or_insert(now);
-            if now.duration_since(since) >= self.grace {
+            if now >= *self.due.entry(partition).or_insert(now + grace) {
                 due.push((partition, facts));
             }
         }
@@ -79,7 +88,7 @@ impl Leaver {
         }
         for partition in &lacking {
             // Check again after another grace period.
-            self.since.insert(*partition, Instant::now());
+            self.due.insert(*partition, Instant::now() + self.grace);
         }
         if !lacking.is_empty() {
             tracing::warn!(

@@ -242,6 +242,7 @@ impl Pass<'_> {
         let mut pinned = 0;
         if self.is_mending() {
             self.await_mended().await?;
+            self.mending.report_rows(&self.scrubber.coordinator);
             pinned = self.leave_bad_segments().await?;
         }
         if let Some(why) = doubt {

@@ -327,16 +327,35 @@ impl Members {
         layout: &Layout,
         reply: &mut SyncStatusReply,
     ) {
+        self.with_progress(engine, layout, |progress| {
+            reply.synced.extend(&progress.synced);
+            reply.learning.extend(&progress.learning);
+            reply.lost.extend(&progress.lost);
+        });
+    }
+
+    /// The partitions in which the layout names an identity of this disk that has ended, with the epoch at which that joined.
+    pub(super) fn ended(&self, engine: &Engine, layout: &Layout) -> Vec<(PartitionId, Epoch)> {
+        self.with_progress(engine, layout, |progress| {
+            let lost = progress.lost.iter();
+            lost.map(|(_, partition, joined)| (*partition, *joined))
+                .collect()
+        })
+    }
+
+    fn with_progress<T>(
+        &self,
+        engine: &Engine,
+        layout: &Layout,
+        read: impl FnOnce(&Progress) -> T,
+    ) -> T {
         let basis = self.basis(engine, layout);
         let mut known = self.progress.lock();
         let progress = match known.take() {
             Some((of, progress)) if of == basis => progress,
             _ => Progress::of(engine, layout),
         };
-        reply.synced.extend(&progress.synced);
-        reply.learning.extend(&progress.learning);
-        reply.lost.extend(&progress.lost);
-        *known = Some((basis, progress));
+        read(&known.insert((basis, progress)).1)
     }
 }
 

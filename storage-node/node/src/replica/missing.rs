@@ -2,6 +2,7 @@
 //! before any other repair (DESIGN 4.4).
 
 use super::DiskReplica;
+use super::backlog::{QueueBacklog, owed_from};
 use super::chunks::verify;
 use parking_lot::Mutex;
 use ringfort_engine::Mutation;
@@ -12,6 +13,7 @@ use ringfort_ring::merkle::chunk_term;
 use ringfort_ring::piece::PieceId;
 use ringfort_types::id::{ChunkId, Payload, RowKey};
 use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, KeyState, PartState};
+use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest};
 use ringfort_wire::transport::{Lane, Transport, call};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
@@ -43,6 +45,10 @@ struct FetchQueue {
     nowhere: BTreeSet<ChunkId>,
     /// Lists that are stored as chunks, ordered by due time. The chunks that a list names are noted when it is read.
     lists: VecDeque<WantedList>,
+    /// Chunks that no replica could deliver. They are lost if an object needs them.
+    unfetchable: Vec<(ChunkId, ChunkOwner)>,
+    /// When an owed chunk was last found.
+    advanced: Option<Instant>,
 }
 
 /// The chunks that store a chunk list. This disk need not hold any of them itself.
@@ -58,16 +64,21 @@ struct WantedChunk {
     due: Instant,
     /// Length, digest and owner from a manifest; unknown for a chunk that was found damaged.
     named: Option<(ChunkRef, ChunkOwner)>,
+    owed_from: Instant,
+    /// Whether an object needs it and no replica can deliver it. It stays wanted, because a disk may return.
+    is_lost: bool,
 }
 
 enum NotFetched {
+    /// Every other member has answered, and none has an intact copy.
     NobodyHas,
     NotYet,
 }
 
 enum FetchOutcome {
     Here,
-    NobodyHas,
+    /// With the chunk's owner, if this disk should hold the chunk and any record of it is readable.
+    NobodyHas(Option<ChunkOwner>),
     NotYet,
 }
 
@@ -81,11 +92,35 @@ impl MissingChunks {
         missing.nowhere.remove(&chunk);
         if let Some(wanted) = missing.wanted.remove(&chunk) {
             missing.order.remove(&(wanted.due, chunk));
+            let now = Instant::now();
+            if wanted.owed_from <= now {
+                missing.advanced = Some(now);
+            }
         }
+    }
+
+    pub(super) fn backlog(&self) -> QueueBacklog {
+        let missing = self.inner.lock();
+        let waiting = missing.wanted.iter().filter(|(_, it)| !it.is_lost);
+        let waiting: Vec<_> = waiting.map(|(chunk, it)| (*chunk, it.owed_from)).collect();
+        QueueBacklog {
+            lost: missing.wanted.len() - waiting.len(),
+            waiting,
+            advanced: missing.advanced,
+        }
+    }
+
+    fn is_lost(&self, chunk: ChunkId) -> bool {
+        let missing = self.inner.lock();
+        missing.wanted.get(&chunk).is_some_and(|it| it.is_lost)
     }
 
     /// Notes that a chunk on this disk is damaged. The other replicas are asked for it, whatever they answered before.
     pub(super) fn note_lost(&self, chunk: ChunkId) {
+        // A lost chunk is asked for regularly. Its holders would otherwise make each other forget the verdict.
+        if self.is_lost(chunk) {
+            return;
+        }
         self.inner.lock().nowhere.remove(&chunk);
         self.note(chunk, None, Duration::ZERO);
     }
@@ -111,7 +146,13 @@ impl MissingChunks {
             return;
         }
         let due = Instant::now() + patience;
-        missing.wanted.insert(chunk, WantedChunk { due, named });
+        let wanted = WantedChunk {
+            due,
+            named,
+            owed_from: owed_from(due),
+            is_lost: false,
+        };
+        missing.wanted.insert(chunk, wanted);
         missing.order.insert((due, chunk));
     }
 
@@ -211,7 +252,8 @@ impl DiskReplica {
         }
     }
 
-    /// Notes a chunk if it should be here but is missing, and returns whether it is. In a pool, a surplus piece counts too.
+    /// Notes a chunk if it should be here but is missing, and returns whether that gives repair something to do. In a pool, a surplus
+    /// piece counts too.
     pub(crate) fn note_chunk(&self, chunk: ChunkRef, owner: ChunkOwner) -> bool {
         if let Some(id) = PieceId::parse(chunk.id.0)
             && let Some(slot) = self.slot_for(id)
@@ -223,7 +265,8 @@ impl DiskReplica {
             } else if has_work {
                 self.rebuilds().add_surplus(id, due);
             }
-            return has_work && !self.rebuilds().is_abandoned(id);
+            let queue = self.rebuilds();
+            return has_work && !queue.is_abandoned(id) && !queue.is_lost(id);
         }
         let Some(partition) = self.partition_of_chunk(chunk.id) else {
             return false;
@@ -235,7 +278,7 @@ impl DiskReplica {
                 .missing
                 .note(chunk.id, Some((chunk, owner)), PATIENCE);
         }
-        is_lacking
+        is_lacking && !self.inner.missing.is_lost(chunk.id)
     }
 
     /// Reads every waiting list, due or not, and returns how many there were.
@@ -271,14 +314,11 @@ impl DiskReplica {
             };
             match fetched {
                 FetchOutcome::Here => self.inner.missing.found(*chunk),
-                FetchOutcome::NobodyHas if self.has_chunk(*chunk) => {
-                    tracing::error!(%chunk, "a chunk is damaged, and no other replica has it");
-                    report::error(format_args!("chunk {chunk} is damaged on every replica"));
-                    self.inner.missing.note_nowhere(*chunk);
-                }
-                FetchOutcome::NobodyHas => {
-                    tracing::debug!(%chunk, "a missing chunk no longer exists: it has been deleted");
-                    self.inner.missing.found(*chunk);
+                FetchOutcome::NobodyHas(None) => self.write_off(*chunk),
+                FetchOutcome::NobodyHas(Some(owner)) => {
+                    self.inner.missing.later(*chunk);
+                    let mut queue = self.inner.missing.inner.lock();
+                    queue.unfetchable.push((*chunk, owner));
                 }
                 FetchOutcome::NotYet => {
                     report::error(format_args!("cannot fetch chunk {chunk} yet"));
@@ -292,6 +332,31 @@ impl DiskReplica {
             self.expand(transport, layout, list).await;
         }
         was_any
+    }
+
+    /// The chunks that no member could deliver since the last call. They stay wanted until [`Self::write_off`].
+    pub(crate) fn take_unfetchable(&self) -> Vec<(ChunkId, ChunkOwner)> {
+        std::mem::take(&mut self.inner.missing.inner.lock().unfetchable)
+    }
+
+    /// Notes that an object needs a chunk that no member can deliver, and returns whether that is news.
+    pub(crate) fn mark_lost(&self, chunk: ChunkId) -> bool {
+        let mut missing = self.inner.missing.inner.lock();
+        let Some(wanted) = missing.wanted.get_mut(&chunk) else {
+            return false;
+        };
+        let was_lost = std::mem::replace(&mut wanted.is_lost, true);
+        missing.nowhere.insert(chunk);
+        !was_lost
+    }
+
+    /// Stops waiting for a chunk that no member has.
+    pub(crate) fn write_off(&self, chunk: ChunkId) {
+        if self.has_chunk(chunk) {
+            self.inner.missing.note_nowhere(chunk);
+        } else {
+            self.inner.missing.found(chunk);
+        }
     }
 
     /// Moves a chunk that was noted before this disk had its slot in the chunk's pool.
@@ -315,7 +380,7 @@ impl DiskReplica {
         let (chunk, owner) = match described {
             Ok(described) => described,
             Err(NotFetched::NotYet) => return FetchOutcome::NotYet,
-            Err(NotFetched::NobodyHas) => return FetchOutcome::NobodyHas,
+            Err(NotFetched::NobodyHas) => return FetchOutcome::NobodyHas(None),
         };
         let partition = layout.chunk_placement().partition_of(id.0);
         let Some(row) = layout.row(partition) else {
@@ -327,7 +392,7 @@ impl DiskReplica {
         }
         let is_holder = || self.inner.members.keeps_chunks(partition);
         if layout.class_of(partition).is_some() && wanted.named.is_some() && !is_holder() {
-            return FetchOutcome::NobodyHas;
+            return FetchOutcome::NobodyHas(None);
         }
         match self.fetch_from_peers(transport, layout, &chunk).await {
             Ok(data) => {
@@ -339,7 +404,7 @@ impl DiskReplica {
                 }
             }
             Err(NotFetched::NotYet) => FetchOutcome::NotYet,
-            Err(NotFetched::NobodyHas) => FetchOutcome::NobodyHas,
+            Err(NotFetched::NobodyHas) => FetchOutcome::NobodyHas(is_holder().then_some(owner)),
         }
     }
 
@@ -385,6 +450,7 @@ impl DiskReplica {
                     return Ok(data);
                 }
                 Ok((FetchChunkReply::Missing, _)) => {}
+                Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {}
                 Ok((FetchChunkReply::Found | FetchChunkReply::Refused(_), _)) | Err(_) => {
                     are_all_without = false;
                 }

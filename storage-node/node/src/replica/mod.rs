@@ -4,6 +4,7 @@
 //! covered by the horizon on disk before it is given, an Accept is fsynced before it is acknowledged, and only durable state is
 //! shown.
 
+mod backlog;
 mod cache_budget;
 mod chunks;
 mod compare;

@@ -7,7 +7,7 @@ use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::piece::{Piece, PieceId};
 use ringfort_ring::quorum::Replica;
 use ringfort_types::id::{BucketId, ChunkId};
-use ringfort_types::manifest::ChunkRef;
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{FindPiecesReply, FindPiecesRequest};
 use tokio::time::Instant;
@@ -97,6 +97,16 @@ impl DiskReplica {
         for id in held.into_iter().flatten().filter(|id| self.is_damaged(*id)) {
             self.inner.missing.note_nowhere(id);
         }
+    }
+
+    /// The owner of a chunk, from a piece on this disk whose data may be damaged.
+    pub(crate) async fn owner_of_damaged(&self, chunk: PieceId) -> Option<ChunkOwner> {
+        for id in self.engine().pieces_of(ChunkId(chunk.to_bytes())).ok()? {
+            if let Ok(Some(facts)) = self.engine().chunk_facts(id).await {
+                return Some(facts.owner);
+            }
+        }
+        None
     }
 
     /// Queues a damaged piece for its rebuild. False if the id is not of a pool in which this disk has a slot.

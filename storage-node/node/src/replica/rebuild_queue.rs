@@ -2,7 +2,9 @@
 //!
 //! A chunk first waits for a survey of the members. That ranks it, and those with the least redundancy are rebuilt first.
 
+use super::backlog::{QueueBacklog, owed_from};
 use ringfort_ring::piece::{Piece, PieceId};
+use ringfort_types::id::ChunkId;
 use std::collections::{BTreeMap, BTreeSet};
 use tokio::time::Instant;
 
@@ -32,6 +34,12 @@ pub(crate) struct RebuildQueue {
     abandoned: BTreeSet<PieceId>,
     /// Queued chunks of which this disk lacks nothing: they only wait to be trimmed.
     surplus: BTreeSet<PieceId>,
+    /// Queued chunks of objects that have too few fragments. They stay queued, because a disk may return.
+    lost: BTreeSet<PieceId>,
+    /// From when each queued chunk counts as owed.
+    owed_from: BTreeMap<PieceId, Instant>,
+    /// When an owed chunk last left the queue.
+    advanced: Option<Instant>,
 }
 
 impl RebuildQueue {
@@ -48,6 +56,7 @@ impl RebuildQueue {
     pub(crate) fn add(&mut self, id: PieceId, due: Instant) {
         self.surplus.remove(&id.chunk());
         if self.stages.len() < QUEUED_MAX && !self.stages.contains_key(&id.chunk()) {
+            self.owed_from.insert(id.chunk(), owed_from(due));
             self.retry_at(id.chunk(), due);
         }
     }
@@ -69,6 +78,12 @@ impl RebuildQueue {
     }
 
     pub(crate) fn remove(&mut self, chunk: PieceId) {
+        let now = Instant::now();
+        let was_owed = self.owed_from.remove(&chunk).is_some_and(|it| it <= now);
+        if was_owed && self.lacks_piece_of(chunk) {
+            self.advanced = Some(now);
+        }
+        self.lost.remove(&chunk);
         self.surplus.remove(&chunk);
         if let Some(stage) = self.stages.remove(&chunk) {
             self.order.remove(&(stage, chunk));
@@ -102,6 +117,36 @@ impl RebuildQueue {
             }
             self.abandoned.insert(chunk);
         }
+    }
+
+    /// Keeps a lost chunk for another attempt, and returns whether its loss is news.
+    pub(crate) fn keep_lost(&mut self, chunk: PieceId, due: Instant) -> bool {
+        self.add(chunk, due);
+        if !self.stages.contains_key(&chunk) {
+            return true;
+        }
+        self.retry_at(chunk, due);
+        self.lost.insert(chunk)
+    }
+
+    pub(crate) fn is_lost(&self, id: PieceId) -> bool {
+        self.lost.contains(&id.chunk())
+    }
+
+    pub(super) fn backlog(&self) -> QueueBacklog {
+        let waiting = self.owed_from.iter();
+        let waiting = waiting.filter(|(it, _)| self.lacks_piece_of(**it) && !self.is_lost(**it));
+        QueueBacklog {
+            waiting: waiting
+                .map(|(chunk, since)| (ChunkId(chunk.to_bytes()), *since))
+                .collect(),
+            lost: self.lost.len(),
+            advanced: self.advanced,
+        }
+    }
+
+    fn lacks_piece_of(&self, queued: PieceId) -> bool {
+        !self.surplus.contains(&queued) && !self.abandoned.contains(&queued)
     }
 
     pub(super) fn is_abandoned(&self, id: PieceId) -> bool {
@@ -153,6 +198,22 @@ mod tests {
         queue.add_surplus(chunk, now);
         queue.remove(chunk);
         assert_eq!(queue.len(), 0);
+    }
+
+    #[test]
+    fn a_lost_chunk_stays_missing_until_it_is_stored() {
+        let chunk = PieceId::new([1; 16], 0, Piece::Whole);
+        let (mut queue, now) = (RebuildQueue::default(), Instant::now());
+        queue.add(chunk, now);
+        assert_eq!(queue.backlog().waiting.len(), 1);
+        assert!(queue.keep_lost(chunk, now) && !queue.keep_lost(chunk, now));
+        let backlog = queue.backlog();
+        assert_eq!(
+            (queue.len(), backlog.lost, backlog.waiting.len()),
+            (1, 1, 0)
+        );
+        queue.note_stored(chunk.fragment(1));
+        assert_eq!((queue.len(), queue.backlog().lost), (0, 0));
     }
 
     #[test]

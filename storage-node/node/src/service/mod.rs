@@ -214,6 +214,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         Request::PartitionSizes(_) => {
             plain(Response::PartitionSizes(sizes::partition_sizes(node).await))
         }
+        Request::Backlog(_) => plain(Response::Backlog(node.backlog())),
         Request::Ping(_) => plain(Response::Ping(ping(node))),
         Request::GetLayout(request) => plain(Response::GetLayout(GetLayoutReply {
             layout: node

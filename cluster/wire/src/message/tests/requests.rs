@@ -231,6 +231,7 @@ impl Filling {
                 buckets: vec![self.bucket()],
             }),
             Request::PartitionSizes(PartitionSizesRequest {}),
+            Request::Backlog(BacklogRequest {}),
             Request::Releases(ReleasesRequest {}),
             Request::CompareList(CompareListRequest {
                 list: self.list(),

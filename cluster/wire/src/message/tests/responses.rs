@@ -285,6 +285,15 @@ impl Filling {
             Response::PartitionSizes(PartitionSizesReply {
                 disks: vec![(DiskId(self.id), vec![(self.partition(), self.number)])],
             }),
+            Response::Backlog(BacklogReply {
+                disks: vec![DiskBacklog {
+                    disk: DiskId(self.id),
+                    owed_in: vec![self.partition()],
+                    ..DiskBacklog::default()
+                }],
+                moves_idle_s: Some(self.number),
+                ..BacklogReply::default()
+            }),
             Response::Releases(ReleasesReply {
                 own: self.release(),
                 callers: vec![Caller {

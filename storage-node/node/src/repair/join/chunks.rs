@@ -53,6 +53,8 @@ impl Joiner {
             // would block the partition forever. A reader that still needs the chunk is told that it is damaged.
             if lacking.is_rotten && batch.all_heard(lacking.partition, &answered) {
                 tracing::error!(%chunk, partition = %lacking.partition, "no replica can read a chunk; it is not copied");
+                // The queue reports it, if an object needs it.
+                batch.disk.note_rotten_chunk(chunk);
                 continue;
             }
             batch.fail(lacking.partition, format!("chunk {chunk}: {}", lacking.why));

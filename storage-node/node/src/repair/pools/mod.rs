@@ -8,6 +8,7 @@ mod leave;
 mod plan;
 mod queue;
 mod rebuilder;
+mod whole_copies;
 
 pub use rebuilder::RebuildTotals;
 pub(crate) use rebuilder::Rebuilder;

@@ -1,10 +1,12 @@
 //! Decides what a disk does about one chunk of a pool, from what the members hold of it. Pure.
 //!
-//! A disk writes and deletes only its own pieces, unless it has left the partition. It deletes none while the chunk may depend on it.
+//! A disk deletes only its own pieces, and none while the chunk may depend on it. It writes to others only if it has left the partition,
+//! or has no room for its piece.
 
 use crate::replica::PoolSlot;
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::piece::{Piece, PieceId};
+use ringfort_ring::placement::read_rank;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::slots::{Held, Slot, Slots};
 
@@ -104,6 +106,28 @@ impl Survey<'_> {
         self.is_stored() || is_kept && !self.is_readable() && !self.awaits_member()
     }
 
+    /// What to read for a whole copy, if the chunk has fallen below the write rule and can still be read.
+    pub(super) fn sources_of_whole_copy(&self) -> Option<Vec<Source>> {
+        if self.is_stored() || self.awaits_member() {
+            return None;
+        }
+        let whole = self.wholes().next().map(|source| vec![source]);
+        whole.or_else(|| {
+            self.fragments()
+                .get(..self.slots.code().k())
+                .map(<[_]>::to_vec)
+        })
+    }
+
+    /// The members that may take a whole copy. Each chunk has its own order, so that the copies spread over the disks.
+    pub(super) fn takers_of_whole_copy(&self) -> Vec<Replica> {
+        let slots = self.slots.all().filter(|slot| slot.takes_part);
+        let mut takers: Vec<Replica> = slots.map(|slot| slot.replica).collect();
+        takers.retain(|it| !self.silent.contains(it) && self.wholes().all(|(has, _)| has != *it));
+        takers.sort_by_key(|it| read_rank(self.chunk.to_bytes(), it.disk));
+        takers
+    }
+
     /// Whether an old member has not answered, and is not given up.
     pub(super) fn awaits_member(&self) -> bool {
         self.slots
@@ -164,7 +188,8 @@ impl Survey<'_> {
         self.wholes().next().is_some() || self.fragments().len() >= self.slots.code().k()
     }
 
-    fn is_stored(&self) -> bool {
+    /// Whether the chunk is as safe as the write rule demands.
+    pub(super) fn is_stored(&self) -> bool {
         let held = self.held.iter().map(|(holder, piece)| match piece {
             Piece::Fragment(index) => (*holder, Held::Fragment(*index)),
             Piece::Whole | Piece::Small => (*holder, Held::Whole),

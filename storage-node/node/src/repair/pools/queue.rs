@@ -2,6 +2,7 @@
 
 use super::plan::Step;
 use super::rebuilder::{Inventory, PoolPartition, REBUILT_AT_ONCE, RebuildError, Rebuilder};
+use crate::repair::losses::report_chunk;
 use crate::repair::owners::OwnerCache;
 use crate::replica::PoolSlot;
 use futures_util::future::join_all;
@@ -22,6 +23,8 @@ const RANKED_AT_ONCE: usize = 16;
 const REBUILT_PER_STEP: usize = 32;
 /// How long until a chunk that could not be rebuilt is tried again.
 const RETRY_AFTER: Duration = Duration::from_secs(10);
+/// The same for a full disk that has had to survey the chunk. It may lack very many.
+const SURVEY_AGAIN_AFTER: Duration = Duration::from_secs(60);
 
 /// This disk's place in a chunk's partition.
 struct PoolMembership<'a> {
@@ -55,15 +58,23 @@ impl Rebuilder<'_> {
             self.disk
                 .rebuilds()
                 .set_abandoned(chunk, is_in_object == Some(false));
-            if is_in_object == Some(true) && self.repair(layout, chunk).await.is_some() {
-                self.joiner.totals.lock().pools.unrecoverable += 1;
-                tracing::error!(chunk = %id, bucket = %owner.bucket, key = %owner.key, "a chunk has too few fragments to be rebuilt; they are kept");
-                report::error(format_args!(
-                    "chunk {id} has too few fragments; `ringfort verify` names the objects"
-                ));
+            if is_in_object == Some(false) {
+                self.disk.rebuilds().remove(chunk);
+            } else if is_in_object == Some(true) && self.repair(layout, chunk).await.is_some() {
+                self.report_lost(chunk, &owner);
             }
         }
         has_ranked || has_rebuilt
+    }
+
+    fn report_lost(&self, chunk: PieceId, owner: &ChunkOwner) {
+        let due = Instant::now() + RETRY_AFTER;
+        let is_news = self.disk.rebuilds().keep_lost(chunk, due);
+        if is_news {
+            self.joiner.totals.lock().pools.unrecoverable += 1;
+            let (id, what) = (ChunkId(chunk.to_bytes()), "has too few fragments");
+            report_chunk(&self.joiner.coordinator, id, owner, what);
+        }
     }
 
     async fn rank(&self, layout: &Layout, chunk: PieceId) {
@@ -74,7 +85,11 @@ impl Rebuilder<'_> {
             return self.disk.rebuilds().rank(chunk, usize::MAX);
         }
         if !self.disk.has_room_for_copies() {
-            return self.retry(chunk, &RebuildError::NoRoom);
+            let pause = match self.add_whole_copies(&member.partition, chunk).await {
+                true => SURVEY_AGAIN_AFTER,
+                false => RETRY_AFTER,
+            };
+            return self.retry_after(pause, chunk, &RebuildError::NoRoom);
         }
         let survey = self.survey(&member.partition, chunk).await.survey;
         if survey.next_step(member.own) == Step::Wait {
@@ -83,7 +98,7 @@ impl Rebuilder<'_> {
         self.disk.rebuilds().rank(chunk, survey.redundancy());
     }
 
-    /// Rebuilds and trims one chunk. Returns its owner if some fragments are left, but too few.
+    /// Rebuilds and trims one chunk. Returns its owner if too few fragments are left, and then leaves it queued.
     async fn repair(&self, layout: &Layout, chunk: PieceId) -> Option<ChunkOwner> {
         let member = self.membership_or_dequeue(layout, chunk)?;
         let mut inventory = self.survey(&member.partition, chunk).await;
@@ -95,13 +110,17 @@ impl Rebuilder<'_> {
         match repaired {
             Ok(()) => self.disk.rebuilds().remove(chunk),
             Err(RebuildError::Unrecoverable) => {
-                self.disk.rebuilds().remove(chunk);
                 self.disk.give_up_on(chunk);
-                return inventory
-                    .described
-                    .into_values()
-                    .next()
-                    .map(|(_, owner)| owner);
+                let owner = match inventory.described.into_values().next() {
+                    Some((_, owner)) => Some(owner),
+                    None => self.disk.owner_of_damaged(chunk).await,
+                };
+                let mut queue = self.disk.rebuilds();
+                match owner {
+                    Some(_) => queue.retry_at(chunk, Instant::now() + RETRY_AFTER),
+                    None => queue.remove(chunk),
+                }
+                return owner;
             }
             Err(error) => self.retry(chunk, &error),
         }
@@ -169,12 +188,16 @@ impl Rebuilder<'_> {
     }
 
     fn retry(&self, chunk: PieceId, error: &RebuildError) {
+        self.retry_after(RETRY_AFTER, chunk, error);
+    }
+
+    fn retry_after(&self, pause: Duration, chunk: PieceId, error: &RebuildError) {
         report::error(format_args!(
             "cannot rebuild chunk {} yet: {error}",
             ChunkId(chunk.to_bytes())
         ));
         let mut queue = self.disk.rebuilds();
         queue.set_abandoned(chunk, false);
-        queue.retry_at(chunk, Instant::now() + RETRY_AFTER);
+        queue.retry_at(chunk, Instant::now() + pause);
     }
 }

@@ -220,7 +220,7 @@ impl<'a> Rebuilder<'a> {
     }
 
     /// The bytes of all sources, of which `fetched` may have some. Removes those that fail from the survey.
-    async fn fetch_all(
+    pub(super) async fn fetch_all(
         &self,
         partition: &PoolPartition<'_>,
         inventory: &mut Inventory<'_>,

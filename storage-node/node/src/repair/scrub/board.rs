@@ -126,7 +126,10 @@ impl ScrubBoard {
         if let Some(pass) = entry.kept.interrupted.take() {
             return NextAction::Run(Box::new(pass));
         }
-        if entry.next_ms > now_ms {
+        // A pass that is dated in the future was made while the clock was wrong, and must not put the next one off.
+        let last = entry.kept.last.as_ref();
+        let is_misdated = last.is_some_and(|it| it.started_ms > now_ms.saturating_add(AGAIN_MS));
+        if entry.next_ms > now_ms && !is_misdated {
             return NextAction::Wait(entry.next_ms - now_ms);
         }
         entry.kept.number += 1;

@@ -8,11 +8,13 @@
 //! lost. A body or chunk that no other replica has stays as it is, counted as unrepaired. Its register's state and ballot still
 //! count, and one unreadable key is better than a partition that loses a vote.
 
+use crate::repair::losses::report_suspicion;
 use crate::replica::DiskReplica;
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::Coordinator;
 use ringfort_engine::EngineError;
 use ringfort_engine::scrub::{CorruptRecord, Corruption};
+use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_wire::message::ScrubCounts;
 
 /// Rows rewritten at the same time.
@@ -63,6 +65,21 @@ impl PendingRepairs {
             CorruptRecord::Row { .. } | CorruptRecord::Fact => false,
         };
         self.open.iter().filter(is_hopeless).collect()
+    }
+
+    /// Reports the rows whose bodies could not be replaced. The queues of chunks report theirs.
+    pub(super) fn report_rows(&self, coordinator: &Coordinator) {
+        for rotten in &self.open {
+            if let CorruptRecord::Row {
+                key,
+                has_body: true,
+                ..
+            } = &rotten.record
+                && key.part.is_none()
+            {
+                report_suspicion(coordinator, Suspicion::of_row(key, FoundBy::Scrub));
+            }
+        }
     }
 
     /// Makes one attempt to repair each open record.

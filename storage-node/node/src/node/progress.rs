@@ -1,0 +1,101 @@
+//! When a node's sweeps and the cluster's moves last advanced. The clock is monotonic, so a wrong date changes nothing.
+
+use super::Node;
+use ringfort_ring::layout::{Layout, Row};
+use ringfort_wire::message::BacklogReply;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// How often moves are watched while there are any.
+const WATCH_EVERY: Duration = Duration::from_secs(2);
+
+#[derive(Default)]
+pub(super) struct RepairProgress {
+    swept_at: Option<Instant>,
+    has_caught_up: bool,
+    /// The layout version in which every sweep has failed in part, and since when.
+    failing: Option<(u64, Instant)>,
+    /// `None` while the layout needs no move.
+    moves_advanced_at: Option<Instant>,
+}
+
+impl RepairProgress {
+    pub(super) fn note_sweep(&mut self, layout_version: u64, has_failed: bool) {
+        let now = Instant::now();
+        // If a neighbour is away, the other neighbour's sweep has found what is missing here before a second sweep ends.
+        self.has_caught_up |= !has_failed || self.swept_at.is_some();
+        self.swept_at = Some(now);
+        let earlier = self
+            .failing
+            .filter(|(version, _)| *version == layout_version);
+        self.failing = has_failed.then_some(earlier.unwrap_or((layout_version, now)));
+    }
+}
+
+impl Node {
+    /// What the node has left to repair.
+    pub(crate) fn backlog(&self) -> BacklogReply {
+        let mut disks = self.disks_open();
+        let is_first_start = disks.iter().all(|disk| disk.start().known().is_empty());
+        disks.retain(|disk| disk.is_taken() && disk.engine().unavailable().is_none());
+        let disks = self.layout().map_or_else(Vec::new, |layout| {
+            disks.iter().map(|disk| disk.backlog(&layout)).collect()
+        });
+        let age_s = |since: Instant| since.elapsed().as_secs();
+        let progress = self.inner.progress.lock();
+        BacklogReply {
+            disks,
+            is_first_start,
+            has_caught_up: progress.has_caught_up,
+            sweep_every_s: self.inner.config.sweep.every.as_secs(),
+            unswept_s: age_s(progress.swept_at.unwrap_or(self.inner.started)),
+            sweeps_failing_s: progress.failing.map_or(0, |(_, since)| age_s(since)),
+            moves_idle_s: progress.moves_advanced_at.map(age_s),
+        }
+    }
+
+    /// Notes whenever this node copies anything, or any move ends. A move that is only started anew is no progress.
+    pub(super) async fn watch_moves(&self) {
+        let mut layouts = self.inner.layout.clone();
+        let mut before: Option<(Arc<Layout>, u64)> = None;
+        loop {
+            let current = layouts.borrow_and_update().clone();
+            let Some(layout) = current.as_ref().filter(|it| needs_moves(it)) else {
+                before = None;
+                self.inner.progress.lock().moves_advanced_at = None;
+                if layouts.changed().await.is_err() {
+                    return;
+                }
+                continue;
+            };
+            let totals = self.join_totals();
+            let copied = totals.rows + totals.chunks + totals.partitions;
+            let has_advanced = before.as_ref().is_none_or(|(known, was_copied)| {
+                *was_copied != copied
+                    || !Arc::ptr_eq(known, layout) && has_move_ended(known, layout)
+            });
+            if has_advanced {
+                self.inner.progress.lock().moves_advanced_at = Some(Instant::now());
+            }
+            before = Some((Arc::clone(layout), copied));
+            sleep(WATCH_EVERY).await;
+        }
+    }
+}
+
+/// Whether a partition moves, or should: it has a member that is out or drained.
+fn needs_moves(layout: &Layout) -> bool {
+    let must_leave = |disk: u16| {
+        layout.disks.get(usize::from(disk)).is_some_and(|disk| {
+            layout.is_disk_out(disk) || disk.capacity_bytes == 0 && !layout.is_balancing_paused
+        })
+    };
+    let mut rows = layout.rows.iter();
+    rows.any(|row| row.is_joint() || row.wanted().iter().any(|member| must_leave(member.disk)))
+}
+
+fn has_move_ended(before: &Layout, after: &Layout) -> bool {
+    let [before, after] = [before, after].map(|layout| layout.rows.iter().map(Row::deciders));
+    before.ne(after)
+}

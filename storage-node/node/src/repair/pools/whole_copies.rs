@@ -1,0 +1,103 @@
+//! Gives whole copies to other members if a chunk has fallen below the write rule, and this disk has no room for its piece.
+//!
+//! That happens when a chunk was written without a full disk, and another member is lost for good afterwards. Chunks that lack only
+//! the pieces of lost members get no copies: these are all chunks of the partition, and their copies would fill the other disks.
+
+use super::plan::Source;
+use super::rebuilder::{Inventory, PoolPartition, Rebuilder};
+use ringfort_erasure::{CodingError, Fragment, rebuild};
+use ringfort_jobs::report;
+use ringfort_ring::code::Code;
+use ringfort_ring::piece::{Piece, PieceId};
+use ringfort_types::id::{ChunkId, Payload};
+use ringfort_types::manifest::{ChunkOwner, ChunkRef};
+use ringfort_wire::blocking::process_bytes;
+use ringfort_wire::message::{StoreChunkReply, StoreChunkRequest};
+use ringfort_wire::task::boxed;
+use std::collections::BTreeMap;
+
+impl Rebuilder<'_> {
+    /// Adds the whole copies that a chunk needs, and returns whether it had to survey the members to know.
+    #[boxed]
+    pub(super) async fn add_whole_copies(
+        &self,
+        partition: &PoolPartition<'_>,
+        id: PieceId,
+    ) -> bool {
+        let slots = &partition.slots;
+        // A newcomer rebuilds the piece of a lost member, which takes less space.
+        if slots.is_joint() || slots.old().iter().all(|slot| slot.takes_part) {
+            return false;
+        }
+        let mut inventory = self.survey(partition, id).await;
+        let Some(sources) = inventory.survey.sources_of_whole_copy() else {
+            return true;
+        };
+        let Some((chunk, owner, data)) = self.read_whole(partition, &mut inventory, &sources).await
+        else {
+            return true;
+        };
+        let survey = &mut inventory.survey;
+        for to in survey.takers_of_whole_copy() {
+            if survey.is_stored() {
+                break;
+            }
+            let request = StoreChunkRequest {
+                to,
+                partition: partition.id,
+                epoch: partition.epoch,
+                chunk,
+                owner: owner.clone(),
+            };
+            let stored = self.call(partition, to, request, data.clone()).await;
+            if matches!(stored, Ok((StoreChunkReply::Stored, _))) {
+                survey.held.push((to, id.chunk().piece()));
+            }
+        }
+        true
+    }
+
+    /// `None` if no object needs the chunk, or it cannot be read now.
+    async fn read_whole(
+        &self,
+        partition: &PoolPartition<'_>,
+        inventory: &mut Inventory<'_>,
+        sources: &[Source],
+    ) -> Option<(ChunkRef, ChunkOwner, Payload)> {
+        let (_, first) = *sources.first()?;
+        let (mut chunk, owner) = inventory.described.get(&first)?.clone();
+        let is_coded = matches!(first, Piece::Fragment(_));
+        if is_coded {
+            // The digests of fragments do not add up to that of their chunk.
+            let id = ChunkId(inventory.survey.chunk.to_bytes());
+            let held = self.disk.generation_of(owner.bucket);
+            let named = self.joiner.coordinator.chunk_in_manifest(&owner, held, id);
+            chunk = named.await.map_err(report::error).ok()??;
+        }
+        let mut fetched = BTreeMap::new();
+        let mut pieces = self
+            .fetch_all(partition, inventory, sources, &mut fetched)
+            .await?;
+        if !is_coded {
+            return Some((chunk, owner, pieces.pop()?.1));
+        }
+        let code = partition.slots.code();
+        let data = process_bytes(chunk.len as usize, move || decode(code, &pieces)).await;
+        Some((chunk, owner, data.map_err(report::error).ok()?))
+    }
+}
+
+/// A chunk's bytes, from k of its fragments.
+fn decode(code: Code, fragments: &[Fragment]) -> Result<Payload, CodingError> {
+    let mut data = Vec::new();
+    for index in code.indexes().take(code.k()) {
+        let is_it = |(piece, _): &&Fragment| {
+            PieceId::parse(piece.id.0).is_some_and(|id| id.piece() == Piece::Fragment(index))
+        };
+        match fragments.iter().find(is_it) {
+            Some((_, bytes)) => data.extend_from_slice(bytes),
+            None => data.extend_from_slice(&rebuild(code, index, fragments)?.1),
+        }
+    }
+    Ok(data.into())
+}
