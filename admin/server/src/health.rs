@@ -146,6 +146,7 @@ impl Gathered {
             recovering: self.standing_so(layout, |standing| standing.taken.is_some()),
         };
         status.bad_disks = bad_disks(&status.nodes);
+        let is_new = status.is_new();
         let replication = &mut status.replication;
         replication.moving = status.partitions.moving;
         replication.is_balancing_paused = layout.is_balancing_paused;
@@ -165,7 +166,9 @@ impl Gathered {
             replication.is_since_start = it.is_since_start;
             replication.bytes_per_s = it.bytes_per_s;
             replication.left_s = it.left_s;
-            replication.uncompared = it.uncompared.iter().map(name).collect();
+            if !is_new {
+                replication.uncompared = it.uncompared.iter().map(name).collect();
+            }
             replication.differing = it.differing.iter().map(name).collect();
             replication.compared_ms = it.compared_ms;
         }

@@ -5,6 +5,7 @@
 //! alongside these routes.
 
 mod auth;
+mod backlog;
 mod backup;
 mod backup_tiered;
 mod bad_disks;

@@ -1,6 +1,7 @@
 //! Starts a repair on all nodes, and shows its progress.
 
 use crate::AdminState;
+use crate::backlog::Backlogs;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::health::name_of;
@@ -42,9 +43,13 @@ pub(crate) async fn show_repair(
 ) -> Result<RepairState, ApiError> {
     let coordinator = &state.coordinator;
     let layout = coordinator.layout().ok_or_else(ApiError::not_formed)?;
-    let replies = coordinator.ask_all_nodes(&RepairStatusRequest {}).await;
+    let (replies, backlogs) = tokio::join!(
+        coordinator.ask_all_nodes(&RepairStatusRequest {}),
+        Backlogs::gather(coordinator, &layout)
+    );
     let nodes = replies.into_iter().map(|(id, reply)| {
         let name = name_of(&layout, id);
+        let lost_chunks = backlogs.lost_chunks_of(id);
         match reply {
             Ok(reply) => NodeRepairState {
                 name,
@@ -59,7 +64,8 @@ pub(crate) async fn show_repair(
                 chunks_noted: reply.found.chunks_noted,
                 failed: reply.found.failed,
                 rows: reply.rows,
-                missing_chunks: reply.missing_chunks,
+                missing_chunks: reply.missing_chunks.saturating_sub(lost_chunks),
+                lost_chunks,
             },
             Err(error) => NodeRepairState {
                 name,

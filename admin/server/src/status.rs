@@ -1,9 +1,9 @@
 //! The cluster's state: the layout, what each node reports now, and what that means for the partitions.
 
+use crate::backlog::Backlogs;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, health, scrub};
-use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::message::{
     ClusterStatus, DiskState, GarbageState, GatewayState, GetStatus, NodeState, PartitionsStatus,
 };
@@ -36,14 +36,18 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
         crate::replication::for_status(state),
         crate::tiers::for_status(state)
     );
-    ClusterStatus {
+    let mut status = ClusterStatus {
         damage: Some(damage),
         bucket_replication_error: links.as_ref().err().cloned(),
         bucket_replication: links.unwrap_or_default(),
         tiers_error: tiers.as_ref().err().cloned(),
         tiers: tiers.unwrap_or_default(),
         ..status
+    };
+    if let Some(layout) = state.coordinator.layout() {
+        status.assess_redundancy(&layout);
     }
+    status
 }
 
 async fn gather_nodes(state: &AdminState) -> ClusterStatus {
@@ -51,7 +55,17 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
     let readiness = coordinator.readiness();
     let mut status = match coordinator.layout() {
         Some(layout) => {
-            let (replies, scrubs, garbage, gathered, paused_moves, features, gateways, behind) = tokio::join!(
+            let (
+                replies,
+                scrubs,
+                garbage,
+                gathered,
+                paused_moves,
+                features,
+                gateways,
+                behind,
+                backlogs,
+            ) = tokio::join!(
                 coordinator.node_statuses(),
                 scrub::of_disks(coordinator),
                 coordinator.garbage_statuses(),
@@ -60,12 +74,14 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 health::features(coordinator, &layout),
                 gateways(coordinator, &layout),
                 crate::feed::behind(state),
+                Backlogs::gather(coordinator, &layout),
             );
             let mut status = of_layout(&layout, replies);
             for disk in status.nodes.iter_mut().flat_map(|node| &mut node.disks) {
                 disk.scrub = scrubs.get(&disk.id).cloned();
             }
             add_garbage(&mut status, garbage);
+            backlogs.add_to(&mut status);
             status.replication.paused_moves = paused_moves;
             status.features = features;
             status.gateways = gateways;
@@ -173,7 +189,6 @@ fn of_layout(layout: &Layout, replies: Replies) -> ClusterStatus {
         layout_version: layout.version,
         replicas: layout.replicas,
         partitions,
-        capacity: CapacityState::new(layout, |disk| serving.contains(&disk.id)),
         nodes,
         ..empty()
     }

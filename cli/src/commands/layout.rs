@@ -19,6 +19,7 @@ use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::layout::GetLayout;
 use ringfort_admin_api::message::{GetStatus, NodeState};
+use ringfort_admin_api::moves::MoveGoal;
 use std::io::{BufRead, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
@@ -112,7 +113,7 @@ pub(crate) struct ApplyArgs {
     /// Do not ask for confirmation
     #[arg(long, short)]
     yes: bool,
-    /// Return when everything has moved. Without a change, wait for the current moves
+    /// Return when everything has moved, and fail if it cannot. Without a change, wait until every partition is complete
     #[arg(long)]
     wait: bool,
     #[command(flatten)]
@@ -297,7 +298,11 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
 async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let mut request = args.changes.request(args.rate);
     if request.changes.is_empty() && args.wait {
-        return until_moved(&args.admin.client()?, args.admin.json).await;
+        let goal = MoveGoal {
+            changes: &[],
+            version: 0,
+        };
+        return until_moved(&args.admin.client()?, goal, args.admin.json).await;
     }
     if request.changes.is_empty() {
         return Err(Failure::usage(
@@ -326,9 +331,10 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
         }
     }
     let said = "`ringfort layout plan` shows what is left to move";
-    change(&args.admin, &request, said).await?;
+    let version = change(&args.admin, &request, said).await?;
     if args.wait {
-        until_moved(&client, args.admin.json).await?;
+        let changes = &request.changes;
+        until_moved(&client, MoveGoal { changes, version }, args.admin.json).await?;
     }
     Ok(())
 }
@@ -346,18 +352,19 @@ fn is_agreed() -> Result<bool, Failure> {
     ))
 }
 
-async fn change(admin: &AdminArgs, request: &ChangeRequest, said: &str) -> Result<(), Failure> {
+/// Makes a change, and returns the version of the layout that has it.
+async fn change(admin: &AdminArgs, request: &ChangeRequest, said: &str) -> Result<u64, Failure> {
     let client = admin.client()?;
     let body = request.clone();
     let changed = client
         .call(PostLayoutChange { body })
         .await
         .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&changed);
+    match admin.json {
+        true => print_json(&changed)?,
+        false => anstream::println!("layout version {}: {said}", changed.version),
     }
-    anstream::println!("layout version {}: {said}", changed.version);
-    Ok(())
+    Ok(changed.version)
 }
 
 #[cfg(test)]

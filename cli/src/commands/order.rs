@@ -1,5 +1,6 @@
 //! An order to repair or scrub. A node forgets such an order when it restarts, so a wait must notice restarts.
 
+use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use parking_lot::Mutex;
 use ringfort_admin_api::client::{AdminClient, AdminError};
@@ -38,6 +39,16 @@ impl Order {
         *self.checked_s.lock() = self.sent_at.elapsed().as_secs();
         Ok(Restarts::among(nodes, age_s))
     }
+}
+
+/// Prints what is known to be lost, if anything is. A repair or a scrub has then not made the store whole, whatever it has met itself.
+pub(super) async fn report_loss(client: &AdminClient) -> Result<bool, Failure> {
+    let status = retry_outages(|| client.call(GetStatus {})).await?;
+    let loss = status.replication.loss();
+    if let Some(loss) = &loss {
+        anstream::eprintln!("{loss}");
+    }
+    Ok(loss.is_some())
 }
 
 /// The nodes that are younger than an order.

@@ -1,8 +1,8 @@
 //! `ringfort repair`: every node compares all its data with the other replicas now, and repairs the differences.
-//! Exit code 1 if something was left undone.
+//! Exit code 1 if something was left undone, or is lost.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::order::{Order, Restarts};
+use crate::commands::order::{Order, Restarts, report_loss};
 use crate::commands::output::print_json;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
@@ -35,6 +35,8 @@ struct RepairReport {
     rows_mended: u64,
     chunks_noted: u64,
     chunks_missing: u64,
+    /// Replicas and fragments that no disk can supply.
+    chunks_lost: u64,
     failed: u64,
     /// Nodes on which steps failed, or chunks are missing.
     failed_on: Vec<String>,
@@ -83,8 +85,10 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
             outcome.rows_compared,
             outcome.replicas_differing,
             outcome.rows_mended,
-            outcome.chunks_noted.saturating_sub(outcome.chunks_missing),
-            outcome.chunks_missing,
+            outcome
+                .chunks_noted
+                .saturating_sub(outcome.chunks_missing + outcome.chunks_lost),
+            outcome.chunks_missing + outcome.chunks_lost,
             outcome.failed
         );
         if !outcome.away.is_empty() {
@@ -107,8 +111,9 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
             );
         }
     }
+    let has_loss = report_loss(&client).await?;
     Ok(match outcome.failed + outcome.chunks_missing {
-        0 if outcome.late.is_empty() => ExitCode::SUCCESS,
+        0 if outcome.late.is_empty() && !has_loss => ExitCode::SUCCESS,
         _ => ExitCode::from(FAILED),
     })
 }
@@ -198,6 +203,7 @@ fn add(outcome: &mut RepairReport, node: &NodeRepairState) {
     outcome.rows_mended += node.rows_mended;
     outcome.chunks_noted += node.chunks_noted;
     outcome.chunks_missing += node.missing_chunks;
+    outcome.chunks_lost += node.lost_chunks;
     outcome.failed += node.failed;
     if node.failed + node.missing_chunks > 0 {
         outcome.failed_on.push(node.name.clone());

@@ -1,8 +1,8 @@
 //! `ringfort scrub` and `ringfort verify`: every byte on the disks read back, now. Exit code 1 if something was left
-//! undone, or if `verify` found anything.
+//! undone or is lost, or if `verify` found anything.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::order::{Order, Restarts};
+use crate::commands::order::{Order, Restarts, report_loss};
 use crate::commands::output::{bytes, print_json, print_table};
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
@@ -101,7 +101,8 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
     } else {
         print_ended(&ended);
     }
-    Ok(code(is_well))
+    let has_loss = report_loss(&client).await?;
+    Ok(code(is_well && !has_loss))
 }
 
 /// The wait is over when all of `passes` have ended.

@@ -8,7 +8,7 @@ use crate::commands::output::{bytes, moment, print_json, print_table, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::client::AdminClient;
-use ringfort_admin_api::health::{ControlState, Diagnosis, HealthState, ReplicationState};
+use ringfort_admin_api::health::{ControlState, Diagnosis, HealthState};
 use ringfort_admin_api::layout::LayoutPlan;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, GatewayState, GetStatus, NodeState};
 use std::process::ExitCode;
@@ -68,7 +68,7 @@ fn still_to_move(left: &LayoutPlan) -> Option<String> {
     match (left.replicas, left.replicas_without_room) {
         (0, 0) => None,
         (0, waiting) => Some(ringfort_admin_api::layout::no_room(waiting)),
-        _ => Some(moves::in_words(left)),
+        _ => Some(ringfort_admin_api::moves::left_in_words(left)),
     }
 }
 
@@ -107,7 +107,7 @@ fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<S
     let mut lines = vec![
         format!(
             "replicated  {}: {}",
-            is_replicated(replication),
+            replication.word(),
             replication.sentence
         ),
         format!("health      {health}"),
@@ -243,18 +243,6 @@ fn print_details(status: &ClusterStatus) {
         for line in &disk.recovery {
             anstream::println!("disk {}: {line}", short(&disk.id));
         }
-    }
-}
-
-/// Where nothing is known to lack, and not everything was compared yet, as in a cluster's first minute, it is no "no".
-fn is_replicated(replication: &ReplicationState) -> &'static str {
-    let lacks =
-        replication.partitions_short + replication.missing_chunks + replication.hints_waiting;
-    match replication.is_whole {
-        true => "YES",
-        false if replication.seen_by.is_none() => "UNKNOWN",
-        false if lacks == 0 && replication.differing.is_empty() => "BEING COMPARED",
-        false => "NO",
     }
 }
 
@@ -410,6 +398,7 @@ fn print_gateways(gateways: &[GatewayState]) {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ringfort_admin_api::health::ReplicationState;
     use ringfort_admin_api::layout::Evenness;
 
     #[test]
@@ -454,7 +443,7 @@ mod tests {
                 ..ReplicationState::default()
             };
             change(&mut replication);
-            is_replicated(&replication)
+            replication.word()
         };
         assert_eq!(verdict(|_| {}), "BEING COMPARED");
         assert_eq!(verdict(|it| it.is_whole = true), "YES");

@@ -1,8 +1,10 @@
 //! Usable capacity and fault tolerance, as the admin API shows them. Fields are only ever added.
 
-use ringfort_ring::capacity::{self, Capacity};
+use crate::figures::bytes;
+use ringfort_ring::capacity::{self, Capacity, MemberState};
 use ringfort_ring::class::{ClassName, STANDARD};
-use ringfort_ring::layout::{DiskEntry, Layout};
+use ringfort_ring::id::PartitionId;
+use ringfort_ring::layout::{DiskEntry, Layout, Member};
 use ringfort_ring::pool::{ChunkHome, PoolState};
 use serde::{Deserialize, Serialize};
 use std::fmt;
@@ -18,6 +20,9 @@ pub struct CapacityState {
     pub rows: FaultTolerance,
     /// Each way in which bodies are stored, beginning with that of new `STANDARD` objects.
     pub bodies: Vec<BodyStorage>,
+    /// What every object survives now: the least of all the above. Only the status has it.
+    #[serde(default)]
+    pub can_fail: Option<FaultTolerance>,
 }
 
 /// How many more failures of one kind the weakest partition survives.
@@ -46,9 +51,12 @@ pub struct BodyStorage {
     pub zones: Vec<String>,
     /// Whether the class's new objects are stored this way.
     pub is_current: bool,
-    /// The bytes of objects that fit if all are stored this way, by the disks' weights.
+    /// The bytes of objects that fit in all if they are stored this way, and the disks hold nothing else. It follows from the weights.
     pub usable_bytes: u64,
-    /// What a complete chunk survives.
+    /// The bytes of further objects that fit into the disks' free space now. Only the status has it.
+    #[serde(default)]
+    pub free_bytes: Option<u64>,
+    /// What its weakest chunk survives. The status counts what is down, missing or damaged.
     pub can_fail: FaultTolerance,
     /// Whether the code no longer fits the disks, so that lost fragments may have nowhere to go.
     pub lacks_disks: bool,
@@ -57,14 +65,30 @@ pub struct BodyStorage {
 }
 
 impl CapacityState {
-    /// Of a layout. Disks that are not up count as failed.
+    /// Of a layout whose members are all up and complete.
     #[must_use]
-    pub fn new(layout: &Layout, is_up: impl Fn(&DiskEntry) -> bool) -> Self {
-        let sections = capacity::with_disks_up(layout, is_up);
-        let mut bodies: Vec<_> = sections
-            .iter()
-            .filter_map(|it| BodyStorage::new(layout, it))
-            .collect();
+    pub fn new(layout: &Layout) -> Self {
+        Self::of_sections(layout, &capacity::of(layout), &[])
+    }
+
+    /// Of a layout whose members are in these states, and whose disks have this much room.
+    pub(crate) fn measured(
+        layout: &Layout,
+        state_of: impl Fn(PartitionId, &Member) -> MemberState,
+        room_of: impl Fn(&DiskEntry) -> Option<u64>,
+    ) -> Self {
+        let sections = capacity::with_members(layout, state_of);
+        Self::of_sections(layout, &sections, &capacity::free_bytes(layout, room_of))
+    }
+
+    fn of_sections(layout: &Layout, sections: &[Capacity], free_bytes: &[u64]) -> Self {
+        let storage = |(at, section): (usize, &Capacity)| {
+            Some(BodyStorage {
+                free_bytes: free_bytes.get(at).map(|it| section.usable_bytes.min(*it)),
+                ..BodyStorage::new(layout, section)?
+            })
+        };
+        let mut bodies: Vec<_> = sections.iter().enumerate().filter_map(storage).collect();
         bodies.sort_by_key(|it| (it.class != STANDARD, it.class.clone(), !it.is_current));
         Self {
             rows: sections
@@ -72,6 +96,7 @@ impl CapacityState {
                 .map(FaultTolerance::from)
                 .unwrap_or_default(),
             bodies,
+            can_fail: None,
         }
     }
 
@@ -120,6 +145,17 @@ impl BodyStorage {
         }
     }
 
+    /// How much fits, for people.
+    #[must_use]
+    pub fn room(&self) -> String {
+        let usable = bytes(self.usable_bytes);
+        match self.free_bytes {
+            _ if !self.is_current => "earlier objects only".to_owned(),
+            Some(free) => format!("room for {} more ({usable} on empty disks)", bytes(free)),
+            None => format!("{usable} usable on empty disks"),
+        }
+    }
+
     /// `code 4+2` or `3 replicas`.
     #[must_use]
     pub fn scheme(&self) -> String {
@@ -149,6 +185,9 @@ impl fmt::Display for FaultTolerance {
                 "{} UNAVAILABLE",
                 counted(self.partitions_unavailable, "partition")
             );
+        }
+        if self.disks == 0 {
+            return f.write_str("NO MARGIN: one failed disk can make objects unreadable");
         }
         write!(
             f,

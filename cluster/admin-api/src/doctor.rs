@@ -13,6 +13,7 @@ mod foreign;
 mod jobs;
 mod kms;
 mod nodes;
+mod redundancy;
 mod replication;
 mod tiers;
 mod verdict;
@@ -37,6 +38,7 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (codes::look, ClaimKind::Redundant),
     (nodes::look, ClaimKind::Cluster),
     (disks::look, ClaimKind::Redundant),
+    (redundancy::look, ClaimKind::Redundant),
     (feeds::look, ClaimKind::Events),
     (replication::look, ClaimKind::RemoteCopy),
     (tiers::look, ClaimKind::Tier),
@@ -44,8 +46,12 @@ const LOOKS: &[(Look, ClaimKind)] = &[
 ];
 
 /// Who states claims.
-const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] =
-    &[damage::claims, cluster::claims, jobs::claims];
+const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
+    damage::claims,
+    cluster::claims,
+    redundancy::claims,
+    jobs::claims,
+];
 
 /// The whole report.
 #[must_use]

@@ -74,6 +74,15 @@ pub struct ReplicationState {
     /// Whether objects may be erasure-coded.
     #[serde(default)]
     pub has_codes: bool,
+    /// Versions that the damage log knows to be lost. Accepted losses are left out, as in the next two.
+    #[serde(default)]
+    pub lost_versions: u64,
+    /// Replicas and fragments that no disk can supply.
+    #[serde(default)]
+    pub lost_chunks: u64,
+    /// Disks on which the last scrub left rows or chunks damaged.
+    #[serde(default)]
+    pub damaged_disks: u64,
 }
 
 /// The feature level: which stored forms may be written, because every process can read them.
@@ -350,9 +359,49 @@ pub struct NodeRepairState {
     pub rows: u64,
     /// Chunks that they owe and are fetching.
     pub missing_chunks: u64,
+    /// Replicas and fragments that they lack, and that no disk can supply. They are not among `missing_chunks`.
+    #[serde(default)]
+    pub lost_chunks: u64,
 }
 
 impl ReplicationState {
+    /// The answer to "is everything replicated?". If nothing is known to lack but not everything was compared yet, it is no "no".
+    #[must_use]
+    pub fn word(&self) -> &'static str {
+        let lacks = self.partitions_short + self.missing_chunks + self.hints_waiting;
+        match self.is_whole {
+            true => "YES",
+            false if self.damage().is_some() => "NO",
+            false if self.seen_by.is_none() => "UNKNOWN",
+            false if lacks == 0 && self.differing.is_empty() => "BEING COMPARED",
+            false => "NO",
+        }
+    }
+
+    /// What is known to be lost, in a sentence.
+    #[must_use]
+    pub fn loss(&self) -> Option<String> {
+        match (self.lost_versions, self.lost_chunks) {
+            (0, 0) => None,
+            (0, chunks) => Some(format!(
+                "{chunks} replicas or fragments cannot be rebuilt: `ringfort doctor` says what would bring them back."
+            )),
+            (versions, _) => Some(format!(
+                "{versions} versions are lost or damaged: `ringfort doctor` says what would bring them back."
+            )),
+        }
+    }
+
+    /// What is known to be lost or damaged, in a sentence.
+    pub(crate) fn damage(&self) -> Option<String> {
+        self.loss().or_else(|| {
+            let disks = self.damaged_disks;
+            (disks > 0).then(|| {
+                format!("The last scrub left damage on {disks} disks: `ringfort scrub --wait` repairs what it can.")
+            })
+        })
+    }
+
     /// Judges the figures: sets whether everything is whole, and the sentence. `replicas`: N. `partitions`: how many
     /// there are. `lacking`: how many have a member that did not answer the process that asks. `reason`: what a node
     /// that is missed waits for, if one is.

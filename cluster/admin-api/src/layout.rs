@@ -107,7 +107,7 @@ pub struct LayoutDisk {
 }
 
 /// How even a layout is, and how far apart its copies are.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Evenness {
     /// The largest deviation of a disk from its share by weight alone, in hundredths of a percent.
     pub off_weight: u64,
@@ -124,7 +124,7 @@ pub struct Evenness {
 }
 
 /// The effects of a change.
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct LayoutPlan {
     /// The version that it was computed for.
     pub version: u64,
@@ -243,7 +243,7 @@ impl LayoutState {
             evenness: standing(layout).into(),
             nodes: nodes.collect(),
             classes: classes.collect(),
-            capacity: CapacityState::new(layout, |_| true),
+            capacity: CapacityState::new(layout),
         }
     }
 }
@@ -338,7 +338,7 @@ impl LayoutPlan {
                     bytes_out: disk.bytes_out,
                 })
                 .collect(),
-            capacity: CapacityState::new(outcome, |_| true),
+            capacity: CapacityState::new(outcome),
             warnings: level_warning(before, outcome)
                 .into_iter()
                 .chain(replicas_warning(before, outcome))

@@ -64,11 +64,7 @@ pub(crate) fn print_capacity(capacity: &CapacityState) {
         if !storage.zones.is_empty() {
             scheme += &format!(" in {}", storage.zones.join(", "));
         }
-        let usable = if storage.is_current {
-            format!("{} usable", bytes(storage.usable_bytes))
-        } else {
-            "earlier objects only".to_owned()
-        };
+        let usable = storage.room();
         anstream::println!(
             "bodies      {}, {scheme}: {usable}; {}",
             storage.class,

@@ -72,7 +72,8 @@ fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
         "control-without-majority" => any(&[&["recovery-pending", "control-lost"]]),
         "replication-unknown" => any(&[&["control-without-majority"]]),
         "not-ready" | "kms-key-not-copied" => any(&[NODE_AWAY]),
-        "partitions-short" | "views-differ" | "replicas-differ" | "garbage-waits" => {
+        "partitions-short" | "views-differ" | "replicas-differ" | "garbage-waits"
+        | "moves-stalled" | "repair-stalled" | "sweep-overdue" => {
             any(&[NO_QUORUM, NODE_AWAY, DISK_DEAD, DISK_FULL])
         }
         "job-stalled" | "tier-failing" | "replication-failing" | "feed-failing" => {

@@ -1,256 +1,256 @@
-//! Findings about a disk: closed, slow, full or nearly full, damaged, scrub overdue.
+//! Findings about a disk: gone, closed, slow, full or nearly full, damaged.
 
 use super::{note, problem};
-use crate::figures::{bytes, moment};
+use crate::claim::ClaimKind;
+use crate::damage::DamageState;
+use crate::figures::{bytes, moment, quoted};
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
+use crate::moves::unused_disk;
 
-/// A scrub that was to begin so long ago is overdue, in milliseconds.
-const OVERDUE_MS: u64 = 24 * 3_600_000;
 /// A disk with less than so many hundredths of its file system free is nearly full.
 const NEARLY_PERCENT: u64 = 10;
+const FEWER_COPIES: &str = "Its data has one replica or fragment less until it is back or rebuilt.";
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
-    for node in &status.nodes {
-        for disk in &node.disks {
-            writes(node, disk, findings);
-            room(node, disk, findings);
-            speed(node, disk, findings);
-            rot(node, disk, findings);
-        }
-        overdue(status.at_ms, node, findings);
+    for (node, disk) in status.disks() {
+        findings.extend(writes(status, node, disk));
+        findings.extend(room(status, node, disk));
+        findings.extend(speed(status, node, disk));
+        findings.extend(rot(status, node, disk));
     }
 }
 
 /// As people call it: by the first digits of its id.
-fn name(node: &NodeState, disk: &DiskState) -> String {
-    let id = disk.id.get(..8).unwrap_or(&disk.id);
-    format!("Disk {id} of node {}", node.name)
+pub(super) fn name(node: &NodeState, disk: &DiskState) -> String {
+    format!("Disk {} of node {}", disk.short_id(), node.name)
 }
 
-fn writes(node: &NodeState, disk: &DiskState, findings: &mut Vec<Finding>) {
-    let short = disk.id.get(..8).unwrap_or(&disk.id);
+fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Finding> {
+    let name = name(node, disk);
     if let Some(class) = &disk.lost_class {
-        findings.push(problem(
-            "class-lost",
-            &disk.id,
-            format!(
-                "{} is out. It held the only replicas of objects of the class {class}, which cannot be rebuilt.",
-                name(node, disk)
-            ),
-            "Run `ringfort unsafe-recover` to accept the loss of these objects. Everything else is rebuilt without that.",
-        ));
-        return;
-    }
-    if disk.is_forgotten() {
-        findings.push(note(
-            "disk-gone",
-            &disk.id,
-            format!(
-                "{} is gone, and no partition needs it any more.",
-                name(node, disk)
-            ),
-            format!("`ringfort layout apply --remove {short}` removes it from the list."),
-        ));
-        return;
+        let what = format!(
+            "{name} is out. It held the only replicas of objects of the class {class}, which cannot be rebuilt."
+        );
+        let remedy = "Run `ringfort unsafe-recover` to accept the loss of these objects. Everything else is rebuilt without that.";
+        let finding = problem("class-lost", &disk.id, what, remedy);
+        return Some(finding.risking("These objects cannot be read."));
     }
     if disk.is_replaced() {
-        findings.push(note(
-            "disk-gone",
-            &disk.id,
-            format!(
-                "{} is gone; its data is being rebuilt, also on the disk that replaces it.",
-                name(node, disk)
-            ),
-            "Nothing, but do not replace another disk before that is finished.",
-        ));
-        return;
+        return Some(gone(status, node, disk));
     }
-    let Some(why) = &disk.writes_closed else {
-        if disk.standing == "out" {
-            findings.push(problem(
-                "disk-out",
-                &disk.id,
-                format!("{} is out: its data is rebuilt elsewhere.", name(node, disk)),
-                format!(
-                    "Replace it: stop the node, put an empty disk in its place, create a file named `new-disk` in its \
-                     folder, and start the node. Or remove it from the layout once it holds nothing: `ringfort layout apply \
-                     --remove {short}`."
-                ),
-            ));
+    let (code, what) = match &disk.writes_closed {
+        Some(why) => ("disk-closed", format!("{name} takes no writes: {why}.")),
+        None if disk.standing == "out" => {
+            ("disk-out", format!("{name} is out: it takes no new data."))
         }
-        return;
+        None => return None,
     };
-    findings.push(problem(
-        "disk-closed",
-        &disk.id,
-        format!("{} takes no writes: {why}.", name(node, disk)),
-        remedy_for_closed(node, disk, short),
-    ));
+    let finding = problem(code, &disk.id, what, remedy_for_dead(status, node, disk));
+    Some(finding.risking(if disk.partitions > 0 {
+        FEWER_COPIES
+    } else {
+        ""
+    }))
 }
 
-fn remedy_for_closed(node: &NodeState, disk: &DiskState, short: &str) -> String {
-    let node = &node.name;
+/// A disk that was replaced or lost. It is needless only once everything is confirmed to be elsewhere.
+fn gone(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Finding {
+    let name = name(node, disk);
+    if status.may_need_old_disks() {
+        let what = format!("{name} is gone, but may hold the only good copy of lost data.");
+        let remedy = format!(
+            "Do not empty or remove it. Mount it in a further folder, and restart {} with that folder added to its --disk list \
+             (--data for a server): it hands over what is missing.",
+            node.name
+        );
+        return problem("disk-gone", &disk.id, what, remedy).caused_by("versions-lost", "");
+    }
+    if disk.partitions > 0 {
+        let successor = node.disks.iter().find(|it| {
+            it.standing == "in"
+                && it.writes_closed.is_none()
+                && it.weight_bytes + it.partitions == 0
+        });
+        if let Some(new) = successor.map(DiskState::short_id) {
+            let what = format!(
+                "{name} is gone, and the new disk {new} gets none of its data: it has no weight."
+            );
+            let remedy = format!("Run `ringfort layout apply --use {new} --wait`.");
+            return problem("disk-gone", &disk.id, what, remedy).risking(FEWER_COPIES);
+        }
+        let what = match status.partitions.moving {
+            0 => format!(
+                "{name} is gone, and {} of its partitions wait for their rebuild.",
+                disk.partitions
+            ),
+            _ => format!("{name} is gone; its data is being rebuilt."),
+        };
+        let remedy =
+            "Keep it, and replace no other disk, until `ringfort layout apply --wait` succeeds.";
+        return note("disk-gone", &disk.id, what, remedy);
+    }
+    if !is_rebuild_confirmed(status) {
+        let what = format!(
+            "{name} is gone. Its partitions have moved, but are not confirmed to be complete yet."
+        );
+        let remedy = "Keep it until `ringfort status` says `replicated YES`. `ringfort repair` compares the replicas now.";
+        return note("disk-gone", &disk.id, what, remedy);
+    }
+    let what = format!("{name} is gone, and no partition needs it any more.");
+    let remedy = format!(
+        "`ringfort layout apply --remove {}` removes it from the list.",
+        disk.short_id()
+    );
+    note("disk-gone", &disk.id, what, remedy)
+}
+
+fn is_rebuild_confirmed(status: &ClusterStatus) -> bool {
+    let is_in_doubt = |damage: &DamageState| damage.has_suspicions() || damage.error.is_some();
+    status.replication.is_whole && !status.damage.as_ref().is_some_and(is_in_doubt)
+}
+
+fn remedy_for_dead(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> String {
+    let (node, short) = (&node.name, disk.short_id());
+    let replace = format!(
+        "stop {node}, put an empty disk in its place, create a file named `new-disk` in its folder, and start {node}"
+    );
+    let is_out = disk.standing == "out";
     match (disk.is_absent, disk.partitions) {
-        (false, _) if disk.standing == "out" => format!(
-            "It is out, and its data is rebuilt on other disks. To replace it, stop {node}, put an empty disk in its place, \
-             create a file named `new-disk` in its folder, and start the node. Or start {node} without its folder."
+        (false, _) if is_out && status.may_need_old_disks() => format!(
+            "Do not empty or remove it while data is lost. If {node} can read it, it hands over what is missing within two minutes."
+        ),
+        (false, 0) if is_out && is_rebuild_confirmed(status) => format!(
+            "To replace it, {replace}. To do without it, restart {node} with only its other folders, and run `ringfort layout \
+             apply --remove {short}`."
+        ),
+        (false, _) if is_out => format!(
+            "To replace it, {replace}. Keep the old disk until `ringfort status` says `replicated YES`."
         ),
         (false, _) => format!(
-            "If the reason mentions a restart, restart {node}. Otherwise check the device, its mount and the log of {node}. A \
-             disk that hangs or is missing serves again when it returns; after --out-after, its data is rebuilt if other disks \
-             can take its place. If the disk is \
-             broken, stop the node, put an empty disk in its place, create a file named `new-disk` in its folder, and start \
-             the node: the data is copied from the other replicas."
+            "Check the device and its mount, then restart {node}. If the disk is broken, {replace}."
         ),
         (true, 0) => format!(
             "It holds nothing. Put it back, or remove it from the layout: `ringfort layout apply --remove {short}`."
         ),
         // It was swapped while the cluster could not do without it.
         (true, _) => format!(
-            "The cluster still counts on its data. If the disk works, stop {node}, put the disk back, and start {node}. If it \
-             is lost, give it up with `ringfort layout apply --out {short}`, or with `ringfort unsafe-recover` if too few \
-             other replicas are left."
+            "If the disk works, stop {node}, put the disk back, and start {node}. If it is lost, give it up with `ringfort \
+             layout apply --out {short}`, or with `ringfort unsafe-recover` if that is refused."
         ),
     }
 }
 
-fn room(node: &NodeState, disk: &DiskState, findings: &mut Vec<Finding>) {
-    let Some(health) = &disk.health else {
-        return;
-    };
+/// Whether the other disks can take a disk's partitions: they are enough for the widest one, and one of them has room.
+fn can_be_relieved(status: &ClusterStatus, disk: &DiskState) -> bool {
+    let others: Vec<_> = status
+        .disks()
+        .filter(|(node, it)| {
+            node.is_reachable && it.id != disk.id && it.standing == "in" && it.weight_bytes > 0
+        })
+        .collect();
+    let widest = status.capacity.bodies.iter().map(|it| it.members).max();
+    others.len() >= usize::from(widest.unwrap_or(0).max(status.replicas))
+        && others.iter().any(|(_, it)| !is_nearly_full(it))
+}
+
+fn is_nearly_full(disk: &DiskState) -> bool {
     let free = disk.free_bytes;
-    let remedy = format!(
-        "Delete objects, add a disk or a node (`ringfort layout apply --use`), or lower the weight of this disk: `ringfort \
-         layout apply --weight {}=SIZE`.",
-        disk.id.get(..8).unwrap_or(&disk.id)
+    let is_small_part = free.saturating_mul(100) < disk.total_bytes.saturating_mul(NEARLY_PERCENT);
+    let health = disk.health.as_ref();
+    health
+        .is_some_and(|it| it.is_full || is_small_part || free < it.reserve_bytes.saturating_mul(2))
+}
+
+fn room(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Finding> {
+    let health = disk.health.as_ref().filter(|_| is_nearly_full(disk))?;
+    let other_way = match unused_disk(status).filter(|it| !is_nearly_full(it)) {
+        Some(unused) => format!(
+            "Or use the empty disk: `ringfort layout apply --use {}`.",
+            unused.short_id()
+        ),
+        None if disk.weight_bytes >= 2 << 20 && can_be_relieved(status, disk) => format!(
+            "Or halve its share: `ringfort layout apply --weight {}={}MiB`.",
+            disk.short_id(),
+            (disk.weight_bytes / 2) >> 20
+        ),
+        None => "Or add a disk or a node, and run `ringfort doctor` again.".to_owned(),
+    };
+    let remedy = format!("Free space on its file system, or delete objects. {other_way}");
+    let (name, free, reserve) = (
+        name(node, disk),
+        bytes(disk.free_bytes),
+        bytes(health.reserve_bytes),
     );
-    if health.is_full {
-        findings.push(problem(
-            "disk-full",
-            &disk.id,
-            format!(
-                "{} is full: {} are free, but {} are reserved for repairs and deletes. It takes no new bodies; writes \
-                 continue while a majority of the replicas has space.",
-                name(node, disk),
-                bytes(free),
-                bytes(health.reserve_bytes)
-            ),
-            remedy,
-        ));
-        return;
-    }
-    let is_near_reserve = free < health.reserve_bytes.saturating_mul(2);
-    let is_small_part = disk.total_bytes > 0
-        && free.saturating_mul(100) < disk.total_bytes.saturating_mul(NEARLY_PERCENT);
-    if is_near_reserve || is_small_part {
-        findings.push(problem(
-            "disk-nearly-full",
-            &disk.id,
-            format!(
-                "{} is nearly full: {} are free. Below {}, it takes no new bodies.",
-                name(node, disk),
-                bytes(free),
-                bytes(health.reserve_bytes)
-            ),
-            remedy,
-        ));
-    }
+    Some(if health.is_full {
+        let what = format!(
+            "{name} is full: {free} are free, but {reserve} are reserved for repairs and deletes."
+        );
+        problem("disk-full", &disk.id, what, remedy)
+            .risking("New objects lack its replica or fragment. Writes continue while enough other disks have space.")
+    } else {
+        let what = format!(
+            "{name} is nearly full: {free} are free. Below {reserve}, it takes no new bodies."
+        );
+        problem("disk-nearly-full", &disk.id, what, remedy).of(ClaimKind::Cluster)
+    })
 }
 
-fn speed(node: &NodeState, disk: &DiskState, findings: &mut Vec<Finding>) {
-    let slow = disk
-        .health
-        .as_ref()
-        .and_then(|health| Some((health, health.slow_since_ms?)));
-    let Some((health, since_ms)) = slow else {
-        return;
-    };
-    findings.push(problem(
-        "disk-slow",
-        &disk.id,
-        format!(
-            "{} has been slow since {}: half of its last {} fsyncs took more than {} ms. Reads use other disks first, and \
-             writes do not wait for it. It is never taken out for that.",
-            name(node, disk),
-            moment(since_ms),
-            health.syncs,
-            health.sync_median_us / 1_000
-        ),
-        format!(
-            "Check the device (SMART, a RAID that is rebuilding) and what else uses it. To empty it: `ringfort layout apply \
-             --drain {}`.",
-            disk.id.get(..8).unwrap_or(&disk.id)
-        ),
-    ));
+fn speed(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Finding> {
+    let health = disk.health.as_ref()?;
+    let what = format!(
+        "{} has been slow since {}: half of its last {} fsyncs took more than {} ms.",
+        name(node, disk),
+        moment(health.slow_since_ms?),
+        health.syncs,
+        health.sync_median_us / 1_000
+    );
+    let mut remedy =
+        "Check the device (SMART, a RAID that is rebuilding) and what else uses it.".to_owned();
+    if can_be_relieved(status, disk) {
+        remedy += &format!(
+            " To empty it: `ringfort layout apply --drain {}`.",
+            disk.short_id()
+        );
+    }
+    let finding = problem("disk-slow", &disk.id, what, remedy).of(ClaimKind::Cluster);
+    Some(finding.risking(
+        "Requests wait for it if another disk fails. It is never taken out for being slow.",
+    ))
 }
 
-fn rot(node: &NodeState, disk: &DiskState, findings: &mut Vec<Finding>) {
-    if disk.missing_chunks > 0 {
-        findings.push(note(
-            "chunks-missing",
-            &disk.id,
-            format!(
-                "{} lacks {} chunks and is fetching them.",
-                name(node, disk),
-                disk.missing_chunks
-            ),
-            "Nothing, unless the number does not fall: then no other replica has them, or none answers.",
-        ));
-    }
-    let Some(last) = disk.scrub.as_ref().and_then(|scrub| scrub.last.as_ref()) else {
-        return;
-    };
+fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Finding> {
+    let last = disk.scrub.as_ref()?.last.as_ref()?;
     let left = last.found.saturating_sub(last.mended);
     if left == 0 {
-        return;
+        return None;
     }
     let why = last
         .trouble
         .as_ref()
         .map_or(String::new(), |why| format!(" ({why})"));
-    let remedy = if last.is_mending {
-        "Bring back the other replicas, then run `ringfort scrub --wait`. If the index is damaged, restart the node: it \
-         rebuilds the index."
-    } else {
-        "Run `ringfort scrub --wait`: `ringfort verify` only checks and repairs nothing."
-    };
-    findings.push(problem(
-        "rot-unmended",
-        &disk.id,
-        format!(
-            "{} has {left} damaged places that are not repaired. The scrub of {} found them{why}.",
-            name(node, disk),
-            moment(last.started_ms)
+    let what = format!(
+        "{} has {left} damaged places that are not repaired. The scrub of {} found them{why}.",
+        name(node, disk),
+        moment(last.started_ms)
+    );
+    if status.is_rot_accepted(disk) {
+        let remedy = "Nothing: the damage of accepted losses goes when their versions are deleted.";
+        return Some(note("rot-unmended", &disk.id, what, remedy));
+    }
+    let scrub = format!("`ringfort scrub --node {} --wait`", quoted(&node.name));
+    let remedy = match last.is_mending {
+        true => format!(
+            "Run {scrub} while all nodes are up. If the index is damaged, restart {} first.",
+            node.name
         ),
-        remedy,
-    ));
-}
-
-/// The disks of a node are read one after the other: while one is, the others wait rightly.
-fn overdue(at_ms: u64, node: &NodeState, findings: &mut Vec<Finding>) {
-    let scrubs = node
-        .disks
-        .iter()
-        .filter_map(|disk| Some((disk, disk.scrub.as_ref()?)));
-    if scrubs.clone().any(|(_, scrub)| scrub.current.is_some()) {
-        return;
-    }
-    for (disk, scrub) in scrubs {
-        if scrub.next_ms > 0 && at_ms > scrub.next_ms.saturating_add(OVERDUE_MS) {
-            findings.push(problem(
-                "scrub-overdue",
-                &disk.id,
-                format!(
-                    "{} was due for a scrub at {}, but has not been scrubbed.",
-                    name(node, disk),
-                    moment(scrub.next_ms)
-                ),
-                format!(
-                    "Run `ringfort scrub --node {} --wait`, and check the log of this node.",
-                    node.name
-                ),
-            ));
-        }
-    }
+        false => format!("Run {scrub}: `ringfort verify` only checks and repairs nothing."),
+    };
+    let finding = problem("rot-unmended", &disk.id, what, remedy)
+        .risking("The damaged data has fewer good copies.");
+    // While the loss lasts, another scrub would only find it again.
+    Some(match last.is_mending && disk.has_rot() {
+        true => finding.caused_by("versions-lost", ""),
+        false => finding,
+    })
 }

@@ -1,6 +1,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 //! A healthy cluster of three nodes, and what is found when one thing is wrong with it.
 
+mod redundancy;
 mod report;
 
 use super::*;
@@ -347,12 +348,12 @@ fn disks_are_named_by_their_first_digits() {
             health.sync_median_us = 301_000;
         }),
         &["disk-slow 1111aaaa-rest"],
-        &["301 ms", "never taken out for that", "--drain 1111aaaa"],
+        &["301 ms", "SMART"],
     );
     check(
         health(|health| health.is_full = true),
         &["disk-full 1111aaaa-rest"],
-        &["is full", "1.0 GiB are reserved", "--weight 1111aaaa=SIZE"],
+        &["is full", "1.0 GiB are reserved", "add a disk"],
     );
     check(
         |status| status.nodes[0].disks[0].free_bytes = 19 * GIB,
@@ -367,7 +368,7 @@ fn disks_are_named_by_their_first_digits() {
     check(
         |status| status.nodes[0].disks[0].standing = "out".to_owned(),
         &["disk-out 1111aaaa-rest"],
-        &["--remove 1111aaaa"],
+        &["`new-disk`", "Keep the old disk"],
     );
     check(
         |status| status.nodes[0].disks[0].missing_chunks = 2,
@@ -386,7 +387,7 @@ fn disks_are_named_by_their_first_digits() {
     check(
         replaced(1),
         &["*disk-gone 1111aaaa-rest"],
-        &["is being rebuilt"],
+        &["wait for their rebuild", "Keep it"],
     );
     check(
         replaced(0),
@@ -441,7 +442,7 @@ fn scrubs_that_are_late_or_left_something_are_found() {
         &[
             "2 damaged places",
             "(no other replica has it)",
-            "scrub --wait",
+            "scrub --node n3 --wait",
         ],
     );
     check(

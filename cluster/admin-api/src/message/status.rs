@@ -6,6 +6,7 @@ use crate::endpoints;
 use crate::health::{
     BadDisk, ControlState, DiskHealthState, FeatureState, NodeWatchState, ReplicationState,
 };
+use crate::redundancy::{DiskBacklogState, RepairProgress};
 use crate::replication::LinkInfo;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -145,6 +146,9 @@ pub struct NodeState {
     /// What the layout, the others and its clock say of it.
     #[serde(default)]
     pub watch: NodeWatchState,
+    /// Whether its sweeps and moves advance; `None`: it did not say, or the feature level is below 4.
+    #[serde(default)]
+    pub repair: Option<RepairProgress>,
 }
 
 /// What a node has collected since it started, but for what says otherwise.
@@ -215,10 +219,19 @@ pub struct DiskState {
     /// What its node measures of it; `None`: it did not say.
     #[serde(default)]
     pub health: Option<DiskHealthState>,
+    /// What it has left to repair; `None`: its node did not say, or the feature level is below 4.
+    #[serde(default)]
+    pub backlog: Option<DiskBacklogState>,
 }
 
 impl DiskState {
-    /// Whether it was replaced or lost, and nothing is missing for that any more.
+    /// The first digits of its id, which commands accept.
+    #[must_use]
+    pub fn short_id(&self) -> &str {
+        self.id.get(..8).unwrap_or(&self.id)
+    }
+
+    /// Whether it was replaced or lost, and no partition names it any more.
     #[must_use]
     pub fn is_forgotten(&self) -> bool {
         self.is_replaced() && self.partitions == 0
