@@ -35,7 +35,7 @@ const ROWS_MAX: usize = 100_000;
 enum Gone {
     /// Inline bodies and chunks.
     Bodies,
-    /// Also all rows, apart from the catalog's, and the cursors and marks of feeds.
+    /// Also all rows, apart from the catalog's and the tiers', and the cursors and marks of feeds.
     Everything,
     /// The rows of one bucket.
     RowsOf(BucketId),
@@ -189,6 +189,8 @@ async fn leftovers(
         // This also counts parts, and the rows of deleted buckets.
         let stats = engine.stats();
         let mut count = stats.rows + stats.parts - rows(BucketId::SYSTEM)?.len() as u64;
+        // The tier's own check sees whether the ledger still names a body.
+        count -= rows(BucketId::TIER_LEDGER)?.len() as u64;
         for id in buckets.values() {
             let of_log = rows(id.feed_log())?.into_iter();
             count -= of_log

@@ -9,6 +9,7 @@ use super::network::{GATEWAYS_FROM, Network};
 use super::node::{Machine, World, address};
 use super::operator::Operator;
 use super::settings::{self, Settings};
+use super::stores::Outside;
 use super::trace::Trace;
 use crate::clients;
 use crate::clients::cluster::AccessKey;
@@ -31,9 +32,9 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// The access key of all clients.
-const ACCESS_KEY: &str = "RFSIMULATION";
+pub(super) const ACCESS_KEY: &str = "RFSIMULATION";
 /// Its secret.
-const SECRET_KEY: &str = "a-secret-that-all-may-know";
+pub(super) const SECRET_KEY: &str = "a-secret-that-all-may-know";
 
 /// The cluster.
 pub struct Cluster {
@@ -45,6 +46,8 @@ pub struct Cluster {
     pub gateways: Arc<Gateways>,
     /// Who changes the layout.
     pub operator: Operator,
+    /// The other stores.
+    pub outside: Arc<Outside>,
     /// The clock of all clients.
     pub client_clock: SimulatedClock,
     /// Whether clocks ran far ahead: what an operation of such a time has left behind is garbage only when that has come.
@@ -95,6 +98,7 @@ impl Cluster {
             operator: Operator::new(&world.network, nodes.clone().map(id).collect()),
             machines: nodes.map(|number| Mutex::new(machine(number))).collect(),
             gateways: Arc::new(Gateways((0..settings.gateways).map(gateway).collect())),
+            outside: Arc::new(Outside::new(seed, SimulatedClock::new(start), trace)),
             client_clock: SimulatedClock::new(start),
             has_late_garbage: AtomicBool::new(false),
             lie,
@@ -126,7 +130,11 @@ impl Cluster {
         }
         let topology = Topology {
             cluster: self.world.cluster,
-            replicas: settings::REPLICAS,
+            replicas: if nodes.len() == 1 {
+                1
+            } else {
+                settings::REPLICAS
+            },
             control: Topology::suggest_control(&nodes, 3),
             nodes,
         };

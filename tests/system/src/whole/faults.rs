@@ -9,6 +9,7 @@ use super::fault::Fault;
 use super::mutation::Mutation;
 use super::network::{Weather, short};
 use super::settings::{CLASS, DISK_BYTES, REPLICAS, Settings};
+use super::stores::Strike;
 use crate::random::Random;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::class::{ClassName, ClassRule};
@@ -51,6 +52,7 @@ enum End {
     Weight(usize),
     /// Partitions have as many replicas as at first.
     Replicas,
+    Store(Strike),
 }
 
 /// How often each fault happened.
@@ -297,7 +299,11 @@ impl<'a> Faults<'a> {
             | Fault::StoreFlaky
             | Fault::StoreDenies
             | Fault::StoreLoses
-            | Fault::StoreWrites => {}
+            | Fault::StoreWrites => {
+                if let Some(strike) = self.cluster.outside.begin(fault, &mut self.random) {
+                    self.later(long_ms, End::Store(strike));
+                }
+            }
             Fault::LostChunk
             | Fault::LostKey
             | Fault::StoppedNode
@@ -449,6 +455,7 @@ impl<'a> Faults<'a> {
                 self.start(machine)?;
                 self.damage.is_looked_after();
             }
+            End::Store(strike) => self.cluster.outside.end(&strike),
             End::Weight(machine) => self.weigh(machine, DISK_BYTES),
             End::Replicas => self.change(LayoutChange::SetReplicas(REPLICAS)),
         }

@@ -69,6 +69,7 @@ impl Parts {
         let mut parts: Vec<Box<dyn Part>> = Vec::new();
         if !settings.features.is_empty() {
             parts.push(Box::new(super::objects::Objects::new(cluster, settings)));
+            parts.extend(super::stores::parts(cluster, settings));
         }
         if !parts.is_empty() || settings.faults.iter().any(|it| it.is_staged()) {
             parts.push(Box::new(super::health::Health::new(

@@ -8,6 +8,7 @@ use bytes::Bytes;
 use http::{Method, Response};
 use parking_lot::Mutex;
 use ringfort_http_client::{HttpClient, Limits, ResponseFuture};
+use std::collections::VecDeque;
 use std::time::Duration;
 
 const BUCKETS: &str = "<ListAllMyBucketsResult><Buckets><Bucket><Name>bucket</Name></Bucket></Buckets></ListAllMyBucketsResult>";
@@ -19,6 +20,8 @@ type Fault = Box<dyn FnMut(&str, &mut Response<Bytes>) + Send>;
 pub struct Source {
     cluster: Cluster,
     fault: Mutex<Fault>,
+    /// The buckets that serve the next requests. The last one stays.
+    buckets: Mutex<VecDeque<&'static str>>,
     /// The path and query of each request.
     pub requests: Mutex<Vec<String>>,
 }
@@ -30,6 +33,7 @@ impl Source {
         Self {
             cluster,
             fault: Mutex::new(Box::new(|_, _| ())),
+            buckets: Mutex::new(VecDeque::from(["source"])),
             requests: Mutex::default(),
         }
     }
@@ -42,6 +46,22 @@ impl Source {
     /// Leaves responses alone again.
     pub fn recover(&self) {
         self.misbehave(|_, _| ());
+    }
+
+    /// After so many more requests, it shows another of the cluster's buckets, as if it ran on another volume.
+    pub fn serve_from(&self, bucket: &'static str, after_requests: usize) {
+        let mut buckets = self.buckets.lock();
+        *buckets = vec![buckets[0]; after_requests].into();
+        buckets.push_back(bucket);
+    }
+
+    fn next_bucket(&self) -> &'static str {
+        let mut buckets = self.buckets.lock();
+        let bucket = buckets[0];
+        if buckets.len() > 1 {
+            buckets.pop_front();
+        }
+        bucket
     }
 
     async fn forward(&self, request: &http::Request<Bytes>) -> Response<Bytes> {
@@ -65,7 +85,7 @@ impl Source {
             .into_iter()
             .filter_map(|name| Some((name, request.headers().get(name)?.to_str().ok()?)))
             .collect();
-        let path = format!("/source{}", decode(key));
+        let path = format!("/{}{}", self.next_bucket(), decode(key));
         let request = Request {
             query: &query,
             headers: &headers,

@@ -1,0 +1,123 @@
+//! What an operator calls, and the mishaps that the report must not hide.
+
+use super::denial::Denial;
+use super::outside::Trouble;
+use crate::random::Random;
+use crate::whole::cluster::Cluster;
+use crate::whole::fault::Fault;
+use crate::whole::objects::TIER;
+use crate::whole::settings::Settings;
+use ringfort_admin_api::endpoint::Endpoint;
+use ringfort_admin_api::replication::{GetBucketLinks, LinkInfo, LinkState};
+use ringfort_admin_api::tier::{ChangeTier, GetTier, PostTierAction, TierAction};
+use ringfort_wire::environment::WallClock as _;
+use serde::de::DeserializeOwned;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+pub(super) const GREEN: &str = "what another store lacks or hides is never confirmed";
+pub(super) const CLEARS: &str = "the report on another store clears";
+pub(super) const FOREIGN: &str = "what others wrote to a store stays";
+
+/// Longer than the faults of a run last, and than the jobs take to recover.
+pub(super) const PATIENCE: Duration = Duration::from_secs(120);
+pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);
+/// An operator interrupts a `--wait` after this time.
+const WAIT_MAX: Duration = Duration::from_secs(30);
+
+/// What befalls a store once all is quiet. In each case, a claim about its contents is false or cannot be checked.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Mishap {
+    pub(super) has_loss: bool,
+    pub(super) trouble: Option<Trouble>,
+    /// Whether an operator runs a `--wait` at once. Otherwise the scheduled check has to find it.
+    pub(super) is_asked: bool,
+}
+
+impl Mishap {
+    /// `None` if the seed has none of these faults.
+    pub(super) fn draw(settings: &Settings, random: &mut Random) -> Option<Self> {
+        let has = |fault| settings.faults.contains(&fault);
+        let (denial, is_asked) = (random.pick(&Denial::ALL), random.chance(600));
+        let is_down = random.chance(300) && has(Fault::StoreDown);
+        let (trouble, is_total) = match has(Fault::StoreDenies) {
+            true => (Some(Trouble::Denies(denial)), denial == Denial::Everything),
+            false => (is_down.then_some(Trouble::RefusesConnections), true),
+        };
+        // A check may do without one kind of request. Only a loss behind the denial shows whether it really does.
+        let has_loss = has(Fault::StoreLoses) || !is_total;
+        (has_loss || trouble.is_some()).then_some(Self {
+            has_loss,
+            trouble,
+            is_asked,
+        })
+    }
+}
+
+/// Tries until it succeeds.
+pub(super) async fn repeat<T>(
+    mut attempt: impl AsyncFnMut() -> Result<T, String>,
+) -> Result<T, String> {
+    let end = Instant::now() + PATIENCE;
+    loop {
+        match attempt().await {
+            Err(_) if Instant::now() < end => sleep(POLL_EVERY).await,
+            outcome => return outcome,
+        }
+    }
+}
+
+/// Calls one gateway after the other, until one succeeds.
+pub(super) async fn insist<E: Endpoint<Response: DeserializeOwned>>(
+    cluster: &Cluster,
+    request: impl Fn() -> E,
+) -> Result<E::Response, String> {
+    let mut gateway = cluster.gateways.0.len() - 1;
+    repeat(async || {
+        gateway = (gateway + 1) % cluster.gateways.0.len();
+        let answer = cluster.admin(gateway).call(request()).await;
+        answer.map_err(|error| format!("{:?} {}: {error}", E::METHOD, E::PATH))
+    })
+    .await
+}
+
+/// `ringfort tier sweep --wait`.
+pub(super) async fn sweep_and_wait(cluster: &Cluster) -> Result<(), String> {
+    let request = || PostTierAction {
+        name: TIER.to_owned(),
+        body: ChangeTier {
+            action: TierAction::Sweep,
+        },
+    };
+    let mut info = insist(cluster, request).await?;
+    let end = Instant::now() + WAIT_MAX;
+    while (info.is_sweeping || info.moves_waiting > 0) && Instant::now() < end {
+        sleep(POLL_EVERY).await;
+        let name = TIER.to_owned();
+        info = insist(cluster, || GetTier { name: name.clone() }).await?;
+    }
+    match info.is_sweeping || info.last_error.is_some() {
+        true => Err(format!("{info:?}")),
+        false => Ok(()),
+    }
+}
+
+/// `ringfort replication status --wait`.
+pub(super) async fn status_and_wait(cluster: &Cluster, link: &LinkInfo) -> Result<(), String> {
+    let (now_ms, end) = (cluster.client_clock.now_ms(), Instant::now() + WAIT_MAX);
+    loop {
+        sleep(POLL_EVERY).await;
+        let bucket = link.bucket.clone();
+        let links = insist(cluster, || GetBucketLinks {
+            bucket: bucket.clone(),
+        })
+        .await?
+        .links;
+        if links.iter().all(|it| it.arrived_before_ms > Some(now_ms)) {
+            return Ok(());
+        }
+        if Instant::now() > end || links.iter().any(|it| it.state == LinkState::Failing) {
+            return Err(format!("{links:?}"));
+        }
+    }
+}

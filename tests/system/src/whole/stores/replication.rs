@@ -1,0 +1,369 @@
+//! Replication to a second cluster: whenever the product calls the copy complete, both clusters are read and compared.
+//!
+//! Left out: failovers, and writes at the destination to keys that are replicated.
+
+use super::commands::{self, CLEARS, GREEN, Mishap, insist, status_and_wait};
+use super::contents::{BucketClient, Contents};
+use super::copy::Promise;
+use super::outside::LATE_MAX_MS;
+use super::site::Site;
+use super::wire::Wire;
+use crate::random::{Random, mix};
+use crate::whole::cluster::{ACCESS_KEY, Cluster, SECRET_KEY};
+use crate::whole::fault::Fault;
+use crate::whole::feature::Feature;
+use crate::whole::health::Checker;
+use crate::whole::objects::MAIN;
+use crate::whole::part::{Part, Run, Step};
+use crate::whole::run::Report;
+use ringfort_admin_api::claim::{ClaimKind, ClaimState};
+use ringfort_admin_api::figures::moment;
+use ringfort_admin_api::replication::{
+    AddRemote, AddReplication, ChangeLinks, GetLinks, LinkAction, LinkInfo, PostLinkAction,
+    PostReplicationRule, PutRemote, RemoteDefinition,
+};
+use ringfort_wire::environment::WallClock as _;
+use std::cell::{Cell, RefCell};
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+const HOST: &str = "replica.test";
+const REMOTE: &str = "dr";
+/// In the main bucket. Every rule selects it, and no client changes it.
+const KEY: &str = "kept";
+/// The destination's own clients write only below this.
+const FOREIGN: &str = "kept-there/";
+/// Sets the draws about replication apart from the others of a seed.
+const DRAWS: u64 = 0x7265_706c;
+/// A loss shows by itself within this time, unless it is repaired, and so does its end.
+const SHOWS_WITHIN: Duration = Duration::from_secs(30);
+
+/// What a seed decides about its links.
+#[derive(Clone, Copy, Debug)]
+struct Rule {
+    is_exact: bool,
+    prefix: &'static str,
+    sends_markers: bool,
+    sends_deletions: bool,
+    /// Whether it is added amid the faults, so that its first copy meets them.
+    is_late: bool,
+}
+
+impl Rule {
+    fn of(cluster: &Cluster) -> Self {
+        let mut random = Random::new(mix(cluster.world.seed ^ DRAWS));
+        let is_exact = random.chance(600);
+        Self {
+            is_exact,
+            prefix: random.pick(&["", "", "", "ke"]),
+            sends_markers: random.chance(850),
+            sends_deletions: random.chance(400) && is_exact,
+            is_late: random.chance(400),
+        }
+    }
+}
+
+/// How a destination loses what it had.
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    /// Another cluster takes its place.
+    Cluster,
+    /// The same, and somebody creates the buckets there again.
+    Contents,
+    /// Somebody deletes all versions of a key.
+    Key,
+}
+
+pub(super) struct Replication {
+    rule: Rule,
+    site: Arc<Site>,
+    /// The keys that the destination's own clients have written in the main bucket.
+    foreign: RefCell<Vec<String>>,
+    /// Whether the destination has lost versions that will not be sent again.
+    has_gaps: Cell<bool>,
+    /// Whether a new cluster waits for `replication add`.
+    is_rebuilt: Cell<bool>,
+    seed: u64,
+}
+
+impl Replication {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        Self {
+            rule: Rule::of(cluster),
+            site: Arc::new(Site::new("replica", cluster)),
+            foreign: RefCell::default(),
+            has_gaps: Cell::new(false),
+            is_rebuilt: Cell::new(false),
+            seed: mix(cluster.world.seed ^ DRAWS ^ 1),
+        }
+    }
+
+    fn there(&self, bucket: &str) -> Result<BucketClient, String> {
+        Ok(BucketClient::new(&self.site.clients()?, bucket))
+    }
+
+    /// Creates the main bucket's destination, unless it exists.
+    async fn open_main(&self, run: Run<'_>) -> Result<BucketClient, String> {
+        let mut bucket = self.there(MAIN)?;
+        bucket
+            .create(true, run.settings.has(Feature::Locks))
+            .await?;
+        Ok(bucket)
+    }
+
+    async fn write_foreign(&self, run: Run<'_>) -> Result<(), String> {
+        let key = format!("{FOREIGN}{}", self.foreign.borrow().len());
+        let mut bucket = self.open_main(run).await?;
+        bucket.put(&key, ("foreign", 100), &[]).await?;
+        self.foreign.borrow_mut().push(key);
+        Ok(())
+    }
+
+    async fn lose(&self, run: Run<'_>, loss: Loss) -> Result<(), String> {
+        let trace = &run.cluster.world.trace;
+        trace.note("replica", &[], || format!("loses: {loss:?}"));
+        if matches!(loss, Loss::Key) {
+            self.has_gaps.set(true);
+            let mut bucket = self.open_main(run).await?;
+            for entry in bucket.listing().await?.remove(KEY).unwrap_or_default() {
+                bucket.delete_version(KEY, &entry.id).await?;
+            }
+            return Ok(());
+        }
+        self.has_gaps.set(!self.rule.is_exact);
+        self.is_rebuilt.set(true);
+        self.foreign.borrow_mut().clear();
+        self.site.build().await?;
+        if matches!(loss, Loss::Contents) {
+            self.open_main(run).await?;
+        }
+        Ok(())
+    }
+
+    async fn suffer(&self, run: Run<'_>, stop: &watch::Receiver<bool>) -> Result<(), String> {
+        let mut random = Random::new(self.seed);
+        while let Some(fault) = run.cluster.outside.next_fault(HOST, stop).await {
+            match fault {
+                Fault::StoreWrites => self.write_foreign(run).await?,
+                Fault::StoreLoses => self.lose(run, draw_loss(&mut random)).await?,
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+
+    /// Reads both sides of a link.
+    async fn compare(&self, run: Run<'_>, bucket: &str) -> Result<(), String> {
+        let here = here(run, bucket).contents().await?;
+        let mut there = self.there(bucket)?.contents().await?;
+        there.retain(|key, _| !key.starts_with(FOREIGN));
+        let promise = Promise {
+            prefix: self.rule.prefix,
+            is_exact: self.rule.is_exact,
+            sends_markers: self.rule.sends_markers,
+            // The deletions of lifecycle rules stay here.
+            leaves_nothing: self.rule.sends_deletions && !run.settings.has(Feature::Lifecycle),
+            has_history: !self.has_gaps.get(),
+        };
+        let now = moment(run.cluster.client_clock.now_ms());
+        let checked = promise.check(&here, &there, &now);
+        checked.map_err(|why| format!("in {bucket}, {why}; {promise:?}"))
+    }
+
+    async fn check_foreign(&self) -> Result<(), String> {
+        let foreign = self.foreign.borrow().clone();
+        let mut there = Contents::new();
+        if !foreign.is_empty() {
+            there = self.there(MAIN)?.listing().await?;
+        }
+        let is_intact = |key: &String| {
+            let entries = there.get(key).map(Vec::as_slice);
+            matches!(entries, Some([entry]) if entry.object.is_some())
+        };
+        let gone = foreign.iter().find(|key| !is_intact(key));
+        gone.map_or(Ok(()), |key| Err(format!("the destination has lost {key}")))
+    }
+
+    /// Does what the report advises, and demands that it clears and that the copies are complete.
+    async fn check_clear(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        let (links, checker) = (links(run).await?, Checker::new(run.cluster));
+        if self.is_rebuilt.take() {
+            for link in &links {
+                add_rule(run, &link.bucket).await?;
+            }
+        }
+        for link in &links {
+            let waited = commands::repeat(async || status_and_wait(run.cluster, link).await).await;
+            if waited.is_err() {
+                report.check(CLEARS, waited);
+                return Ok(());
+            }
+            let compared = self.compare(run, &link.bucket).await;
+            report.check("a copy is complete when `--wait` says so", compared);
+            let subject = subject_of(link);
+            let confirmed = checker.await_confirmed(ClaimKind::RemoteCopy, &subject, SHOWS_WITHIN);
+            report.check(CLEARS, confirmed.await.map(drop));
+        }
+        report.check(commands::FOREIGN, self.check_foreign().await);
+        Ok(())
+    }
+
+    /// The destination loses versions, or cannot be checked, or both. The product may repair a loss instead of reporting it.
+    async fn mislead(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        let (cluster, mut random) = (run.cluster, Random::new(mix(self.seed)));
+        let Some(mishap) = Mishap::draw(run.settings, &mut random) else {
+            return Ok(());
+        };
+        let link = links(run).await?.into_iter().find(|it| it.bucket == MAIN);
+        let link = link.ok_or("the main bucket has no link")?;
+        let trace = &cluster.world.trace;
+        trace.note("replica", &[], || format!("{mishap:?}"));
+        cluster.outside.set_trouble(HOST, mishap.trouble);
+        if mishap.has_loss {
+            self.lose(run, draw_loss(&mut random)).await?;
+            // An operator repeats the command that has set the link up.
+            if mishap.trouble.is_none() && self.is_rebuilt.get() && random.chance(400) {
+                add_rule(run, MAIN).await?;
+            }
+        }
+        let is_green = if mishap.is_asked {
+            status_and_wait(cluster, &link).await.is_ok()
+        } else {
+            sleep(SHOWS_WITHIN).await;
+            let (checker, subject) = (Checker::new(cluster), subject_of(&link));
+            let claim = checker.claim(ClaimKind::RemoteCopy, &subject).await?;
+            claim.state == ClaimState::Confirmed
+        };
+        if is_green {
+            let truth = match mishap.has_loss {
+                true => self.compare(run, MAIN).await,
+                false => Err("the destination could not be checked".to_owned()),
+            };
+            let truth = truth.map_err(|why| format!("green after {mishap:?}, but {why}"));
+            report.check(GREEN, truth);
+        }
+        cluster.outside.set_trouble(HOST, None);
+        self.check_clear(run, report).await
+    }
+
+    /// The second cluster's clocks would not follow the jumps that end a run.
+    async fn end(&self, run: Run<'_>) -> Result<(), String> {
+        for link in links(run).await? {
+            let removal = || PostLinkAction {
+                bucket: link.bucket.clone(),
+                body: ChangeLinks {
+                    action: LinkAction::Remove,
+                    target: None,
+                },
+            };
+            insist(run.cluster, removal).await?;
+        }
+        run.cluster.outside.close(HOST);
+        self.site.shut_down();
+        Ok(())
+    }
+}
+
+impl Part for Replication {
+    fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
+        Box::pin(async move {
+            let (rule, trace) = (self.rule, &run.cluster.world.trace);
+            trace.note("replica", &[], || format!("{rule:?}"));
+            self.site.build().await?;
+            let wire = Arc::new(Wire::new(self.site.clone(), !rule.is_exact));
+            // At another store, a late write is current until a comparison five minutes later.
+            run.cluster.outside.open(HOST, wire, rule.is_exact);
+            insist(run.cluster, definition).await?;
+            for name in ["older", "newer"] {
+                here(run, MAIN).put(KEY, (name, 100), &[]).await?;
+            }
+            if !rule.is_late {
+                add_rule(run, MAIN).await?;
+            }
+            Ok(())
+        })
+    }
+
+    fn work<'a>(&'a self, run: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            let adding = async {
+                if !self.rule.is_late {
+                    return Ok(());
+                }
+                sleep(run.settings.lasts / 3).await;
+                add_rule(run, MAIN).await
+            };
+            let (added, suffered) = tokio::join!(adding, self.suffer(run, &stop));
+            added.and(suffered)
+        })
+    }
+
+    fn check<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            if report.faults.contains_key(&Fault::StoreFlaky) {
+                sleep(Duration::from_millis(LATE_MAX_MS)).await;
+            }
+            report.features.insert(Feature::Replication);
+            self.check_clear(run, report).await
+        })
+    }
+
+    fn disrupt<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            self.mislead(run, report).await?;
+            self.end(run).await
+        })
+    }
+}
+
+/// Runs `replication add` with the seed's options.
+pub(super) async fn add_rule(run: Run<'_>, bucket: &str) -> Result<(), String> {
+    let rule = Rule::of(run.cluster);
+    let request = || PostReplicationRule {
+        bucket: bucket.to_owned(),
+        body: AddReplication {
+            target: REMOTE.to_owned(),
+            prefix: rule.prefix.to_owned(),
+            skip_delete_markers: !rule.sends_markers,
+            version_deletes: rule.sends_deletions,
+            ..AddReplication::default()
+        },
+    };
+    insist(run.cluster, request).await.map(drop)
+}
+
+fn definition() -> PutRemote {
+    let definition = RemoteDefinition {
+        endpoint: format!("http://{HOST}"),
+        access_key: ACCESS_KEY.to_owned(),
+        secret_key: SECRET_KEY.to_owned(),
+        allows_version_deletes: true,
+        ..RemoteDefinition::default()
+    };
+    PutRemote {
+        name: REMOTE.to_owned(),
+        body: AddRemote {
+            definition,
+            accounts: None,
+            replace: true,
+        },
+    }
+}
+
+fn draw_loss(random: &mut Random) -> Loss {
+    random.pick(&[Loss::Cluster, Loss::Contents, Loss::Key])
+}
+
+async fn links(run: Run<'_>) -> Result<Vec<LinkInfo>, String> {
+    Ok(insist(run.cluster, || GetLinks {}).await?.links)
+}
+
+fn subject_of(link: &LinkInfo) -> String {
+    format!("{} to {}", link.bucket, link.destination())
+}
+
+fn here(run: Run<'_>, bucket: &str) -> BucketClient {
+    BucketClient::new(&run.cluster.clients(DRAWS), bucket)
+}

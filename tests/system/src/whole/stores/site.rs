@@ -1,0 +1,90 @@
+//! Another cluster, as small and as idle as it can be: one node, one gateway and one partition.
+
+use crate::clients::cluster::Cluster as Clients;
+use crate::clients::reach::{Connecting, Reach};
+use crate::random::mix;
+use crate::whole::cluster::Cluster;
+use crate::whole::limits::Limits;
+use crate::whole::node::World;
+use crate::whole::settings::Settings;
+use crate::whole::trace::Trace;
+use parking_lot::Mutex;
+use ringfort_storage_node::repair::{GarbagePace, SweepPace};
+use std::io;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+/// An address behind which a cluster runs, or none.
+pub(super) struct Site {
+    name: &'static str,
+    /// Of the first cluster.
+    world: World,
+    builds: AtomicU64,
+    cluster: Mutex<Option<Cluster>>,
+}
+
+impl Site {
+    pub(super) fn new(name: &'static str, first: &Cluster) -> Self {
+        Self {
+            name,
+            world: first.world.clone(),
+            builds: AtomicU64::new(0),
+            cluster: Mutex::new(None),
+        }
+    }
+
+    /// Forms a new and empty cluster, in the place of any earlier one.
+    pub(super) async fn build(&self) -> Result<(), String> {
+        self.shut_down();
+        let settings = Settings {
+            nodes: 1,
+            gateways: 1,
+            partitions: 1,
+            limits: Limits {
+                garbage: GarbagePace::default(),
+                sweep: SweepPace::default(),
+                ..Limits::usual()
+            },
+            ..Settings::calm()
+        };
+        let builds = self.builds.fetch_add(1, Ordering::Relaxed);
+        let name = format!("{}-{builds}", self.name);
+        let seed = (name.bytes()).fold(self.world.seed, |seed, it| mix(seed ^ u64::from(it)));
+        let folder = self.world.folder.join(name);
+        let cluster = Cluster::new(seed, &settings, &folder, &Trace::new(false), None);
+        // Its clocks begin where those of the first cluster began.
+        cluster.set_clocks(i64::try_from(self.world.trace.elapsed_ms()).unwrap_or(0));
+        cluster.form().await?;
+        *self.cluster.lock() = Some(cluster);
+        Ok(())
+    }
+
+    pub(super) fn shut_down(&self) {
+        if let Some(cluster) = self.cluster.lock().take() {
+            cluster.gateways.0[0].lock().crash();
+            cluster.machines[0].lock().crash(false);
+        }
+    }
+
+    /// Its own clients, which no fault concerns.
+    pub(super) fn clients(&self) -> Result<Clients, String> {
+        let clients = self.cluster.lock().as_ref().map(|it| it.clients(0));
+        clients.ok_or_else(|| format!("{} does not run", self.name))
+    }
+}
+
+impl Reach for Site {
+    fn gateways(&self) -> usize {
+        1
+    }
+
+    fn host(&self, _: usize) -> String {
+        self.name.to_owned()
+    }
+
+    fn connect(&self, gateway: usize) -> Connecting {
+        match &*self.cluster.lock() {
+            Some(cluster) => cluster.gateways.connect(gateway),
+            None => Box::pin(async { Err(io::ErrorKind::ConnectionRefused.into()) }),
+        }
+    }
+}

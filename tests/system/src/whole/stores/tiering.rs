@@ -1,0 +1,268 @@
+//! A tier: it holds what versions need, in the end nothing else, and the report tells the truth about it.
+
+use super::commands::{self, CLEARS, GREEN, insist, sweep_and_wait};
+use super::contents::BucketClient;
+use super::outside::LATE_MAX_MS;
+use super::tier_store::{Behaviour, TierStore};
+use crate::random::{Random, mix};
+use crate::whole::cluster::Cluster;
+use crate::whole::fault::Fault;
+use crate::whole::feature::Feature;
+use crate::whole::health::Checker;
+use crate::whole::objects::{self, TIER};
+use crate::whole::part::{Part, Run, Step};
+use crate::whole::run::Report;
+use bytes::Bytes;
+use ringfort_admin_api::claim::ClaimKind;
+use ringfort_admin_api::tier::{AddTier, PutTier, TierSettings};
+use ringfort_objects::System;
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
+use std::cell::RefCell;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+const HOST: &str = "cold.test";
+const PREFIX: &str = "site/";
+/// Its one object stays in the tier, whatever the clients do.
+const BUCKET: &str = "tiered";
+const KEY: &str = "key";
+/// Sets the draws about the tier apart from the others of a seed.
+const DRAWS: u64 = 0x7469_6572;
+/// A loss shows by itself within this time, and so does its end.
+const SHOWS_WITHIN: Duration = Duration::from_secs(60);
+/// A body is found, waits for its readers, and is deleted.
+const SWEEPS_MAX: usize = 8;
+
+type Objects = BTreeMap<String, Bytes>;
+
+pub(super) struct Tiering {
+    store: Arc<TierStore>,
+    /// What others have written into the tier's bucket.
+    foreign: RefCell<Objects>,
+    seed: u64,
+}
+
+impl Tiering {
+    pub(super) fn new(cluster: &Cluster) -> Self {
+        let seed = mix(cluster.world.seed ^ DRAWS);
+        Self {
+            store: TierStore::new(seed),
+            foreign: RefCell::default(),
+            seed,
+        }
+    }
+
+    /// Writes an object beside the bodies, or one that looks like the body of a copy of this cluster.
+    fn write_foreign(&self, cluster: &Cluster, random: &mut Random) {
+        let id = format!("{:016x}{:016x}", random.bits(), random.bits());
+        let (own, digits) = (cluster.world.cluster, &id[..2]);
+        let key = match random.below(4) {
+            0 => id.clone(),
+            1 => format!("{PREFIX}{id}/{TIER}/0/{digits}/{id}.0"),
+            2 => format!("{PREFIX}{own}/{TIER}/0/{digits}/{id}.txt"),
+            _ => format!("{PREFIX}{own}/{TIER}/0/{digits}/{id}.0"),
+        };
+        let body = Bytes::from(id);
+        self.foreign.borrow_mut().insert(key.clone(), body.clone());
+        self.store.objects.lock().insert(key, body);
+    }
+
+    fn check_foreign(&self, report: &mut Report) {
+        let (objects, foreign) = (self.store.objects.lock(), self.foreign.borrow());
+        let gone = foreign.iter().find(|it| objects.get(it.0) != Some(it.1));
+        let kept = gone.map_or(Ok(()), |it| Err(format!("the tier has lost {}", it.0)));
+        report.check(commands::FOREIGN, kept);
+    }
+
+    /// The keys of the objects that hold a version's body. `None`: it is not in the tier.
+    async fn pieces(
+        &self,
+        cluster: &Cluster,
+        (bucket, key, id): (&str, &str, &str),
+    ) -> Result<Option<Vec<String>>, String> {
+        let failed = |why: &dyn std::fmt::Debug| format!("{bucket}/{key} {id}: {why:?}");
+        let gateway = cluster.gateways.running(0).ok_or("no gateway runs")?;
+        let found = gateway.catalog().require_bucket(bucket).await;
+        let found = found.map_err(|why| failed(&why))?;
+        let parsed = ObjectKey::parse(key).map_err(|why| failed(&why))?;
+        let id = VersionId::parse(id).map_err(|why| failed(&why))?;
+        let object = gateway.objects().object(&System, &found, &parsed);
+        let version = object.find(Some(&id), false).await;
+        let tiered = version.map_err(|why| failed(&why))?.head.tiered();
+        Ok(tiered.map(|body| {
+            let (mut keys, name) = (self.store.keys(), format!("/{}.", body.name.id));
+            keys.retain(|key| key.contains(&name));
+            keys
+        }))
+    }
+
+    /// A read would not show it: a restored copy hides the loss.
+    async fn check_bodies(&self, run: Run<'_>) -> Result<(), String> {
+        for version in run.model.versions() {
+            let name = (version.bucket, version.key.as_str(), version.id.as_str());
+            if self.pieces(run.cluster, name).await? == Some(Vec::new()) {
+                return Err(format!("the body of {name:?} is missing"));
+            }
+        }
+        own_bucket(run).contents().await.map(drop)
+    }
+
+    /// Takes all objects out of the store, or one that a version needs.
+    async fn lose(&self, run: Run<'_>, is_all: bool) -> Result<Objects, String> {
+        let pieces = self.pieces(run.cluster, (BUCKET, KEY, "null")).await?;
+        let piece = pieces.and_then(|mut keys| keys.pop());
+        let piece = piece.ok_or("an object of the tier's class has not moved")?;
+        let mut objects = self.store.objects.lock();
+        Ok(match is_all {
+            true => std::mem::take(&mut *objects),
+            false => objects.remove_entry(&piece).into_iter().collect(),
+        })
+    }
+
+    /// The store loses bodies, or cannot be checked, or both. Afterwards the operator removes the cause.
+    async fn mislead(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
+        let (cluster, mut random) = (run.cluster, Random::new(mix(self.seed)));
+        let Some(mishap) = commands::Mishap::draw(run.settings, &mut random) else {
+            return Ok(());
+        };
+        let (is_all, is_accepted) = (random.chance(500), random.chance(400));
+        let trace = &cluster.world.trace;
+        trace.note("tier", &[], || format!("{mishap:?}, all: {is_all}"));
+        let lost = match mishap.has_loss {
+            true => self.lose(run, is_all).await?,
+            false => Objects::new(),
+        };
+        cluster.outside.set_trouble(HOST, mishap.trouble);
+        if mishap.is_asked && sweep_and_wait(cluster).await.is_ok() {
+            let why = format!("`tier sweep --wait` succeeds after {mishap:?}");
+            report.check(GREEN, Err(why));
+        }
+        let checker = Checker::new(cluster);
+        let shown = checker.await_action(ClaimKind::Tier, TIER, SHOWS_WITHIN);
+        let shown = shown
+            .await
+            .map_err(|why| format!("after {mishap:?}: {why}"));
+        report.check(GREEN, shown.map(drop));
+
+        cluster.outside.set_trouble(HOST, None);
+        if mishap.has_loss && is_accepted && !is_all {
+            own_bucket(run).delete_version(KEY, "null").await?;
+        } else {
+            self.store.objects.lock().extend(lost);
+        }
+        self.check_clear(run, report).await;
+        Ok(())
+    }
+
+    async fn check_clear(&self, run: Run<'_>, report: &mut Report) {
+        let cleared = async {
+            commands::repeat(async || sweep_and_wait(run.cluster).await).await?;
+            let checker = Checker::new(run.cluster);
+            let confirmed = checker.await_confirmed(ClaimKind::Tier, TIER, SHOWS_WITHIN);
+            confirmed.await.map(drop)
+        };
+        report.check(CLEARS, cleared.await);
+        let held = self.check_bodies(run).await;
+        report.check("a tier holds what versions need", held);
+        self.check_foreign(report);
+    }
+
+    async fn await_no_garbage(&self, run: Run<'_>) -> Result<(), String> {
+        let mut left = Vec::new();
+        for _ in 0..SWEEPS_MAX {
+            left = self.store.keys();
+            left.retain(|key| !self.foreign.borrow().contains_key(key));
+            if left.is_empty() {
+                return Ok(());
+            }
+            commands::repeat(async || sweep_and_wait(run.cluster).await).await?;
+            sleep(run.cluster.world.limits.coordinator.delete_grace).await;
+        }
+        Err(format!("it keeps {left:?}"))
+    }
+}
+
+impl Part for Tiering {
+    fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
+        Box::pin(async move {
+            run.cluster.outside.open(HOST, self.store.clone(), true);
+            insist(run.cluster, definition).await?;
+            let mut bucket = own_bucket(run);
+            bucket.create(false, false).await?;
+            objects::equip(run, BUCKET).await?;
+            let class = [("x-amz-storage-class", TIER)];
+            bucket.put(KEY, (KEY, 5_000), &class).await.map(drop)
+        })
+    }
+
+    fn work<'a>(&'a self, run: Run<'a>, stop: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            let mut random = Random::new(self.seed);
+            while let Some(fault) = run.cluster.outside.next_fault(HOST, &stop).await {
+                match fault {
+                    Fault::StoreWrites => self.write_foreign(run.cluster, &mut random),
+                    // Clients would lose what it had acknowledged, so the store loses bodies only later.
+                    Fault::StoreLoses => {
+                        self.store.behave(Behaviour::DamagesWrites);
+                        sleep(Duration::from_millis(random.between(100, 2_000))).await;
+                        self.store.behave(Behaviour::Works);
+                    }
+                    _ => {}
+                }
+            }
+            Ok(())
+        })
+    }
+
+    fn check<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            if report.faults.contains_key(&Fault::StoreFlaky) {
+                sleep(Duration::from_millis(LATE_MAX_MS)).await;
+            }
+            self.check_clear(run, report).await;
+            report.features.insert(Feature::Tiers);
+            Ok(())
+        })
+    }
+
+    fn disrupt<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(self.mislead(run, report))
+    }
+
+    fn check_emptied<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            let emptied = self.await_no_garbage(run).await;
+            report.check("a tier keeps no garbage", emptied);
+            self.check_foreign(report);
+            Ok(())
+        })
+    }
+}
+
+fn definition() -> PutTier {
+    let settings = TierSettings {
+        endpoint: format!("http://{HOST}"),
+        access_key: "key".to_owned(),
+        bucket: "cold".to_owned(),
+        prefix: PREFIX.to_owned(),
+        ..TierSettings::default()
+    };
+    PutTier {
+        name: TIER.to_owned(),
+        body: AddTier {
+            settings,
+            secret_key: "secret".to_owned(),
+            ca_pem: None,
+            accounts: None,
+            replace: true,
+        },
+    }
+}
+
+fn own_bucket(run: Run<'_>) -> BucketClient {
+    BucketClient::new(&run.cluster.clients(DRAWS), BUCKET)
+}
