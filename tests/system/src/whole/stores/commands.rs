@@ -8,9 +8,11 @@ use crate::whole::fault::Fault;
 use crate::whole::objects::TIER;
 use crate::whole::settings::Settings;
 use ringfort_admin_api::endpoint::Endpoint;
-use ringfort_admin_api::replication::{GetBucketLinks, LinkInfo, LinkState};
+use ringfort_admin_api::replication::{
+    Arrival, ChangeLinks, CheckCopies, CompareRequest, LinkAction, LinkInfo, PostComparison,
+    PostCopyCheck, PostLinkAction,
+};
 use ringfort_admin_api::tier::{ChangeTier, GetTier, PostTierAction, TierAction};
-use ringfort_wire::environment::WallClock as _;
 use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -54,6 +56,11 @@ impl Mishap {
     }
 }
 
+/// Whether the cluster has gone through `unsafe-recover`.
+pub(super) fn is_recovered(cluster: &Cluster) -> bool {
+    cluster.layout().is_some_and(|it| it.era > 0)
+}
+
 /// Tries until it succeeds.
 pub(super) async fn repeat<T>(
     mut attempt: impl AsyncFnMut() -> Result<T, String>,
@@ -91,33 +98,64 @@ pub(super) async fn sweep_and_wait(cluster: &Cluster) -> Result<(), String> {
     };
     let mut info = insist(cluster, request).await?;
     let end = Instant::now() + WAIT_MAX;
-    while (info.is_sweeping || info.moves_waiting > 0) && Instant::now() < end {
+    while !info.has_swept() {
+        if Instant::now() > end {
+            return Err(format!("the scan does not end: {info:?}"));
+        }
         sleep(POLL_EVERY).await;
         let name = TIER.to_owned();
         info = insist(cluster, || GetTier { name: name.clone() }).await?;
     }
-    match info.is_sweeping || info.last_error.is_some() {
-        true => Err(format!("{info:?}")),
-        false => Ok(()),
+    info.sweep_failure().map_or(Ok(()), Err)
+}
+
+/// `ringfort replication status BUCKET --wait`, except that it gives up at the first obstacle.
+pub(super) async fn status_and_wait(cluster: &Cluster, bucket: &str) -> Result<(), String> {
+    let (mut body, end) = (CheckCopies::default(), Instant::now() + WAIT_MAX);
+    loop {
+        let bucket = bucket.to_owned();
+        let checked = cluster.admin(0).call(PostCopyCheck { bucket, body }).await;
+        let checked = checked.map_err(|error| error.to_string())?;
+        body.position = Some(checked.position);
+        match checked.arrival() {
+            Arrival::Confirmed => return Ok(()),
+            Arrival::Waiting(_) if Instant::now() < end => sleep(POLL_EVERY).await,
+            _ => return Err(format!("{:?}", checked.links)),
+        }
     }
 }
 
-/// `ringfort replication status --wait`.
-pub(super) async fn status_and_wait(cluster: &Cluster, link: &LinkInfo) -> Result<(), String> {
-    let (now_ms, end) = (cluster.client_clock.now_ms(), Instant::now() + WAIT_MAX);
+/// `ringfort replication resume` and its like.
+pub(super) async fn change_link(
+    cluster: &Cluster,
+    bucket: &str,
+    action: LinkAction,
+) -> Result<(), String> {
+    let request = || PostLinkAction {
+        bucket: bucket.to_owned(),
+        body: ChangeLinks {
+            action,
+            target: None,
+        },
+    };
+    insist(cluster, request).await.map(drop)
+}
+
+/// `ringfort replication compare --accept`.
+pub(super) async fn accept_faults(cluster: &Cluster, link: &LinkInfo) -> Result<(), String> {
+    let mut after = None;
     loop {
-        sleep(POLL_EVERY).await;
-        let bucket = link.bucket.clone();
-        let links = insist(cluster, || GetBucketLinks {
-            bucket: bucket.clone(),
-        })
-        .await?
-        .links;
-        if links.iter().all(|it| it.arrived_before_ms > Some(now_ms)) {
+        let request = || PostComparison {
+            bucket: link.bucket.clone(),
+            body: CompareRequest {
+                target: link.destination(),
+                after: after.clone(),
+                accept: true,
+            },
+        };
+        after = insist(cluster, request).await?.next;
+        if after.is_none() {
             return Ok(());
-        }
-        if Instant::now() > end || links.iter().any(|it| it.state == LinkState::Failing) {
-            return Err(format!("{links:?}"));
         }
     }
 }

@@ -211,7 +211,7 @@ impl Import {
     }
 
     async fn use_bucket(&self, run: Run<'_>) -> Result<(), String> {
-        objects::equip(run, BUCKET).await?;
+        commands::repeat(async || objects::equip(run, BUCKET).await).await?;
         if run.settings.has(Feature::Replication) {
             replication::add_rule(run, BUCKET).await?;
         }

@@ -2,7 +2,7 @@
 //!
 //! Left out: failovers, and writes at the destination to keys that are replicated.
 
-use super::commands::{self, CLEARS, GREEN, Mishap, insist, status_and_wait};
+use super::commands::{self, CLEARS, GREEN, Mishap, change_link, insist, status_and_wait};
 use super::contents::{BucketClient, Contents};
 use super::copy::Promise;
 use super::outside::LATE_MAX_MS;
@@ -19,9 +19,10 @@ use crate::whole::run::Report;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::replication::{
-    AddRemote, AddReplication, ChangeLinks, GetLinks, LinkAction, LinkInfo, PostLinkAction,
-    PostReplicationRule, PutRemote, RemoteDefinition,
+    AddRemote, AddReplication, GetLinks, LinkAction, LinkInfo, LinkProblem, PostReplicationRule,
+    PutRemote, RemoteDefinition,
 };
+use ringfort_gateway::config::GatewayConfig;
 use ringfort_wire::environment::WallClock as _;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
@@ -37,8 +38,9 @@ const KEY: &str = "kept";
 const FOREIGN: &str = "kept-there/";
 /// Sets the draws about replication apart from the others of a seed.
 const DRAWS: u64 = 0x7265_706c;
-/// A loss shows by itself within this time, unless it is repaired, and so does its end.
-const SHOWS_WITHIN: Duration = Duration::from_secs(30);
+const CHECK_EVERY: Duration = Duration::from_secs(4);
+/// The stated time: by then, a loss is repaired or no longer confirmed.
+const SHOWS_WITHIN: Duration = CHECK_EVERY.saturating_add(Duration::from_secs(15));
 
 /// What a seed decides about its links.
 #[derive(Clone, Copy, Debug)]
@@ -83,8 +85,6 @@ pub(super) struct Replication {
     foreign: RefCell<Vec<String>>,
     /// Whether the destination has lost versions that will not be sent again.
     has_gaps: Cell<bool>,
-    /// Whether a new cluster waits for `replication add`.
-    is_rebuilt: Cell<bool>,
     seed: u64,
 }
 
@@ -95,7 +95,6 @@ impl Replication {
             site: Arc::new(Site::new("replica", cluster)),
             foreign: RefCell::default(),
             has_gaps: Cell::new(false),
-            is_rebuilt: Cell::new(false),
             seed: mix(cluster.world.seed ^ DRAWS ^ 1),
         }
     }
@@ -133,7 +132,6 @@ impl Replication {
             return Ok(());
         }
         self.has_gaps.set(!self.rule.is_exact);
-        self.is_rebuilt.set(true);
         self.foreign.borrow_mut().clear();
         self.site.build().await?;
         if matches!(loss, Loss::Contents) {
@@ -163,8 +161,10 @@ impl Replication {
             prefix: self.rule.prefix,
             is_exact: self.rule.is_exact,
             sends_markers: self.rule.sends_markers,
-            // The deletions of lifecycle rules stay here.
-            leaves_nothing: self.rule.sends_deletions && !run.settings.has(Feature::Lifecycle),
+            // Neither lifecycle rules nor a recovery take anything from the destination.
+            leaves_nothing: self.rule.sends_deletions
+                && !run.settings.has(Feature::Lifecycle)
+                && !commands::is_recovered(run.cluster),
             has_history: !self.has_gaps.get(),
         };
         let now = moment(run.cluster.client_clock.now_ms());
@@ -186,16 +186,44 @@ impl Replication {
         gone.map_or(Ok(()), |key| Err(format!("the destination has lost {key}")))
     }
 
+    /// Runs the commands that `doctor` names. The operator accepts faults only if the destination has really lost versions.
+    async fn follow_advice(&self, run: Run<'_>) -> Result<(), String> {
+        for link in links(run).await? {
+            for problem in link.problems() {
+                let trace = &run.cluster.world.trace;
+                trace.note("replica", &[], || {
+                    format!("{problem:?}: {}", link.sentence())
+                });
+                let action = match problem {
+                    LinkProblem::Paused => LinkAction::Resume,
+                    LinkProblem::NoDestination => LinkAction::Repair,
+                    LinkProblem::FailingKeys => LinkAction::Retry,
+                    LinkProblem::Faults if link.is_mending() => continue,
+                    LinkProblem::Faults if !self.has_gaps.get() => LinkAction::Resync,
+                    LinkProblem::Faults | LinkProblem::Gap => {
+                        commands::accept_faults(run.cluster, &link).await?;
+                        LinkAction::Resync
+                    }
+                    _ => continue,
+                };
+                change_link(run.cluster, &link.bucket, action).await?;
+            }
+        }
+        Ok(())
+    }
+
     /// Does what the report advises, and demands that it clears and that the copies are complete.
     async fn check_clear(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
         let (links, checker) = (links(run).await?, Checker::new(run.cluster));
-        if self.is_rebuilt.take() {
-            for link in &links {
-                add_rule(run, &link.bucket).await?;
-            }
-        }
         for link in &links {
-            let waited = commands::repeat(async || status_and_wait(run.cluster, link).await).await;
+            let attempt = async || {
+                let waited = status_and_wait(run.cluster, &link.bucket).await;
+                if waited.is_err() {
+                    self.follow_advice(run).await?;
+                }
+                waited
+            };
+            let waited = commands::repeat(attempt).await;
             if waited.is_err() {
                 report.check(CLEARS, waited);
                 return Ok(());
@@ -203,7 +231,8 @@ impl Replication {
             let compared = self.compare(run, &link.bucket).await;
             report.check("a copy is complete when `--wait` says so", compared);
             let subject = subject_of(link);
-            let confirmed = checker.await_confirmed(ClaimKind::RemoteCopy, &subject, SHOWS_WITHIN);
+            let confirmed =
+                checker.await_confirmed(ClaimKind::RemoteCopy, &subject, commands::PATIENCE);
             report.check(CLEARS, confirmed.await.map(drop));
         }
         report.check(commands::FOREIGN, self.check_foreign().await);
@@ -224,12 +253,12 @@ impl Replication {
         if mishap.has_loss {
             self.lose(run, draw_loss(&mut random)).await?;
             // An operator repeats the command that has set the link up.
-            if mishap.trouble.is_none() && self.is_rebuilt.get() && random.chance(400) {
+            if mishap.trouble.is_none() && random.chance(400) {
                 add_rule(run, MAIN).await?;
             }
         }
         let is_green = if mishap.is_asked {
-            status_and_wait(cluster, &link).await.is_ok()
+            status_and_wait(cluster, MAIN).await.is_ok()
         } else {
             sleep(SHOWS_WITHIN).await;
             let (checker, subject) = (Checker::new(cluster), subject_of(&link));
@@ -251,14 +280,7 @@ impl Replication {
     /// The second cluster's clocks would not follow the jumps that end a run.
     async fn end(&self, run: Run<'_>) -> Result<(), String> {
         for link in links(run).await? {
-            let removal = || PostLinkAction {
-                bucket: link.bucket.clone(),
-                body: ChangeLinks {
-                    action: LinkAction::Remove,
-                    target: None,
-                },
-            };
-            insist(run.cluster, removal).await?;
+            change_link(run.cluster, &link.bucket, LinkAction::Remove).await?;
         }
         run.cluster.outside.close(HOST);
         self.site.shut_down();
@@ -267,6 +289,10 @@ impl Replication {
 }
 
 impl Part for Replication {
+    fn configure(&self, config: &mut GatewayConfig) {
+        config.replication_check_every = CHECK_EVERY;
+    }
+
     fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
         Box::pin(async move {
             let (rule, trace) = (self.rule, &run.cluster.world.trace);

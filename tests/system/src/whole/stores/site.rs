@@ -6,6 +6,7 @@ use crate::random::mix;
 use crate::whole::cluster::Cluster;
 use crate::whole::limits::Limits;
 use crate::whole::node::World;
+use crate::whole::objects::PART_BYTES_MIN;
 use crate::whole::settings::Settings;
 use crate::whole::trace::Trace;
 use parking_lot::Mutex;
@@ -53,6 +54,7 @@ impl Site {
         let cluster = Cluster::new(seed, &settings, &folder, &Trace::new(false), None);
         // Its clocks begin where those of the first cluster began.
         cluster.set_clocks(i64::try_from(self.world.trace.elapsed_ms()).unwrap_or(0));
+        cluster.gateways.0[0].lock().config.part_bytes_min = PART_BYTES_MIN as u64;
         cluster.form().await?;
         *self.cluster.lock() = Some(cluster);
         Ok(())
