@@ -80,7 +80,8 @@ impl Import {
             tasks.extend([Task::Write, Task::Sync]);
         }
         tasks.extend(has(Fault::StoreLoses).then_some(Task::Empty));
-        tasks.extend([Task::Write, Task::Finish, Task::Use]);
+        tasks.extend(has(Fault::StoreWrites).then_some(Task::Write));
+        tasks.extend([Task::Finish, Task::Use]);
         Self {
             site: Arc::new(Site::new("source", cluster)),
             source: OnceCell::new(),

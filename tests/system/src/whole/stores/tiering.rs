@@ -3,12 +3,12 @@
 use super::commands::{self, CLEARS, GREEN, insist, sweep_and_wait};
 use super::contents::BucketClient;
 use super::outside::LATE_MAX_MS;
-use super::tier_store::{Behaviour, TierStore};
+use super::tier_store::{Behaviour, TierStore, with_wrong_bit};
 use crate::random::{Random, mix};
 use crate::whole::cluster::Cluster;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
-use crate::whole::health::Checker;
+use crate::whole::health::{Checker, VersionName};
 use crate::whole::objects::{self, TIER};
 use crate::whole::part::{Part, Run, Step};
 use crate::whole::run::Report;
@@ -36,6 +36,17 @@ const DRAWS: u64 = 0x7469_6572;
 const SHOWS_WITHIN: Duration = Duration::from_secs(60);
 /// A body is found, waits for its readers, and is deleted.
 const SWEEPS_MAX: usize = 8;
+/// A scan reads so many bodies whole. Among more, it may miss a wrong bit.
+const SAMPLE: usize = 16;
+
+/// What a store loses: all of its objects, or something of one that a version needs.
+#[derive(Clone, Copy, Debug)]
+enum Loss {
+    Everything,
+    Object,
+    End,
+    Bit,
+}
 
 type Objects = BTreeMap<String, Bytes>;
 
@@ -111,16 +122,23 @@ impl Tiering {
         own_bucket(run).contents().await.map(drop)
     }
 
-    /// Takes all objects out of the store, or one that a version needs.
-    async fn lose(&self, run: Run<'_>, is_all: bool) -> Result<Objects, String> {
+    /// Returns the objects as they were.
+    async fn lose(&self, run: Run<'_>, loss: Loss) -> Result<Objects, String> {
         let pieces = self.pieces(run.cluster, (BUCKET, KEY, "null")).await?;
         let piece = pieces.and_then(|mut keys| keys.pop());
         let piece = piece.ok_or("an object of the tier's class has not moved")?;
         let mut objects = self.store.objects.lock();
-        Ok(match is_all {
-            true => std::mem::take(&mut *objects),
-            false => objects.remove_entry(&piece).into_iter().collect(),
-        })
+        let body = objects.remove(&piece).unwrap_or_default();
+        let mut lost = Objects::from([(piece.clone(), body.clone())]);
+        match loss {
+            Loss::Everything => lost.append(&mut objects),
+            Loss::Object => {}
+            Loss::Bit if objects.len() < SAMPLE => {
+                drop(objects.insert(piece, with_wrong_bit(&body)))
+            }
+            Loss::Bit | Loss::End => drop(objects.insert(piece, body.slice(..body.len() - 1))),
+        }
+        Ok(lost)
     }
 
     /// The store loses bodies, or cannot be checked, or both. Afterwards the operator removes the cause.
@@ -129,30 +147,40 @@ impl Tiering {
         let Some(mishap) = commands::Mishap::draw(run.settings, &mut random) else {
             return Ok(());
         };
-        let (is_all, is_accepted) = (random.chance(500), random.chance(400));
-        let trace = &cluster.world.trace;
-        trace.note("tier", &[], || format!("{mishap:?}, all: {is_all}"));
+        let loss = random.pick(&[
+            Loss::Everything,
+            Loss::Everything,
+            Loss::Object,
+            Loss::Object,
+            Loss::End,
+            Loss::Bit,
+        ]);
+        let what = format!("{mishap:?}, {loss:?}");
+        cluster.world.trace.note("tier", &[], || what.clone());
         let lost = match mishap.has_loss {
-            true => self.lose(run, is_all).await?,
+            true => self.lose(run, loss).await?,
             false => Objects::new(),
         };
         cluster.outside.set_trouble(HOST, mishap.trouble);
         if mishap.is_asked && sweep_and_wait(cluster).await.is_ok() {
-            let why = format!("`tier sweep --wait` succeeds after {mishap:?}");
-            report.check(GREEN, Err(why));
+            report.check(
+                GREEN,
+                Err(format!("`tier sweep --wait` succeeds after {what}")),
+            );
         }
         let checker = Checker::new(cluster);
         let shown = checker.await_action(ClaimKind::Tier, TIER, SHOWS_WITHIN);
-        let shown = shown
-            .await
-            .map_err(|why| format!("after {mishap:?}: {why}"));
+        let shown = shown.await.map_err(|why| format!("after {what}: {why}"));
         report.check(GREEN, shown.map(drop));
 
         cluster.outside.set_trouble(HOST, None);
-        if mishap.has_loss && is_accepted && !is_all {
-            own_bucket(run).delete_version(KEY, "null").await?;
-        } else {
+        if lost.len() != 1 || !report.violations.is_empty() || random.chance(400) {
             self.store.objects.lock().extend(lost);
+        } else {
+            if random.chance(500) {
+                report.check(CLEARS, accept_loss(cluster).await);
+            }
+            own_bucket(run).delete_version(KEY, "null").await?;
         }
         self.check_clear(run, report).await;
         Ok(())
@@ -241,6 +269,20 @@ impl Part for Tiering {
             Ok(())
         })
     }
+}
+
+/// The damage log names the lost version, and accepting that clears the claim.
+async fn accept_loss(cluster: &Cluster) -> Result<(), String> {
+    let checker = Checker::new(cluster);
+    let lost = VersionName {
+        bucket: BUCKET.to_owned(),
+        key: KEY.to_owned(),
+        id: "null".to_owned(),
+    };
+    checker.await_damage(&[lost].into(), SHOWS_WITHIN).await?;
+    checker.accept_losses().await?;
+    let confirmed = checker.await_confirmed(ClaimKind::Tier, TIER, SHOWS_WITHIN);
+    confirmed.await.map(drop)
 }
 
 fn definition() -> PutTier {
