@@ -99,7 +99,7 @@ impl Tiering {
         let gateway = cluster.gateways.running(0).ok_or("no gateway runs")?;
         let found = gateway.catalog().require_bucket(bucket).await;
         let found = found.map_err(|why| failed(&why))?;
-        let parsed = ObjectKey::parse(key).map_err(|why| failed(&why))?;
+        let parsed = ObjectKey::parse(key).ok_or("a key is not valid")?;
         let id = VersionId::parse(id).map_err(|why| failed(&why))?;
         let object = gateway.objects().object(&System, &found, &parsed);
         let version = object.find(Some(&id), false).await;
