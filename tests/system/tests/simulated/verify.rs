@@ -16,18 +16,18 @@ use ringfort_types::manifest::KeyState;
 use std::sync::Arc;
 use std::time::Duration;
 
-const INLINE: usize = 10;
+pub(crate) const INLINE: usize = 10;
 /// More chunks than one page reads.
-const CHUNKED: usize = 40_000;
+pub(crate) const CHUNKED: usize = 40_000;
 
 /// A cluster with the buckets `plain` and `versioned`.
-struct Store {
-    client: Client,
-    gateway: Arc<Gateway>,
+pub(crate) struct Store {
+    pub(crate) client: Client,
+    pub(crate) gateway: Arc<Gateway>,
 }
 
 impl Store {
-    async fn new(cluster: &Cluster) -> Self {
+    pub(crate) async fn new(cluster: &Cluster) -> Self {
         let clients = cluster.clients(1);
         let mut client = Client::new(&clients, Duration::from_secs(60));
         for bucket in ["plain", "versioned"] {
@@ -43,7 +43,7 @@ impl Store {
     }
 
     /// Returns the version's id.
-    async fn put(&mut self, path: &str, len: usize) -> String {
+    pub(crate) async fn put(&mut self, path: &str, len: usize) -> String {
         let mut request = Request::new(Method::PUT, path);
         request.body = Bytes::from(vec![7; len]);
         let answer = self.client.insist(request).await.unwrap();
@@ -59,7 +59,7 @@ impl Store {
     }
 
     /// Deletes the last chunk of an object from all replicas.
-    async fn lose_chunk(&self, bucket: &str, key: &str) {
+    pub(crate) async fn lose_chunk(&self, bucket: &str, key: &str) {
         let (name, coordinator) = (
             BucketName::parse(bucket).unwrap(),
             self.gateway.coordinator(),
