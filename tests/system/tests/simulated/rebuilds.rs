@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod reports;
+
 use bytes::Bytes;
 use http::Method;
 use ringfort_control::recover::RecoveryOptions;

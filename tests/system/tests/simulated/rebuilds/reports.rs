@@ -1,0 +1,199 @@
+//! What the admin API says about redundancy and moves is what the disks really hold.
+
+use super::{RESERVE_BYTES, Store};
+use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
+use ringfort_admin_api::health::GetDiagnosis;
+use ringfort_admin_api::message::{ClusterStatus, GetStatus};
+use ringfort_admin_api::moves::{MoveGoal, MoveVerdict};
+use ringfort_engine::disk::Disk as _;
+use ringfort_ring::piece::Piece;
+use ringfort_tests::whole::calm::{on_cluster, on_cluster_with, on_coded_cluster};
+use ringfort_tests::whole::settings::Settings;
+use ringfort_types::id::{ChunkId, ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+impl Store {
+    async fn status(&self) -> ClusterStatus {
+        self.cluster.admin(0).call(GetStatus {}).await.unwrap()
+    }
+
+    async fn until_status(&self, what: &str, holds: impl Fn(&ClusterStatus) -> bool) {
+        for _ in 0..200 {
+            if holds(&self.status().await) {
+                return;
+            }
+            sleep(Duration::from_secs(1)).await;
+        }
+        panic!("never: {what}: {:?}", self.status().await.replication);
+    }
+
+    async fn problems(&self) -> Vec<String> {
+        let report = self.cluster.admin(0).call(GetDiagnosis {}).await.unwrap();
+        let problems = report.findings.into_iter().filter(|it| it.is_problem);
+        problems.map(|it| it.code).collect()
+    }
+
+    /// Does what `layout apply --drain DISK --wait` does.
+    async fn drain_and_wait(&self, machine: usize) -> Result<(), String> {
+        let (admin, what) = (
+            self.cluster.admin(0),
+            self.engine(machine).disk_id().to_string(),
+        );
+        let changes = [WantedChange::Drain { what }];
+        let body = ChangeRequest {
+            changes: changes.to_vec(),
+            node_bytes_per_s: None,
+        };
+        let version = admin.call(PostLayoutChange { body }).await.unwrap().version;
+        let (goal, began) = (
+            MoveGoal {
+                changes: &changes,
+                version,
+            },
+            Instant::now(),
+        );
+        loop {
+            let body = ChangeRequest::default();
+            let plan = admin.call(PostLayoutPlan { body }).await.unwrap();
+            match goal.judge(&plan, &self.status().await) {
+                MoveVerdict::Done => return Ok(()),
+                MoveVerdict::Blocked { why, .. } if began.elapsed().as_secs() > 100 => {
+                    return Err(why);
+                }
+                _ => sleep(Duration::from_secs(2)).await,
+            }
+        }
+    }
+
+    /// The first chunk of the first object.
+    async fn first_chunk(&self) -> ChunkId {
+        let gateway = Arc::clone(
+            &self.cluster.gateways.0[0]
+                .lock()
+                .running
+                .as_ref()
+                .unwrap()
+                .1,
+        );
+        let name = ringfort_s3::names::BucketName::parse("coded").unwrap();
+        let bucket = gateway.catalog().bucket_fresh(&name).await;
+        let bucket = bucket.unwrap().unwrap().reference;
+        let row = RowKey::object(bucket.id, ObjectKey::parse("0").unwrap());
+        let read = gateway
+            .coordinator()
+            .read::<KeyState>(bucket, &row, false)
+            .await;
+        let head = read.unwrap().state.unwrap().head.unwrap();
+        head.body.named_chunks().next().unwrap().id
+    }
+
+    async fn rot_on(&self, machine: usize, chunk: ChunkId) {
+        let start = self.engine(machine).chunk(chunk, 0..32).await;
+        let start = start.unwrap().unwrap();
+        let platter = self.cluster.machines[machine].lock().disk.platter.clone();
+        for name in platter.list().unwrap() {
+            let bytes = platter.bytes(&name).unwrap();
+            if let Some(at) = bytes.windows(32).position(|it| *it == *start) {
+                platter.flip_bit(&name, at as u64, 0);
+            }
+        }
+    }
+}
+
+#[test]
+fn a_rebuild_that_meets_a_lost_chunk_is_a_problem_until_a_fragment_returns() {
+    on_coded_cluster(21, 3, "2+1", async |cluster| {
+        let mut store = Store::new(&cluster, 1).await;
+        let chunk = store.coded_chunk();
+        let engine = store.engine(store.holder(chunk.fragment(0)));
+        let (saved, _) = tokio::join!(
+            store.remove(chunk.fragment(0)),
+            store.remove(chunk.fragment(1))
+        );
+        let is_lost = |it: &ClusterStatus| it.replication.lost_versions == 1;
+        store.until_status("the loss is recorded", is_lost).await;
+        let status = store.status().await;
+        assert_eq!(
+            (status.replication.word(), status.capacity.weakest().disks),
+            ("NO", 0)
+        );
+        assert!(store.problems().await.contains(&"chunks-lost".to_owned()));
+        engine.submit(saved).await.unwrap();
+        store
+            .until_status("all is whole", |it| it.replication.is_whole)
+            .await;
+        assert_eq!(store.status().await.capacity.weakest().nodes, 1);
+        store.read_all().await;
+    });
+}
+
+#[test]
+fn a_new_disk_reports_a_chunk_that_has_rotted_on_the_other_replicas() {
+    on_cluster(22, async |cluster| {
+        let store = Store::new(&cluster, 1).await;
+        let chunk = store.first_chunk().await;
+        tokio::join!(store.rot_on(0, chunk), store.rot_on(1, chunk));
+        store.wipe(2);
+        let is_lost = |it: &ClusterStatus| it.replication.lost_versions == 1;
+        store.until_status("the loss is recorded", is_lost).await;
+        assert_eq!(store.status().await.replication.word(), "NO");
+    });
+}
+
+#[test]
+fn a_full_disk_counts_as_failed_and_others_get_whole_copies_once_a_member_is_lost() {
+    let settings = Settings {
+        nodes: 6,
+        code: "4+2".parse().ok(),
+        reserve_bytes: RESERVE_BYTES,
+        ..Settings::calm()
+    };
+    on_cluster_with(23, settings, async |cluster| {
+        let mut store = Store::new(&cluster, 0).await;
+        let can_fail = |it: &ClusterStatus| it.capacity.bodies[0].can_fail.nodes;
+        store
+            .until_status("two can fail", |it| can_fail(it) == 2)
+            .await;
+        store.leave_free(4, RESERVE_BYTES / 4);
+        store.engine(4).probe(false).await.unwrap();
+        store.put(3).await;
+        sleep(Duration::from_secs(30)).await;
+        assert_eq!(
+            (can_fail(&store.status().await), store.count(Piece::Whole)),
+            (1, 0)
+        );
+        cluster.machines[5].lock().crash(true);
+        store
+            .until("whole copies are added", |it| {
+                it.count(Piece::Whole) >= 2 * 6
+            })
+            .await;
+        assert_eq!(can_fail(&store.status().await), 0);
+    });
+}
+
+#[test]
+fn a_drain_is_done_only_when_the_disk_is_empty() {
+    on_coded_cluster(24, 4, "2+1", async |cluster| {
+        let store = Store::new(&cluster, 4).await;
+        assert_eq!(store.drain_and_wait(3).await, Ok(()));
+        let stats = store.engine(3).stats();
+        assert_eq!((stats.rows, stats.chunks), (0, 0));
+        assert!(store.problems().await.is_empty());
+    });
+}
+
+#[test]
+fn a_drain_that_has_nowhere_to_go_fails_and_has_stalled() {
+    on_coded_cluster(25, 5, "3+1", async |cluster| {
+        let store = Store::new(&cluster, 4).await;
+        cluster.machines[3].lock().crash(true);
+        let why = store.drain_and_wait(4).await.unwrap_err();
+        assert!(store.partitions_on(4) > 0, "{why}");
+        sleep(Duration::from_secs(100)).await;
+        assert!(store.problems().await.contains(&"moves-stalled".to_owned()));
+    });
+}
