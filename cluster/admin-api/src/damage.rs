@@ -173,7 +173,7 @@ impl DamageCause {
         match self {
             Self::BodyLost if disks.is_empty() => format!("No disk has the data: {copy}."),
             Self::BodyLost => format!(
-                "If you still have the old disk {}, add it unchanged to its node's --data as a further folder and restart the node; otherwise {copy}.",
+                "If you still have the old disk {}, mount it unchanged in a further folder, and restart its node with that folder added to --disk (a server: to --data); otherwise {copy}.",
                 disks.join(" or ")
             ),
             Self::TieredBodyLost => format!(

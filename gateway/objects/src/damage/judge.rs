@@ -94,9 +94,15 @@ impl DamageLog {
             Err(error) => return Verdict::Unsure(error.to_string()),
         };
         let body_cause = Cause::of_body(&found.head);
-        if matches!(body_cause, Cause::Tier(_)) {
-            // The chunks of a restored copy are not the body.
-            record.suspicion.chunk = None;
+        let it = &record.suspicion;
+        let is_about_disks = it.chunk.is_some()
+            || matches!(
+                it.found_by,
+                FoundBy::Rebuild | FoundBy::Scrub | FoundBy::Sweep
+            );
+        if record.cause == Cause::Suspected && body_cause != Cause::Body && is_about_disks {
+            // The disks hold at most a restored copy, and readers fall back to the tier.
+            return Verdict::Ended;
         }
         if record.cause == Cause::Suspected && self.is_recorded(record, &body_cause).await {
             return Verdict::Known(body_cause);

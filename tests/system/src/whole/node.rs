@@ -19,6 +19,8 @@ use ringfort_control::recover::Recoverer;
 use ringfort_engine::EngineOptions;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::disk::simulated::SimulatedDisk;
+use ringfort_objects::Objects;
+use ringfort_objects::damage::{DamageLog, VerificationPace};
 use ringfort_ring::id::{ClusterId, NodeId};
 use ringfort_storage_node::assembly::{Admitting, Assembly, OpenNode, Options, Others, Started};
 use ringfort_storage_node::node::{Node, NodeConfig};
@@ -289,6 +291,8 @@ impl Machine {
         };
         let assembly = Assembly::new(std::slice::from_ref(&open), options).map_err(in_words)?;
         let catalog = Catalog::new(Arc::clone(assembly.coordinator()), "us-east-1");
+        let damage = DamageLog::new(Objects::new(catalog.clone()), VerificationPace::default());
+        process.spawn(damage.record_damage());
         let (claim, is_claimed) = token_uses(&catalog);
         let held = Authority::load(&folder).map_err(in_words)?;
         let admitting = Admitting {

@@ -153,7 +153,7 @@ fn a_suspicion_is_no_loss_while_a_holder_is_away() {
             store.put(&format!("/plain/{key}"), len).await;
         }
         sleep(Duration::from_secs(5)).await;
-        cluster.machines[2].lock().crash();
+        cluster.machines[2].lock().crash(false);
         store.lose_chunk("plain", "a").await;
         for key in ["a", "b", "c", "absent"] {
             suspect(&store, key).await;
@@ -167,7 +167,7 @@ fn a_suspicion_is_no_loss_while_a_holder_is_away() {
         restart_gateways(&cluster, Duration::ZERO);
         sleep(Duration::from_secs(5)).await;
         assert_eq!(open(&cluster).await, suspected);
-        cluster.machines[2].lock().start();
+        cluster.machines[2].lock().start().unwrap();
         sleep(RECHECKS).await;
         assert_eq!(open(&cluster).await, []);
     });
