@@ -5,14 +5,15 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::feed::{
-    EventInfo, EventPage, FeedInfo, GetEvents, GetFeed, LAG_SHOWN_MS, PutFeed, SubscriptionInfo,
+    AcceptedGaps, EventInfo, EventPage, FeedInfo, GetEvents, GetFeed, LAG_SHOWN_MS, PostFeedGaps,
+    PutFeed, SubscriptionInfo,
 };
+use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{CatalogError, FeedState};
-use ringfort_feed::{Cursor, Start, SubscriptionStatus, WatchError};
+use ringfort_feed::{Cursor, FoundSubscriptions, Start, SubscriptionStatus, WatchError};
 use ringfort_s3::event::event_name;
 use ringfort_s3::names::BucketName;
-use ringfort_s3::replication::ReplicationDestination;
 use ringfort_types::event::KeyEvent;
 use std::cmp::Reverse;
 use std::time::Duration;
@@ -20,6 +21,8 @@ use std::time::Duration;
 const RETENTION_S_MAX: u64 = 366 * 24 * 60 * 60;
 /// How long a request waits for events.
 const WAIT: Duration = Duration::from_secs(3);
+/// `status` and `doctor` must answer even if the feeds cannot be read.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// How many subscriptions the cluster's status names.
 const BEHIND_SHOWN_MAX: usize = 20;
 
@@ -105,19 +108,37 @@ pub(crate) async fn events(
     })
 }
 
-/// The subscriptions that fail or lag, the worst first.
-pub(crate) async fn behind(state: &AdminState) -> Vec<SubscriptionInfo> {
-    let mut behind = state.feeds.find_behind().await;
-    behind.retain(|it| it.last_error.is_some() || it.lag_ms >= LAG_SHOWN_MS);
-    // Replication reports its own.
+pub(crate) async fn accept_gaps(
+    state: AdminState,
+    caller: Caller,
+    PostFeedGaps { name }: PostFeedGaps,
+) -> Result<AcceptedGaps, ApiError> {
+    let subscriptions = state.feeds.accept_gaps(&name).await?;
+    if subscriptions.is_empty() {
+        state.catalog.require_bucket(&name).await?;
+    } else {
+        caller.changed("", "AcceptFeedGaps", &name, &subscriptions.join(", "));
+    }
+    Ok(AcceptedGaps { subscriptions })
+}
+
+/// The subscriptions for the cluster's status.
+pub(crate) async fn for_status(state: &AdminState) -> FoundSubscriptions {
+    state.feeds.search(STATUS_TIMEOUT).await
+}
+
+/// Names the subscriptions that have missed events, fail or lag, the worst first.
+pub(crate) fn add_to(status: &mut ClusterStatus, found: FoundSubscriptions) {
+    let mut behind = found.subscriptions;
+    status.subscriptions = behind.len() as u64;
+    status.subscriptions_error = found.error.map(|error| error.to_string());
+    behind.retain(|it| {
+        it.last_gap_ms.is_some() || it.last_error.is_some() || it.lag_ms >= LAG_SHOWN_MS
+    });
     behind
-        .retain(|it| it.name.split('/').next() != Some(ReplicationDestination::SUBSCRIPTION_KIND));
-    behind.sort_by_key(|it| Reverse(it.lag_ms));
-    behind
-        .into_iter()
-        .take(BEHIND_SHOWN_MAX)
-        .map(subscription_info)
-        .collect()
+        .sort_by_key(|it| Reverse((it.last_gap_ms.is_some(), it.last_error.is_some(), it.lag_ms)));
+    behind.truncate(BEHIND_SHOWN_MAX);
+    status.subscriptions_behind = behind.into_iter().map(subscription_info).collect();
 }
 
 impl From<WatchError> for ApiError {

@@ -12,6 +12,10 @@ use ringfort_admin_api::message::DiskState;
 use ringfort_admin_api::rights::Right;
 use ringfort_import::{ImportError, Imports, SourceClient};
 use ringfort_ring::pool::ChunkHome;
+use std::time::Duration;
+
+/// `status` and `doctor` must answer even if the catalog cannot be read.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn list(
     state: AdminState,
@@ -21,6 +25,13 @@ pub(crate) async fn list(
     Ok(ImportList {
         imports: Imports(&state.catalog).list().await?,
     })
+}
+
+/// The imports that have not ended, for the cluster's status, or why they cannot be read now.
+pub(crate) async fn for_status(state: &AdminState) -> Result<Vec<ImportInfo>, String> {
+    let imports = tokio::time::timeout(STATUS_TIMEOUT, Imports(&state.catalog).unfinished());
+    let imports = imports.await.map_err(|_| "it took too long")?;
+    imports.map_err(|error| error.to_string())
 }
 
 pub(crate) async fn show(

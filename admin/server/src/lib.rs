@@ -69,6 +69,7 @@ use ringfort_feed::Feeds;
 use ringfort_notify::Notifier;
 use ringfort_objects::Objects;
 use ringfort_objects::damage::DamageLog;
+use ringfort_replication::Replicator;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
 use ringfort_tiers::Tiers;
@@ -91,6 +92,8 @@ pub struct AdminState {
     pub identities: Arc<IdentityService>,
     /// The targets of event notifications.
     pub notifier: Notifier,
+    /// The copies of buckets in other stores.
+    pub replicator: Replicator,
     /// The storage classes in other stores.
     pub tiers: Tiers,
     /// Verifies the admin token.

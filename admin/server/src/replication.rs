@@ -7,10 +7,11 @@ use axum::http::StatusCode;
 use futures_util::FutureExt as _;
 use ringfort_admin_api::message::Deleted;
 use ringfort_admin_api::replication::{
-    ChangeLinks, ComparePage, DeleteRemote, GetBucketLinks, GetLinks, GetRemotes, GetRetryQueue,
-    LinkInfo, LinkList, ParkedPage, PostComparison, PostLinkAction, PostRemoteTest,
-    PostReplicationRule, PutRemote, RemoteInfo, RemoteList,
+    ChangeLinks, CheckedCopies, ComparePage, DeleteRemote, GetBucketLinks, GetLinks, GetRemotes,
+    GetRetryQueue, LinkInfo, LinkList, ParkedPage, PostComparison, PostCopyCheck, PostLinkAction,
+    PostRemoteTest, PostReplicationRule, PutRemote, RemoteInfo, RemoteList,
 };
+use ringfort_admin_api::rights::Right;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Catalog, DefinitionKind as _};
 use ringfort_import::SourceClient;
@@ -20,16 +21,12 @@ use std::time::Duration;
 /// `status` and `doctor` must answer even if the catalog cannot be read.
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
-fn replicator(state: &AdminState) -> Replicator {
-    Replicator::new(state.catalog.clone(), SourceClient::default())
-}
-
 pub(crate) async fn list_remotes(
     state: AdminState,
     _: Caller,
     _: GetRemotes,
 ) -> Result<RemoteList, ApiError> {
-    let remotes = replicator(&state).list_remotes().await?;
+    let remotes = state.replicator.list_remotes().await?;
     Ok(RemoteList { remotes })
 }
 
@@ -41,7 +38,7 @@ pub(crate) async fn add_remote(
         body: request,
     }: PutRemote,
 ) -> Result<RemoteInfo, ApiError> {
-    let replicator = replicator(&state);
+    let replicator = &state.replicator;
     replicator.add_remote(&name, request).await?;
     let info = replicator.remote_info(&name).await?;
     caller.changed("", "AddRemote", &name, &info.endpoint);
@@ -53,7 +50,7 @@ pub(crate) async fn test_remote(
     _: Caller,
     PostRemoteTest { name }: PostRemoteTest,
 ) -> Result<RemoteInfo, ApiError> {
-    let replicator = replicator(&state);
+    let replicator = &state.replicator;
     replicator.test_definition(&name).await?;
     Ok(replicator.remote_info(&name).await?)
 }
@@ -63,13 +60,13 @@ pub(crate) async fn remove_remote(
     caller: Caller,
     DeleteRemote { name }: DeleteRemote,
 ) -> Result<Deleted, ApiError> {
-    replicator(&state).remove_definition(&name).await?;
+    state.replicator.remove_definition(&name).await?;
     caller.changed("", "RemoveRemote", &name, "");
     Ok(Deleted { deleted: name })
 }
 
 pub(crate) async fn list(state: AdminState, _: Caller, _: GetLinks) -> Result<LinkList, ApiError> {
-    let links = replicator(&state).links().await?;
+    let links = state.replicator.links().await?;
     Ok(LinkList { links })
 }
 
@@ -78,7 +75,7 @@ pub(crate) async fn show(
     _: Caller,
     GetBucketLinks { bucket }: GetBucketLinks,
 ) -> Result<LinkList, ApiError> {
-    let links = replicator(&state).links_of(&bucket).await?;
+    let links = state.replicator.links_of(&bucket).await?;
     Ok(LinkList { links })
 }
 
@@ -90,7 +87,7 @@ pub(crate) async fn add(
         body: request,
     }: PostReplicationRule,
 ) -> Result<LinkList, ApiError> {
-    replicator(&state).add_rule(&bucket, &request).await?;
+    state.replicator.add_rule(&bucket, &request).await?;
     caller.changed("", "AddReplication", &bucket, &request.target);
     show(state, caller, GetBucketLinks { bucket }).await
 }
@@ -103,7 +100,7 @@ pub(crate) async fn change(
         body: ChangeLinks { action, target },
     }: PostLinkAction,
 ) -> Result<LinkList, ApiError> {
-    let replicator = replicator(&state);
+    let replicator = &state.replicator;
     let changed = replicator.change_links(&bucket, target.as_deref(), action);
     changed.await?;
     caller.changed("", "ChangeReplication", &bucket, &format!("{action:?}"));
@@ -115,20 +112,38 @@ pub(crate) async fn parked(
     _: Caller,
     GetRetryQueue { bucket, query }: GetRetryQueue,
 ) -> Result<ParkedPage, ApiError> {
-    let replicator = replicator(&state);
+    let replicator = &state.replicator;
     let page = replicator.parked_keys(&bucket, &query.target, query.after.as_deref());
     Ok(page.await?)
 }
 
 pub(crate) async fn compare(
     state: AdminState,
-    _: Caller,
+    caller: Caller,
     PostComparison {
         bucket,
         body: request,
     }: PostComparison,
 ) -> Result<ComparePage, ApiError> {
-    Ok(replicator(&state).compare(&bucket, &request).await?)
+    if request.accept {
+        caller.require(Right::ManageReplication)?;
+    }
+    let page = state.replicator.compare(&bucket, &request).await?;
+    if request.accept && (page.next.is_none() || !page.accepted.is_empty()) {
+        caller.changed("", "AcceptReplicationFaults", &bucket, &request.target);
+    }
+    Ok(page)
+}
+
+pub(crate) async fn check(
+    state: AdminState,
+    _: Caller,
+    PostCopyCheck { bucket, body }: PostCopyCheck,
+) -> Result<CheckedCopies, ApiError> {
+    Ok(state
+        .replicator
+        .check_copies(&bucket, body.position)
+        .await?)
 }
 
 /// Starts the replication of a bucket that was loaded from a backup. Returns the reason if that fails.
@@ -140,7 +155,7 @@ pub(crate) async fn note_loaded(catalog: &Catalog, bucket: &str) -> Option<Strin
 
 /// The links for the cluster's status, or why they cannot be read now.
 pub(crate) async fn for_status(state: &AdminState) -> Result<Vec<LinkInfo>, String> {
-    let replicator = replicator(state);
+    let replicator = &state.replicator;
     let links = tokio::time::timeout(STATUS_TIMEOUT, replicator.links().boxed());
     let links = links.await.map_err(|_| "it took too long")?;
     links.map_err(|error| error.to_string())

@@ -63,7 +63,8 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 paused_moves,
                 features,
                 gateways,
-                behind,
+                feeds,
+                imports,
                 backlogs,
             ) = tokio::join!(
                 coordinator.node_statuses(),
@@ -73,7 +74,8 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 health::paused_moves(&layout),
                 health::features(coordinator, &layout),
                 gateways(coordinator, &layout),
-                crate::feed::behind(state),
+                crate::feed::for_status(state),
+                crate::import::for_status(state),
                 Backlogs::gather(coordinator, &layout),
             );
             let mut status = of_layout(&layout, replies);
@@ -85,7 +87,9 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
             status.replication.paused_moves = paused_moves;
             status.features = features;
             status.gateways = gateways;
-            status.subscriptions_behind = behind;
+            crate::feed::add_to(&mut status, feeds);
+            status.imports_error = imports.as_ref().err().cloned();
+            status.imports = imports.unwrap_or_default();
             status.revoked = layout.revoked.iter().map(NodeId::to_string).collect();
             health::hints_waiting(coordinator, &mut status.replication);
             gathered.add_to(&mut status, &layout);

@@ -50,6 +50,7 @@ impl Process {
             feeds: ringfort_feed::Feeds::new(catalog.clone()),
             identities: IdentityService::new(catalog.clone(), &[], &[]),
             notifier: ringfort_notify::Notifier::new(catalog.clone(), Default::default()),
+            replicator: ringfort_replication::Replicator::new(catalog.clone(), Default::default()),
             tiers: ringfort_tiers::Tiers::new(ringfort_objects::Objects::new(catalog.clone())),
             access: AdminAccess {
                 token_hash: hash_token(token),

@@ -1,6 +1,7 @@
 //! `ringfort bucket feed` and `ringfort bucket watch`.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{moment, print_json, print_table, printable, span};
 use crate::commands::wait;
 use crate::failure::Failure;
@@ -8,7 +9,8 @@ use crate::settings::DurationArg;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::feed::{
-    ChangeFeed, EventInfo, EventsQuery, FeedInfo, GetEvents, GetFeed, PutFeed, SubscriptionInfo,
+    ChangeFeed, EventInfo, EventsQuery, FeedInfo, GetEvents, GetFeed, PostFeedGaps, PutFeed,
+    SubscriptionInfo,
 };
 use ringfort_s3::time::iso8601;
 use std::io::{ErrorKind, Write as _};
@@ -25,6 +27,8 @@ pub(crate) enum FeedCommand {
     Retention(RetentionArgs),
     /// Show a feed, and how far its consumers have got
     Status(FeedArgs),
+    /// Accept that events were lost, so that `doctor` no longer reports it
+    AcceptGaps(FeedArgs),
 }
 
 /// Which bucket.
@@ -78,6 +82,7 @@ pub(crate) async fn run(command: FeedCommand) -> Result<(), Failure> {
             (args.bucket, change(None, Some(args.retention.0.as_secs())))
         }
         FeedCommand::Status(args) => (args, None),
+        FeedCommand::AcceptGaps(args) => return accept_gaps(args).await,
     };
     let client = args.admin.client()?;
     let name = args.name.clone();
@@ -90,6 +95,22 @@ pub(crate) async fn run(command: FeedCommand) -> Result<(), Failure> {
         return print_json(&info);
     }
     print_feed(&info);
+    Ok(())
+}
+
+async fn accept_gaps(args: FeedArgs) -> Result<(), Failure> {
+    let (client, name) = (args.admin.client()?, args.name);
+    let accepted = client
+        .call(PostFeedGaps { name })
+        .await
+        .map_err(needs_upgrade)?;
+    if args.admin.json {
+        return print_json(&accepted);
+    }
+    match accepted.subscriptions.join(", ").as_str() {
+        "" => anstream::println!("there are no gaps to accept"),
+        names => anstream::println!("accepted the gaps of {}", printable(names)),
+    }
     Ok(())
 }
 
@@ -120,9 +141,12 @@ pub(crate) fn print_subscriptions(subscriptions: &[SubscriptionInfo]) {
         vec![
             it.name.clone(),
             it.bucket.clone(),
-            moment(it.delivered_before_ms),
+            match it.delivered_before_ms {
+                0 => "unknown".to_owned(),
+                time_ms => moment(time_ms),
+            },
             span(it.lag_ms / 1_000),
-            it.last_gap_ms.map_or("0".to_owned(), |last_ms| {
+            it.last_gap_ms.map_or(it.gaps.to_string(), |last_ms| {
                 format!("{}, last {}", it.gaps, moment(last_ms))
             }),
             it.last_error.clone().unwrap_or_default(),

@@ -1,5 +1,6 @@
 //! `ringfort import`: starts and follows the gateways' job.
 
+mod causes;
 mod show;
 mod start;
 
@@ -10,7 +11,7 @@ use crate::failure::{FAILED, Failure, INCOMPLETE};
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::import::{
-    ConsentQuery, GetImport, ImportAction, ImportConsent, ImportInfo, ImportState,
+    ConsentQuery, GetImport, ImportAction, ImportConsent, ImportInfo, ImportOutcome, ImportState,
     PostImportAction, PutImport,
 };
 use std::process::ExitCode;
@@ -184,17 +185,9 @@ fn assess(info: ImportInfo, awaited: &ImportInfo) -> Verdict<ImportInfo> {
 }
 
 fn exit_code(info: &ImportInfo) -> u8 {
-    let is_too_large = info.is_dry_run && info.fits == Some(false);
-    let is_open = info.state == ImportState::Done && !info.is_dry_run;
-    if info.error.is_some()
-        || is_too_large
-        || info.state == ImportState::Cancelled
-        || (info.failed > 0 && !is_open)
-    {
-        FAILED
-    } else if info.skipped > 0 || info.failed > 0 {
-        INCOMPLETE
-    } else {
-        0
+    match info.outcome() {
+        ImportOutcome::Complete => 0,
+        ImportOutcome::Incomplete => INCOMPLETE,
+        ImportOutcome::Failed => FAILED,
     }
 }

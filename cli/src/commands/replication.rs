@@ -9,41 +9,53 @@ use clap::{Args, Subcommand};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::message::GetStatus;
 use ringfort_admin_api::replication::{
-    AddReplication, ChangeLinks, CompareRequest, DifferenceKind, GetBucketLinks, GetLinks,
-    GetRetryQueue, LinkAction, LinkInfo, LinkList, LinkState, ParkedKeyInfo, PostComparison,
-    PostLinkAction, PostReplicationRule, RetryQueueQuery,
+    AddReplication, Arrival, ChangeLinks, CheckCopies, CheckedCopies, CompareRequest,
+    DifferenceKind, GetBucketLinks, GetLinks, GetRetryQueue, LinkAction, LinkInfo, LinkList,
+    ParkedKeyInfo, PostComparison, PostCopyCheck, PostLinkAction, PostReplicationRule,
+    RetryQueueQuery,
 };
 use serde::Serialize;
 use serde_json::json;
+use std::cell::Cell;
 use std::process::ExitCode;
 use std::time::Duration;
 
 /// How long `--wait` bears a failure. One whose cause is gone shows until the link's next attempt.
 const PATIENCE: Duration = Duration::from_secs(30);
+/// The pause after a check that has not ended the wait. The remote's owner may pay for each.
+const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
 /// What to do.
 #[derive(Subcommand)]
 pub(crate) enum ReplicationCommand {
     /// Replicate a bucket: create the destination, enable versioning on both sides, and add a rule
     Add(Box<AddArgs>),
-    /// Show until when everything has arrived, and the keys that keep failing. Exit code 1 if something fails or is paused
+    /// Show until when everything has arrived, and the keys that keep failing. Exit code 1 if something fails, is paused or is missing
     Status {
         /// Only this bucket
         bucket: Option<String>,
-        /// Wait until everything that was written before this command has arrived. Exit code 1 if nothing is replicated, or after 30 s of failure
+        /// Wait until everything that was written before this command has arrived, and check the destination. Exit code 1 if nothing is replicated, or after 30 s of failure
         #[arg(long)]
         wait: bool,
         #[command(flatten)]
         admin: AdminArgs,
     },
     /// Compare a bucket's versions with its copies. Exit code 1 if a copy lacks something, or has another current version
-    Compare(LinkArgs),
+    Compare {
+        #[command(flatten)]
+        link: LinkArgs,
+        /// Accept what `resync` cannot mend, so that `doctor` no longer reports it
+        #[arg(long)]
+        accept: bool,
+    },
     /// Try the keys that keep failing now
     Retry(LinkArgs),
     /// Go on after `unsafe-recover`, which pauses replication
     Resume(LinkArgs),
     /// Look at every key again, and send what the destination lacks
     Resync(LinkArgs),
+    /// Create a lost destination or enable its versioning again, and send what it lacks
+    Repair(LinkArgs),
     /// Stop replicating a bucket. The copy stays
     Remove(LinkArgs),
 }
@@ -115,10 +127,11 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
             wait,
             admin,
         } => return status(&admin, bucket.as_deref(), wait).await,
-        ReplicationCommand::Compare(args) => return compare(&args).await,
+        ReplicationCommand::Compare { link, accept } => return compare(&link, accept).await,
         ReplicationCommand::Retry(args) => (args, LinkAction::Retry),
         ReplicationCommand::Resume(args) => (args, LinkAction::Resume),
         ReplicationCommand::Resync(args) => (args, LinkAction::Resync),
+        ReplicationCommand::Repair(args) => (args, LinkAction::Repair),
         ReplicationCommand::Remove(args) => (args, LinkAction::Remove),
     };
     let (client, target) = (args.admin.client()?, args.to);
@@ -168,13 +181,9 @@ fn show(admin: &AdminArgs, list: &LinkList) -> Result<ExitCode, Failure> {
 
 fn print_link(link: &LinkInfo) {
     anstream::println!("{}", link.sentence());
-    if let Some(error) = &link.error {
+    if let Some(error) = link.last_error() {
         anstream::println!("  {}", printable(error));
     }
-}
-
-fn needs_attention(link: &LinkInfo) -> bool {
-    matches!(link.state, LinkState::Failing | LinkState::Paused) || link.parked_keys > 0
 }
 
 #[derive(Serialize)]
@@ -194,19 +203,24 @@ async fn links(client: &AdminClient, bucket: Option<&str>) -> Result<LinkList, A
 
 async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<ExitCode, Failure> {
     let client = admin.client()?;
-    let mut list = links(&client, bucket).await.map_err(failure)?;
-    if wait {
+    let list = links(&client, bucket).await.map_err(failure)?;
+    let (links, has_failed) = if !wait || list.links.is_empty() {
+        // A script that fails over must not take a missing link for a complete copy.
+        let has_failed = wait || list.links.iter().any(LinkInfo::is_blocked);
+        (list.links, has_failed)
+    } else if list.links.iter().all(|it| it.evidence.is_some()) {
+        wait_for_checks(admin, &client, list.links).await?
+    } else {
         // The cluster's clock counts, not this machine's.
         let began_ms = client.call(GetStatus {}).await.map_err(failure)?.at_ms;
         let request = || links(&client, bucket);
-        list = wait::until(admin.json, Some(list), request, |list| {
-            assess(list, began_ms)
-        })
-        .await?;
-    }
-    let links = list.links;
-    // A script that fails over must not take a missing link for a complete copy.
-    let has_failed = links.iter().any(needs_attention) || (wait && links.is_empty());
+        let assess = |list| assess_by_time(list, began_ms);
+        let links = wait::until(admin.json, Some(list), request, assess)
+            .await?
+            .links;
+        let has_failed = links.is_empty() || links.iter().any(LinkInfo::is_blocked);
+        (links, has_failed)
+    };
     let mut reports = Vec::new();
     for link in links {
         let parked = parked_keys(&client, &link).await?;
@@ -228,9 +242,58 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
     Ok(ExitCode::from(if has_failed { FAILED } else { 0 }))
 }
 
-/// The wait is over when every link is well, and has delivered what was written before `began_ms`.
-fn assess(list: LinkList, began_ms: u64) -> Verdict<LinkList> {
-    if let Some(link) = list.links.iter().find(|it| needs_attention(it)) {
+/// Waits for one bucket after the other, up to the first that fails. Returns the links, and whether one has.
+async fn wait_for_checks(
+    admin: &AdminArgs,
+    client: &AdminClient,
+    mut links: Vec<LinkInfo>,
+) -> Result<(Vec<LinkInfo>, bool), Failure> {
+    let mut buckets: Vec<String> = links.iter().map(|it| it.bucket.clone()).collect();
+    buckets.dedup();
+    for bucket in buckets {
+        let (position, was_checked) = (Cell::new(None), Cell::new(false));
+        let request = || async {
+            if was_checked.take() {
+                tokio::time::sleep(CHECK_PAUSE).await;
+            }
+            let body = CheckCopies {
+                position: position.get(),
+            };
+            client
+                .call(PostCopyCheck {
+                    bucket: bucket.clone(),
+                    body,
+                })
+                .await
+        };
+        let assess = |copies: CheckedCopies| {
+            position.set(Some(copies.position));
+            was_checked.set(copies.is_checked);
+            match copies.arrival() {
+                Arrival::Confirmed => Verdict::Done((copies.links, false)),
+                Arrival::Waiting(why) => Verdict::Waiting(Progress::new(why)),
+                Arrival::Blocked(why) => Verdict::Blocked {
+                    progress: Progress::new(why),
+                    patience: PATIENCE,
+                    outcome: Ok((copies.links, true)),
+                },
+            }
+        };
+        let (checked, has_failed) = wait::until(admin.json, None, request, assess).await?;
+        let place = links.iter().position(|it| it.bucket == bucket).unwrap_or(0);
+        links.retain(|it| it.bucket != bucket);
+        links.splice(place..place, checked);
+        if has_failed {
+            return Ok((links, true));
+        }
+    }
+    Ok((links, false))
+}
+
+/// For a server before 0.4.0, which tells only times: the wait is over when every link is well, and has delivered what was
+/// written before `began_ms`.
+fn assess_by_time(list: LinkList, began_ms: u64) -> Verdict<LinkList> {
+    if let Some(link) = list.links.iter().find(|it| it.is_blocked()) {
         return Verdict::Blocked {
             progress: Progress::new(link.sentence()),
             patience: PATIENCE,
@@ -264,7 +327,7 @@ async fn parked_keys(client: &AdminClient, link: &LinkInfo) -> Result<Vec<Parked
     Ok(keys)
 }
 
-async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
+async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     let mut links = client
         .call(GetBucketLinks {
@@ -284,7 +347,9 @@ async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
         let mut request = CompareRequest {
             target: link.destination(),
             after: None,
+            accept,
         };
+        let mut accepted = Vec::new();
         let (mut keys, mut faults, mut differences) = (0, 0_u64, Vec::new());
         loop {
             let body = request.clone();
@@ -296,7 +361,9 @@ async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
                 .await;
             let page = page.map_err(failure)?;
             for difference in page.differences {
-                faults += u64::from(difference.kind.is_fault());
+                faults += u64::from(
+                    difference.kind.is_fault() && !page.accepted.contains(&difference.key),
+                );
                 if args.admin.json {
                     differences.push(difference);
                 } else {
@@ -304,6 +371,10 @@ async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
                     anstream::println!("{}: {what}", printable(&difference.key));
                 }
             }
+            for key in page.accepted.iter().filter(|_| !args.admin.json) {
+                anstream::println!("{}: accepted", printable(key));
+            }
+            accepted.extend(page.accepted);
             keys += page.keys;
             request.after = page.next;
             if request.after.is_none() {
@@ -318,7 +389,7 @@ async fn compare(args: &LinkArgs) -> Result<ExitCode, Failure> {
             );
         }
         reports.push(
-            json!({ "bucket": bucket, "target": target, "keys": keys, "differences": differences }),
+            json!({ "bucket": bucket, "target": target, "keys": keys, "differences": differences, "accepted": accepted }),
         );
     }
     if args.admin.json {

@@ -223,14 +223,20 @@ fn row(target: TargetInfo) -> Vec<String> {
         true => "all".to_owned(),
         false => target.accounts.join(","),
     };
+    let gap = target.buckets.iter().find(|it| it.last_gap_ms.is_some());
+    let gap = gap.map(|it| format!("events of {} were lost: see `ringfort doctor`", it.bucket));
+    let buckets = match target.buckets.iter().filter(|it| it.is_removed).count() {
+        0 => target.buckets.len().to_string(),
+        removed => format!("{} ({removed} removed)", target.buckets.len()),
+    };
     vec![
         target.name,
         target.arn,
         target.address.unwrap_or_default(),
         accounts,
-        target.buckets.len().to_string(),
+        buckets,
         span(target.lag_ms / 1000),
-        target.last_error.unwrap_or_default(),
+        target.last_error.or(gap).unwrap_or_default(),
     ]
 }
 

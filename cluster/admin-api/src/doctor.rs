@@ -10,6 +10,7 @@ mod damage;
 mod disks;
 mod feeds;
 mod foreign;
+mod imports;
 mod jobs;
 mod kms;
 mod nodes;
@@ -41,6 +42,7 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (redundancy::look, ClaimKind::Redundant),
     (feeds::look, ClaimKind::Events),
     (replication::look, ClaimKind::RemoteCopy),
+    (imports::look, ClaimKind::Import),
     (tiers::look, ClaimKind::Tier),
     (jobs::look, ClaimKind::Jobs),
 ];
@@ -50,6 +52,9 @@ const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
     damage::claims,
     cluster::claims,
     redundancy::claims,
+    replication::claims,
+    feeds::claims,
+    imports::claims,
     jobs::claims,
 ];
 

@@ -13,6 +13,10 @@ endpoints! {
     pub PutFeed(name): PUT "/admin/v1/buckets/{name}/feed",
         body: ChangeFeed, response: FeedInfo;
 
+    /// Accepts that events of a bucket are lost, also those of a removed bucket with its name.
+    pub PostFeedGaps(name): POST "/admin/v1/buckets/{name}/feed/accept-gaps",
+        response: AcceptedGaps;
+
     /// Reads the next events of a bucket's feed. With a cursor, it waits a few seconds for some.
     pub GetEvents(name): GET "/admin/v1/buckets/{name}/events",
         query: EventsQuery, response: EventPage;
@@ -20,6 +24,22 @@ endpoints! {
 
 /// A subscription that lags by this much is shown in the cluster's status.
 pub const LAG_SHOWN_MS: u64 = 60_000;
+
+/// A place in a feed's log. Unlike a time, it depends on no clock.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
+pub struct FeedPosition {
+    /// The cluster's era.
+    pub era: u32,
+    /// The number of a batch in that era.
+    pub batch: u64,
+}
+
+/// The gaps that an operator has accepted.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct AcceptedGaps {
+    /// The subscriptions that had any.
+    pub subscriptions: Vec<String>,
+}
 
 /// What to change; the rest stays.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -57,7 +77,8 @@ pub struct SubscriptionInfo {
     pub bucket: String,
     /// The consumer's kind, a slash, and its target.
     pub name: String,
-    /// Every change that was acknowledged before this time has been delivered, except in gaps.
+    /// Every change that was acknowledged before this time has been delivered, except in gaps. 0: a clock has gone back, so
+    /// the time is unknown.
     pub delivered_before_ms: u64,
     /// How long ago that was, in milliseconds; 0 if it has caught up.
     pub lag_ms: u64,
@@ -65,7 +86,7 @@ pub struct SubscriptionInfo {
     pub last_error: Option<String>,
     /// How often it went on although events may have been missing.
     pub gaps: u64,
-    /// When it did so last.
+    /// When it did so last; `None` once an operator has accepted that.
     pub last_gap_ms: Option<u64>,
 }
 

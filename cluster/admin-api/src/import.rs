@@ -242,6 +242,37 @@ pub struct ImportInfo {
     pub error: Option<String>,
 }
 
+/// How an import has fared so far.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportOutcome {
+    /// Nothing was left behind.
+    Complete,
+    /// Items cannot be carried over, or an operator has opened the buckets without them.
+    Incomplete,
+    /// It cannot end as it is, or was cancelled.
+    Failed,
+}
+
+impl ImportInfo {
+    /// The verdict that exit codes and `doctor` present.
+    #[must_use]
+    pub fn outcome(&self) -> ImportOutcome {
+        let is_too_large = self.is_dry_run && self.fits == Some(false);
+        let is_open = self.state == ImportState::Done && !self.is_dry_run;
+        if self.error.is_some()
+            || is_too_large
+            || self.state == ImportState::Cancelled
+            || (self.failed > 0 && !is_open)
+        {
+            ImportOutcome::Failed
+        } else if self.skipped > 0 || self.failed > 0 {
+            ImportOutcome::Incomplete
+        } else {
+            ImportOutcome::Complete
+        }
+    }
+}
+
 /// All imports.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct ImportList {

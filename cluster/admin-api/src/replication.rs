@@ -1,7 +1,15 @@
 //! Remotes, and the replication of buckets to them.
 
+mod check;
+
+pub use check::{
+    Arrival, CheckCopies, CheckedCopies, CopyEvidence, CopyFaults, LAG_MAX_MS, LinkProblem,
+    PostCopyCheck, UNVERSIONED, needs_repair,
+};
+
 use crate::client::REMOTE_TIMEOUT;
 use crate::endpoints;
+use crate::feed::FeedPosition;
 use crate::figures::{moment, span};
 use crate::message::Deleted;
 use serde::{Deserialize, Deserializer, Serialize};
@@ -37,15 +45,15 @@ endpoints! {
     pub PostReplicationRule(bucket): POST "/admin/v1/replication/{bucket}/rules",
         body: AddReplication, response: LinkList, timeout: REMOTE_TIMEOUT;
 
-    /// Retries, resumes, repeats or ends a bucket's replication.
+    /// Retries, resumes, repeats, repairs or ends a bucket's replication.
     pub PostLinkAction(bucket): POST "/admin/v1/replication/{bucket}",
-        body: ChangeLinks, response: LinkList;
+        body: ChangeLinks, response: LinkList, timeout: REMOTE_TIMEOUT;
 
     /// Shows a page of the keys that keep failing.
     pub GetRetryQueue(bucket): GET "/admin/v1/replication/{bucket}/parked",
         query: RetryQueueQuery, response: ParkedPage;
 
-    /// Compares a page of a bucket's keys with its copy.
+    /// Compares a page of a bucket's keys with its copy, and records the faults. `accept` also needs `admin:ManageReplication`.
     pub PostComparison(bucket): POST "/admin/v1/replication/{bucket}/compare",
         body: CompareRequest, response: ComparePage, timeout: REMOTE_TIMEOUT;
 }
@@ -156,6 +164,8 @@ pub enum LinkAction {
     Resume,
     /// Look at every key again.
     Resync,
+    /// Create the destination or enable its versioning again, and look at every key.
+    Repair,
     /// Remove its rules. The copy stays.
     Remove,
 }
@@ -197,7 +207,8 @@ pub struct LinkInfo {
     pub state: LinkState,
     /// Whether the destination is a Ringfort, which keeps ids and dates; `None` until it has answered.
     pub is_exact: Option<bool>,
-    /// Every change that was acknowledged before this time has arrived. `None` while it copies or is paused.
+    /// Every change that was acknowledged before this time has arrived. `None` while it copies or is paused, or
+    /// after a clock has gone back.
     pub arrived_before_ms: Option<u64>,
     /// How far it is behind, apart from its parked keys.
     pub lag_ms: Option<u64>,
@@ -207,6 +218,12 @@ pub struct LinkInfo {
     pub parked_keys: u64,
     /// Why it is failing or paused.
     pub error: Option<String>,
+    /// Where its unsent events begin; `None` if it has sent the whole log.
+    #[serde(default)]
+    pub next_unsent: Option<FeedPosition>,
+    /// What is known about the copy; `None`: the server's release does not say.
+    #[serde(default)]
+    pub evidence: Option<CopyEvidence>,
 }
 
 impl LinkInfo {
@@ -225,14 +242,42 @@ impl LinkInfo {
             LinkState::Paused => parts.push("PAUSED".to_owned()),
             LinkState::Copying | LinkState::Following => {}
         }
+        let evidence = self.evidence.clone().unwrap_or_default();
+        let is_gone = self.last_error().is_some_and(needs_repair);
+        if !evidence.faults.is_empty() {
+            parts.push(format!("INCOMPLETE: {}", evidence.faults.sentence()));
+        } else if self.state == LinkState::Following && evidence.error.is_some() {
+            parts.push("NOT CONFIRMED".to_owned());
+        }
+        let is_in_doubt = is_gone
+            || evidence.error.is_some()
+            || evidence.gap_ms.is_some()
+            || !evidence.faults.is_empty();
+        let verb = if is_in_doubt {
+            "was sent"
+        } else {
+            "has arrived"
+        };
         match (self.arrived_before_ms, self.copied_keys) {
-            (Some(ms), _) => parts.push(format!("everything before {} has arrived", moment(ms))),
+            (Some(ms), _) => parts.push(format!("everything before {} {verb}", moment(ms))),
             (None, _) if self.state == LinkState::Paused => {}
+            (None, None) if self.state != LinkState::Copying => {
+                parts.push("changes are waiting".to_owned())
+            }
             (None, keys) => parts.push(format!("copying, {} keys so far", keys.unwrap_or(0))),
         }
         parts.extend(self.lag_ms.map(|ms| format!("lag {}", span(ms / 1_000))));
         if self.parked_keys > 0 {
             parts.push(format!("keys that keep failing: {}", self.parked_keys));
+        }
+        if evidence.gap_ms.is_some() || evidence.withholds_deletes {
+            parts.push("DELETIONS MAY BE MISSING".to_owned());
+        }
+        if evidence.extra_keys > 0 {
+            parts.push(format!(
+                "keys whose current version there is not here: {}",
+                evidence.extra_keys
+            ));
         }
         format!(
             "{} to {}: {}",
@@ -271,13 +316,16 @@ pub struct ParkedPage {
 }
 
 /// Asks for a page of a comparison.
-#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct CompareRequest {
     /// `REMOTE/BUCKET`.
     pub target: String,
     /// The `next` of the previous page; `None` for the first.
     pub after: Option<String>,
+    /// Whether to accept the faults that a copy cannot mend, and deletions that may be missing.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub accept: bool,
 }
 
 /// How consecutive keys compare.
@@ -287,6 +335,9 @@ pub struct ComparePage {
     pub keys: u64,
     /// The keys that differ.
     pub differences: Vec<Difference>,
+    /// The keys whose faults were accepted.
+    #[serde(default)]
+    pub accepted: Vec<String>,
     /// Where to continue; `None` after the last page.
     pub next: Option<String>,
 }

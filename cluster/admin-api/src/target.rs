@@ -139,6 +139,12 @@ pub struct TargetUse {
     pub gaps: u64,
     /// Why delivery is failing.
     pub last_error: Option<String>,
+    /// When events were last lost, unless an operator has accepted that.
+    #[serde(default)]
+    pub last_gap_ms: Option<u64>,
+    /// Whether the bucket was removed. It is listed until its events are delivered.
+    #[serde(default)]
+    pub is_removed: bool,
 }
 
 /// All targets.

@@ -18,7 +18,6 @@ use ringfort_wire::message::ChangeMark;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::task::JoinSet;
 use tokio::time::Instant;
@@ -70,7 +69,6 @@ impl Feeds {
     #[boxed]
     pub async fn run(self) {
         self.shared.behind.lock().clear();
-        self.shared.has_job.store(true, Ordering::Relaxed);
         let environment = self.catalog().coordinator().environment();
         tokio::join!(
             self.survey_forever(),

@@ -13,6 +13,7 @@ mod publisher;
 mod reader;
 mod recent;
 mod recorder;
+mod search;
 mod status;
 mod subscription;
 mod upkeep;
@@ -22,6 +23,7 @@ pub use consumer::{Consumer, Delivery};
 pub use json::s3_record;
 pub use reader::Gap;
 pub use recorder::{OUTBOX_MAX, OutboxFull, Recorder};
+pub use search::FoundSubscriptions;
 pub use status::{FeedStatus, SubscriptionStatus};
 pub use watch::{Cursor, Start, Watch, WatchError};
 
@@ -32,9 +34,8 @@ use ringfort_catalog::{Bucket, Catalog};
 use ringfort_coordinator::FeedSurvey;
 use ringfort_jobs::LeaseTerms;
 use ringfort_types::id::BucketId;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::Notify;
 use tokio::time::Instant;
@@ -69,8 +70,8 @@ struct Shared {
     trim_due_ms: Mutex<BTreeMap<BucketId, u64>>,
     /// Tells the job that this process uses a feed, so that its surveys speed up.
     in_use: Notify,
-    /// Whether this process runs the job.
-    has_job: AtomicBool,
+    /// The logs in which this process has seen a gap that nobody had accepted.
+    with_gaps: Mutex<BTreeSet<BucketId>>,
     /// The subscriptions that were behind when they were last looked at.
     behind: Mutex<BTreeMap<SubscriptionKey, SubscriptionStatus>>,
 }
@@ -88,7 +89,7 @@ impl Feeds {
                 to_trim: Inbox::new(),
                 trim_due_ms: Mutex::default(),
                 in_use: Notify::new(),
-                has_job: AtomicBool::new(false),
+                with_gaps: Mutex::default(),
                 behind: Mutex::default(),
             }),
             publishers: Arc::default(),

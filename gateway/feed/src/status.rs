@@ -1,32 +1,30 @@
 //! How far a feed and its subscriptions have got.
 
 use crate::Feeds;
-use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::{Bucket, CatalogError, FeedLog, LogPosition, Progress, Subscription};
-use ringfort_coordinator::FeedSurvey;
+use ringfort_coordinator::{FeedSurvey, ReadError};
 use ringfort_jobs::Lease;
-use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
+use tokio::time::Instant;
 
 /// How old a survey may be for a status.
 const SURVEY_AGE_MAX: Duration = Duration::from_secs(1);
+/// How long a survey tells the nodes' time.
+const CLOCK_AGE_MAX: Duration = Duration::from_secs(10);
 /// How far the clock that has dated a subscription may be ahead.
 const SKEW_MS: u64 = 1_000;
-
-/// How long a process without the job looks for subscriptions that are behind, and at how many feeds at once.
-const SEARCH_FOR: Duration = Duration::from_secs(2);
-const SEARCHED_AT_ONCE: usize = 32;
 
 /// The state of one bucket's feed. Times are in milliseconds since 1970.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct FeedStatus {
     /// Every change that was acknowledged before this time is in the log. `None` while a shard has no majority.
     pub published_before_ms: Option<u64>,
+    /// The time by the nodes' clocks.
+    pub clock_ms: u64,
     /// How many batches the log holds.
     pub batches: u64,
     /// Its subscriptions.
@@ -41,17 +39,22 @@ pub struct SubscriptionStatus {
     /// The subscription's name.
     pub name: String,
     /// Every change that was acknowledged before this time, and after the subscription began, has been delivered or was in a gap.
+    /// It is 0 if a clock has gone back since, and no such time is known.
     pub delivered_before_ms: u64,
     /// How long ago that was, in milliseconds; 0 if it has delivered the whole log.
     pub lag_ms: u64,
-    /// How many batches wait for it. [`Feeds::find_behind`] only tells whether any does.
+    /// How many batches wait for it. [`Feeds::search`] only tells whether any does.
     pub backlog_batches: u64,
     /// Why the last try failed. The next success clears it.
     pub last_error: Option<String>,
     /// How often it went on although events may have been missing.
     pub gaps: u64,
-    /// When it did so last.
+    /// When it did so last, unless an operator has accepted that.
     pub last_gap_ms: Option<u64>,
+    /// The next batch that it delivers.
+    pub next: LogPosition,
+    /// Whether its bucket was removed. Only [`Feeds::search`] finds those.
+    pub is_removed: bool,
 }
 
 impl Feeds {
@@ -74,9 +77,9 @@ impl Feeds {
                 .look_ahead(&log, bucket, &subscription.name, &progress)
                 .await?;
             if status.backlog_batches == 0 {
-                status.delivered_before_ms = status
-                    .delivered_before_ms
-                    .max(published_before_ms.unwrap_or(0));
+                // The stored time may come from a clock that was ahead.
+                status.delivered_before_ms =
+                    published_before_ms.unwrap_or(status.delivered_before_ms);
             } else if progress.next.era == end.era {
                 status.backlog_batches = end.batch.saturating_sub(progress.next.batch).max(1);
             }
@@ -84,54 +87,48 @@ impl Feeds {
         }
         Ok(FeedStatus {
             published_before_ms,
+            clock_ms: self.clock_ms(),
             batches: end.batch.saturating_sub(first),
             subscriptions,
         })
     }
 
+    /// Publishes the bucket's outboxes, and returns a position after every change that was acknowledged before the call. No clock
+    /// takes part.
+    ///
+    /// # Errors
+    /// If a shard has no majority, or the log cannot be read or written.
+    #[boxed]
+    pub async fn barrier(&self, bucket: &Bucket) -> Result<LogPosition, CatalogError> {
+        let survey = self
+            .catalog()
+            .coordinator()
+            .survey_feeds(&BTreeMap::new())
+            .await;
+        let survey = survey.filter(|it| it.published_before_ms(bucket.reference).is_some());
+        let survey = survey.ok_or_else(|| {
+            ReadError::NotEnoughReplicas("a shard of the bucket has no majority".to_owned())
+        })?;
+        let id = bucket.reference.id;
+        let disks = survey
+            .disks
+            .iter()
+            .filter(|(_, said)| said.pending.iter().any(|it| it.bucket == id));
+        let disks: Vec<_> = disks.map(|(disk, _)| *disk).collect();
+        if !disks.is_empty() {
+            self.scan_outboxes(id, &disks, u64::MAX).await?;
+        }
+        self.catalog().feed_log(id).end(0).await
+    }
+
     /// The subscriptions of all buckets that have not delivered their whole log, as [`Feeds::run`] last saw them. Reads nothing.
     pub(crate) fn behind(&self) -> Vec<SubscriptionStatus> {
-        let now_ms = self.now_ms();
         let behind = self.shared.behind.lock();
         let aged = behind.values().map(|status| SubscriptionStatus {
-            lag_ms: now_ms.saturating_sub(status.delivered_before_ms),
+            lag_ms: self.lag_ms(status.delivered_before_ms),
             ..status.clone()
         });
         aged.collect()
-    }
-
-    /// The subscriptions of all buckets that have not delivered their whole log. A node that serves no S3 has to read every feed
-    /// for this, and leaves out those that it cannot read in time.
-    pub async fn find_behind(&self) -> Vec<SubscriptionStatus> {
-        if self.shared.has_job.load(Ordering::Relaxed) {
-            return self.behind();
-        }
-        let logs = stream::once(self.catalog().feed_logs().boxed());
-        let logs = logs.flat_map(|logs| stream::iter(logs.unwrap_or_default()));
-        let found = logs
-            .map(|log| self.read_behind(log).boxed())
-            .buffer_unordered(SEARCHED_AT_ONCE);
-        let found: Vec<_> = found
-            .take_until(tokio::time::sleep(SEARCH_FOR))
-            .boxed()
-            .collect()
-            .await;
-        found.into_iter().flatten().flatten().collect()
-    }
-
-    async fn read_behind(&self, log: BucketId) -> Result<Vec<SubscriptionStatus>, CatalogError> {
-        let Some(owner) = self.catalog().feed_owner(log).await? else {
-            return Ok(Vec::new());
-        };
-        let (log, mut behind) = (self.catalog().feed_log(log), Vec::new());
-        for subscription in &owner.bucket.feed.subscriptions {
-            let progress = progress_of(subscription, log.progress(&subscription.name).await?.get());
-            let status = self
-                .look_ahead(&log, &owner.bucket, &subscription.name, &progress)
-                .await?;
-            behind.extend(Some(status).filter(|it| it.backlog_batches > 0));
-        }
-        Ok(behind)
     }
 
     /// A subscription's status, by its progress and the batch after it.
@@ -151,8 +148,11 @@ impl Feeds {
             return Ok(status);
         }
         if let Some(batch) = next {
-            status.delivered_before_ms = status.delivered_before_ms.max(batch.published_before_ms);
-            status.lag_ms = self.now_ms().saturating_sub(status.delivered_before_ms);
+            let time_ms = self.later_past(status.delivered_before_ms, batch.published_before_ms);
+            // The present may have caught up with a time from a clock that was ahead.
+            let waiting = batch.events.iter().map(|it| it.event.time_ms);
+            status.delivered_before_ms = waiting.fold(time_ms, u64::min);
+            status.lag_ms = self.lag_ms(status.delivered_before_ms);
         } else {
             (status.lag_ms, status.backlog_batches) = (0, 0);
         }
@@ -165,29 +165,62 @@ impl Feeds {
         name: &str,
         progress: &Progress,
     ) -> SubscriptionStatus {
+        let delivered_before_ms = self.later_past(progress.delivered_before_ms, 0);
+        if progress.last_gap_ms.is_some() {
+            self.shared
+                .with_gaps
+                .lock()
+                .insert(bucket.reference.id.feed_log());
+        }
         SubscriptionStatus {
             bucket: bucket.name.as_str().to_owned(),
             name: name.to_owned(),
-            delivered_before_ms: progress.delivered_before_ms,
-            lag_ms: self.now_ms().saturating_sub(progress.delivered_before_ms),
+            delivered_before_ms,
+            lag_ms: self.lag_ms(delivered_before_ms),
             backlog_batches: 1,
             last_error: progress.last_error.clone(),
             gaps: progress.gaps,
             last_gap_ms: progress.last_gap_ms,
+            next: progress.next,
+            is_removed: false,
         }
+    }
+
+    /// The later of two times, or 0. One in the future comes from a clock that was ahead, and does not count.
+    pub(crate) fn later_past(&self, one_ms: u64, other_ms: u64) -> u64 {
+        let now_ms = self.clock_ms();
+        let past = [one_ms, other_ms].into_iter().filter(|it| *it <= now_ms);
+        past.max().unwrap_or(0)
+    }
+
+    pub(crate) fn lag_ms(&self, delivered_before_ms: u64) -> u64 {
+        match delivered_before_ms {
+            0 => 0,
+            time_ms => self.now_ms().min(self.clock_ms()).saturating_sub(time_ms),
+        }
+    }
+
+    /// The time by the nodes' clocks, if they were asked lately. This process's own may be wrong.
+    pub(crate) fn clock_ms(&self) -> u64 {
+        let known = self.shared.survey.lock().clone();
+        let known = known.filter(|(ended, _)| ended.elapsed() < CLOCK_AGE_MAX);
+        known.map_or_else(
+            || self.now_ms(),
+            |(ended, survey)| {
+                survey.clock_ms() + u64::try_from(ended.elapsed().as_millis()).unwrap_or(0)
+            },
+        )
     }
 
     pub(crate) async fn recent_survey(&self) -> Option<Arc<FeedSurvey>> {
         let known = self.shared.survey.lock().clone();
-        match known.filter(|(ended, _)| ended.elapsed() < SURVEY_AGE_MAX) {
-            Some((_, survey)) => Some(survey),
-            None => self
-                .catalog()
-                .coordinator()
-                .survey_feeds(&BTreeMap::new())
-                .await
-                .map(Arc::new),
+        if let Some((_, survey)) = known.filter(|(ended, _)| ended.elapsed() < SURVEY_AGE_MAX) {
+            return Some(survey);
         }
+        let coordinator = self.catalog().coordinator();
+        let survey = Arc::new(coordinator.survey_feeds(&BTreeMap::new()).await?);
+        *self.shared.survey.lock() = Some((Instant::now(), Arc::clone(&survey)));
+        Some(survey)
     }
 }
 

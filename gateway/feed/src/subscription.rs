@@ -251,7 +251,9 @@ impl HeldSubscription<'_> {
             metrics::delivered(name, events.len());
         }
         let before_ms = &mut self.progress.delivered_before_ms;
-        *before_ms = published_before_ms.unwrap_or(0).max(*before_ms);
+        *before_ms = self
+            .feeds
+            .later_past(*before_ms, published_before_ms.unwrap_or(0));
         Ok(Ok(()))
     }
 

@@ -159,7 +159,11 @@ impl Feeds {
         let is_published = survey.and_then(|it| it.published_before_ms(bucket)) > Some(end_ms);
         // The last events may have been published since the log was found empty.
         let log = self.catalog().feed_log(bucket.id);
-        if !is_published || log.end(0).await?.batch > log.first().await? {
+        // Its subscriptions' gaps stay on record until an operator accepts them.
+        if !is_published
+            || log.end(0).await?.batch > log.first().await?
+            || !self.subscriptions_of(owner).await?.is_empty()
+        {
             return Ok(Some(
                 end_ms.max(self.now_ms()) + REMOVED_KEPT_MS / SLACK_SHARE,
             ));

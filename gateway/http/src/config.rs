@@ -63,6 +63,8 @@ pub struct GatewayConfig {
     pub crowded_stall_timeout: Duration,
     /// How long a day of lifecycle rules lasts. Only tests make it shorter than 24 hours; the same on every gateway.
     pub lifecycle_day: Duration,
+    /// How often the destination of each replicated bucket is checked. Only tests change it.
+    pub replication_check_every: Duration,
     /// How often all versions are verified, and damaged ones checked again.
     pub verification: VerificationPace,
     /// The minimum size of every part of an upload but the last. Only tests make it smaller than S3's.
@@ -100,6 +102,7 @@ impl Default for GatewayConfig {
             download_stall_timeout: Duration::from_secs(300),
             crowded_stall_timeout: Duration::from_secs(25),
             lifecycle_day: Duration::from_hours(24),
+            replication_check_every: ringfort_replication::CHECK_EVERY,
             part_bytes_min: ringfort_objects::limits::PART_BYTES_MIN,
             verification: VerificationPace::default(),
             drain_delay: Duration::from_secs(1),

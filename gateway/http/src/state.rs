@@ -68,7 +68,8 @@ impl Gateway {
             tiers: Tiers::new(objects.clone()),
             objects,
             notifier,
-            replicator: Replicator::new(catalog.clone(), config.source_client.clone()),
+            replicator: Replicator::new(catalog.clone(), config.source_client.clone())
+                .checking_every(config.replication_check_every),
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
             identities: IdentityService::new(
                 catalog.clone(),

@@ -130,6 +130,17 @@ impl Imports<'_> {
         Ok(imports)
     }
 
+    /// The imports that have not ended, by name. Dry runs leave nothing behind, and are left out.
+    pub async fn unfinished(self) -> Result<Vec<ImportInfo>, ImportError> {
+        let mut imports = Vec::new();
+        for name in self.0.import_names().await? {
+            let job = self.find(&name).await?;
+            let job = job.filter(|it| !it.is_over() && it.goal != Goal::DryRun);
+            imports.extend(job.map(|it| it.info(&name, self.now_ms())));
+        }
+        Ok(imports)
+    }
+
     /// A page of the report on an import's current or last pass.
     pub async fn report(self, name: &str, page: u64) -> Result<ImportReport, ImportError> {
         let pass = self.get(name).await?.pass;

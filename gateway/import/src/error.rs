@@ -75,6 +75,9 @@ impl<E: Into<Self>> From<AppendError<E>> for WorkError {
     fn from(error: AppendError<E>) -> Self {
         match error {
             AppendError::Source(error) => error.into(),
+            AppendError::Mismatch(why) if why.ends_with("ETag") => Self::Inconsistent(format!(
+                "{why}. If the source's ETags are not MD5 digests, repeat `ringfort import start` with --opaque-etags"
+            )),
             AppendError::Mismatch(why) => Self::Inconsistent(why),
             AppendError::Invalid(why) => Self::Rejected(why),
             AppendError::Outdated => Self::Inconsistent("its history has changed here".to_owned()),

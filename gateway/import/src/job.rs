@@ -190,8 +190,7 @@ impl Job {
                 "the source is still changing, so the buckets stay closed: stop its writers, and run `ringfort import finish` again",
             ),
             Phase::Copying | Phase::Comparing | Phase::Configuring if self.pass.failed > 0 => Some(
-                "some items failed, so the buckets stay closed: do what they say, and run `ringfort import finish` again. \
-                 With --force they open as they are, for good: what has failed stays missing, outdated or undeleted",
+                "some items failed, so the buckets stay closed: remove the causes that the report names, and run `ringfort import finish` again",
             ),
             _ => None,
         }

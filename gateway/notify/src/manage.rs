@@ -2,8 +2,6 @@
 
 use crate::definition::{Address, StoredTarget};
 use crate::{Notifier, TestEvent};
-use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _};
 use ringfort_admin_api::target::{
     AddTarget, AddedTarget, TargetDefinition, TargetInfo, TargetKind, TargetUse,
 };
@@ -11,11 +9,13 @@ use ringfort_catalog::{
     AllowedAccounts, CatalogError, DefinitionError, DefinitionHead, DefinitionKind, Definitions,
 };
 use ringfort_feed::Feeds;
-use ringfort_s3::notification::{subscription_name, target_arn};
+use ringfort_s3::notification::{SUBSCRIPTION_KIND, target_arn};
 use ringfort_targets::SigningKey;
 use std::collections::BTreeMap;
+use std::time::Duration;
 
-const STATUS_READS_AT_ONCE: usize = 16;
+/// Shorter than a command waits for an answer.
+const SEARCH_MAX: Duration = Duration::from_secs(20);
 const SIGNING_KEY_BYTES: usize = 32;
 
 impl DefinitionKind for Notifier {
@@ -112,24 +112,24 @@ impl Notifier {
         Ok(definition.signing_secret.clone())
     }
 
-    /// How delivery stands for each bucket, by the target's name.
+    /// How delivery stands for each bucket, by the target's name. A removed bucket may still have events to deliver.
     async fn uses(&self, feeds: &Feeds) -> Result<BTreeMap<String, Vec<TargetUse>>, CatalogError> {
-        let mut buckets = self.catalog.list_buckets().await?;
-        buckets.retain(|bucket| !bucket.notifications.rules.is_empty());
-        let mut statuses = stream::iter(buckets)
-            .map(|bucket| async move { (feeds.status(&bucket).await, bucket) }.boxed())
-            .buffered(STATUS_READS_AT_ONCE);
+        let found = feeds.search(SEARCH_MAX).await;
+        if let Some(error) = found.error {
+            return Err(error);
+        }
+        let mut subscriptions = found.subscriptions;
+        subscriptions.sort_by(|one, other| one.bucket.cmp(&other.bucket));
         let mut uses = BTreeMap::<String, Vec<TargetUse>>::new();
-        while let Some((status, bucket)) = statuses.next().await {
-            let subscriptions = status?.subscriptions;
-            for target in bucket.notifications.targets() {
-                let name = subscription_name(target);
-                let found = subscriptions.iter().find(|it| it.name == name);
+        for status in subscriptions {
+            if let Some((SUBSCRIPTION_KIND, target)) = status.name.split_once('/') {
                 uses.entry(target.to_owned()).or_default().push(TargetUse {
-                    bucket: bucket.name.as_str().to_owned(),
-                    lag_ms: found.map_or(0, |it| it.lag_ms),
-                    gaps: found.map_or(0, |it| it.gaps),
-                    last_error: found.and_then(|it| it.last_error.clone()),
+                    bucket: status.bucket,
+                    lag_ms: status.lag_ms,
+                    gaps: status.gaps,
+                    last_error: status.last_error,
+                    last_gap_ms: status.last_gap_ms,
+                    is_removed: status.is_removed,
                 });
             }
         }

@@ -45,6 +45,8 @@ pub struct StoredObject {
 pub struct BucketVersioning {
     /// Whether versioning is enabled.
     pub is_enabled: bool,
+    /// Whether it was enabled, and has been suspended.
+    pub is_suspended: bool,
     /// The headers of the response.
     pub headers: HeaderMap,
 }
@@ -131,8 +133,10 @@ impl RemoteStore {
             Err(error) if error.is_not_implemented() => return Ok(BucketVersioning::default()),
             answer => answer?,
         };
+        let document = parse_tree(&body)?;
         Ok(BucketVersioning {
-            is_enabled: parse_tree(&body)?.text_of("Status") == Some("Enabled"),
+            is_enabled: document.text_of("Status") == Some("Enabled"),
+            is_suspended: document.text_of("Status") == Some("Suspended"),
             headers,
         })
     }

@@ -1,15 +1,18 @@
-//! Compares a page of a bucket's keys with the destination's listing. Reads no bodies, and changes nothing.
+//! Compares a page of a bucket's keys with the destination's listing. Reads no bodies, and changes nothing there.
 
+use crate::check_record::CheckRecord;
+use crate::faults::stored;
 use crate::key::{KeyTask, KeyWork};
 use crate::link::Link;
 use crate::plain::is_copy;
 use crate::plan::{SyncReason, rename_null};
 use crate::protocol::VersionEntry;
+use crate::record::LinkName;
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::replication::{ComparePage, CompareRequest, Difference, DifferenceKind};
 use ringfort_import::diff::{HistoryDiff, VersionSummary};
 use ringfort_objects::history::KeyHistory;
-use ringfort_remote::{ListedVersion, StoredObject};
+use ringfort_remote::ListedVersion;
 use ringfort_ring::ballot::Ballot;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, HashSet};
@@ -17,8 +20,29 @@ use std::collections::{BTreeMap, HashSet};
 /// Consecutive keys, and the last of the page unless it is the last page.
 type Page = (Vec<KeyHistory>, Option<String>);
 
+/// The same range of keys in both stores. This side was listed first.
+pub(crate) struct PairedPage {
+    /// The key before the range.
+    pub(crate) after: Option<String>,
+    /// The keys here, each with its versions there.
+    pub(crate) keys: Vec<(KeyHistory, Vec<ListedVersion>)>,
+    pub(crate) only_there: BTreeMap<String, Vec<ListedVersion>>,
+    /// The last key of the range, unless it is the last range.
+    pub(crate) next: Option<String>,
+}
+
+impl PairedPage {
+    pub(crate) fn range(&self) -> (Option<&str>, Option<&str>) {
+        (self.after.as_deref(), self.next.as_deref())
+    }
+
+    pub(crate) fn has_copies(&self) -> bool {
+        self.keys.iter().any(|it| !it.1.is_empty())
+    }
+}
+
 impl Replicator {
-    /// Compares the next keys of a bucket with its copy.
+    /// Compares the next keys of a bucket with its copy, and records the faults.
     #[boxed]
     pub async fn compare(
         &self,
@@ -32,7 +56,30 @@ impl Replicator {
             return Err(ReplicationError::invalid(why));
         };
         let link = self.open_link(&bucket, destination).await?;
-        Ok(link.compare(request.after.as_deref()).await?.0)
+        let paired = link.pair(request.after.as_deref()).await?;
+        let (mut page, _) = link.compare(&paired).await?;
+        let name = LinkName::new(&bucket, destination);
+        // A link that is paused or copies has differences of course.
+        let Some(surveyed) = self.survey(&name).await?.filter(|it| it.is_copied) else {
+            return Ok(page);
+        };
+        let mut faults = self.confirm_faults(&link, &paired, true).await?;
+        if request.accept {
+            page.accepted = faults.accept(&link).await?;
+        }
+        // Like a check, it must not vouch for a destination that drops versions.
+        let is_versioned = link.check_versioning(surveyed.check.was_versioned).is_ok();
+        let note = |record: &mut CheckRecord| {
+            match is_versioned {
+                true => record.note_page(paired.range(), faults.findings(), surveyed.clock_ms),
+                false => record.note_faults(faults.findings().faults, surveyed.clock_ms),
+            }
+            if request.accept && paired.next.is_none() {
+                record.gap_ms = None;
+            }
+        };
+        self.update_check(&name, surveyed.incarnation, note).await?;
+        Ok(page)
     }
 }
 
@@ -48,16 +95,8 @@ impl Link {
         Ok((page.keys, next))
     }
 
-    /// The next keys of which the destination lacks something.
-    pub(crate) async fn behind(&self, after: Option<&str>) -> Result<Page, ReplicationError> {
-        let (page, behind) = self.compare(after).await?;
-        Ok((behind, page.next))
-    }
-
-    async fn compare(
-        &self,
-        after: Option<&str>,
-    ) -> Result<(ComparePage, Vec<KeyHistory>), ReplicationError> {
+    #[boxed]
+    pub(crate) async fn pair(&self, after: Option<&str>) -> Result<PairedPage, ReplicationError> {
         let (here, next_here) = self.page(after).await?;
         let store = self.store();
         let mut listing = store.list_histories(&self.destination.bucket, self.prefix(), after);
@@ -70,32 +109,54 @@ impl Link {
         let is_in_page = |key: &str| next.as_deref().is_none_or(|last| key <= last);
         there.retain(|it| is_in_page(&it.key) && self.rules_of(&it.key).next().is_some());
         let mut there: BTreeMap<_, _> = there.into_iter().map(|it| (it.key, it.versions)).collect();
+        let here = here
+            .into_iter()
+            .take_while(|it| is_in_page(it.key.as_str()));
+        let keys = here.map(|history| {
+            let listed = there.remove(history.key.as_str()).unwrap_or_default();
+            (history, listed)
+        });
+        let keys = keys.collect();
+        Ok(PairedPage {
+            after: after.map(str::to_owned),
+            keys,
+            only_there: there,
+            next,
+        })
+    }
+
+    /// Also returns the keys of which the destination lacks something.
+    #[boxed]
+    pub(crate) async fn compare(
+        &self,
+        paired: &PairedPage,
+    ) -> Result<(ComparePage, Vec<KeyHistory>), ReplicationError> {
         let (mut page, mut behind) = (ComparePage::default(), Vec::new());
-        for history in here {
-            if !is_in_page(history.key.as_str()) {
-                break;
-            }
+        for (history, listed) in &paired.keys {
             let key = history.key.as_str().to_owned();
-            let listed = there.remove(&key).unwrap_or_default();
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
             let kind = if self.is_exact() {
-                task.compare_histories(&history, &listed).await?
+                task.compare_histories(history, listed).await?
             } else {
-                task.compare_current(&history, listed.last()).await?
+                task.compare_current(history, listed.last()).await?
             };
             page.keys += 1;
             page.differences
                 .extend(kind.map(|kind| Difference { key, kind }));
             if kind.is_some_and(DifferenceKind::is_fault) {
-                behind.push(history);
+                behind.push(history.clone());
             }
         }
         let kind = DifferenceKind::Extra;
-        page.keys += there.len() as u64;
-        let extra = there.into_keys().map(|key| Difference { key, kind });
+        page.keys += paired.only_there.len() as u64;
+        let extra = paired
+            .only_there
+            .keys()
+            .cloned()
+            .map(|key| Difference { key, kind });
         page.differences.extend(extra);
-        page.next = next;
+        page.next.clone_from(&paired.next);
         Ok((page, behind))
     }
 }
@@ -140,16 +201,13 @@ impl KeyTask<'_> {
         )
     }
 
-    async fn compare_current(
+    pub(crate) async fn compare_current(
         &self,
         history: &KeyHistory,
         listed: Option<&ListedVersion>,
     ) -> Result<Option<DifferenceKind>, ReplicationError> {
         let listed = listed.filter(|it| !it.is_delete_marker);
-        let there = listed.map(|it| StoredObject {
-            version_id: it.version_id.clone().filter(|id| id != "null"),
-            etag: it.etag.clone(),
-        });
+        let there = listed.map(stored);
         for version in history.versions.iter().rev() {
             let is_same = match (&version.object, listed) {
                 (Some(here), Some(it)) => here.size == it.size && here.etag == it.etag,
@@ -179,7 +237,7 @@ impl KeyTask<'_> {
     }
 }
 
-fn to_entry(listed: &ListedVersion) -> VersionEntry {
+pub(crate) fn to_entry(listed: &ListedVersion) -> VersionEntry {
     VersionEntry {
         id: listed.version_id.as_deref().unwrap_or("null").to_owned(),
         position: Ballot::ZERO,
@@ -190,7 +248,7 @@ fn to_entry(listed: &ListedVersion) -> VersionEntry {
 }
 
 /// Listings show whole seconds. Two null versions with the same contents count as one, whatever their dates.
-fn summary(entry: &VersionEntry) -> VersionSummary<'_> {
+pub(crate) fn summary(entry: &VersionEntry) -> VersionSummary<'_> {
     let seconds = if entry.id == "null" {
         0
     } else {

@@ -1,8 +1,9 @@
 //! Sets a bucket's rules, for S3's API and for the operator's commands.
 
+use crate::check_record::CheckRecord;
 use crate::link::Link;
 use crate::protocol::{Message, VersionEntry};
-use crate::record::{LinkIncarnation, LinkName};
+use crate::record::{LinkIncarnation, LinkName, LinkRecord};
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::replication::{AddReplication, LinkAction};
 use ringfort_catalog::Bucket;
@@ -57,7 +58,7 @@ impl Replicator {
     }
 
     /// Adds a rule, or replaces the one with the same destination and filter. Creates the destination, and enables versioning on
-    /// both sides.
+    /// both sides. A link that exists already gets a full copy: its destination may be new.
     #[boxed]
     pub async fn add_rule(
         &self,
@@ -72,17 +73,29 @@ impl Replicator {
                 bucket: bucket.name.as_str().to_owned(),
             });
         let rules = with_rule(&bucket, &destination, request)?;
+        let link = self.prepare_destination(&bucket, &destination).await?;
+        link.test(&rules).await?;
+        let enabled = self.catalog.set_versioning(&bucket, Versioning::Enabled);
+        enabled.await?;
+        self.note_writer(&bucket, &destination, true).await?;
+        self.store_rules(&bucket, Some(rules)).await?;
+        self.start_over(&bucket, &destination).await
+    }
+
+    /// Creates the destination if it does not exist, and enables its versioning.
+    #[boxed]
+    async fn prepare_destination(
+        &self,
+        bucket: &Arc<Bucket>,
+        destination: &ReplicationDestination,
+    ) -> Result<Link, ReplicationError> {
         let remote = self.remote(&destination.remote, &bucket.owner).await?;
         let store = &remote.store;
-        if self
-            .open_destination(&bucket, &destination)
-            .await?
-            .is_none()
-        {
+        if self.open_destination(bucket, destination).await?.is_none() {
             let created = store.create_bucket(&destination.bucket, bucket.lock.is_some());
             created.await?;
         }
-        let link = self.open_link(&bucket, &destination).await?;
+        let link = self.open_link(bucket, destination).await?;
         if !link.versioning.is_enabled {
             match store.enable_versioning(&destination.bucket).await {
                 // Such a store keeps only the current versions.
@@ -90,14 +103,36 @@ impl Replicator {
                 outcome => outcome?,
             }
         }
-        link.test(&rules).await?;
-        let enabled = self.catalog.set_versioning(&bucket, Versioning::Enabled);
-        enabled.await?;
-        self.note_writer(&bucket, &destination, true).await?;
-        self.store_rules(&bucket, Some(rules)).await
+        Ok(link)
+    }
+
+    /// Starts a copy to a destination that may be new. Does nothing unless `bucket` has a link to it.
+    pub(crate) async fn start_over(
+        &self,
+        bucket: &Bucket,
+        destination: &ReplicationDestination,
+    ) -> Result<(), ReplicationError> {
+        let Some(incarnation) = LinkIncarnation::of(bucket, destination) else {
+            return Ok(());
+        };
+        let name = LinkName::new(bucket, destination);
+        self.copy_link_again(&name).await?;
+        self.update_check(&name, incarnation, CheckRecord::note_prepared)
+            .await
+    }
+
+    pub(crate) async fn copy_link_again(&self, name: &LinkName) -> Result<(), ReplicationError> {
+        let now_ms = self.now_ms();
+        let ask = |record: &mut LinkRecord| {
+            record.ask_for_copy(now_ms);
+            // Keys in the retry queue may have failed for the same reason.
+            record.wants_retry = true;
+        };
+        self.update(name, ask).await
     }
 
     /// Carries out an operator's action on a bucket's links: on all of them, or on those that `destination` names.
+    #[boxed]
     pub async fn change_links(
         &self,
         bucket: &str,
@@ -119,15 +154,21 @@ impl Replicator {
             let Some(link_incarnation) = LinkIncarnation::of(&bucket, destination) else {
                 continue;
             };
+            if action == LinkAction::Repair {
+                self.prepare_destination(&bucket, destination).await?;
+                self.start_over(&bucket, destination).await?;
+                continue;
+            }
             self.update(&LinkName::new(&bucket, destination), |record| {
                 record.enter(link_incarnation, era);
                 match action {
                     LinkAction::Resume if record.is_paused(era) => {
-                        (record.era, record.wants_copy) = (Some(era), true);
+                        record.era = Some(era);
+                        record.ask_for_copy(self.now_ms());
                     }
-                    LinkAction::Resync => record.wants_copy = true,
+                    LinkAction::Resync => record.ask_for_copy(self.now_ms()),
                     LinkAction::Retry => record.wants_retry = true,
-                    LinkAction::Resume | LinkAction::Remove => {}
+                    LinkAction::Resume | LinkAction::Repair | LinkAction::Remove => {}
                 }
             })
             .await?;
@@ -265,7 +306,7 @@ impl Link {
     }
 }
 
-fn deletes_versions(rules: &Replication, destination: &ReplicationDestination) -> bool {
+pub(crate) fn deletes_versions(rules: &Replication, destination: &ReplicationDestination) -> bool {
     rules
         .rules_to(destination)
         .any(|it| it.version_deletes == Some(true))

@@ -4,12 +4,17 @@
 //! queue only say which keys to look at. One gateway at a time does that, in a `run`. What it sends follows from the key's history in
 //! both stores, so every step is safe to repeat: `exact` speaks to another Ringfort, and `plain` to any other store.
 //!
+//! A `check` confirms on a schedule that the destination still has what was sent.
+//!
 //! Nothing is removed at a destination because it is absent here.
 
+mod check;
+mod check_record;
 mod compare;
 mod configure;
 mod error;
 mod exact;
+mod faults;
 mod key;
 mod link;
 pub mod metrics;
@@ -29,11 +34,20 @@ pub use link::incarnation;
 pub use protocol::receive;
 pub use remotes::StoredRemote;
 
+use check_record::CheckRecord;
+use parking_lot::Mutex;
+use record::LinkName;
 use ringfort_catalog::{Catalog, ClientCache};
 use ringfort_import::SourceClient;
 use ringfort_objects::Objects;
 use ringfort_objects::tier_store::TierStores;
+use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often each destination is checked, unless [`Replicator::checking_every`] says otherwise.
+pub const CHECK_EVERY: Duration = Duration::from_mins(5);
 
 /// A process's part in replication. Cheap to clone.
 #[derive(Clone)]
@@ -43,6 +57,9 @@ pub struct Replicator {
     client: SourceClient,
     /// All links to a remote share its connections and its limits.
     remotes: Arc<ClientCache<remotes::Remote>>,
+    check_every: Duration,
+    /// What checks have found while the feature level allows no register for it, and when that last changed.
+    unrecorded: Arc<Mutex<BTreeMap<LinkName, (Instant, CheckRecord)>>>,
 }
 
 impl Replicator {
@@ -56,6 +73,17 @@ impl Replicator {
             catalog,
             client,
             remotes: Arc::default(),
+            check_every: CHECK_EVERY,
+            unrecorded: Arc::default(),
+        }
+    }
+
+    /// Sets how often each destination is checked.
+    #[must_use]
+    pub fn checking_every(self, check_every: Duration) -> Self {
+        Self {
+            check_every,
+            ..self
         }
     }
 

@@ -5,11 +5,13 @@ use crate::{ReplicationError, Replicator};
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_objects::Objects;
 use ringfort_objects::history::destination_id;
-use ringfort_remote::{BucketVersioning, ObjectRef, RemoteStore};
+use ringfort_remote::{BucketVersioning, ObjectRef, RemoteError, RemoteStore};
 use ringfort_s3::replication::{
     INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
+use ringfort_s3::xml::lifecycle::read_lifecycle;
 use std::sync::Arc;
+use tokio::sync::OnceCell;
 
 /// Identifies a bucket to those who replicate into it. It changes if the bucket is created again, or the cluster is recovered.
 #[must_use]
@@ -27,6 +29,8 @@ pub(crate) struct Link {
     pub(crate) destination: ReplicationDestination,
     pub(crate) remote: Arc<Remote>,
     pub(crate) versioning: BucketVersioning,
+    /// The prefixes below which the destination's lifecycle rules remove older versions.
+    expiring: OnceCell<Vec<String>>,
 }
 
 impl Replicator {
@@ -45,6 +49,7 @@ impl Replicator {
             destination: destination.clone(),
             remote,
             versioning,
+            expiring: OnceCell::new(),
         };
         if link.incarnation() == Some(&incarnation(&self.catalog, bucket)) {
             let why = "Destination bucket cannot be the same as the source bucket.";
@@ -98,6 +103,33 @@ impl Link {
             common
         });
         common.unwrap_or_default()
+    }
+
+    /// Whether the destination removes this key's older versions on purpose. Rules that cannot be read excuse nothing.
+    pub(crate) async fn expires_older_versions(&self, key: &str) -> Result<bool, RemoteError> {
+        let read = || async {
+            let document = match self
+                .store()
+                .bucket_setting(&self.destination.bucket, "lifecycle")
+                .await
+            {
+                Err(RemoteError::Refused { .. }) => None,
+                document => document?,
+            };
+            let mut ids = 0..;
+            let new_id = || ids.next().unwrap_or(0_u32).to_string();
+            let lifecycle =
+                document.and_then(|it| read_lifecycle(&it, Default::default(), new_id).ok());
+            let rules = lifecycle.into_iter().flat_map(|it| it.rules);
+            let expiring = rules.filter(|it| it.is_enabled && it.older.is_some());
+            Ok::<_, RemoteError>(
+                expiring
+                    .map(|it| it.filter.prefix.unwrap_or_default())
+                    .collect::<Vec<_>>(),
+            )
+        };
+        let prefixes = self.expiring.get_or_try_init(read).await?;
+        Ok(prefixes.iter().any(|it| key.starts_with(it)))
     }
 
     /// Whether changes to the labels of this key's replicas are replicated.

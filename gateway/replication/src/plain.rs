@@ -4,6 +4,7 @@
 //! unknown may leave a second copy, or land after its successor; the next look at the key puts the right version on top again.
 
 use crate::key::KeyTask;
+use crate::plan::SyncReason;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use futures_util::TryStreamExt as _;
@@ -47,9 +48,20 @@ pub(crate) fn is_copy(delivery: &ReplicaDelivery, there: &StoredObject) -> bool 
 impl KeyTask<'_> {
     pub(crate) async fn sync_plain(&mut self) -> Result<(), ReplicationError> {
         let (versions, _) = self.window(false).await?;
-        let (mut pending, last_sent) = self.pending(&versions).await?;
+        let (mut pending, mut last_sent) = self.pending(&versions).await?;
         if !pending.is_empty() || last_sent.is_some() {
             let current = self.head_at_destination(None).await?;
+            let had_versions = last_sent
+                .as_ref()
+                .is_some_and(|it| it.1.version_id.is_some());
+            if current.is_none()
+                && had_versions
+                && self.work.reason == SyncReason::Copy
+                && self.is_lost_there(&versions).await?
+            {
+                self.forget_deliveries(&versions).await?;
+                (pending, last_sent) = self.pending(&versions).await?;
+            }
             if current.is_some() && self.is_renamed_there().await? {
                 // That is the object of another key.
                 let has_object = pending.iter().any(|it| it.object.is_some());
@@ -76,6 +88,26 @@ impl KeyTask<'_> {
         for entry in &versions {
             if self.has_changed(entry.position) {
                 self.update_labels(entry).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the destination has no version of the key, and its lifecycle rules do not explain that.
+    async fn is_lost_there(&self, versions: &[HistoryEntry]) -> Result<bool, ReplicationError> {
+        let is_deleted = versions.last().is_some_and(|it| it.object.is_none());
+        if is_deleted && self.link.expires_older_versions(self.key()).await? {
+            return Ok(false);
+        }
+        Ok(!self.is_listed_there().await?)
+    }
+
+    /// Makes the key's objects unsent, oldest first. After a crash, the newest still leads the next try here.
+    async fn forget_deliveries(&self, versions: &[HistoryEntry]) -> Result<(), ReplicationError> {
+        for entry in versions.iter().filter(|it| it.object.is_some()) {
+            let head = self.head(entry).await?;
+            if head.is_some_and(|it| self.delivery(&it).is_some()) {
+                self.record(entry.position, |it| it.labels = None).await?;
             }
         }
         Ok(())
@@ -228,15 +260,18 @@ impl KeyTask<'_> {
         if !segments.any(|it| matches!(it, "" | "." | "..")) {
             return Ok(false);
         }
-        let mut listing =
-            self.link
-                .store()
-                .list_histories(&self.link.destination.bucket, key, None);
-        match listing.next_page().await {
-            Ok(page) => Ok(!page.unwrap_or_default().iter().any(|it| it.key == key)),
+        match self.is_listed_there().await {
+            Ok(is_listed) => Ok(!is_listed),
             Err(RemoteError::Refused { status: 400, .. }) => Ok(true),
             Err(error) => Err(error.into()),
         }
+    }
+
+    async fn is_listed_there(&self) -> Result<bool, RemoteError> {
+        let (store, key) = (self.link.store(), self.key());
+        let mut listing = store.list_histories(&self.link.destination.bucket, key, None);
+        let page = listing.next_page().await?.unwrap_or_default();
+        Ok(page.iter().any(|it| it.key == key))
     }
 
     async fn send_parts(

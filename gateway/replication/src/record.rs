@@ -44,6 +44,10 @@ impl LinkName {
     pub(crate) fn register(&self) -> String {
         format!("{LINKS}{self}")
     }
+
+    pub(crate) fn check_register(&self) -> String {
+        format!("check/{self}")
+    }
 }
 
 impl fmt::Display for LinkName {
@@ -75,7 +79,7 @@ pub(crate) struct LinkRecord {
     pub(crate) link_incarnation: Option<LinkIncarnation>,
     /// In any other era it is paused.
     pub(crate) era: Option<Era>,
-    /// When its rules were last set, in milliseconds since 1970.
+    /// When its rules were last set or a copy was asked for, in milliseconds since 1970.
     pub(crate) configured_ms: u64,
     pub(crate) lease: Lease,
     /// Requests for the next run.
@@ -99,6 +103,23 @@ impl LinkRecord {
             self.era = (link_incarnation.since >= first_generation(era)).then_some(era);
             self.progress = Progress::default();
         }
+    }
+
+    pub(crate) fn ask_for_copy(&mut self, now_ms: u64) {
+        (self.wants_copy, self.configured_ms) = (true, now_ms);
+    }
+
+    /// For how long nobody has asked for a copy, worked on one, or renewed the lease. Times in the future do not count.
+    pub(crate) fn idle_ms(&self, now_ms: u64) -> u64 {
+        let times = [
+            self.configured_ms,
+            self.progress.stepped_ms,
+            self.lease.until_ms,
+        ];
+        let past = times
+            .into_iter()
+            .filter(|it| (1..now_ms + MINUTE_MS).contains(it));
+        past.max().map_or(0, |it| now_ms.saturating_sub(it))
     }
 
     pub(crate) fn is_paused(&self, era: Era) -> bool {

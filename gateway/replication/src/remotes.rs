@@ -164,7 +164,10 @@ impl Replicator {
         for link in self.catalog.replication_records(LINKS).await? {
             if let Some(link) = LinkName::parse(&link).filter(|it| it.destination.remote == remote)
             {
-                self.update(&link, |it| it.wants_copy = true).await?;
+                let Some(bucket) = self.catalog.bucket_fresh(&link.bucket).await? else {
+                    continue;
+                };
+                self.start_over(&bucket, &link.destination).await?;
             }
         }
         Ok(())

@@ -3,6 +3,8 @@
 //! A run ends well only if each of its keys is up to date or in the retry queue, and the link's record says so. Only then does
 //! the feed's cursor move, which is why the time in the status is never too late.
 
+use crate::check::REPLACED;
+use crate::check_record::CheckRecord;
 use crate::key::{KeyTask, KeyWork};
 use crate::link::Link;
 use crate::plan::SyncReason;
@@ -17,6 +19,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Step};
+use ringfort_objects::history::KeyHistory;
 use ringfort_remote::RemoteError;
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
 use ringfort_wire::message::ClusterHealthRequest;
@@ -117,7 +120,15 @@ impl Replicator {
             }
         };
         record.change(release).await?;
-        outcome.inspect_err(|_| counter!(metrics::FAILED).increment(1))?;
+        let has_ended_pass = outcome.inspect_err(|_| counter!(metrics::FAILED).increment(1))?;
+        if has_ended_pass {
+            self.note_check(
+                bucket,
+                (name, link_incarnation),
+                CheckRecord::note_pass_ended,
+            )
+            .await?;
+        }
         let has_more = progress.pass.is_some() || progress.retry_after.is_some();
         Ok(if has_more { Step::More } else { Step::Done })
     }
@@ -162,6 +173,19 @@ impl Replicator {
         Ok(updated.await?)
     }
 
+    /// Tells the link's checks something, with the nodes' time.
+    async fn note_check(
+        &self,
+        bucket: &Bucket,
+        (name, link_incarnation): (&LinkName, LinkIncarnation),
+        note: impl Fn(&mut CheckRecord, u64) + Send + Sync,
+    ) -> Result<(), ReplicationError> {
+        let (_, clock_ms) = self.feed_status(bucket, &name.destination).await?;
+        let noted = self.update_check(name, link_incarnation, |record| note(record, clock_ms));
+        noted.await
+    }
+
+    /// Returns whether a pass has ended.
     #[boxed]
     async fn work(
         &self,
@@ -170,7 +194,7 @@ impl Replicator {
         retry_queue: &RetryQueue<'_>,
         events: &[KeyEvent],
         progress: &mut Progress,
-    ) -> Result<(), ReplicationError> {
+    ) -> Result<bool, ReplicationError> {
         let run = LinkRun {
             replicator: self,
             link: self.open_link(bucket, &name.destination).await?,
@@ -179,6 +203,17 @@ impl Replicator {
             delivered_before_ms: OnceCell::new(),
             has_doubt: AtomicBool::new(false),
         };
+        if !run.link.versioning.is_enabled {
+            let check = self.check_record(name, link_incarnation).await?;
+            run.link.check_versioning(check.was_versioned)?;
+        }
+        if progress.incarnation.is_some()
+            && progress.incarnation.as_deref() != run.link.incarnation()
+        {
+            let note = |record: &mut CheckRecord, now_ms| record.note_faults(REPLACED, now_ms);
+            self.note_check(bucket, (name, link_incarnation), note)
+                .await?;
+        }
         let now_ms = self.now_ms();
         if let Some((since_ms, _)) = progress
             .settling
@@ -195,6 +230,7 @@ impl Replicator {
             (progress.retry_ms, progress.retry_rounds) = (now_ms + RETRY_BACKOFF.pause_ms(0), 0);
             progress.retry_after = None;
         }
+        let had_pass = progress.pass.is_some();
         run.deliver(events, progress).await?;
         let is_step_due = events.is_empty() || now_ms.abs_diff(progress.stepped_ms) >= STEP_MS;
         if is_step_due && (progress.pass.is_some() || progress.is_retry_due(now_ms)) {
@@ -207,7 +243,7 @@ impl Replicator {
         if run.has_doubt.load(Ordering::Relaxed) {
             progress.doubt(self.now_ms());
         }
-        Ok(())
+        Ok(had_pass && progress.pass.is_none())
     }
 
     /// Whether all nodes have compared their rows since this time, and agree. Until then, a write that failed before the feed began
@@ -319,11 +355,22 @@ impl LinkRun<'_> {
         let (reason, (keys, next)) = if pass.is_copy {
             (SyncReason::Copy, link.page(after).await?)
         } else {
-            (SyncReason::Check, link.behind(after).await?)
+            (SyncReason::Check, self.behind(after).await?)
         };
         let tasks = keys.into_iter().map(|history| {
             let dates = history.versions.iter().map(|it| it.modified_ms);
             let (since_ms, name) = (dates.min().unwrap_or(0), history.key.as_str().to_owned());
+            // Sending only the current object of a lost key would leave its older versions out for good.
+            let is_shown = history
+                .versions
+                .last()
+                .is_some_and(|it| it.object.is_some());
+            let is_own = history.versions.iter().all(|it| !it.has_original_id);
+            let reason = if is_shown && is_own {
+                SyncReason::Copy
+            } else {
+                reason
+            };
             let work = KeyWork::new(history.key, reason);
             (name, self.settle(work, Some(since_ms)).boxed())
         });
@@ -335,6 +382,30 @@ impl LinkRun<'_> {
             }
         }
         Ok(())
+    }
+
+    /// The next keys of which the destination lacks something. What it has lost stays on record until a later round passes.
+    #[boxed]
+    async fn behind(
+        &self,
+        after: Option<&str>,
+    ) -> Result<(Vec<KeyHistory>, Option<String>), ReplicationError> {
+        let (replicator, link) = (self.replicator, &self.link);
+        let page = link.pair(after).await?;
+        let faults = replicator
+            .confirm_faults(link, &page, false)
+            .await?
+            .findings()
+            .faults;
+        if !faults.is_empty() {
+            let name = LinkName::new(&link.bucket, &link.destination);
+            let note = |record: &mut CheckRecord, now_ms| record.note_faults(faults, now_ms);
+            replicator
+                .note_check(&link.bucket, (&name, self.link_incarnation), note)
+                .await?;
+        }
+        let (_, behind) = link.compare(&page).await?;
+        Ok((behind, page.next))
     }
 
     /// Brings a key up to date, or puts it in the retry queue. `since_ms` is the time of the oldest change in question, unless
@@ -421,7 +492,7 @@ impl LinkRun<'_> {
             let status = self
                 .replicator
                 .feed_status(&self.link.bucket, &self.link.destination);
-            Ok::<_, ReplicationError>(status.await?.0)
+            Ok::<_, ReplicationError>(status.await?.0.delivered_before_ms)
         };
         self.delivered_before_ms
             .get_or_try_init(read)
@@ -450,6 +521,6 @@ async fn step(
     Ok(names.len() == 0)
 }
 
-fn shorten(error: &ReplicationError) -> String {
+pub(crate) fn shorten(error: &ReplicationError) -> String {
     error.to_string().chars().take(ERROR_CHARS_MAX).collect()
 }

@@ -1,12 +1,18 @@
 //! What replication says about links and queued keys.
 
+use crate::check_record::CheckRecord;
+use crate::configure::deletes_versions;
 use crate::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest};
 use crate::run::PAUSED;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_admin_api::replication::{LinkInfo, LinkState, ParkedKeyInfo, ParkedPage};
-use ringfort_catalog::Bucket;
+use ringfort_admin_api::feed::FeedPosition;
+use ringfort_admin_api::replication::{
+    CopyEvidence, LinkInfo, LinkState, ParkedKeyInfo, ParkedPage,
+};
+use ringfort_catalog::{Bucket, DefinitionError, DefinitionKind as _, LogPosition};
+use ringfort_feed::SubscriptionStatus;
 use ringfort_s3::replication::ReplicationDestination;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
@@ -17,8 +23,28 @@ const QUEUED_KEYS_PER_PAGE: usize = 100;
 /// A link that a bucket's rules name.
 pub(crate) struct SurveyedLink {
     pub(crate) bucket: Arc<Bucket>,
+    pub(crate) name: LinkName,
+    pub(crate) incarnation: LinkIncarnation,
     pub(crate) record: LinkRecord,
+    pub(crate) check: CheckRecord,
+    /// Whether the destination should have everything but the latest changes.
+    pub(crate) is_copied: bool,
+    /// The time by the nodes' clocks.
+    pub(crate) clock_ms: u64,
     pub(crate) info: LinkInfo,
+}
+
+impl SurveyedLink {
+    pub(crate) fn is_check_due(&self) -> bool {
+        self.is_copied && self.check.is_due(self.clock_ms)
+    }
+}
+
+pub(crate) const fn to_position(position: LogPosition) -> FeedPosition {
+    FeedPosition {
+        era: position.era.0,
+        batch: position.batch,
+    }
 }
 
 impl Replicator {
@@ -37,11 +63,19 @@ impl Replicator {
     /// The links of one bucket.
     #[boxed]
     pub async fn links_of(&self, bucket: &str) -> Result<Vec<LinkInfo>, ReplicationError> {
+        let links = self.survey_bucket(bucket).await?;
+        Ok(links.into_iter().map(|it| it.info).collect())
+    }
+
+    pub(crate) async fn survey_bucket(
+        &self,
+        bucket: &str,
+    ) -> Result<Vec<SurveyedLink>, ReplicationError> {
         let (bucket, mut links) = (self.bucket(bucket).await?, Vec::new());
         let rules = bucket.settings.replication.clone().unwrap_or_default();
         for destination in rules.destinations() {
             let surveyed = self.survey(&LinkName::new(&bucket, destination)).await?;
-            links.extend(surveyed.map(|it| it.info));
+            links.extend(surveyed);
         }
         Ok(links)
     }
@@ -75,6 +109,7 @@ impl Replicator {
     }
 
     /// `None` if no rule names the link.
+    #[boxed]
     pub(crate) async fn survey(
         &self,
         name: &LinkName,
@@ -87,11 +122,13 @@ impl Replicator {
             return Ok(None);
         };
         // In this order: a run records its queued keys before the feed's time passes them.
-        let (delivered_ms, feed_error) = self.feed_status(&bucket, &name.destination).await?;
+        let (feed, clock_ms) = self.feed_status(&bucket, &name.destination).await?;
+        let (delivered_ms, feed_error) = (feed.delivered_before_ms, feed.last_error);
         let register = name.register();
         let record = self.catalog.replication_record::<LinkRecord>(&register);
         let mut record = record.await?.unwrap_or_default();
         record.enter(link_incarnation, self.era());
+        let check = self.check_record(name, link_incarnation).await?;
         let progress = &record.progress;
         let is_paused = record.is_paused(self.era());
         let is_copied = record.is_copied(rules_digest(&bucket, &name.destination));
@@ -103,34 +140,75 @@ impl Replicator {
             None => (LinkState::Copying, None),
         };
         let copy = progress.pass.as_ref().filter(|it| it.is_copy);
+        let (found, is_recorded) = (check.evidence(clock_ms), self.records_checks());
+        let evidence = CopyEvidence {
+            is_recorded,
+            // Without a register, another process may have made the check.
+            unchecked_ms: if is_recorded { found.unchecked_ms } else { 0 },
+            withholds_deletes: self.withholds_deletes(&bucket, &name.destination).await?,
+            idle_ms: if state == LinkState::Copying {
+                record.idle_ms(clock_ms)
+            } else {
+                0
+            },
+            ..found
+        };
+        // The feed knows no time after a clock has gone back.
+        let others_ms = others_ms.filter(|it| *it > 0);
+        let arrived_ms = others_ms.map(|it| it.min(progress.failing_since_ms.unwrap_or(it)));
         let info = LinkInfo {
             bucket: bucket.name.as_str().to_owned(),
             remote: name.destination.remote.clone(),
             target_bucket: name.destination.bucket.clone(),
             state,
             is_exact: progress.rules.map(|_| progress.incarnation.is_some()),
-            arrived_before_ms: others_ms.map(|it| it.min(progress.failing_since_ms.unwrap_or(it))),
-            lag_ms: others_ms.map(|it| self.now_ms().saturating_sub(it)),
+            arrived_before_ms: arrived_ms.filter(|it| *it > 0),
+            lag_ms: others_ms.map(|it| self.now_ms().min(clock_ms).saturating_sub(it)),
             copied_keys: copy.map(|it| it.keys),
             parked_keys: progress.failing_keys,
             error,
+            next_unsent: (feed.backlog_batches > 0).then_some(to_position(feed.next)),
+            evidence: Some(evidence),
         };
         Ok(Some(SurveyedLink {
             bucket,
+            name: name.clone(),
+            incarnation: link_incarnation,
             record,
+            check,
+            is_copied: is_copied && !is_paused,
+            clock_ms,
             info,
         }))
     }
 
-    /// The time before which all changes were sent or queued for a retry, and why the feed is stuck, if it is.
+    /// Whether a rule asks for deletions that its remote does not allow.
+    async fn withholds_deletes(
+        &self,
+        bucket: &Bucket,
+        destination: &ReplicationDestination,
+    ) -> Result<bool, ReplicationError> {
+        let rules = bucket.settings.replication.as_deref();
+        if !rules.is_some_and(|it| deletes_versions(it, destination)) {
+            return Ok(false);
+        }
+        match self.definitions().open(&destination.remote).await {
+            Err(DefinitionError::Catalog(error)) => Err(error.into()),
+            // The link's next run or check reports a remote that cannot be opened.
+            opened => Ok(opened.is_ok_and(|(_, remote)| !remote.0.allows_version_deletes)),
+        }
+    }
+
+    /// The link's subscription, whose changes count as delivered once they are sent or queued for a retry, and the nodes' time.
     pub(crate) async fn feed_status(
         &self,
         bucket: &Bucket,
         destination: &ReplicationDestination,
-    ) -> Result<(u64, Option<String>), ReplicationError> {
+    ) -> Result<(SubscriptionStatus, u64), ReplicationError> {
         let status = self.objects.feeds().status(bucket).await?;
         let name = destination.subscription();
         let found = status.subscriptions.into_iter().find(|it| it.name == name);
-        Ok(found.map_or((0, None), |it| (it.delivered_before_ms, it.last_error)))
+        let found = found.ok_or_else(|| ReplicationError::NotFound(format!("{name} has ended")))?;
+        Ok((found, status.clock_ms))
     }
 }

@@ -1,5 +1,7 @@
-//! What runs links: the feed, for events, and a shared job, for passes and retries.
+//! What runs links: the feed, for events, and a shared job, for passes, retries and checks.
 
+use crate::check_record::CheckRecord;
+use crate::configure::deletes_versions;
 use crate::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, rules_digest};
 use crate::run::{LEASE, PAUSED};
 use crate::{ReplicationError, Replicator, metrics};
@@ -50,17 +52,22 @@ impl Consumer for Replicator {
         &'a self,
         bucket: &'a Arc<Bucket>,
         name: &'a str,
-        _gap: Gap,
+        gap: Gap,
     ) -> BoxFuture<'a, Result<(), String>> {
         Box::pin(async move {
             let (name, era) = (link_name(bucket, name)?, self.era());
             let Some(link_incarnation) = LinkIncarnation::of(bucket, &name.destination) else {
                 return Ok(());
             };
+            if gap == Gap::Expired && may_lose_deletions(bucket, &name.destination) {
+                let note = |record: &mut CheckRecord| record.gap_ms = Some(self.now_ms());
+                let noted = self.update_check(&name, link_incarnation, note).await;
+                noted.map_err(|error| error.to_string())?;
+            }
             let is_paused = self.update(&name, |record| {
                 record.enter(link_incarnation, era);
                 // A copy finds what the missing events would have told.
-                record.wants_copy = true;
+                record.ask_for_copy(self.now_ms());
                 record.is_paused(era)
             });
             match is_paused.await {
@@ -70,6 +77,14 @@ impl Consumer for Replicator {
             }
         })
     }
+}
+
+/// Whether an event can be all that is left of a deletion, so that no copy finds it.
+fn may_lose_deletions(bucket: &Bucket, destination: &ReplicationDestination) -> bool {
+    let mut lifecycle = bucket.lifecycle.iter().flat_map(|it| &it.rules);
+    let rules = bucket.settings.replication.as_deref();
+    lifecycle.any(|it| it.is_enabled && it.older.is_some())
+        || rules.is_some_and(|it| deletes_versions(it, destination))
 }
 
 fn link_name(bucket: &Bucket, subscription: &str) -> Result<LinkName, String> {
@@ -88,13 +103,20 @@ struct Survey {
     offset: usize,
 }
 
+/// A check is an item of its own, so that a long transfer does not delay it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Task {
+    Send,
+    Check,
+}
+
 struct LinkJob {
     replicator: Replicator,
     survey: tokio::sync::Mutex<Survey>,
 }
 
 impl SharedJob for LinkJob {
-    type Item = LinkName;
+    type Item = (LinkName, Task);
 
     fn schedule(&self) -> Schedule {
         Schedule {
@@ -106,17 +128,28 @@ impl SharedJob for LinkJob {
         }
     }
 
-    fn describe(&self, name: &LinkName) -> String {
-        format!("link {name}")
+    fn describe(&self, (name, task): &Self::Item) -> String {
+        match task {
+            Task::Send => format!("link {name}"),
+            Task::Check => format!("check of {name}"),
+        }
     }
 
-    async fn list(&self) -> Result<Vec<LinkName>, Interrupted> {
+    async fn list(&self) -> Result<Vec<Self::Item>, Interrupted> {
         let mut survey = self.survey.lock().await;
         Ok(self.replicator.survey_round(&mut survey).await?)
     }
 
-    async fn run(&self, name: &LinkName, holder: &LeaseHolder) -> Result<Step, Interrupted> {
-        match self.replicator.run_current(name, None, &[], holder).await {
+    async fn run(
+        &self,
+        (name, task): &Self::Item,
+        holder: &LeaseHolder,
+    ) -> Result<Step, Interrupted> {
+        let outcome = match task {
+            Task::Send => self.replicator.run_current(name, None, &[], holder).await,
+            Task::Check => Ok(self.replicator.check_if_due(name).await?),
+        };
+        match outcome {
             Ok(Step::More) => {
                 sleep(RUN_GAP).await;
                 Ok(Step::More)
@@ -140,7 +173,10 @@ impl Replicator {
     }
 
     /// Surveys all new links and some known ones, and returns those that have work.
-    async fn survey_round(&self, survey: &mut Survey) -> Result<Vec<LinkName>, ReplicationError> {
+    async fn survey_round(
+        &self,
+        survey: &mut Survey,
+    ) -> Result<Vec<(LinkName, Task)>, ReplicationError> {
         let names = self.catalog.replication_records(LINKS).await?;
         survey.links.retain(|it, _| names.binary_search(it).is_ok());
         survey.offset = (survey.offset + SURVEYS_MAX) % names.len().max(1);
@@ -153,9 +189,9 @@ impl Replicator {
             };
             let is_new = !matches!(survey.links.get(text), Some(Some(_)));
             match self.reconcile_link(&name, is_new).await {
-                Ok((info, has_work)) => {
+                Ok((info, tasks)) => {
                     survey.links.insert(text.clone(), info);
-                    due.extend(has_work.then_some(name));
+                    due.extend(tasks.into_iter().map(|task| (name.clone(), task)));
                 }
                 Err(error) => report::error(format!("{name}: {error}")),
             }
@@ -168,10 +204,10 @@ impl Replicator {
         &self,
         name: &LinkName,
         is_new: bool,
-    ) -> Result<(Option<LinkInfo>, bool), ReplicationError> {
+    ) -> Result<(Option<LinkInfo>, Vec<Task>), ReplicationError> {
         let Some(found) = self.survey(name).await? else {
             self.forget(name).await?;
-            return Ok((None, false));
+            return Ok((None, Vec::new()));
         };
         if is_new {
             // It may come from an earlier release, or from a backup.
@@ -181,7 +217,11 @@ impl Replicator {
         let rules = rules_digest(&found.bucket, &name.destination);
         let has_work =
             !found.record.is_paused(self.era()) && found.record.has_work(rules, self.now_ms());
-        Ok((Some(found.info), has_work))
+        let tasks = [
+            has_work.then_some(Task::Send),
+            found.is_check_due().then_some(Task::Check),
+        ];
+        Ok((Some(found.info), tasks.into_iter().flatten().collect()))
     }
 
     /// Deletes the records of a link that no rule names. A later link with its name begins with a copy, so it needs none of them.
@@ -196,6 +236,11 @@ impl Replicator {
                 let key = retry_queue.get(&hash).await?;
                 retry_queue.remove(&hash, key.as_ref()).await?;
             }
+            let check = name.check_register();
+            let clear = |slot: &mut Option<CheckRecord>| *slot = None;
+            self.catalog
+                .update_replication_record(&check, clear)
+                .await?;
             let remove = |slot: &mut Option<LinkRecord>| drop(slot.take_if(|it| is_old(it)));
             let removed = self.catalog.update_replication_record(&register, remove);
             removed.await?;

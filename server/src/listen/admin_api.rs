@@ -79,6 +79,7 @@ impl AdminApi {
             feeds: gateway.objects().feeds().clone(),
             identities: Arc::clone(gateway.identities()),
             notifier: gateway.notifier().clone(),
+            replicator: gateway.replicator().clone(),
             tiers: gateway.tiers().clone(),
             access,
             s3: S3Backend {

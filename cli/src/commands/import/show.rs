@@ -1,17 +1,19 @@
 //! Prints an import and its report.
 
+use super::causes::Causes;
 use crate::commands::output::{bytes, print_json, printable, span};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use anstream::{eprintln, println};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::import::{
-    GetImportReport, ImportAmount, ImportInfo, ImportItem, ImportState, ReportQuery,
+    GetImportReport, ImportAmount, ImportInfo, ImportItem, ImportOutcome, ImportState, ReportQuery,
 };
 use serde::Serialize;
 
 /// Only `report` and `--json` show more.
-const ITEMS_SHOWN: u64 = 50;
+const CAUSES_SHOWN: usize = 50;
+const ITEMS_PER_CAUSE: usize = 3;
 
 pub(super) async fn json(client: &AdminClient, info: &ImportInfo) -> Result<(), Failure> {
     #[derive(Serialize)]
@@ -30,22 +32,7 @@ pub(super) async fn text(
     info: &ImportInfo,
     shows_all: bool,
 ) -> Result<(), Failure> {
-    let count = item_count(info);
-    let shown = if shows_all {
-        count
-    } else {
-        count.min(ITEMS_SHOWN)
-    };
-    for_items(client, info, shown, |item| {
-        println!("{}", printable(&describe(item)))
-    })
-    .await?;
-    if shown < count {
-        println!("and {} more: see `ringfort import report`", count - shown);
-    }
-    if count > 0 {
-        println!();
-    }
+    print_items(client, info, shows_all).await?;
     println!(
         "source   {}: {} buckets, {}",
         printable(&info.source),
@@ -85,6 +72,35 @@ pub(super) async fn text(
     Ok(())
 }
 
+async fn print_items(
+    client: &AdminClient,
+    info: &ImportInfo,
+    shows_all: bool,
+) -> Result<(), Failure> {
+    let (causes_max, items_max) = match shows_all {
+        true => (usize::MAX, usize::MAX),
+        false => (CAUSES_SHOWN, ITEMS_PER_CAUSE),
+    };
+    let (count, mut causes, mut shown) = (item_count(info), Causes::new(items_max), 0);
+    for_items(client, info, count, |item| causes.add(item)).await?;
+    for cause in causes.into_sorted().into_iter().take(causes_max) {
+        shown += cause.items.len() as u64;
+        for item in cause.items {
+            println!("{}", printable(&describe(item)));
+        }
+        if cause.count > ITEMS_PER_CAUSE as u64 {
+            println!("         {} items have this cause", cause.count);
+        }
+    }
+    if shown < count {
+        println!("and {} more: see `ringfort import report`", count - shown);
+    }
+    if count > 0 {
+        println!();
+    }
+    Ok(())
+}
+
 pub(super) fn progress(info: &ImportInfo) -> String {
     let text = match info.state {
         ImportState::Scanning => return format!("scanning: {}", amount(info.checked)),
@@ -102,10 +118,16 @@ pub(super) fn progress(info: &ImportInfo) -> String {
         }
         ImportState::Opening => "applying locks and settings",
         ImportState::Cancelling => "cancelling",
+        ImportState::Ready if info.outcome() == ImportOutcome::Failed => {
+            "stopped: the buckets are read-only, and not ready for the switch. Remove the causes, then run `ringfort import sync`"
+        }
         ImportState::Ready => {
             "ready: the buckets are read-only. To switch, stop the source's writers and run `ringfort import finish`"
         }
         ImportState::Done if info.is_dry_run => "done: this was a dry run, and nothing was copied",
+        ImportState::Done if info.outcome() == ImportOutcome::Incomplete => {
+            "done: the buckets are open, but the report's failed and skipped items were not carried over"
+        }
         ImportState::Done => "done: the buckets are open",
         ImportState::Cancelled => "cancelled",
     };

@@ -1,55 +1,126 @@
-//! Findings about the consumers of change feeds.
+//! Findings and claims about the consumers of change feeds.
 
 use super::{note, problem};
-use crate::feed::LAG_SHOWN_MS;
-use crate::figures::span;
+use crate::claim::{Claim, ClaimKind};
+use crate::feed::{LAG_SHOWN_MS, SubscriptionInfo};
+use crate::figures::{moment, quoted, span};
 use crate::health::Finding;
 use crate::message::ClusterStatus;
+use crate::replication::LAG_MAX_MS;
+
+const KIND: ClaimKind = ClaimKind::Events;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
-    for behind in &status.subscriptions_behind {
-        let (bucket, name, lag) = (&behind.bucket, &behind.name, span(behind.lag_ms / 1_000));
-        let about = format!("{bucket} {name}");
-        let what = format!("The events of bucket {bucket} for {name} are {lag} behind");
-        let retention = format!(
-            "Events wait for as long as the retention that `ringfort bucket feed status {bucket}` shows."
+    findings.extend(status.subscriptions_behind.iter().flat_map(judge));
+}
+
+pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
+    let broken = status.subscriptions_behind.iter().filter_map(|it| {
+        let worst = judge(it).into_iter().find(|it| it.is_problem)?;
+        Some(Claim::broken(
+            KIND,
+            &worst.about,
+            worst.what,
+            it.last_gap_ms,
+        ))
+    });
+    let mut claims: Vec<_> = broken.collect();
+    if let Some(why) = &status.subscriptions_error {
+        let why = format!("Not every feed could be read: {why}.");
+        claims.push(Claim::unknown(KIND, "", why, None, false));
+    } else if claims.is_empty() && status.subscriptions > 0 {
+        let found = format!(
+            "Subscriptions: {}. None fails or has missed events.",
+            status.subscriptions
         );
-        findings.push(match &behind.last_error {
-            None => note("feed-behind", &about, format!("{what}."), retention),
-            Some(why) => {
-                let remedy =
-                    format!("Remove the cause; delivery then goes on by itself. {retention}");
-                Finding {
-                    may_pass: behind.lag_ms < LAG_SHOWN_MS,
-                    ..problem("feed-failing", &about, format!("{what}: {why}."), remedy)
-                }
-            }
-        });
+        claims.push(Claim::confirmed(KIND, "", found, status.at_ms));
     }
+    claims
+}
+
+fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
+    let SubscriptionInfo {
+        bucket,
+        name,
+        lag_ms,
+        ..
+    } = subscription;
+    let (about, argument) = (format!("{bucket} {name}"), quoted(bucket));
+    let gap = subscription.last_gap_ms.map(|at_ms| {
+        let what = format!(
+            "Events of bucket {bucket} never reached {name}: they expired unsent or were lost in a recovery, last noticed at {}.",
+            moment(at_ms)
+        );
+        let remedy = format!(
+            "Let the receiver catch up from a listing of the bucket. Then run `ringfort bucket feed accept-gaps {argument}`."
+        );
+        problem("feed-gap", &about, what, remedy).risking("The receiver does not know of those changes.")
+    });
+    let what = format!(
+        "The events of bucket {bucket} for {name} are {} behind",
+        span(lag_ms / 1_000)
+    );
+    let risk = format!(
+        "Events expire after the retention that `ringfort bucket feed status {argument}` shows."
+    );
+    let delay = match &subscription.last_error {
+        Some(why) => {
+            let target = quoted(name.split_once('/').map_or(name.as_str(), |it| it.1));
+            let remedy = format!(
+                "Remove that cause, until `ringfort target test {target}` passes. Delivery then goes on by itself."
+            );
+            Some(Finding {
+                may_pass: *lag_ms < LAG_SHOWN_MS,
+                ..problem("feed-failing", &about, format!("{what}: {why}."), remedy)
+            })
+        }
+        None if *lag_ms > LAG_MAX_MS => {
+            let remedy = "Check that a gateway runs, and that the receiver keeps up with what clients write.";
+            Some(problem("feed-behind", &about, format!("{what}."), remedy).passing())
+        }
+        None if *lag_ms >= LAG_SHOWN_MS => Some(note(
+            "feed-behind",
+            &about,
+            format!("{what}."),
+            "Delivery goes on by itself.",
+        )),
+        None => None,
+    };
+    gap.into_iter()
+        .chain(delay.map(|it| it.risking(risk)))
+        .collect()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::feed::SubscriptionInfo;
 
     #[test]
-    fn a_failing_consumer_is_a_problem_and_a_slow_one_a_note() {
-        let behind = |last_error| SubscriptionInfo {
-            lag_ms: LAG_SHOWN_MS,
-            last_error,
-            ..SubscriptionInfo::default()
-        };
-        let status = ClusterStatus {
-            subscriptions_behind: vec![behind(Some("refused".to_owned())), behind(None)],
-            ..ClusterStatus::default()
-        };
-        let mut findings = Vec::new();
-        look(&status, &mut findings);
-        let found: Vec<_> = findings
-            .iter()
-            .map(|it| (it.is_problem, it.what.contains("refused")))
-            .collect();
-        assert_eq!(found, [(true, true), (false, false)]);
+    fn failures_gaps_and_long_lags_are_problems() {
+        for (lag_ms, last_error, last_gap_ms, expected) in [
+            (LAG_SHOWN_MS, Some("refused"), None, ("feed-failing", true)),
+            (LAG_SHOWN_MS, None, None, ("feed-behind", false)),
+            (LAG_MAX_MS + 1, None, None, ("feed-behind", true)),
+            (0, None, Some(5), ("feed-gap", true)),
+        ] {
+            let status = ClusterStatus {
+                subscriptions: 1,
+                subscriptions_behind: vec![SubscriptionInfo {
+                    lag_ms,
+                    last_error: last_error.map(str::to_owned),
+                    last_gap_ms,
+                    ..SubscriptionInfo::default()
+                }],
+                ..ClusterStatus::default()
+            };
+            let mut findings = Vec::new();
+            look(&status, &mut findings);
+            let found: Vec<_> = findings
+                .iter()
+                .map(|it| (it.code.as_str(), it.is_problem))
+                .collect();
+            assert_eq!(found, [expected]);
+            assert_eq!(claims(&status)[0].needs_action(), expected.1);
+        }
     }
 }

@@ -77,9 +77,21 @@ pub struct ClusterStatus {
     /// How much fits, and what else can fail now.
     #[serde(default)]
     pub capacity: CapacityState,
-    /// The consumers of change feeds that fail or lag: at most 20, the worst first.
+    /// The consumers of change feeds that fail, lag or have missed events: at most 20, the worst first.
     #[serde(default)]
     pub subscriptions_behind: Vec<crate::feed::SubscriptionInfo>,
+    /// How many consumers there are, apart from replication.
+    #[serde(default)]
+    pub subscriptions: u64,
+    /// Why some could not be read.
+    #[serde(default)]
+    pub subscriptions_error: Option<String>,
+    /// The imports that have not ended, without dry runs.
+    #[serde(default)]
+    pub imports: Vec<crate::import::ImportInfo>,
+    /// Why they could not be read.
+    #[serde(default)]
+    pub imports_error: Option<String>,
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,

@@ -27,6 +27,7 @@ pub(super) fn router(gateway: &Arc<Gateway>) -> Router {
         feeds: gateway.objects().feeds().clone(),
         identities: Arc::clone(gateway.identities()),
         notifier: gateway.notifier().clone(),
+        replicator: gateway.replicator().clone(),
         tiers: gateway.tiers().clone(),
         access: AdminAccess {
             token_hash: hash_token(TOKEN),

@@ -56,8 +56,9 @@ fn a_subscription_gets_later_changes_promptly_while_another_is_down() {
         ] {
             assert!(
                 feeds
-                    .find_behind()
+                    .search(Duration::from_secs(60))
                     .await
+                    .subscriptions
                     .iter()
                     .any(|it| it.last_error == status.last_error)
             );
@@ -70,7 +71,10 @@ fn a_subscription_gets_later_changes_promptly_while_another_is_down() {
         let status = store.status().await;
         assert_eq!((status.lag_ms, status.last_error), (0, None));
         assert!(status.delivered_before_ms > store.cluster.client_clock.now_ms() - 3_000);
-        assert_eq!(store.gateway(0).objects().feeds().find_behind().await, []);
+        let gateway = store.gateway(0);
+        let found = gateway.objects().feeds().search(Duration::from_secs(60));
+        let found = found.await.subscriptions;
+        assert!(found.iter().all(|it| it.backlog_batches == 0), "{found:?}");
     });
 }
 
@@ -154,6 +158,21 @@ fn a_subscription_behind_the_retention_reports_its_gap() {
             (vec![kept], vec![Gap::Expired])
         );
         assert_eq!(store.status().await.gaps, 1);
+
+        store.stop_gateways();
+        store.start_gateways();
+        pass_ms(5_000).await;
+        let gateway = store.gateway(0);
+        let feeds = gateway.objects().feeds();
+        for is_open in [true, false] {
+            let found = feeds.search(Duration::from_secs(60)).await.subscriptions;
+            assert_eq!(
+                (found[0].gaps, found[0].last_gap_ms.is_some()),
+                (1, is_open)
+            );
+            let accepted = feeds.accept_gaps(name().as_str()).await.unwrap();
+            assert_eq!(accepted.len(), usize::from(is_open));
+        }
     });
 }
 

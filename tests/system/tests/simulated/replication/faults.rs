@@ -126,6 +126,8 @@ fn a_comparison_follows_the_copy() {
     on_sites(false, async |here, there| {
         let id = here.send("PUT /bucket/key", "x").await;
         here.replicate(rule()).await;
+        // The check that follows the copy would find it too.
+        pass_seconds(15).await;
         // Like a write that the copy has not seen, this has no event here.
         there
             .send(&format!("DELETE /bucket/key?versionId={id}"), "")

@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "test code")]
 
+mod checks;
 mod exact;
 mod faults;
 mod plain;
@@ -202,7 +203,7 @@ impl Site {
     async fn differences(&self) -> Vec<(String, DifferenceKind)> {
         let request = CompareRequest {
             target: "other".to_owned(),
-            after: None,
+            ..CompareRequest::default()
         };
         let page = self.replicator().compare("bucket", &request).await.unwrap();
         let differences = page.differences.into_iter();
