@@ -119,7 +119,9 @@ fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<S
         ),
     ];
     if status.cluster_id.is_some() {
-        lines.push(format!("margin      {}", status.capacity.weakest()));
+        let can_fail = report.ok().and_then(|it| it.can_fail);
+        let can_fail = can_fail.unwrap_or_else(|| status.capacity.weakest());
+        lines.push(format!("failures    {can_fail}"));
     }
     lines
 }

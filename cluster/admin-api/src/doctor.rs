@@ -67,6 +67,7 @@ pub fn report(status: &ClusterStatus) -> Diagnosis {
         features: status.features.clone(),
         findings: diagnose(status),
         claims: CLAIMS.iter().flat_map(|claims| claims(status)).collect(),
+        can_fail: status.capacity.can_fail,
         at_ms: status.at_ms,
         ..Diagnosis::default()
     })

@@ -302,6 +302,9 @@ pub struct Diagnosis {
     pub features: FeatureState,
     /// Everything found, what is urgent first. Consequences follow their cause.
     pub findings: Vec<Finding>,
+    /// How many more failures every object survives.
+    #[serde(default)]
+    pub can_fail: Option<crate::capacity::FaultTolerance>,
     /// Everything that the store promises, with its evidence.
     #[serde(default)]
     pub claims: Vec<Claim>,

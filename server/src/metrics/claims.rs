@@ -8,8 +8,13 @@ use std::collections::BTreeSet;
 const STATE: &str = "ringfort_health_state";
 const CLAIMS: &str = "ringfort_health_claims";
 const PROBLEMS: &str = "ringfort_health_problems";
+const FAILURES_SURVIVED: &str = "ringfort_health_failures_survived";
 
 pub(super) fn describe() {
+    describe_gauge!(
+        FAILURES_SURVIVED,
+        "How many more failures every object survives; 0 also if that is unknown. Labels: `of` (`disk`, `node`, `zone`)."
+    );
     describe_gauge!(
         STATE,
         "1 for the report's state; `unknown`: there is no recent report. Labels: `state` (`healthy`, `degraded`, `critical`, \
@@ -51,6 +56,14 @@ impl HealthGauges {
                 gauge!(CLAIMS, "kind" => kind.name(), "state" => state.name())
                     .set(count(report.claims.iter().filter(is_so)));
             }
+        }
+        let can_fail = report.can_fail.unwrap_or_default();
+        for (of, failures) in [
+            ("disk", can_fail.disks),
+            ("node", can_fail.nodes),
+            ("zone", can_fail.zones),
+        ] {
+            gauge!(FAILURES_SURVIVED, "of" => of).set(super::float(failures));
         }
         let problems = || report.causes().filter(|finding| finding.is_problem);
         self.codes.extend(problems().map(|it| it.code.clone()));

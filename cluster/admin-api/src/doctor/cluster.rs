@@ -162,15 +162,19 @@ fn replicas(status: &ClusterStatus) -> Option<Finding> {
             }
         };
         problem("partitions-short", "", what, remedy)
-            .risking(format!(
-                "Fewer failures are survived. Now: {}.",
-                status.capacity.weakest()
-            ))
+            .risking(match status.capacity.weakest().nodes {
+                0 => "One more failure can make objects unavailable, or lose them.",
+                _ => "Fewer failures are survived than the layout is made for.",
+            })
             .passing()
     } else if status.partitions.degraded > 0 {
         let remedy = "Check the network between this process and the nodes that it does not reach.";
+        let what = format!(
+            "{} of {} partitions have a replica that this process cannot use.",
+            status.partitions.degraded, status.partitions.total
+        );
         problem("views-differ", "", what, remedy).passing()
-    } else if is_repairing {
+    } else if is_repairing && replication.damage().is_none() {
         note(
             "replicas-differ",
             "",
@@ -184,7 +188,8 @@ fn replicas(status: &ClusterStatus) -> Option<Finding> {
 
 /// No conductor has reported. That is normal just after a start.
 fn unseen_replicas(status: &ClusterStatus) -> Finding {
-    let (code, what) = ("replication-unknown", status.replication.sentence.clone());
+    let code = "replication-unknown";
+    let what = "No node of the control set reports the state of the replicas.".to_owned();
     let is_starting = |node: &NodeState| {
         status.control.answering.contains(&node.name)
             && node.uptime_s.is_some_and(|up_s| up_s < FIRST_LOOK_S)

@@ -11,7 +11,7 @@ const FLAPS_MIN: u64 = 3;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for node in &status.nodes {
-        let finding = presence(node, can_spare(status, node));
+        let finding = presence(status, node);
         findings.extend(finding.map(|it| match is_missed_for_quorum(status, node) {
             true => it.caused_by("partitions-without-quorum", ""),
             false => it,
@@ -45,9 +45,10 @@ pub(super) fn absence_code(node: &NodeState) -> &'static str {
     }
 }
 
-fn presence(node: &NodeState, can_spare: bool) -> Option<Finding> {
+fn presence(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
+    let can_spare = can_spare(status, node);
     match node.watch.standing.as_str() {
-        "out" => Some(out(node, can_spare)),
+        "out" => Some(out(node, can_spare, status.may_need_old_disks())),
         "maintenance" => Some(in_maintenance(node)),
         _ if node.is_reachable => heard(node),
         _ => Some(silent(node, can_spare)),
@@ -64,11 +65,15 @@ fn add_a_node(node: &NodeState) -> String {
     )
 }
 
-fn out(node: &NodeState, can_spare: bool) -> Finding {
+fn out(node: &NodeState, can_spare: bool, may_be_needed: bool) -> Finding {
     let (name, word) = (&node.name, quoted(&node.name));
     let start = format!("Start {name}: it comes back in by itself. If it is lost for good,");
     let remedy = if node.is_reachable {
         "Nothing: it comes back in by itself when it has been up for long enough.".to_owned()
+    } else if may_be_needed {
+        format!(
+            "Start {name} if you can, and keep its disks: they may hold what could not be rebuilt."
+        )
     } else if can_spare && name.ends_with(&format!("-replaced-{:.8}", node.id)) {
         "Wait: another node has replaced it, and it is removed when its data is rebuilt.".to_owned()
     } else if can_spare {
