@@ -133,12 +133,10 @@ impl Stage<'_> {
 /// How many nodes are said to be able to fail: for the chunks of one code, or else for everything.
 fn can_fail(capacity: &CapacityState, code: Option<Code>) -> u64 {
     let code = code.map(|it| it.to_string());
-    let bodies = || capacity.bodies.iter();
-    let of_code = bodies().filter(|it| code.is_some() && it.code == code);
-    let overall = bodies().fold(capacity.rows.nodes, |least, it| {
-        least.min(it.can_fail.nodes)
-    });
-    of_code.map(|it| it.can_fail.nodes).min().unwrap_or(overall)
+    let bodies = capacity.bodies.iter();
+    let of_code = bodies.filter(|it| code.is_some() && it.code == code);
+    let least = of_code.map(|it| it.can_fail.nodes).min();
+    least.unwrap_or_else(|| capacity.weakest().nodes)
 }
 
 fn check_one_cause(report: &Diagnosis, node: &str) -> Result<(), String> {

@@ -7,7 +7,8 @@ use super::stage::Stage;
 use crate::whole::network::short;
 use crate::whole::settings::DISK_BYTES;
 use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
-use ringfort_admin_api::layout::LayoutPlan;
+use ringfort_admin_api::message::GetStatus;
+use ringfort_admin_api::moves::{MoveGoal, MoveVerdict};
 use ringfort_admin_api::rewrite::{
     GetRewrites, PostRewrite, RewriteKind, RewriteState, StartRewrite,
 };
@@ -16,13 +17,18 @@ use tokio::time::{Instant, sleep};
 
 /// Longer than it takes until a dead node is out, and what can move has moved.
 const DRAIN_WATCHED_FOR: Duration = Duration::from_secs(15);
+const ALL_MOVED: MoveGoal<'static> = MoveGoal {
+    changes: &[],
+    version: 0,
+};
 
 impl Stage<'_> {
     /// Drains a node. Another one may be dead, or the others may have no room.
     pub(super) async fn drain(&mut self) -> Result<(), String> {
         self.write(&[]).await?;
         let drained = self.any_machine();
-        match self.random.index(4) {
+        let way = self.random.index(4);
+        match way {
             0 => {}
             1 => {
                 let others = (0..self.machines()).filter(|it| *it != drained);
@@ -34,26 +40,31 @@ impl Stage<'_> {
             }
         }
         let node = self.run.cluster.machines[drained].lock().id;
-        let what = short(node);
-        if !self.change(WantedChange::Drain { what }).await {
+        let changes = [WantedChange::Drain { what: short(node) }];
+        let Some(goal) = self.change(&changes).await else {
             return Ok(());
-        }
-        let deadline = Instant::now() + DRAIN_WATCHED_FOR;
-        while Instant::now() < deadline {
-            if is_done(&self.what_is_left().await?) {
-                return match self
-                    .run
-                    .cluster
-                    .layout()
-                    .is_some_and(|it| it.is_holder(node))
-                {
-                    true => Err(format!("{} still holds partitions", short(node))),
+        };
+        let began = Instant::now();
+        loop {
+            let verdict = self.judge(goal).await?;
+            let layout = self.run.cluster.layout();
+            let is_member = layout.is_some_and(|it| it.is_holder(node));
+            if verdict == MoveVerdict::Done {
+                let stats = engine(self.run.cluster, drained).map(|it| it.stats());
+                let held = stats.map_or(0, |it| it.rows + it.chunks);
+                return match is_member || held > 0 {
+                    true => Err(format!("{} still holds {held} records", short(node))),
                     false => Ok(()),
                 };
             }
+            if (is_member || way != 0) && began.elapsed() > DRAIN_WATCHED_FOR {
+                return Ok(());
+            }
+            if began.elapsed() > CLEARS_WITHIN {
+                return Err(format!("nothing hinders the drain, but it is {verdict:?}"));
+            }
             sleep(POLL_EVERY).await;
         }
-        Ok(())
     }
 
     /// Rebalances, converts to another code, or both, while a client writes. Both must end, without any alarm.
@@ -63,7 +74,7 @@ impl Stage<'_> {
             let disk = engine(self.run.cluster, self.any_machine());
             let disk = disk.ok_or("a node does not run")?.disk_id().to_string();
             let bytes = DISK_BYTES / 4 * self.random.pick(&[1, 12]);
-            self.change(WantedChange::Weight { disk, bytes }).await;
+            self.change(&[WantedChange::Weight { disk, bytes }]).await;
         }
         let code = self.random.pick(&["none", "2+1", "2+2", "3+1"]);
         if way != 1 && self.set_code(code).await {
@@ -83,8 +94,8 @@ impl Stage<'_> {
             }
             let rewrites = self.checker.call(GetRewrites {}).await?.rewrites;
             let is_converted = rewrites.iter().all(|it| it.state == RewriteState::Done);
-            let left = self.what_is_left().await?;
-            if is_converted && is_done(&left) {
+            let left = self.judge(ALL_MOVED).await?;
+            if is_converted && left == MoveVerdict::Done {
                 return Ok(());
             }
             if Instant::now() > deadline {
@@ -94,24 +105,24 @@ impl Stage<'_> {
         }
     }
 
-    /// Returns whether the change was made. One that would weaken a code is refused.
-    async fn change(&self, change: WantedChange) -> bool {
-        self.note(&format!("{change:?}"));
+    /// `None` if the change is refused, as one is that would weaken a code.
+    async fn change<'a>(&self, changes: &'a [WantedChange]) -> Option<MoveGoal<'a>> {
+        self.note(&format!("{changes:?}"));
         let body = ChangeRequest {
-            changes: vec![change],
+            changes: changes.to_vec(),
             node_bytes_per_s: None,
         };
         let changed = self.checker.call(PostLayoutChange { body }).await;
-        changed.inspect_err(|why| self.note(why)).is_ok()
+        let version = changed.inspect_err(|why| self.note(why)).ok()?.version;
+        Some(MoveGoal { changes, version })
     }
 
-    async fn what_is_left(&self) -> Result<LayoutPlan, String> {
+    /// One look of `layout apply --wait`.
+    async fn judge(&self, goal: MoveGoal<'_>) -> Result<MoveVerdict, String> {
         let body = ChangeRequest::default();
-        self.checker.call(PostLayoutPlan { body }).await
+        let plan = self.checker.call(PostLayoutPlan { body }).await?;
+        let verdict = goal.judge(&plan, &self.checker.call(GetStatus {}).await?);
+        self.note(&format!("{verdict:?}"));
+        Ok(verdict)
     }
-}
-
-/// Whether `layout apply --wait` exits with 0.
-fn is_done(left: &LayoutPlan) -> bool {
-    left.replicas == 0 && left.replicas_without_room == 0
 }
