@@ -8,8 +8,8 @@ use futures_util::future::try_join_all;
 use ringfort_admin_api::change::{ChangeRequest, WantedChange};
 use ringfort_admin_api::message::Deleted;
 use ringfort_admin_api::tier::{
-    AddTier, ChangeTier, DeleteTier, GetTier, GetTiers, PostTierAction, PutTier, TierAction,
-    TierInfo, TierList, TierSettings,
+    AddTier, ChangeTier, DeleteTier, FUTURE_SLACK_MS, GetTier, GetTiers, PostTierAction, PutTier,
+    TierAction, TierInfo, TierList, TierSettings,
 };
 use ringfort_catalog::{AllowedAccounts, DefinitionError, DefinitionHead, DefinitionKind as _};
 use ringfort_objects::tier_store::TierDefinition;
@@ -244,8 +244,17 @@ async fn info_of(
 ) -> Result<TierInfo, DefinitionError> {
     let name = head.name;
     let status = state.tiers.status(&name).await?;
-    let since_ms = status.scanned_ms.unwrap_or(head.defined_ms);
-    let unscanned = Duration::from_millis(state.now_ms().saturating_sub(since_ms));
+    let now_ms = state.now_ms();
+    let is_past = |at_ms: &u64| *at_ms <= now_ms.saturating_add(FUTURE_SLACK_MS);
+    // A scan from the future proves nothing, but what it has missed is still missing.
+    let is_dated = status.scanned_ms.as_ref().is_some_and(is_past);
+    let check = status.check.filter(|it| is_dated || it.missing > 0);
+    let unscanned_ms = match status.scanned_ms.unwrap_or(head.defined_ms) {
+        since_ms if is_past(&since_ms) => now_ms.saturating_sub(since_ms),
+        _ if status.is_scanning => 0,
+        since_ms => since_ms - now_ms,
+    };
+    let unscanned = Duration::from_millis(unscanned_ms);
     // The short days of tests would make every slow scan overdue.
     let day = state.lifecycle_day.max(Duration::from_hours(1));
     Ok(TierInfo {
@@ -274,5 +283,7 @@ async fn info_of(
         definition_error: None,
         unsaved_buckets: status.unsaved_buckets,
         warnings: Vec::new(),
+        check,
+        compares_bodies: true,
     })
 }

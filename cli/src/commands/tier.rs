@@ -11,8 +11,8 @@ use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::tier::{
-    AddTier, ChangeTier, DeleteTier, GetTier, GetTiers, PostTierAction, PutTier, TierAction,
-    TierInfo, TierSettings, WAITING_MAX, waiting,
+    AddTier, ChangeTier, DeleteTier, GetTier, GetTiers, PostTierAction, PutTier, ScanVerdict,
+    TierAction, TierInfo, TierSettings, WAITING_MAX, waiting,
 };
 use std::process::ExitCode;
 use std::time::Duration;
@@ -29,9 +29,9 @@ pub(crate) enum TierCommand {
     List(AdminArgs),
     /// Show a tier's settings, contents and last error
     Show(ClassArgs),
-    /// Write, read, list and delete an object in a tier
+    /// Write, read, list and delete an object in a tier, and then scan it to check that it has all its bodies
     Test(ClassArgs),
-    /// Move the objects that already have the class, and delete unused bodies there, now and not within a day
+    /// Move the objects that already have the class, check that all bodies are there, and delete unused ones, now and not within a day
     Sweep(WaitArgs),
     /// Move all bodies back into this cluster, and send no more. The objects keep their class
     BringHome(WaitArgs),
@@ -53,7 +53,7 @@ pub(crate) struct ClassArgs {
 pub(crate) struct WaitArgs {
     #[command(flatten)]
     tier: ClassArgs,
-    /// Show the progress until the end, and fail if anything was skipped or keeps failing. Interrupting this command does not stop the work
+    /// Show the progress until the end, and fail if bodies are missing, or anything was skipped or keeps failing. Interrupting this command does not stop the work
     #[arg(long)]
     wait: bool,
 }
@@ -136,7 +136,7 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
                 .map_err(failure)?;
             show(&admin, &tier, "")?;
         }
-        TierCommand::Test(tier) => act(&tier, TierAction::Test, false).await?,
+        TierCommand::Test(tier) => act(&tier, TierAction::Test, true).await?,
         TierCommand::Sweep(args) => act(&args.tier, TierAction::Sweep, args.wait).await?,
         TierCommand::BringHome(args) => act(&args.tier, TierAction::BringHome, args.wait).await?,
         TierCommand::Resume(tier) => act(&tier, TierAction::Resume, false).await?,
@@ -176,14 +176,17 @@ impl AddArgs {
 
 async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Failure> {
     let client = args.admin.client()?;
-    let body = ChangeTier { action };
-    let mut tier = client
-        .call(PostTierAction {
+    let post = |action| {
+        client.call(PostTierAction {
             name: args.class.clone(),
-            body,
+            body: ChangeTier { action },
         })
-        .await
-        .map_err(failure)?;
+    };
+    let mut tier = post(action).await.map_err(failure)?;
+    let warnings = std::mem::take(&mut tier.warnings);
+    if action == TierAction::Test {
+        tier = post(TierAction::Sweep).await.map_err(failure)?;
+    }
     if waits {
         let name = tier.name.clone();
         let mut before = tier.clone();
@@ -194,8 +197,9 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
         })
         .await?;
     }
-    let has_skipped = action == TierAction::Sweep && tier.failed > 0;
-    let has_failed = waits && (has_skipped || !is_done(&tier, action));
+    tier.warnings = warnings;
+    let why_failed = waits.then(|| conclude(&mut tier, action)).flatten();
+    let has_failed = why_failed.is_some();
     let outcome = match (action, waits) {
         _ if has_failed => "",
         (TierAction::Test, _) if !tier.warnings.is_empty() => "works, but was not tested in full",
@@ -207,18 +211,40 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
         (TierAction::Resume, _) => "is in use again",
     };
     show(&args.admin, &tier, outcome)?;
-    if has_failed {
+    why_failed.map_or(Ok(()), |why| {
+        Err(Failure::failed(printable(&why).into_owned()))
+    })
+}
+
+/// Why a wait has not reached its goal. What a scan could not vouch for becomes a warning.
+fn conclude(tier: &mut TierInfo, action: TierAction) -> Option<String> {
+    if !is_done(tier, action) {
         let why = "some bodies keep failing, while the gateways go on: remove the cause, and repeat this command";
-        return Err(Failure::failed(why));
+        return Some(why.to_owned());
     }
-    Ok(())
+    if action == TierAction::BringHome {
+        return None;
+    }
+    let why = tier.sweep_failure();
+    match tier.verdict() {
+        // Scripts must keep working against a release whose scans compare nothing.
+        ScanVerdict::Unchecked if !tier.compares_bodies => tier.warnings.extend(why),
+        ScanVerdict::Intact(check) if tier.warnings.is_empty() => {
+            let refusal = check.hidden_rules.clone();
+            let warning = |it| format!("the store's lifecycle rules were not checked ({it})");
+            tier.warnings.extend(refusal.map(warning));
+        }
+        _ => return why,
+    }
+    None
 }
 
 fn is_done(tier: &TierInfo, action: TierAction) -> bool {
-    if action == TierAction::BringHome {
-        return tier.is_home();
+    match action {
+        TierAction::BringHome => tier.is_home(),
+        TierAction::Test => !tier.is_sweeping,
+        TierAction::Sweep | TierAction::Resume => tier.has_swept(),
     }
-    !tier.is_sweeping && tier.moves_waiting == 0
 }
 
 /// An error blocks the action only if no body has moved since the status `before`.
@@ -277,6 +303,10 @@ fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure
         ("to move", Some(waiting(tier.moves_waiting))),
         ("to restore", Some(waiting(tier.restores_waiting))),
         ("last sweep", tier.swept_ms.map(moment)),
+        (
+            "missing",
+            tier.check.as_ref().and_then(|it| if_any(it.missing)),
+        ),
         ("skipped", if_any(tier.failed)),
         ("stranded", if_any(tier.stranded)),
         (

@@ -31,6 +31,8 @@ endpoints! {
 
 /// A tier counts no more waiting work than this.
 pub const WAITING_MAX: u64 = 1_000;
+/// A scan that is dated further in the future than this is no evidence.
+pub const FUTURE_SLACK_MS: u64 = 5 * 60 * 1000;
 
 /// Where a tier keeps its bodies, and how they are read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -83,7 +85,7 @@ pub struct AddTier {
 pub enum TierAction {
     /// Write, read, list and delete an object there.
     Test,
-    /// Move what waits, and delete what is no longer needed, now.
+    /// Move what waits, check that all bodies are there, and delete what is no longer needed, now.
     Sweep,
     /// Move all bodies back, and send no more.
     BringHome,
@@ -138,9 +140,87 @@ pub struct TierInfo {
     /// In the answer to a test or a definition: the checks that could not run.
     #[serde(default)]
     pub warnings: Vec<String>,
+    /// What the last scan has found out about the bodies; `None` if no scan has compared them, as in older releases.
+    #[serde(default)]
+    pub check: Option<TierCheck>,
+    /// Whether the answering release compares the bodies at all.
+    #[serde(default)]
+    pub compares_bodies: bool,
+}
+
+/// The result of comparing the bodies that versions need with a tier's store.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct TierCheck {
+    /// The bodies whose objects are there, with the right sizes.
+    pub intact: u64,
+    /// How many bodies were also read back, in part if they are large.
+    pub sampled: u64,
+    /// The bodies that are missing or damaged, without the losses that were accepted.
+    pub missing: u64,
+    /// The store's refusal to show its lifecycle rules.
+    pub hidden_rules: Option<String>,
+}
+
+/// What the last scan says about a tier's bodies. The claim and the commands that wait both go by it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ScanVerdict<'a> {
+    /// So many are missing or damaged.
+    Missing(u64),
+    /// Some could not be checked, or a lifecycle rule would take them away.
+    Failed,
+    /// No scan has compared them.
+    Unchecked,
+    /// All are there.
+    Intact(&'a TierCheck),
+}
+
+impl<'a> ScanVerdict<'a> {
+    /// The scan's figures, if it has found all bodies.
+    #[must_use]
+    pub const fn intact(self) -> Option<&'a TierCheck> {
+        match self {
+            Self::Intact(check) => Some(check),
+            Self::Missing(_) | Self::Failed | Self::Unchecked => None,
+        }
+    }
 }
 
 impl TierInfo {
+    /// What the last scan says.
+    #[must_use]
+    pub const fn verdict(&self) -> ScanVerdict<'_> {
+        match &self.check {
+            Some(check) if check.missing > 0 => ScanVerdict::Missing(check.missing),
+            _ if self.failed > 0 => ScanVerdict::Failed,
+            Some(check) => ScanVerdict::Intact(check),
+            None => ScanVerdict::Unchecked,
+        }
+    }
+
+    /// Whether the scan that was asked for has ended, and the moves that it found. Asking makes a running scan start over.
+    #[must_use]
+    pub const fn has_swept(&self) -> bool {
+        !self.is_sweeping && self.moves_waiting == 0
+    }
+
+    /// Why the last scan has not confirmed that the tier has its bodies, and what to do.
+    #[must_use]
+    pub fn sweep_failure(&self) -> Option<String> {
+        match self.verdict() {
+            ScanVerdict::Missing(count) => Some(format!(
+                "bodies that are missing or damaged in the tier: {count}. `ringfort damage list` names their objects"
+            )),
+            ScanVerdict::Failed => Some(format!(
+                "the scan could not confirm everything ({}): remove the cause, and repeat this command",
+                self.last_error.as_deref().unwrap_or("see `ringfort jobs --errors`")
+            )),
+            ScanVerdict::Unchecked => Some(
+                "the scan does not show that the bodies are there: upgrade all processes, check their clocks, and repeat this command".to_owned(),
+            ),
+            ScanVerdict::Intact(_) => None,
+        }
+    }
+
     /// The URL of its bucket and prefix.
     #[must_use]
     pub fn place(&self) -> String {
@@ -160,6 +240,8 @@ impl TierInfo {
     pub const fn state(&self) -> &'static str {
         if self.definition_error.is_some() {
             "UNREADABLE"
+        } else if matches!(self.verdict(), ScanVerdict::Missing(_)) {
+            "DAMAGED"
         } else if self.last_error.is_some() {
             "FAILING"
         } else if self.is_home() {

@@ -6,6 +6,7 @@ use crate::registers::{CasOutcome, RegisterValue, Registers};
 use crate::{Catalog, CatalogError};
 use ringfort_coordinator::BucketRef;
 use ringfort_ring::id::Generation;
+use ringfort_types::extensions::Extension;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
 use serde::de::DeserializeOwned;
@@ -84,12 +85,34 @@ impl<T: LedgerRecord> LedgerRegister<T> {
         self.found.record.as_ref().map(|stored| &stored.value)
     }
 
+    /// An extension beside its value. One that cannot be decoded counts as absent.
+    #[must_use]
+    pub fn extension<E: DeserializeOwned>(&self, key: Extension<E>) -> Option<E> {
+        self.found.record.as_ref()?.extensions.get(key).ok()?
+    }
+
+    /// Like `set`, and replaces an extension in the same write.
+    ///
+    /// # Errors
+    /// If it could not be written.
+    pub async fn set_with<E: Serialize>(
+        &mut self,
+        value: T,
+        key: Extension<E>,
+        extension: E,
+    ) -> Result<bool, CatalogError> {
+        let mut stored = self.with_value(value);
+        stored.extensions.set(key, Some(&extension));
+        self.set_in(self.registers.clone(), stored).await
+    }
+
     /// Replaces the value. Returns `false`, and writes nothing, if somebody else has changed it.
     ///
     /// # Errors
     /// If it could not be written.
     pub async fn set(&mut self, value: T) -> Result<bool, CatalogError> {
-        self.set_in(self.registers.clone(), value).await
+        self.set_in(self.registers.clone(), self.with_value(value))
+            .await
     }
 
     /// Like `set`, but does not use the reserve of full disks.
@@ -97,15 +120,23 @@ impl<T: LedgerRecord> LedgerRegister<T> {
     /// # Errors
     /// Also `Full`.
     pub async fn set_outside_reserve(&mut self, value: T) -> Result<bool, CatalogError> {
-        self.set_in(self.registers.outside_reserve(), value).await
+        self.set_in(self.registers.outside_reserve(), self.with_value(value))
+            .await
     }
 
-    async fn set_in(&mut self, registers: Registers, value: T) -> Result<bool, CatalogError> {
+    fn with_value(&self, value: T) -> Stored<T> {
         let before = self.found.record.as_ref();
-        let stored = Stored {
+        Stored {
             value,
             extensions: before.map(|it| it.extensions.clone()).unwrap_or_default(),
-        };
+        }
+    }
+
+    async fn set_in(
+        &mut self,
+        registers: Registers,
+        stored: Stored<T>,
+    ) -> Result<bool, CatalogError> {
         let written = registers.replace(&self.name, &self.found, stored).await?;
         Ok(written.map(|found| self.found = found).is_some())
     }

@@ -51,10 +51,7 @@ async fn while_defined(
 ) {
     while until_defined(&mut defined, tier, true).await {
         let environment = tiers.coordinator().environment();
-        let scan = TierScan {
-            tiers: tiers.clone(),
-            tier,
-        };
+        let scan = TierScan::new(tiers.clone(), tier);
         let queue_job = |queue| QueueJob::new(tiers.clone(), transition, tier, queue);
         let loops = vec![
             schedule(queue_job(Queue::Moves), environment).boxed(),

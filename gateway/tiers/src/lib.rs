@@ -7,6 +7,7 @@ mod abandoned;
 mod adopt;
 mod arrivals;
 mod collect;
+mod compare;
 mod definition;
 mod job;
 mod ledger;

@@ -1,11 +1,14 @@
 //! Each tier's daily scan, which finds whatever was missed. One gateway at a time walks the buckets, the ledger and the store.
 
 use super::abandoned::BusyReason;
+use super::compare::{Comparison, LossState, NeededBody};
 use super::ledger::{EntryVerdict, LedgerEntry, NamedVersion, bodies_prefix, parse_name};
 use super::leftovers::{DeletionRecord, deletions_prefix};
 use super::queue::{POLL_EVERY, Queue, Task};
 use super::{TaskKind, Tiers};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+use ringfort_admin_api::tier::FUTURE_SLACK_MS;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{
     Bucket, CatalogError, DefinitionError, DefinitionKind as _, LedgerRecord, LedgerRegister,
@@ -20,17 +23,26 @@ use ringfort_objects::{ATTEMPTS_MAX, System};
 use ringfort_rewrite::scan::{ListedObject, Position, list_objects};
 use ringfort_ring::id::{ClusterId, Era};
 use ringfort_s3::names::BucketName;
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::UploadId;
 use ringfort_types::tier::RemoteName;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::time::Instant;
 
 const PAGE: usize = 500;
 const AT_ONCE: usize = 16;
 /// While a tier is recalled, the next scan begins after this time, unless the queue is still long.
 const DRAINING_EVERY_MS: u64 = 10_000;
+/// A scan that has left something open is repeated after this time, which doubles until the daily scan comes first.
+const RETRY_AFTER_MS: u64 = 20_000;
+/// A gateway replaces evidence from the future only this often, or gateways whose clocks differ would take turns for ever.
+const DISTRUST_EVERY: Duration = Duration::from_hours(24);
+/// Older releases preserve it, and scan without it.
+const EVIDENCE: Extension<ScanEvidence> = Extension::new(ExtensionTag::optional(1));
 
 /// At `sweep/TIER`.
 #[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,7 +54,42 @@ pub(super) struct ScanRecord {
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("tier-sweep", types: [ScanRecord]);
+ringfort_pins::pin!("tier-sweep", types: [ScanRecord], extensions: [EVIDENCE]);
+
+/// The comparisons of a record's scans. Each names its scan, and is void once an older release has changed that.
+#[derive(Clone, Default, Serialize, Deserialize)]
+struct ScanEvidence {
+    running: Option<(Progress, Comparison)>,
+    /// With the time at which the scan ended.
+    finished: Option<(u64, Comparison)>,
+    /// How many scans in a row have failed or found losses.
+    setbacks: u32,
+}
+
+/// A scan in progress.
+#[derive(Clone)]
+pub(super) struct ScanCursor {
+    progress: Progress,
+    comparison: Comparison,
+    /// How many bodies the scan before it has counted.
+    population: u64,
+}
+
+/// What an entry of the ledger stands for.
+enum EntryOutcome {
+    Needed(Box<NeededBody>),
+    Stranded(RemoteName),
+    /// It is on its way in or out.
+    Passing(RemoteName),
+    Gone,
+}
+
+/// What the last finished scan has found, unless an older release has finished it.
+pub(super) fn last_comparison(register: &LedgerRegister<ScanRecord>) -> Option<Comparison> {
+    let (_, finished_ms) = register.value()?.finished.as_ref()?;
+    let (at_ms, comparison) = register.extension(EVIDENCE)?.finished?;
+    (at_ms == *finished_ms).then_some(comparison)
+}
 
 impl LedgerRecord for ScanRecord {}
 
@@ -79,7 +126,11 @@ impl Tiers {
                 running: Some(Progress::default()),
                 ..register.value().cloned().unwrap_or_default()
             };
-            if register.set(record).await? {
+            let evidence = ScanEvidence {
+                finished: register.extension(EVIDENCE).and_then(|it| it.finished),
+                ..ScanEvidence::default()
+            };
+            if register.set_with(record, EVIDENCE, evidence).await? {
                 return Ok(());
             }
         }
@@ -121,8 +172,10 @@ impl Tiers {
 
 /// The shared job that scans one tier.
 pub(super) struct TierScan {
-    pub(super) tiers: Tiers,
-    pub(super) tier: &'static str,
+    tiers: Tiers,
+    tier: &'static str,
+    /// When this gateway last began a scan because the last one was dated in the future.
+    distrusted: Mutex<Option<Instant>>,
 }
 
 impl SharedJob for TierScan {
@@ -151,23 +204,41 @@ impl SharedJob for TierScan {
     async fn run(&self, (): &(), holder: &LeaseHolder) -> Result<Step, Interrupted> {
         let mut register = self.tiers.scan_record(self.tier).await?;
         let mut record = register.value().cloned().unwrap_or_default();
-        if !self.is_due(&record).await.map_err(interrupted)? {
+        if !self.is_due(&register).await.map_err(interrupted)? {
             return Ok(Step::Done);
         }
         record.lease = holder.acquire(record.lease)?;
-        let mut progress = record.running.get_or_insert_default().clone();
+        let progress = record.running.get_or_insert_default().clone();
+        let saved = register.extension(EVIDENCE).and_then(|it| it.running);
+        let saved = saved.filter(|(of, _)| *of == progress);
+        let mut cursor = ScanCursor {
+            progress,
+            comparison: saved.map(|it| it.1).unwrap_or_default(),
+            population: record.finished.as_ref().map_or(0, |it| it.0.bodies),
+        };
         if !register.set(record).await? {
             return Err(Interrupted::Superseded);
         }
-        run_steps(self, holder, register, &mut progress).await
+        run_steps(self, holder, register, &mut cursor).await
     }
 }
 
 impl TierScan {
-    async fn is_due(&self, record: &ScanRecord) -> Result<bool, OperationError> {
+    pub(super) const fn new(tiers: Tiers, tier: &'static str) -> Self {
+        Self {
+            tiers,
+            tier,
+            distrusted: Mutex::new(None),
+        }
+    }
+
+    async fn is_due(&self, register: &LedgerRegister<ScanRecord>) -> Result<bool, OperationError> {
         let tiers = &self.tiers;
         let day = self.tiers.objects.lifecycle_day();
-        let (None, Some((last, finished_ms))) = (&record.running, &record.finished) else {
+        let idle = register.value().filter(|it| it.running.is_none());
+        let finished = idle.and_then(|it| it.finished.as_ref());
+        let (Some((last, finished_ms)), Some(comparison)) = (finished, last_comparison(register))
+        else {
             return Ok(true);
         };
         let now_ms = tiers.now_ms();
@@ -176,6 +247,22 @@ impl TierScan {
             day.of(now_ms) > day.of(*finished_ms) || day.of(now_ms) + 1 < day.of(*finished_ms);
         if is_new_day || last.era != tiers.era()? {
             return Ok(true);
+        }
+        if *finished_ms > now_ms.saturating_add(FUTURE_SLACK_MS) {
+            return Ok(self.may_distrust());
+        }
+        let setbacks = register.extension(EVIDENCE).map_or(0, |it| it.setbacks);
+        let pause_ms = RETRY_AFTER_MS << setbacks.saturating_sub(1).min(20);
+        let has_paused = now_ms.abs_diff(*finished_ms) >= pause_ms;
+        if has_paused && (last.failed > 0 || comparison.entries != last.bodies) {
+            return Ok(true);
+        }
+        if comparison.missing > 0 {
+            match tiers.follow_losses(self.tier, &comparison).await? {
+                LossState::Settled => return Ok(true),
+                LossState::Unlogged if has_paused => return Ok(true),
+                LossState::Unlogged | LossState::Logged => {}
+            }
         }
         if last.bodies == 0 || now_ms.abs_diff(*finished_ms) < DRAINING_EVERY_MS {
             return Ok(false);
@@ -190,31 +277,41 @@ impl TierScan {
         Ok(is_draining && !tiers.due_tasks(queue, None, AT_ONCE).await?.1)
     }
 
-    async fn scan_page(&self, progress: &mut Progress) -> Result<Step, OperationError> {
+    fn may_distrust(&self) -> bool {
+        let mut distrusted = self.distrusted.lock();
+        let may = distrusted.is_none_or(|at| at.elapsed() >= DISTRUST_EVERY);
+        if may {
+            *distrusted = Some(Instant::now());
+        }
+        may
+    }
+
+    async fn scan_page(&self, cursor: &mut ScanCursor) -> Result<Step, OperationError> {
         let client = self.tiers.stores().readable(self.tier).await?;
         let era = self.tiers.era()?;
-        if progress.era != era {
-            *progress = Progress {
+        if cursor.progress.era != era {
+            cursor.progress = Progress {
                 era,
                 ..Progress::default()
             };
+            cursor.comparison = Comparison::default();
         }
-        progress.phase = match progress.phase.clone() {
+        cursor.progress.phase = match cursor.progress.phase.clone() {
             Phase::Start => self.next_bucket(None).await?,
             Phase::Bucket(name, after) => self.scan_bucket(&client, name, after).await?,
-            Phase::Ledger(after) => self.scan_ledger(&client, after, progress).await?,
+            Phase::Ledger(after) => self.scan_ledger(&client, after, cursor).await?,
             Phase::Store(after) => match self.tiers.scan_store(&client, &after).await {
                 Ok((stranded, next)) => {
-                    progress.stranded += stranded;
+                    cursor.progress.stranded += stranded;
                     if next.is_none() {
                         let own = self.tiers.incarnation()?;
-                        Self::check_rules(&client, own, progress).await;
+                        Self::check_rules(&client, own, cursor).await;
                     }
                     next.map_or(Phase::Deletions(None), Phase::Store)
                 }
                 // A store that is down must not keep the next scan from its other work.
                 Err(error) => {
-                    progress.note_failure(&error);
+                    cursor.progress.note_failure(&error);
                     return Ok(Step::Done);
                 }
             },
@@ -317,12 +414,12 @@ impl TierScan {
         }
     }
 
-    /// Judges a page of entries, and looks for rules in the folders of other clusters and eras that they name.
+    /// Judges a page of entries, and compares their bodies with the store. Also looks for rules in the folders of other clusters and eras that they name.
     async fn scan_ledger(
         &self,
         client: &Arc<TierClient>,
         after: Option<String>,
-        progress: &mut Progress,
+        cursor: &mut ScanCursor,
     ) -> Result<Phase, OperationError> {
         let catalog = &self.tiers.catalog;
         let prefix = bodies_prefix(self.tier);
@@ -338,24 +435,48 @@ impl TierScan {
             .buffered(AT_ONCE)
             .collect::<Vec<_>>()
             .await;
-        let mut folders = BTreeSet::new();
+        let own = self.tiers.incarnation()?;
+        let (progress, comparison) = (&mut cursor.progress, &mut cursor.comparison);
+        let (mut folders, mut needed) = (BTreeSet::new(), Vec::new());
         for ((_, size), result) in entries.into_iter().zip(results) {
             progress.bodies += 1;
             progress.bytes = progress.bytes.saturating_add(size);
-            match result {
-                Ok((name, is_stranded)) => {
-                    progress.stranded += u64::from(is_stranded);
-                    folders.extend(name.map(|it| (it.cluster, it.era)));
+            comparison.entries += 1;
+            let name = match result {
+                Ok(EntryOutcome::Needed(body)) => {
+                    let name = body.entry.name;
+                    needed.push(*body);
+                    name
                 }
-                Err(error) => progress.note_failure(&error),
+                Ok(EntryOutcome::Stranded(name)) => {
+                    progress.stranded += 1;
+                    name
+                }
+                Ok(EntryOutcome::Passing(name)) => name,
+                Ok(EntryOutcome::Gone) => continue,
+                Err(error) => {
+                    progress.note_failure(&error);
+                    continue;
+                }
+            };
+            folders.insert((name.cluster, name.era));
+        }
+        // A recall reads every body anyway, and scans every few seconds.
+        let population = cursor.population.max(progress.bodies);
+        let population = Some(population).filter(|_| !client.definition.is_draining);
+        // A store that is down must not hold up every page.
+        if progress.failed == 0 || client.last_error().is_none() {
+            let compared = self.tiers.compare(client, &needed, population, comparison);
+            for error in compared.await {
+                progress.note_failure(&error);
             }
         }
-        // The next phase checks this one.
-        folders.remove(&self.tiers.incarnation()?);
-        for incarnation in folders {
-            Self::check_rules(client, incarnation, progress).await;
-        }
         report::progress(progress.bodies, None, "bodies");
+        // The next phase checks this one.
+        folders.remove(&own);
+        for incarnation in folders {
+            Self::check_rules(client, incarnation, cursor).await;
+        }
         Ok(match names.last().filter(|_| has_more) {
             Some(last) => Phase::Ledger(Some(last.clone())),
             None => Phase::Store(String::new()),
@@ -366,32 +487,33 @@ impl TierScan {
     async fn check_rules(
         client: &Arc<TierClient>,
         incarnation: (ClusterId, Era),
-        progress: &mut Progress,
+        cursor: &mut ScanCursor,
     ) {
         if client.definition.is_draining {
             return;
         }
         let folder = client.folder(incarnation);
-        if let Err(error) = client.check_rules(&folder).await {
-            progress.note_failure(&error.into());
+        match client.check_rules(&folder).await {
+            Ok(None) => {}
+            Ok(refusal) => cursor.comparison.hidden_rules = refusal,
+            Err(error) => cursor.progress.note_failure(&error.into()),
         }
     }
 
-    /// Returns the body's name, unless its entry is gone, and whether the body is stranded.
     async fn check_entry(
         &self,
         client: &TierClient,
         id: UploadId,
         size: u64,
-    ) -> Result<(Option<RemoteName>, bool), OperationError> {
+    ) -> Result<EntryOutcome, OperationError> {
         let tiers = &self.tiers;
         let is_draining = client.definition.is_draining;
         let era = tiers.era()?;
         let mut register = tiers.entry(self.tier, id, size).await?;
         let Some(entry) = register.value().cloned() else {
-            return Ok((None, false));
+            return Ok(EntryOutcome::Gone);
         };
-        let name = Some(entry.name);
+        let name = entry.name;
         let mut verdict = tiers.judge(&entry).await?;
         let mut obstacle = BusyReason::Passing;
         if matches!(verdict, EntryVerdict::Busy) {
@@ -413,7 +535,7 @@ impl TierScan {
                 if is_draining {
                     register.remove().await?;
                 }
-                return Ok((name, true));
+                return Ok(EntryOutcome::Stranded(name));
             }
             EntryVerdict::Needed(head) => {
                 let seen = LedgerEntry {
@@ -437,37 +559,46 @@ impl TierScan {
                         tiers.handle(object).queue_restore(self.tier, &head).await?;
                     }
                 }
+                return Ok(EntryOutcome::Needed(Box::new(NeededBody { entry, head })));
             }
         }
-        Ok((name, false))
+        Ok(EntryOutcome::Passing(name))
     }
 }
 
 impl SteppedJob for TierScan {
-    type Cursor = Progress;
+    type Cursor = ScanCursor;
     type Claim = LedgerRegister<ScanRecord>;
 
-    async fn step(&self, progress: &mut Progress) -> Result<Step, Interrupted> {
+    async fn step(&self, cursor: &mut ScanCursor) -> Result<Step, Interrupted> {
         if !self.tiers.has_room_for_garbage(self.tier) {
             let why = "the scan waits until more of the tier's garbage is deleted";
             return Err(Interrupted::Failed(why.to_owned()));
         }
-        self.scan_page(progress).await.map_err(interrupted)
+        self.scan_page(cursor).await.map_err(interrupted)
     }
 
     async fn save(
         &self,
         claim: &mut Self::Claim,
-        progress: &Progress,
+        cursor: &ScanCursor,
         checkpoint: Checkpoint,
     ) -> Result<(), Interrupted> {
         let mut record = claim.value().cloned().unwrap_or_default();
         record.lease = checkpoint.lease();
-        record.running = Some(progress.clone());
+        record.running = Some(cursor.progress.clone());
+        let mut evidence = claim.extension(EVIDENCE).unwrap_or_default();
+        evidence.running = Some((cursor.progress.clone(), cursor.comparison.clone()));
         if checkpoint == Checkpoint::Finish {
-            record.finished = record.running.take().zip(Some(self.tiers.now_ms()));
+            let now_ms = self.tiers.now_ms();
+            record.finished = record.running.take().zip(Some(now_ms));
+            evidence.finished = evidence.running.take().map(|(_, found)| (now_ms, found));
+            evidence.setbacks = match cursor.progress.failed + cursor.comparison.missing {
+                0 => 0,
+                _ => evidence.setbacks.saturating_add(1),
+            };
         }
-        let is_saved = claim.set(record).await?;
+        let is_saved = claim.set_with(record, EVIDENCE, evidence).await?;
         is_saved.then_some(()).ok_or(Interrupted::Superseded)
     }
 }

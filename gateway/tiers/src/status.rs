@@ -1,8 +1,11 @@
 //! What a tier holds, and what waits for it. Any process gives the same answer, because it comes from the ledger.
 
 use super::Tiers;
+use super::compare::{Comparison, LossState};
 use super::ledger::{bodies_prefix, parse_name};
 use super::queue::{Queue, Task};
+use super::scan::last_comparison;
+use ringfort_admin_api::tier::TierCheck;
 use ringfort_catalog::{CatalogError, DefinitionError, DefinitionKind as _};
 
 const PAGE: usize = 1_000;
@@ -34,19 +37,26 @@ pub struct TierStatus {
     pub last_error: Option<String>,
     /// The buckets with bodies here that have another name than in the last metadata backup.
     pub unsaved_buckets: Vec<String>,
+    /// What the last scan has found out about the bodies, unless an older release did some of it.
+    pub check: Option<TierCheck>,
 }
 
 impl Tiers {
     /// The state of a tier.
     pub async fn status(&self, name: &str) -> Result<TierStatus, DefinitionError> {
         self.definitions().require(name).await?;
-        let record = self.scan_record(name).await?.value().cloned();
-        let record = record.unwrap_or_default();
+        let register = self.scan_record(name).await?;
+        let record = register.value().cloned().unwrap_or_default();
         let (scanned, scanned_ms) = record.finished.unzip();
         let scanned = scanned.unwrap_or_default();
         let (bodies, bytes) = match self.count_bodies(name).await? {
             (bodies, bytes) if bodies < COUNTED_MAX => (bodies, bytes),
             counted => counted.max((scanned.bodies, scanned.bytes)),
+        };
+        let comparison = last_comparison(&register);
+        let check = match comparison.filter(|it| it.entries == scanned.bodies || it.missing > 0) {
+            Some(comparison) => self.current_check(name, comparison).await,
+            None => None,
         };
         let (moves_waiting, of_moves) = self.count_tasks(name, Queue::Moves).await?;
         let (restores_waiting, of_restores) = self.count_tasks(name, Queue::Restores).await?;
@@ -65,6 +75,26 @@ impl Tiers {
             failed: scanned.failed,
             last_error: of_restores.or(of_moves).or(of_calls).or(scanned.last_error),
             unsaved_buckets: self.stores().unsaved_buckets(name).await?,
+            check,
+        })
+    }
+
+    /// Losses end as soon as their versions are deleted or accepted. If there were too many to tell, the next scan decides.
+    async fn current_check(&self, tier: &str, comparison: Comparison) -> Option<TierCheck> {
+        let mut missing = comparison.missing;
+        if missing > 0 {
+            match self.follow_losses(tier, &comparison).await {
+                Ok(LossState::Settled) if comparison.names_all_losses() => missing = 0,
+                Ok(LossState::Settled) => return None,
+                Ok(LossState::Logged | LossState::Unlogged) => {}
+                Err(error) => tracing::debug!(?error, "cannot tell whether losses are settled"),
+            }
+        }
+        Some(TierCheck {
+            intact: comparison.intact,
+            sampled: comparison.sampled,
+            missing,
+            hidden_rules: comparison.hidden_rules,
         })
     }
 

@@ -20,7 +20,7 @@ use ringfort_s3::storage_class::STORAGE_CLASS;
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::BodyList;
 use ringfort_types::tier::RemoteName;
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -262,15 +262,16 @@ impl TierClient {
     }
 
     /// Looks for a lifecycle rule that reaches a folder. If the store hides its rules, two of the objects are asked instead.
-    pub async fn check_rules(self: &Arc<Self>, folder: &str) -> Result<(), ReadError> {
+    /// Returns the store's refusal in that case, because objects announce only some rules.
+    pub async fn check_rules(self: &Arc<Self>, folder: &str) -> Result<Option<String>, ReadError> {
         let retention = self.store.retention(&self.definition.bucket, folder);
-        match self.note(folder, retention.await)? {
-            Retention::Kept => return Ok(()),
+        let refusal = match self.note(folder, retention.await)? {
+            Retention::Kept => return Ok(None),
             Retention::TakenAway => {
                 return Err(self.lifecycle_rule_error("expires or archives the bodies"));
             }
-            Retention::Unknown(_) => {}
-        }
+            Retention::Unknown(refusal) => refusal,
+        };
         let (keys, _) = self.list(folder, "").await?;
         for key in [keys.first(), keys.last()].into_iter().flatten() {
             match self.get(key.clone(), 0..1).await {
@@ -279,7 +280,7 @@ impl TierClient {
                 download => download?.check_kept()?,
             }
         }
-        Ok(())
+        Ok(Some(refusal))
     }
 
     fn lifecycle_rule_error(&self, effect: &str) -> ReadError {
@@ -312,6 +313,37 @@ impl TierClient {
     pub async fn list(&self, folder: &str, after: &str) -> Result<(Vec<String>, bool), ReadError> {
         let listed = self.store.list_keys(&self.definition.bucket, folder, after);
         self.note(folder, listed.await)
+    }
+
+    /// The sizes that the store's listing gives for those of these keys that it shows. Pages without any of them are skipped.
+    pub async fn listed_sizes(
+        &self,
+        folder: &str,
+        keys: &BTreeSet<String>,
+    ) -> Result<BTreeMap<String, u64>, ReadError> {
+        let (mut sizes, mut after) = (BTreeMap::new(), String::new());
+        for key in keys {
+            if *key <= after {
+                continue;
+            }
+            // Without its piece, a name comes just before all of its objects.
+            let name = key.rsplit_once('.').map_or("", |(name, _)| name);
+            after = after.max(name.to_owned());
+            while after < *key {
+                let listed = self
+                    .store
+                    .list_sizes(&self.definition.bucket, folder, &after);
+                let (listed, has_more) = self.note(folder, listed.await)?;
+                let last = listed.last().filter(|_| has_more).map(|it| it.0.clone());
+                let wanted = listed.into_iter().filter(|it| keys.contains(&it.0));
+                sizes.extend(wanted.filter_map(|(key, size)| Some((key, size?))));
+                match last {
+                    Some(last) => after = last,
+                    None => return Ok(sizes),
+                }
+            }
+        }
+        Ok(sizes)
     }
 
     /// Records how a call about `key` has ended.

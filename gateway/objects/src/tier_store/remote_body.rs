@@ -69,6 +69,15 @@ impl TierClient {
         self.open_for(ReadPurpose::Use, body, size).await
     }
 
+    /// Like `open_body`, but reads a long list from the store even if it is cached.
+    pub async fn open_uncached(
+        self: &Arc<Self>,
+        body: &TieredBody,
+        size: u64,
+    ) -> Result<RemoteBody, ReadError> {
+        self.open_for(ReadPurpose::Check, body, size).await
+    }
+
     /// Reads and verifies every byte of a body and of its list. Only then may the cluster give up its own copy.
     pub async fn read_back(
         self: &Arc<Self>,
@@ -205,6 +214,15 @@ impl RemoteBody {
     /// How many segments hold it.
     pub fn segments(&self) -> usize {
         self.list.chunks.len().div_ceil(SEGMENT_CHUNKS)
+    }
+
+    /// The store's key and the length of each segment.
+    pub fn segment_sizes(&self) -> Vec<(String, u64)> {
+        let segments = self.list.chunks.chunks(SEGMENT_CHUNKS).enumerate();
+        let key = |number| self.client.key_of(self.name, Piece::Segment(number));
+        segments
+            .map(|(number, chunks)| (key(number), stored_len(chunks)))
+            .collect()
     }
 
     async fn probe_segment(&self, number: usize) -> Result<(), ReadError> {

@@ -19,6 +19,20 @@ impl RemoteStore {
         prefix: &str,
         after: &str,
     ) -> Result<(Vec<String>, bool), RemoteError> {
+        let (listed, has_more) = self.list_sizes(bucket, prefix, after).await?;
+        Ok((listed.into_iter().map(|(key, _)| key).collect(), has_more))
+    }
+
+    /// Like [`RemoteStore::list_keys`], with the size of each object if the store gives it.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn list_sizes(
+        &self,
+        bucket: &str,
+        prefix: &str,
+        after: &str,
+    ) -> Result<(Vec<(String, Option<u64>)>, bool), RemoteError> {
         let mut token = String::new();
         for _ in 0..EMPTY_PAGES_MAX {
             let request = S3Request::bucket(bucket)
@@ -32,9 +46,13 @@ impl RemoteStore {
             let is_truncated = required(&page, "IsTruncated", parse_bool)?;
             let mut keys = Vec::new();
             for entry in page.all("Contents") {
-                keys.push(required(entry, "Key", |key| decode_key(&page, key))?);
+                let key = required(entry, "Key", |key| decode_key(&page, key))?;
+                keys.push((
+                    key,
+                    entry.text_of("Size").and_then(|it| it.trim().parse().ok()),
+                ));
             }
-            keys.retain(|key| key.starts_with(prefix) && key.as_str() > after);
+            keys.retain(|(key, _)| key.starts_with(prefix) && key.as_str() > after);
             keys.sort_unstable();
             if !keys.is_empty() || !is_truncated {
                 return Ok((keys, is_truncated));
