@@ -219,3 +219,22 @@ def test_the_export_of_a_full_store_is_imported(make_store, tmp_path):
     full.ringfort("kms", "export", "--output", saved, timeout_seconds=300)
     assert new.ringfort("kms", "import", saved, timeout_seconds=300)["added"] == 5_000
     assert len(new.ringfort("kms", "list")["keys"]) == 5_000
+
+
+def test_a_destroyed_generation_is_a_problem_until_it_is_retired(make_store, tmp_path):
+    file, (old, new) = tmp_path / "keys", (f"master:{os.urandom(32).hex()}\n" for _ in range(2))
+    file.write_text(old)
+    store = make_store("store", RINGFORT_KMS_KEY_FILE=str(file))
+    store.s3().create_bucket(Bucket="sealed")
+    store.s3().put_object(Bucket="sealed", Key="a", Body=b"a", ServerSideEncryption="AES256")
+    file.write_text(old + new)
+    store.ringfort("kms", "rotate", "master")
+    retire = ("kms", "retire", "master", "--generation", "1")
+    assert "ringfort rewrite rewrap" in store.run(*retire).stderr
+    store.ringfort("rewrite", "rewrap", "--wait")
+    file.write_text(new)
+    assert "kms-key-unavailable" in findings(store)
+    for _ in range(2):
+        assert [it["generation"] for it in store.ringfort(*retire)["retired"]] == [1]
+    assert "kms-key-unavailable" not in findings(store)
+    assert [it["is_retired"] for it in store.ringfort("kms", "list")["keys"]] == [True, False]

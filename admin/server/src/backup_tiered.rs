@@ -8,9 +8,11 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_admin_api::backup::{PostTieredLoad, RestoredTiered, SavedHistory};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_kms::{Envelope, EnvelopeVerifier, KmsError};
 use ringfort_objects::{ATTEMPTS_MAX, ObjectHandle, Objects, System};
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_tiers::{Adoption, Tiers};
+use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 
@@ -23,6 +25,7 @@ pub(crate) async fn restore_tiered(
 ) -> Result<RestoredTiered, ApiError> {
     let name = BucketName::parse(&request.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
     let objects = state.objects();
+    let verifier = state.catalog.kms().verifier();
     for _ in 0..ATTEMPTS_MAX {
         let bucket = state.catalog.bucket_fresh(&name).await?;
         let bucket = bucket.ok_or(CatalogError::NoSuchBucket)?;
@@ -32,7 +35,7 @@ pub(crate) async fn restore_tiered(
         caller.changed(&bucket.owner, "RestoreTieredObjects", name.as_str(), &count);
         let keys = request.keys.iter();
         let work: Vec<_> = keys
-            .map(|it| load_saved_key(&objects, &state.tiers, &bucket, it).boxed())
+            .map(|it| load_saved_key(&objects, &state.tiers, &verifier, &bucket, it).boxed())
             .collect();
         let outcomes = stream::iter(work).buffered(KEYS_AT_ONCE);
         match outcomes.try_collect::<Vec<_>>().await {
@@ -69,6 +72,7 @@ fn check_bucket(bucket: &Bucket, owner: &str) -> Result<(), ApiError> {
 async fn load_saved_key(
     objects: &Objects,
     tiers: &Tiers,
+    verifier: &EnvelopeVerifier,
     bucket: &Bucket,
     saved: &SavedHistory,
 ) -> Result<RestoredTiered, OperationError> {
@@ -90,11 +94,16 @@ async fn load_saved_key(
             let id = VersionId::of_state(&state).unwrap_or(VersionId::Null);
             format!("{}/{key}, version {}: {why}", bucket.name, id.as_str())
         };
+        let mut is_new = None;
         match tiers.handle(object).adopt_tiered(&state).await {
-            Ok(Adoption::Added) if is_tiered => restored.versions_made += 1,
+            Ok(Adoption::Added) if is_tiered => {
+                restored.versions_made += 1;
+                is_new = Some(true);
+            }
             Ok(Adoption::Skipped) if is_tiered => {
                 if is_present(object, &state).await? {
                     restored.versions_skipped += 1;
+                    is_new = Some(false);
                 } else {
                     restored.versions_superseded += 1;
                     restored
@@ -118,8 +127,53 @@ async fn load_saved_key(
             }
             Err(error) => return Err(error),
         }
+        if let Some(is_new) = is_new
+            && let Some(why) = why_sealed(objects, verifier, object, &state, is_new).await?
+        {
+            restored.versions_without_key += 1;
+            restored.problems.push(left_out(&why));
+        }
     }
     Ok(restored)
+}
+
+/// Why a version from the backup cannot be decrypted here. Its generation is checked from now on, even if it is there.
+async fn why_sealed(
+    objects: &Objects,
+    verifier: &EnvelopeVerifier,
+    object: ObjectHandle<'_>,
+    saved: &KeyState,
+    is_new: bool,
+) -> Result<Option<String>, OperationError> {
+    let is_encrypted = saved.head.as_ref().and_then(|it| it.body.envelope());
+    let Some(id) = VersionId::of_state(saved).filter(|_| is_encrypted.is_some()) else {
+        return Ok(None);
+    };
+    // A rewrap may have replaced the envelope since an earlier restore.
+    let Some(version) = object.find_if_present(&id, false).await? else {
+        return Ok(None);
+    };
+    let Some(encoded) = version.head.body.envelope() else {
+        return Ok(None);
+    };
+    let envelope = match Envelope::decode(encoded) {
+        Ok(envelope) => envelope,
+        Err(error) => return Ok(Some(error.to_string())),
+    };
+    if let Some(key) = envelope.key() {
+        let noted = objects.catalog().kms().note_needed(key, is_new).await;
+        noted.map_err(CatalogError::from)?;
+    }
+    match verifier.open(&envelope).await {
+        Ok(()) => Ok(None),
+        Err(KmsError::KeyMissing(why) | KmsError::Corrupt(why)) => {
+            let (bucket, id) = (object.bucket.reference.id, version.head.version);
+            let suspicion = Suspicion::of_version(bucket, object.key, id, FoundBy::BackupLoad);
+            objects.coordinator().suspect_damage(suspicion);
+            Ok(Some(format!("it is listed, but cannot be read: {why}")))
+        }
+        Err(error) => Err(CatalogError::from(error).into()),
+    }
 }
 
 async fn is_present(object: ObjectHandle<'_>, saved: &KeyState) -> Result<bool, OperationError> {

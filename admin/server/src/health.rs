@@ -14,6 +14,7 @@ use ringfort_admin_api::health::{
 use ringfort_admin_api::layout::standing_name;
 use ringfort_admin_api::message::{ClusterStatus, NodeState};
 use ringfort_coordinator::Coordinator;
+use ringfort_kms::Freshness;
 use ringfort_ring::change::{LayoutChange, apply};
 use ringfort_ring::id::NodeId;
 use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
@@ -328,27 +329,25 @@ pub(crate) async fn doctor(
     caller: Caller,
     _: GetDiagnosis,
 ) -> Result<Diagnosis, ApiError> {
-    let mut status = evidence(&state, foreign.as_ref().map(|calls| &*calls.0)).await;
+    let foreign = foreign.as_ref().map(|calls| &*calls.0);
+    let mut status = evidence(&state, foreign, Freshness::Now).await;
     crate::damage::add_names(&state, &caller, &mut status).await;
-    let mut diagnosis = report(&status);
-    let findings = &mut diagnosis.findings;
-    // The records of keys need a quorum, and its loss is reported already.
-    if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
-        findings.extend(crate::kms::findings(state.catalog.kms()).await);
-        if let Some(jobs) = &status.jobs {
-            crate::kms_gateways::diagnose(jobs, findings);
-        }
-        findings.extend(crate::kms::secrets_on_disk(&state).await);
-        findings.sort_by_key(|finding| !finding.is_problem);
-    }
-    Ok(diagnosis)
+    Ok(report(&status))
 }
 
 /// The status, with the evidence that only the health report needs.
-pub(crate) async fn evidence(state: &AdminState, foreign: Option<&ForeignCalls>) -> ClusterStatus {
+pub(crate) async fn evidence(
+    state: &AdminState,
+    foreign: Option<&ForeignCalls>,
+    freshness: Freshness,
+) -> ClusterStatus {
     let (mut status, jobs) = tokio::join!(status::gather(state), crate::jobs::gather(state));
     // Jobs are unknown only without a layout.
     status.jobs = jobs.ok();
+    // The records of keys need a quorum, and its loss is reported already.
+    if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
+        status.keys = Some(crate::kms::evidence(state, status.jobs.as_ref(), freshness).await);
+    }
     status.foreign_caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
     status
 }

@@ -4,6 +4,7 @@
 use crate::AdminState;
 use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed, report};
 use ringfort_admin_api::health::Diagnosis;
+use ringfort_kms::Freshness;
 use ringfort_wire::foreign::ForeignCalls;
 use ringfort_wire::task::spawn_boxed;
 use std::sync::Arc;
@@ -86,7 +87,7 @@ impl HealthSampler {
     }
 
     async fn look(&self) -> Diagnosis {
-        report(&crate::health::evidence(&self.state, Some(&*self.foreign)).await)
+        report(&crate::health::evidence(&self.state, Some(&*self.foreign), Freshness::Recent).await)
     }
 }
 

@@ -4,15 +4,16 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, kms_gateways};
 use axum::http::StatusCode;
-use ringfort_admin_api::doctor::{diagnose_keys, keys_unchecked, no_master_key, secret_on_disk};
-use ringfort_admin_api::health::Finding;
+use ringfort_admin_api::jobs::JobList;
 use ringfort_admin_api::kms::{
-    GetKmsKeys, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus, KmsKeyVersion,
-    KmsRotation, KmsSource, MASTER_KEY, PostKmsExport, PostKmsExported, PostKmsImport, PostKmsKey,
-    PostKmsRotation,
+    GetKmsKeys, KeyEvidence, KmsExported, KmsImported, KmsKeyFile, KmsKeyList, KmsKeyStatus,
+    KmsKeyVersion, KmsRotation, KmsSource, PostKmsExport, PostKmsExported, PostKmsImport,
+    PostKmsKey, PostKmsRotation,
 };
 use ringfort_catalog::DEFINITIONS_PREFIX;
-use ringfort_kms::{Fingerprint, KeyFile, KeyName, KeyVersion, Kms, KmsError, KmsStatus, Source};
+use ringfort_kms::{
+    Fingerprint, Freshness, KeyFile, KeyName, KeyVersion, KmsError, KmsStatus, Source,
+};
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -119,45 +120,60 @@ pub(crate) async fn import(
     })
 }
 
-/// What `doctor` says about the keys.
-pub(crate) async fn findings(kms: &Kms) -> Vec<Finding> {
-    match tokio::time::timeout(DOCTOR_TIMEOUT, kms.status()).await {
-        Ok(Ok(status)) => {
-            let mut list = to_list(status, &BTreeMap::new());
-            // A gateway that waits for the master key lacks settings that it needs.
-            for key in &mut list.keys {
-                key.is_configured |= kms.why_unready().is_some();
-            }
-            let mut findings = diagnose_keys(&list);
-            // A key that could never be created has no record.
-            let is_explained = list
-                .keys
-                .iter()
-                .any(|it| it.key.name == MASTER_KEY && it.is_current && it.error.is_some());
-            if !is_explained && let Some(why) = kms.master_key_error() {
-                findings.push(no_master_key(&why));
-            }
-            findings
-        }
-        Ok(Err(KmsError::LevelTooLow(_))) if !kms.is_external() => Vec::new(),
-        Ok(Err(error)) => vec![keys_unchecked(&error.to_string())],
-        Err(_) => vec![keys_unchecked("it took too long")],
+/// What the health report needs to know about the keys. Their records need a quorum.
+pub(crate) async fn evidence(
+    state: &AdminState,
+    jobs: Option<&JobList>,
+    freshness: Freshness,
+) -> KeyEvidence {
+    let kms = state.catalog.kms();
+    let checked = tokio::time::timeout(DOCTOR_TIMEOUT, kms.check(freshness)).await;
+    let mut evidence = KeyEvidence {
+        checked_ms: state.now_ms(),
+        is_overdue: kms.is_check_overdue(),
+        master_key_error: kms.master_key_error(),
+        is_just_repaired: kms.is_just_repaired(),
+        secrets_on_disk: secrets_on_disk(state).await,
+        processes: jobs.map(kms_gateways::reports).unwrap_or_default(),
+        ..KeyEvidence::default()
+    };
+    match checked {
+        Ok(Ok(status)) => add_status(&mut evidence, status),
+        Ok(Err(KmsError::LevelTooLow(_))) if !kms.is_external() => {}
+        Ok(Err(error)) => evidence.error = Some(error.to_string()),
+        Err(_) => evidence.error = Some("it took too long".to_owned()),
     }
+    evidence
 }
 
-/// Names the secrets that a stolen disk would show in spite of an external master key.
-pub(crate) async fn secrets_on_disk(state: &AdminState) -> Vec<Finding> {
-    let mut findings = Vec::new();
+fn add_status(evidence: &mut KeyEvidence, mut status: KmsStatus) {
+    for generation in &mut status.generations {
+        generation.is_configured = generation.is_needed_here;
+        let fingerprint = generation.generation.key.fingerprint.to_string();
+        if !generation.is_checked || matches!(generation.error, Some(KmsError::Cluster(_))) {
+            evidence.unchecked.insert(fingerprint);
+        } else if matches!(generation.error, Some(KmsError::KeyMissing(_))) {
+            evidence.missing.insert(fingerprint);
+        }
+    }
+    let age_ms = u64::try_from(status.oldest_answer.elapsed().as_millis()).unwrap_or(u64::MAX);
+    evidence.checked_ms = evidence.checked_ms.saturating_sub(age_ms);
+    evidence.list = to_list(status, &BTreeMap::new());
+}
+
+/// The files with secrets that a stolen disk would show in spite of an external master key.
+async fn secrets_on_disk(state: &AdminState) -> Vec<String> {
+    let mut paths = Vec::new();
     if state.catalog.kms().is_external() {
         for path in state.secret_files.iter() {
             // A disk that hangs has a finding of its own.
             let found = tokio::time::timeout(FILE_TIMEOUT, tokio::fs::try_exists(path)).await;
             if matches!(found, Ok(Ok(true))) {
-                findings.push(secret_on_disk(&path.display().to_string()));
+                paths.push(path.display().to_string());
             }
         }
     }
-    findings
+    paths
 }
 
 fn to_list(status: KmsStatus, credentials: &BTreeMap<Option<Fingerprint>, u64>) -> KmsKeyList {
@@ -168,6 +184,7 @@ fn to_list(status: KmsStatus, credentials: &BTreeMap<Option<Fingerprint>, u64>) 
         is_current: it.is_current,
         is_used: it.generation.is_used,
         is_exported: it.generation.is_exported,
+        is_retired: it.generation.is_retired,
         credentials: count(Some(it.generation.key.fingerprint)),
         is_configured: it.is_configured,
         error: it.error.map(|error| error.to_string()),
@@ -183,7 +200,7 @@ fn to_list(status: KmsStatus, credentials: &BTreeMap<Option<Fingerprint>, u64>) 
     }
 }
 
-fn to_version(key: &KeyVersion) -> KmsKeyVersion {
+pub(crate) fn to_version(key: &KeyVersion) -> KmsKeyVersion {
     KmsKeyVersion {
         name: key.name.to_string(),
         generation: key.generation,

@@ -3,13 +3,10 @@
 use crate::error::ApiError;
 use crate::{AdminState, jobs};
 use axum::http::StatusCode;
-use ringfort_admin_api::doctor::{gateway_lacks_key, key_files_differ, vault_token_fails};
-use ringfort_admin_api::health::Finding;
 use ringfort_admin_api::jobs::{JobInfo, JobList, ProcessJobs};
-use ringfort_admin_api::kms::MASTER_KEY;
+use ringfort_admin_api::kms::ProcessKeys;
 use ringfort_coordinator::JOB_REPORT_EVERY;
-use ringfort_kms::{KeyName, RENEW_TOKEN_JOB, Source, WATCH_KEYS_JOB};
-use std::collections::BTreeMap;
+use ringfort_kms::{CHECK_KEYS_JOB, KeyName, RENEW_TOKEN_JOB, Source, WATCH_KEYS_JOB};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -112,29 +109,17 @@ fn shortfall(list: &JobList, need: &Need) -> Shortfall {
     found
 }
 
-/// Adds what the jobs of all processes say to the findings of this one.
-pub(crate) fn diagnose(list: &JobList, findings: &mut Vec<Finding>) {
-    // The jobs would repeat it for this process, and probably for all.
-    let lacks_master_key = findings
-        .iter()
-        .any(|it| it.code == "kms-key-unavailable" && it.about == MASTER_KEY && it.is_problem);
-    let mut files = BTreeMap::<&str, Vec<&str>>::new();
-    for process in &list.processes {
-        let name = process.name.as_str();
-        if let Some(why) = failure(process, WATCH_KEYS_JOB).filter(|_| !lacks_master_key) {
-            findings.push(gateway_lacks_key(name, why));
-        }
-        if let Some(why) = failure(process, RENEW_TOKEN_JOB) {
-            findings.push(vault_token_fails(name, why));
-        }
-        if let Some(file) = job(process, WATCH_KEYS_JOB).and_then(|it| it.subject.as_deref()) {
-            files.entry(file).or_default().push(name);
-        }
-    }
-    if files.len() > 1 {
-        let groups: Vec<String> = files.values().map(|names| names.join(", ")).collect();
-        findings.push(key_files_differ(&groups));
-    }
+/// What the jobs of each process say about its keys.
+pub(crate) fn reports(list: &JobList) -> Vec<ProcessKeys> {
+    let report = |process: &ProcessJobs| ProcessKeys {
+        name: process.name.clone(),
+        master_key_error: failure(process, WATCH_KEYS_JOB).map(str::to_owned),
+        generation_error: failure(process, CHECK_KEYS_JOB).map(str::to_owned),
+        checked_s_ago: job(process, CHECK_KEYS_JOB).and_then(|it| it.last_pass_s_ago),
+        token_error: failure(process, RENEW_TOKEN_JOB).map(str::to_owned),
+        key_file: job(process, WATCH_KEYS_JOB).and_then(|it| it.subject.clone()),
+    };
+    list.processes.iter().map(report).collect()
 }
 
 fn job<'a>(process: &'a ProcessJobs, name: &str) -> Option<&'a JobInfo> {
@@ -198,17 +183,10 @@ mod tests {
     }
 
     #[test]
-    fn doctor_names_the_troubles_of_other_processes() {
-        let mut findings = Vec::new();
-        diagnose(&cluster(), &mut findings);
-        let found: Vec<_> = findings.iter().map(|it| (&*it.code, &*it.about)).collect();
-        assert_eq!(
-            found,
-            [
-                ("vault-token", "behind"),
-                ("kms-key-unavailable", "bare"),
-                ("kms-files-differ", "")
-            ]
-        );
+    fn the_troubles_of_other_processes_are_read_from_their_jobs() {
+        let reports = reports(&cluster());
+        assert_eq!(reports[0].key_file.as_deref(), Some("master new"));
+        assert_eq!(reports[1].token_error.as_deref(), Some("it ends"));
+        assert_eq!(reports[2].master_key_error.as_deref(), Some("no key"));
     }
 }

@@ -25,6 +25,7 @@ mod jobs;
 mod keys;
 mod kms;
 mod kms_gateways;
+mod kms_retire;
 mod layers;
 mod layout;
 mod lifecycle;

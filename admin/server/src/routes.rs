@@ -61,6 +61,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), kms::list)
         .add(Operator(Right::ManageKms), kms::create)
         .add(Operator(Right::ManageKms), kms::rotate)
+        .add(Operator(Right::ManageKms), crate::kms_retire::retire)
         .add(Operator(Right::ManageKms), kms::export)
         .add(Operator(Right::ManageKms), kms::confirm_export).with(Limits::KEY_FILE)
         .add(Operator(Right::ManageKms), kms::import).with(Limits::KEY_FILE)

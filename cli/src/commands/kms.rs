@@ -1,14 +1,16 @@
 //! `ringfort kms`: the keys of server-side encryption.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
 use crate::commands::key_usage::{self, KeyUsageArgs};
 use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::kms::{
     CreateKmsKey, GetKmsKeys, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsSource,
-    MASTER_KEY, PostKmsExport, PostKmsExported, PostKmsImport, PostKmsKey, PostKmsRotation,
-    RotateKmsKey,
+    MASTER_KEY, PostKmsExport, PostKmsExported, PostKmsImport, PostKmsKey, PostKmsRetirement,
+    PostKmsRotation, RetireKmsKey, RotateKmsKey,
 };
 use ringfort_control::file::{self, Secrecy};
 use ringfort_kms::KeyFile;
@@ -28,6 +30,8 @@ pub(crate) enum KmsCommand {
     Rotate(RotateArgs),
     /// Count the objects and uploads that still need each generation
     Usage(KeyUsageArgs),
+    /// Declare that old generations, or a whole named key, may be gone, so that `doctor` no longer asks for them. Destroys nothing
+    Retire(RetireArgs),
     /// Write the SECRETS of all built-in keys to a file
     Export(ExportArgs),
     /// Add the keys of a file to the built-in key store. No key is replaced
@@ -65,6 +69,22 @@ pub(crate) struct RotateArgs {
     admin: AdminArgs,
 }
 
+/// What to retire.
+#[derive(Args)]
+pub(crate) struct RetireArgs {
+    /// The key
+    name: String,
+    /// A generation's number or fingerprint, as `kms list` shows them. Repeat it for more [default: the whole key, which then
+    /// encrypts nothing new]
+    #[arg(long = "generation", value_name = "GENERATION")]
+    generations: Vec<String>,
+    /// Retire although versions, uploads, credentials or a bucket's default encryption need it
+    #[arg(long)]
+    force: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
 /// Where to.
 #[derive(Args)]
 pub(crate) struct ExportArgs {
@@ -91,6 +111,7 @@ pub(crate) async fn run(command: KmsCommand) -> Result<ExitCode, Failure> {
         KmsCommand::Create(args) => create(args).await?,
         KmsCommand::Rotate(args) => rotate(args).await?,
         KmsCommand::Usage(args) => return key_usage::run(args).await,
+        KmsCommand::Retire(args) => retire(args).await?,
         KmsCommand::Export(args) => export(args).await?,
         KmsCommand::Import(args) => import(args).await?,
     }
@@ -121,7 +142,8 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
         "STATE",
     ];
     print_table(&header, list.keys.iter().map(row).collect());
-    let errors: BTreeSet<&String> = list.keys.iter().flat_map(|it| &it.error).collect();
+    let needed = list.keys.iter().filter(|it| !it.is_retired);
+    let errors: BTreeSet<&String> = needed.flat_map(|it| &it.error).collect();
     for error in errors {
         anstream::println!("unavailable: {}", printable(error));
     }
@@ -150,6 +172,9 @@ fn row(status: &KmsKeyStatus) -> Vec<String> {
     } else {
         "older"
     }];
+    if status.is_retired {
+        state.push("retired");
+    }
     if status.error.is_some() {
         state.push("unavailable");
     } else if status.key.source == KmsSource::BuiltIn && !status.is_exported {
@@ -240,6 +265,37 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
             "restart all gateways: the keys of sessions and listings may have been replaced"
         );
     }
+    Ok(())
+}
+
+async fn retire(args: RetireArgs) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    let mut wanted = RetireKmsKey {
+        name: args.name,
+        generations: args.generations,
+        force: args.force,
+        cursor: None,
+    };
+    let ask = |body| client.call(PostKmsRetirement { body });
+    let mut answer = ask(wanted.clone()).await.map_err(needs_upgrade)?;
+    while answer.next.is_some() {
+        wanted.cursor = answer.next;
+        answer = retry_outages(|| ask(wanted.clone())).await?;
+    }
+    if args.admin.json {
+        return print_json(&answer);
+    }
+    for key in &answer.retired {
+        anstream::println!(
+            "generation {} of {} is retired, fingerprint {}",
+            key.generation,
+            key.name,
+            key.fingerprint
+        );
+    }
+    anstream::println!(
+        "nothing was destroyed; tiered objects in earlier metadata backups may still need it"
+    );
     Ok(())
 }
 

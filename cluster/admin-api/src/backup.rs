@@ -185,6 +185,9 @@ pub struct RestoredTiered {
     pub versions_superseded: u64,
     /// The versions whose bodies have left their tier since the backup.
     pub versions_missing: u64,
+    /// Of those that were loaded or there already, the ones whose KMS key is missing.
+    #[serde(default)]
+    pub versions_without_key: u64,
     /// What could not be loaded, and why.
     pub problems: Vec<String>,
 }
@@ -196,6 +199,7 @@ impl RestoredTiered {
         self.versions_skipped += more.versions_skipped;
         self.versions_superseded += more.versions_superseded;
         self.versions_missing += more.versions_missing;
+        self.versions_without_key += more.versions_without_key;
         self.problems.extend(more.problems);
     }
 }

@@ -13,16 +13,13 @@ mod foreign;
 mod imports;
 mod jobs;
 mod kms;
+mod kms_risks;
 mod nodes;
 mod redundancy;
 mod replication;
 mod tiers;
 mod verdict;
 
-pub use kms::{
-    diagnose_keys, gateway_lacks_key, key_files_differ, keys_unchecked, no_master_key,
-    secret_on_disk, vault_token_fails,
-};
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
 use crate::claim::{Claim, ClaimKind};
@@ -43,6 +40,8 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (feeds::look, ClaimKind::Events),
     (replication::look, ClaimKind::RemoteCopy),
     (imports::look, ClaimKind::Import),
+    (kms::look, ClaimKind::Keys),
+    (kms_risks::look, ClaimKind::Cluster),
     (tiers::look, ClaimKind::Tier),
     (jobs::look, ClaimKind::Jobs),
 ];
@@ -55,6 +54,8 @@ const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
     replication::claims,
     feeds::claims,
     imports::claims,
+    kms::claims,
+    tiers::claims,
     jobs::claims,
 ];
 

@@ -2,6 +2,7 @@
 
 use crate::endpoints;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
 use std::time::Duration;
 use utoipa::ToSchema;
 
@@ -20,6 +21,10 @@ endpoints! {
     /// Adds a generation to a KMS key. For the master key, also seals all credentials again.
     pub PostKmsRotation: POST "/admin/v1/kms/rotate",
         body: RotateKmsKey, response: KmsRotation, timeout: MANY_RECORDS_TIMEOUT;
+
+    /// Records that generations of a KMS key, or a whole named key, may be gone. It destroys nothing.
+    pub PostKmsRetirement: POST "/admin/v1/kms/retire",
+        body: RetireKmsKey, response: KmsRetirement, timeout: MANY_RECORDS_TIMEOUT;
 
     /// Returns the secrets of all built-in KMS keys.
     pub PostKmsExport: POST "/admin/v1/kms/export",
@@ -96,6 +101,9 @@ pub struct KmsKeyStatus {
     pub is_used: bool,
     /// Whether an operator has saved it in a file.
     pub is_exported: bool,
+    /// Whether an operator has said that it may be gone.
+    #[serde(default)]
+    pub is_retired: bool,
     /// How many credentials it seals.
     pub credentials: u64,
     /// Whether the process has the settings for its source.
@@ -163,6 +171,74 @@ pub struct KmsRotation {
     /// Which processes may lack the new generation, because they could not be checked.
     #[serde(default)]
     pub warnings: Vec<String>,
+}
+
+/// What to retire.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct RetireKmsKey {
+    /// The key's name.
+    pub name: String,
+    /// Numbers or fingerprints. Without any, the whole key.
+    #[serde(default)]
+    pub generations: Vec<String>,
+    /// Retire them even if versions, uploads, credentials or a bucket's default encryption need them.
+    #[serde(default)]
+    pub force: bool,
+    /// The `next` of the previous answer.
+    #[serde(default)]
+    pub cursor: Option<String>,
+}
+
+/// The result of a retirement.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+pub struct KmsRetirement {
+    /// The generations that are retired now, including those that were before.
+    pub retired: Vec<KmsKeyVersion>,
+    /// Set while the search for versions that need them is unfinished. Nothing is retired yet: send it as `cursor`.
+    pub next: Option<String>,
+}
+
+/// What the answering process knows about the keys, for the health report.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyEvidence {
+    /// The generations that are not retired. `is_configured` is set for each that this process needs.
+    pub list: KmsKeyList,
+    /// The fingerprints of those that their source has denied having.
+    pub missing: BTreeSet<String>,
+    /// The fingerprints of those whose source was not asked, or is on nodes that do not answer.
+    pub unchecked: BTreeSet<String>,
+    /// When the oldest answer was asked for, in milliseconds since 1970.
+    pub checked_ms: u64,
+    /// Why the keys could not be checked.
+    pub error: Option<String>,
+    /// Whether that has been so for too long.
+    pub is_overdue: bool,
+    /// Why this process cannot get or create the master key.
+    pub master_key_error: Option<String>,
+    /// Whether a key has come back or was retired so recently that other processes may not have noticed.
+    pub is_just_repaired: bool,
+    /// This process's files with a secret that the external master key does not seal.
+    pub secrets_on_disk: Vec<String>,
+    /// What each process that answers has reported.
+    pub processes: Vec<ProcessKeys>,
+}
+
+/// What the jobs of a process say about its keys.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct ProcessKeys {
+    /// Its name.
+    pub name: String,
+    /// Why it cannot get the master key.
+    pub master_key_error: Option<String>,
+    /// Why its last check could not get a generation.
+    pub generation_error: Option<String>,
+    /// How many seconds ago that check ended.
+    pub checked_s_ago: Option<u64>,
+    /// What is wrong with its Vault token.
+    pub token_error: Option<String>,
+    /// Equal for key files whose newest lines are.
+    pub key_file: Option<String>,
 }
 
 /// Secret keys. It has no `Debug`, so that it cannot reach a log.

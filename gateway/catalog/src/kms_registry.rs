@@ -6,11 +6,15 @@ use super::record::{Record, records};
 use super::registers::{CasOutcome, Registers};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_kms::{KeyName, KmsError, NamedKey, Registry};
+use ringfort_kms::{Fingerprint, KeyName, KmsError, NamedKey, Registry};
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::Extensions;
 use serde::{Deserialize, Serialize};
 
 const PREFIX: &str = "kms/";
+/// The retired generations. Older releases preserve it.
+const RETIRED: Extension<Vec<Fingerprint>> = Extension::new(ExtensionTag::optional(70));
 
 #[derive(Clone, PartialEq, Serialize, Deserialize)]
 struct KmsRecord {
@@ -19,16 +23,40 @@ struct KmsRecord {
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("catalog-kms", types: [KmsRecord]);
+ringfort_pins::pin!("catalog-kms", types: [KmsRecord], extensions: [RETIRED]);
 
 records!(KmsRecord);
+
+impl KmsRecord {
+    fn new(key: &NamedKey, mut extensions: Extensions) -> Self {
+        let retired = key.generations().filter(|it| it.is_retired);
+        let retired: Vec<_> = retired.map(|it| it.key.fingerprint).collect();
+        extensions.set(RETIRED, Some(&retired).filter(|it| !it.is_empty()));
+        let mut key = key.clone();
+        // As it reads back.
+        for generation in key.generations_mut() {
+            generation.is_retired = false;
+        }
+        Self { key, extensions }
+    }
+
+    fn to_key(&self) -> Result<NamedKey, KmsError> {
+        let retired = self.extensions.get(RETIRED);
+        let retired = retired.map_err(|error| KmsError::Corrupt(error.to_string()))?;
+        let (retired, mut key) = (retired.unwrap_or_default(), self.key.clone());
+        for generation in key.generations_mut() {
+            generation.is_retired = retired.contains(&generation.key.fingerprint);
+        }
+        Ok(key)
+    }
+}
 
 pub(super) struct KmsRegistry(pub(super) Registers);
 
 impl KmsRegistry {
     async fn read_register(&self, register: String) -> Result<Option<NamedKey>, KmsError> {
         let found = self.0.read::<KmsRecord>(&register).await.map_err(to_kms)?;
-        Ok(found.record.map(|record| record.key))
+        found.record.as_ref().map(KmsRecord::to_key).transpose()
     }
 }
 
@@ -46,13 +74,11 @@ impl Registry for KmsRegistry {
             let register = format!("{PREFIX}{}", new.name());
             let found = self.0.read::<KmsRecord>(&register).await.map_err(to_kms)?;
             let known = found.record.as_ref();
-            if known.map(|record| &record.key) != expected {
+            if known.map(KmsRecord::to_key).transpose()?.as_ref() != expected {
                 return Ok(false);
             }
-            let record = KmsRecord {
-                key: new.clone(),
-                extensions: known.map(|it| it.extensions.clone()).unwrap_or_default(),
-            };
+            let extensions = known.map(|it| it.extensions.clone());
+            let record = KmsRecord::new(new, extensions.unwrap_or_default());
             let swapped = self.0.swap(&register, &found, Some(&record)).await;
             Ok(swapped.map_err(to_kms)? == CasOutcome::Done)
         })

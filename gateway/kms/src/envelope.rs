@@ -87,6 +87,12 @@ impl Envelope {
         SecretKey::from_slice(&key.open(&self.header.encode(), &self.sealed)?)
     }
 
+    /// Opens it with material that has the fingerprint in its header.
+    pub(crate) fn open_managed(&self, material: &SecretKey) -> Result<SecretKey, KmsError> {
+        let damaged = || KmsError::Corrupt("the object's wrapped key is damaged".to_owned());
+        self.open(material).ok_or_else(damaged)
+    }
+
     /// Its stored form.
     #[must_use]
     pub fn encode(&self) -> Vec<u8> {

@@ -155,7 +155,7 @@ fn has_same_name(one: &KeyringEntry, other: &KeyringEntry) -> bool {
 }
 
 fn marked(mut record: NamedKey, fingerprints: &BTreeSet<String>) -> NamedKey {
-    for generation in record.older.iter_mut().chain([&mut record.current]) {
+    for generation in record.generations_mut() {
         generation.is_exported |= fingerprints.contains(&generation.key.fingerprint.to_string());
     }
     record

@@ -2,6 +2,7 @@
 
 use crate::built_in::BuiltInStore;
 use crate::cache::LoadingCache;
+use crate::check::Checks;
 use crate::config::KmsConfig;
 use crate::envelope::{Encryption, Envelope, Header, SealedSecret};
 use crate::error::KmsError;
@@ -34,6 +35,7 @@ pub struct Kms {
     pub(crate) cache_time: Duration,
     /// Held while the master key is created, so that a process does not race itself and leave an unused key behind.
     pub(crate) creating: Arc<tokio::sync::Mutex<()>>,
+    pub(crate) checks: Arc<Checks>,
     caches: Arc<Caches>,
     master_key: Arc<Mutex<MasterKeyState>>,
 }
@@ -73,6 +75,7 @@ impl Kms {
             registry,
             cache_time: config.cache_time,
             creating: Arc::default(),
+            checks: Arc::default(),
             caches: Arc::new(Caches {
                 current: LoadingCache::new(),
                 rotation_checks: LoadingCache::new(),
@@ -126,23 +129,8 @@ impl Kms {
             (None, None) => Err(KmsError::CustomerKeyRequired),
             (Some(_), Some(_)) => Err(KmsError::CustomerKeyNotApplicable),
             (None, Some(key)) => envelope.open(key).ok_or(KmsError::WrongCustomerKey),
-            (Some(key), None) => envelope
-                .open(&self.material(key).await?)
-                .ok_or_else(|| KmsError::Corrupt("the object's wrapped key is damaged".to_owned())),
+            (Some(key), None) => envelope.open_managed(&self.material(key).await?),
         }
-    }
-
-    /// Checks that a stored envelope opens. It passes if only a customer, or a process with other settings, could tell.
-    ///
-    /// # Errors
-    /// As [`Kms::open`].
-    pub async fn verify(&self, encoded: &[u8]) -> Result<(), KmsError> {
-        let envelope = Envelope::decode(encoded)?;
-        let source = envelope.key().map(KeyVersion::source);
-        if source.is_some_and(|it| self.sources.is_configured(it)) {
-            self.open(&envelope, None).await?;
-        }
-        Ok(())
     }
 
     /// The same data key under the current generation; `None` if it already is, or if a customer has the key.

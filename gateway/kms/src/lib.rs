@@ -7,6 +7,7 @@
 
 mod built_in;
 mod cache;
+mod check;
 mod config;
 mod envelope;
 mod error;
@@ -17,6 +18,7 @@ mod manage;
 pub mod metrics;
 mod name;
 mod registry;
+mod retire;
 mod secret_key;
 mod sources;
 mod status;
@@ -24,8 +26,10 @@ mod status;
 mod tests;
 mod transit_keys;
 mod vault;
+mod verifier;
 mod watch;
 
+pub use check::{CHECK_KEYS_JOB, Freshness};
 pub use config::{KmsConfig, SecretText, VaultConfig};
 pub use envelope::{Encryption, Envelope, Scheme, SealedSecret};
 pub use error::KmsError;
@@ -35,4 +39,5 @@ pub use name::KeyName;
 pub use registry::{Generation, KeyVersion, NamedKey, Registry, Source};
 pub use secret_key::{Fingerprint, SecretKey};
 pub use status::{GenerationStatus, KmsStatus};
+pub use verifier::EnvelopeVerifier;
 pub use watch::{RENEW_TOKEN_JOB, WATCH_KEYS_JOB};

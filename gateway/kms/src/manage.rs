@@ -165,6 +165,12 @@ impl Kms {
                     record = NamedKey::with(Some(&record), new.await?)?;
                 }
             }
+            // Nobody checks a retired generation, so nothing new may depend on it.
+            if record.current.is_retired && purpose == Purpose::Objects {
+                return Err(KmsError::KeyMissing(format!(
+                    "the KMS key {name} is retired: use another, or give it a new generation with `ringfort kms rotate {name} --force`"
+                )));
+            }
             record.is_provisional &= purpose == Purpose::Other;
             record.current.is_used |= purpose == Purpose::Objects;
             if found.as_ref() == Some(&record)
@@ -208,7 +214,8 @@ impl Kms {
         for _ in 0..ATTEMPTS_MAX {
             let found = self.record(name).await?;
             let current = &found.current.key;
-            let Location::Vault(wrapped) = &current.location else {
+            let (Location::Vault(wrapped), false) = (&current.location, found.current.is_retired)
+            else {
                 return Ok(());
             };
             // Another Vault, or a key that was created again under the old name, must not take over.

@@ -7,7 +7,8 @@ use futures_util::future::BoxFuture;
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
-/// Vault can rotate on a schedule, so a record forgets the oldest of its generations. Their envelopes still open.
+/// Vault can rotate on a schedule, so a record forgets its oldest generations, the unused and retired ones first.
+/// Their envelopes still open.
 const VAULT_GENERATIONS_KEPT: usize = 100;
 /// Keeps a record small enough for a register.
 pub(crate) const GENERATIONS_MAX: usize = 1_000;
@@ -51,6 +52,9 @@ pub struct Generation {
     pub is_used: bool,
     /// Whether an operator has saved it in a file.
     pub is_exported: bool,
+    /// Whether an operator has said that it may be gone. The [`Registry`] stores this beside the record's own bytes.
+    #[serde(skip)]
+    pub is_retired: bool,
 }
 
 /// All that is needed to find a generation's material.
@@ -98,8 +102,10 @@ impl NamedKey {
         let known = before.into_iter().flat_map(Self::generations);
         let mut older: Vec<Generation> = known.cloned().collect();
         let is_in_vault = |it: &Generation| it.key.source() == Source::Vault;
+        let is_spare = |it: &Generation| is_in_vault(it) && (it.is_retired || !it.is_used);
+        let spare = older.iter().position(is_spare);
         if older.iter().filter(|it| is_in_vault(it)).count() >= VAULT_GENERATIONS_KEPT
-            && let Some(oldest) = older.iter().position(is_in_vault)
+            && let Some(oldest) = spare.or_else(|| older.iter().position(is_in_vault))
         {
             older.remove(oldest);
         }
@@ -123,6 +129,11 @@ impl NamedKey {
     /// All generations, oldest first.
     pub fn generations(&self) -> impl Iterator<Item = &Generation> {
         self.older.iter().chain([&self.current])
+    }
+
+    /// All generations, oldest first.
+    pub fn generations_mut(&mut self) -> impl Iterator<Item = &mut Generation> {
+        self.older.iter_mut().chain([&mut self.current])
     }
 
     pub(crate) fn next_number(&self) -> u32 {

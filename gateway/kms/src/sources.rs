@@ -203,6 +203,7 @@ impl Sources {
             created_ms: self.environment.now_ms(),
             is_used: false,
             is_exported: false,
+            is_retired: false,
         }
     }
 }

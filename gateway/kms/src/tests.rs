@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "test code")]
 
 mod built_in;
+mod checks;
 mod external;
 mod fakes;
 mod transit_keys;

@@ -32,9 +32,15 @@ impl Kms {
         } else {
             WATCH_EVERY
         };
+        let mut known = None;
         loop {
             if has_file {
-                report::subject(match self.sources.file().await {
+                let file = self.sources.file().await;
+                if known.as_ref() != Some(&file) {
+                    known = Some(file.clone());
+                    self.checks.note_change();
+                }
+                report::subject(match file {
                     Ok(file) => subject(&file),
                     Err(_) => "an unusable key file".to_owned(),
                 });

@@ -74,6 +74,12 @@ fn advice(total: &RestoredTiered) -> Vec<String> {
             total.versions_superseded
         ));
     }
+    if total.versions_without_key > 0 {
+        advice.push(format!(
+            "versions whose KMS keys are missing: {}. Run `ringfort kms import` with a later export, or bring the keys back to their file or Vault",
+            total.versions_without_key
+        ));
+    }
     if total.versions_missing > 0 {
         advice.push(format!(
             "versions whose bodies are gone: {}. They were deleted, encrypted or moved after this backup: try a later one",

@@ -1,203 +1,315 @@
-//! Findings about encryption keys.
+//! The claim that every generation of every key is at its source, or was retired.
 
 use super::{note, problem};
+use crate::claim::{Claim, ClaimKind};
 use crate::health::Finding;
-use crate::kms::{KmsKeyList, KmsKeyStatus, KmsSource, MASTER_KEY};
-use std::collections::BTreeSet;
+use crate::kms::{KeyEvidence, KmsKeyStatus, KmsSource, MASTER_KEY};
+use crate::message::ClusterStatus;
+use std::collections::BTreeMap;
 
-/// What endangers encrypted objects, or leaves them less protected than they seem.
-#[must_use]
-pub fn diagnose_keys(list: &KmsKeyList) -> Vec<Finding> {
-    let mut findings: Vec<Finding> = list.keys.iter().filter_map(unavailable).collect();
-    let names = |is_affected: fn(&KmsKeyStatus) -> bool| {
-        let affected = list.keys.iter().filter(|it| it.is_used && is_affected(it));
-        joined(affected.map(|it| &it.key.name))
+const UNAVAILABLE: &str = "kms-key-unavailable";
+const RISK: &str = "Requests that need it get 503 once it has left a gateway's cache.";
+/// A gateway's check is this many cache times old at most.
+const CACHE_TIMES_VALID: u64 = 3;
+
+/// A finding against the claim.
+struct Trouble {
+    finding: Finding,
+    /// Whether a source has denied having a generation. Otherwise it could not be asked.
+    is_proven: bool,
+}
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let troubles = status.keys.iter().flat_map(troubles);
+    findings.extend(troubles.map(|it| it.finding));
+}
+
+pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
+    let kind = ClaimKind::Keys;
+    let unknown = |why, is_overdue| vec![Claim::unknown(kind, "", why, None, is_overdue)];
+    let Some(keys) = &status.keys else {
+        return unknown("The records of the keys need a quorum.".to_owned(), false);
     };
-    if let Some(keys) = names(|it| !it.is_exported && !it.on_nodes.is_empty()) {
-        findings.push(problem(
-            "kms-key-not-exported",
-            "",
-            format!("Objects are encrypted with generations of KMS keys that were never exported ({keys}): they are lost if the nodes' --data folders are."),
-            "Run `ringfort kms export --output FILE`, and keep the file away from the cluster.",
-        ));
+    let troubles = troubles(keys).into_iter();
+    match troubles.min_by_key(|it| (!it.is_proven, !it.finding.is_problem)) {
+        Some(worst) if worst.is_proven => vec![Claim::broken(kind, "", worst.finding.what, None)],
+        Some(worst) => unknown(worst.finding.what, worst.finding.is_problem),
+        None => {
+            let count = keys.list.keys.len();
+            let evidence = format!("Generations of keys found at their sources: {count}.");
+            let age_ms = checked_by_gateway_s_ago(keys).filter(|_| relies_on_gateways(keys));
+            let at_ms = keys.checked_ms.saturating_sub(age_ms.unwrap_or(0) * 1000);
+            vec![Claim::confirmed(kind, "", evidence, at_ms)]
+        }
     }
-    if let Some(keys) = names(|it| it.shares_device) {
-        findings.push(note(
-            "kms-key-beside-data",
-            "",
-            format!("KMS keys ({keys}) share a device with data: whoever takes that disk can decrypt its objects."),
-            "If that matters, keep the keys in a file or in Vault (--kms-key-file, --vault-address).",
-        ));
+}
+
+fn troubles(keys: &KeyEvidence) -> Vec<Trouble> {
+    let mut troubles = of_this_process(keys);
+    // The reports of other processes would repeat the same cause.
+    if troubles.is_empty() {
+        troubles = of_other_processes(keys);
     }
-    let used = list.keys.iter().filter(|it| it.is_used);
-    if let Some(nodes) = joined(used.flat_map(|it| &it.missing_on)) {
-        let finding = note(
-            "kms-key-not-copied",
-            "",
-            format!("Some nodes lack built-in KMS keys ({nodes})."),
-            "They copy them within seconds. If this stays, check that their --data folders can be written.",
-        );
-        findings.push(finding.passing());
+    troubles.extend(unchecked(keys).map(unproven));
+    troubles
+}
+
+/// One for each key that lacks generations, and one for each whose source does not answer.
+fn of_this_process(keys: &KeyEvidence) -> Vec<Trouble> {
+    let mut missing = BTreeMap::<&str, Vec<&KmsKeyStatus>>::new();
+    let mut unreachable = BTreeMap::<&str, &KmsKeyStatus>::new();
+    for status in &keys.list.keys {
+        let (name, fingerprint) = (status.key.name.as_str(), &status.key.fingerprint);
+        if status.error.is_none() || !status.is_configured || keys.unchecked.contains(fingerprint) {
+            continue;
+        }
+        if keys.missing.contains(fingerprint) {
+            missing.entry(name).or_default().push(status);
+        } else {
+            unreachable.insert(name, status);
+        }
     }
-    let is_built_in_master = |it: &KmsKeyStatus| {
-        it.is_current
-            && it.key.name == MASTER_KEY
-            && it.key.source == KmsSource::BuiltIn
-            && !it.on_nodes.is_empty()
+    let lacks_master = missing.contains_key(MASTER_KEY) || unreachable.contains_key(MASTER_KEY);
+    unreachable.retain(|name, _| !missing.contains_key(name));
+    let mut troubles = Vec::new();
+    for (name, generations) in missing {
+        troubles.push(Trouble {
+            finding: generations_missing(keys, name, &generations),
+            is_proven: true,
+        });
+    }
+    let mut first = None;
+    for (name, status) in unreachable {
+        let finding = source_fails(status);
+        troubles.push(unproven(match first {
+            Some(first) => finding.caused_by(UNAVAILABLE, first),
+            None if status.key.source == KmsSource::Vault => finding.caused_by("vault-token", ""),
+            None => finding,
+        }));
+        first = first.or(Some(name));
+    }
+    // A key that could never be created has no record.
+    if let Some(why) = keys.master_key_error.as_ref().filter(|_| !lacks_master) {
+        let what = format!("This process has no master key: {why}.");
+        let remedy = "Remove the cause; no restart is needed.";
+        let finding = problem(UNAVAILABLE, MASTER_KEY, what, remedy);
+        let finding = finding.risking("Until then, the process is not ready.");
+        troubles.push(unproven(finding.passing()));
+    }
+    troubles
+}
+
+fn generations_missing(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]) -> Finding {
+    let numbers = missing.iter().map(|it| it.key.generation.to_string());
+    let numbers = numbers.collect::<Vec<_>>().join(", ");
+    let why = missing.iter().find_map(|it| it.error.as_deref());
+    let why = why.unwrap_or_default();
+    let what = match missing {
+        [_] => format!("Generation {numbers} of the KMS key {name} is unavailable: {why}."),
+        _ => format!("Generations {numbers} of the KMS key {name} are unavailable: {why}."),
     };
-    if list.preferred_source != KmsSource::BuiltIn && list.keys.iter().any(is_built_in_master) {
-        let source = list.preferred_source.as_str();
-        findings.push(problem(
-            "master-key-built-in",
-            MASTER_KEY,
-            format!("This process has an external source of keys ({source}), but the master key is still on the nodes."),
-            format!("Give every gateway the same settings, then run `ringfort kms rotate master --source {source}`."),
-        ));
+    let bring_back = match missing.first().map(|it| it.key.source) {
+        Some(KmsSource::File) => "Put its line back into every gateway's --kms-key-file",
+        Some(KmsSource::Vault) => {
+            "In Vault, lower the transit key's min_decryption_version or restore its backup"
+        }
+        Some(KmsSource::BuiltIn) | None => {
+            "Run `ringfort kms import FILE` with an export that has it"
+        }
+    };
+    let give_up = give_up_command(keys, name, missing);
+    let remedy = format!("{bring_back}. If it is gone for good, run {give_up}.");
+    let finding = problem(UNAVAILABLE, name, what, remedy);
+    finding.risking(RISK).passing()
+}
+
+/// The names of keys need no quotes.
+fn give_up_command(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]) -> String {
+    let all = || keys.list.keys.iter().filter(|it| it.key.name == name);
+    if name != MASTER_KEY && missing.len() == all().count() {
+        return format!("`ringfort kms retire {name}`");
     }
-    findings
+    let flags = missing.iter().map(|status| {
+        let number = status.key.generation;
+        match all().filter(|it| it.key.generation == number).count() {
+            1 => format!(" --generation {number}"),
+            _ => format!(" --generation {}", status.key.fingerprint),
+        }
+    });
+    let flags = flags.collect::<Vec<_>>().concat();
+    let retire = format!("`ringfort kms retire {name}{flags}`");
+    match missing.iter().any(|it| it.is_current) {
+        true => format!("`ringfort kms rotate {name} --force` and {retire}"),
+        false => retire,
+    }
 }
 
-/// The finding for a file of the answering process that holds a secret which the external master key does not seal.
-#[must_use]
-pub fn secret_on_disk(path: &str) -> Finding {
-    note(
-        "secret-on-disk",
-        "",
-        format!(
-            "{path} holds a secret that the master key does not seal: whoever takes that disk can use it."
-        ),
-        "Save its contents elsewhere, and remove it with `shred -u`. For `ringfort server`, also remove its copies in `store/` of the \
-         other folders, and set RINGFORT_ADMIN_TOKEN at every start.",
-    )
+fn source_fails(status: &KmsKeyStatus) -> Finding {
+    let (name, number) = (&status.key.name, status.key.generation);
+    let why = status.error.as_deref().unwrap_or_default();
+    let what = format!("Generation {number} of the KMS key {name} is unavailable: {why}.");
+    let remedy = match status.key.source {
+        KmsSource::Vault => "Make sure that Vault answers, is unsealed and accepts the token.",
+        KmsSource::File | KmsSource::BuiltIn => "Make the --kms-key-file readable and valid again.",
+    };
+    let remedy = format!("{remedy} No restart is needed.");
+    let finding = problem(UNAVAILABLE, name, what, remedy);
+    finding.risking(RISK).passing()
 }
 
-/// The finding for a gateway that cannot get or create the master key, although no recorded generation explains it.
-#[must_use]
-pub fn no_master_key(why: &str) -> Finding {
-    problem(
-        "kms-key-unavailable",
-        MASTER_KEY,
-        format!("This process has no master key: {why}."),
-        "Remove the cause; no restart is needed. Until then, the process is not ready.",
-    )
-    .passing()
+fn of_other_processes(keys: &KeyEvidence) -> Vec<Trouble> {
+    let (mut troubles, mut first) = (Vec::new(), None);
+    for process in &keys.processes {
+        let name = process.name.as_str();
+        let (what, is_known) = match (&process.master_key_error, &process.generation_error) {
+            (Some(why), _) => (
+                format!("{name} has no master key, and is not ready: {why}."),
+                true,
+            ),
+            (None, Some(why)) => (
+                format!("{name} cannot get a KMS key: {why}."),
+                !keys.is_just_repaired,
+            ),
+            (None, None) => continue,
+        };
+        if !is_known {
+            let what = format!("{name} has not yet confirmed that it has all KMS keys again.");
+            let remedy = "It does so within seconds.";
+            troubles.push(unproven(
+                note("kms-unchecked", name, what, remedy).passing(),
+            ));
+            continue;
+        }
+        let remedy = "Give it the same keys and settings as the other gateways; a corrected key file needs no restart. If the \
+                      generation is gone for good, run `ringfort kms retire KEY --generation NUMBER`.";
+        let finding = problem(UNAVAILABLE, name, what, remedy)
+            .risking(RISK)
+            .passing();
+        troubles.push(Trouble {
+            finding: match first {
+                Some(first) => finding.caused_by(UNAVAILABLE, first),
+                None => finding,
+            },
+            is_proven: true,
+        });
+        first = first.or(Some(name));
+    }
+    troubles
 }
 
-/// The finding for another process that cannot get the master key.
-#[must_use]
-pub fn gateway_lacks_key(process: &str, why: &str) -> Finding {
-    problem(
-        "kms-key-unavailable",
-        process,
-        format!("{process} has no master key, and is not ready: {why}."),
-        "Give it the same keys and settings as the other gateways. A corrected key file needs no restart.",
-    )
-    .passing()
-}
-
-/// The finding for key files whose newest lines differ. Each group names processes that agree.
-#[must_use]
-pub fn key_files_differ(groups: &[String]) -> Finding {
-    note(
-        "kms-files-differ",
-        "",
-        format!(
-            "The key files differ between {}: a gateway that lacks a line answers 503 for its objects.",
-            groups.join(" and ")
-        ),
-        "Add to each file the lines that only the others have, in the same order. Remove no line: objects may need it.",
-    )
-    .passing()
-}
-
-/// The finding for a Vault token that is about to expire, or cannot be renewed.
-#[must_use]
-pub fn vault_token_fails(process: &str, why: &str) -> Finding {
-    problem(
-        "vault-token",
-        process,
-        format!("On {process}, {why}."),
-        "Check that Vault answers, and put a periodic token into --vault-token-file; no restart is needed. Without a valid token, \
-         encrypted objects get 503.",
-    )
-    .passing()
-}
-
-/// The finding when the keys could not be checked.
-#[must_use]
-pub fn keys_unchecked(why: &str) -> Finding {
+fn unchecked(keys: &KeyEvidence) -> Option<Finding> {
+    let why = if let Some(why) = &keys.error {
+        why.clone()
+    } else if !keys.unchecked.is_empty() {
+        let count = keys.unchecked.len();
+        format!("generations that wait for Vault, or for a node that is away: {count}")
+    } else if relies_on_gateways(keys) && checked_by_gateway_s_ago(keys).is_none() {
+        "this process lacks the key file or Vault, and no gateway has reported a check".to_owned()
+    } else {
+        return None;
+    };
     let what = format!("The KMS keys were not checked: {why}.");
-    note("kms-unchecked", "", what, "Run `ringfort kms list`.").passing()
+    let remedy = "Run `ringfort kms list` against a gateway.";
+    let finding = match keys.error.is_some() && keys.is_overdue {
+        true => {
+            problem("kms-unchecked", "", what, remedy).risking("A lost key would go unnoticed.")
+        }
+        false => note("kms-unchecked", "", what, remedy),
+    };
+    Some(finding.passing())
 }
 
-/// A node without S3 need not reach external keys, and an operator may have retired their older generations.
-fn unavailable(status: &KmsKeyStatus) -> Option<Finding> {
-    let why = status.error.as_ref().filter(|_| status.is_configured)?;
-    let KmsKeyStatus {
-        key, is_current, ..
-    } = status;
-    let finding = problem(
-        "kms-key-unavailable",
-        &key.name,
-        format!(
-            "Generation {} of the KMS key {} is unavailable: {why}.",
-            key.generation, key.name
-        ),
-        "Make it available again. Until then, requests that need it get 503 once it has left a gateway's cache.",
-    );
-    let matters = *is_current || (status.is_used && key.source == KmsSource::BuiltIn);
-    matters.then(|| Finding {
-        is_problem: *is_current,
-        ..finding.passing()
-    })
+/// A process that serves no S3 need not have the key file or Vault.
+fn relies_on_gateways(keys: &KeyEvidence) -> bool {
+    let mut generations = keys.list.keys.iter();
+    generations.any(|it| it.error.is_some() && !it.is_configured)
 }
 
-fn joined<'a>(names: impl Iterator<Item = &'a String>) -> Option<String> {
-    let names: BTreeSet<&str> = names.map(String::as_str).collect();
-    (!names.is_empty()).then(|| Vec::from_iter(names).join(", "))
+fn checked_by_gateway_s_ago(keys: &KeyEvidence) -> Option<u64> {
+    let ages = keys.processes.iter().filter_map(|it| it.checked_s_ago);
+    let valid_s = keys.list.cache_time_s.saturating_mul(CACHE_TIMES_VALID);
+    ages.min().filter(|age_s| *age_s <= valid_s)
+}
+
+fn unproven(finding: Finding) -> Trouble {
+    Trouble {
+        finding,
+        is_proven: false,
+    }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::claim::ClaimState;
+    use crate::kms::ProcessKeys;
 
-    fn check(change: fn(&mut KmsKeyStatus, &mut KmsSource), expected: &[&str]) {
-        let (mut master, mut list) = (KmsKeyStatus::default(), KmsKeyList::default());
-        master.key.name = MASTER_KEY.to_owned();
-        (
-            master.is_current,
-            master.is_configured,
-            master.shares_device,
-        ) = (true, true, true);
-        master.on_nodes = vec!["n1".to_owned()];
-        change(&mut master, &mut list.preferred_source);
-        list.keys.push(master);
-        let codes: Vec<String> = diagnose_keys(&list).into_iter().map(|it| it.code).collect();
-        assert_eq!(codes, expected);
+    /// The claim's state and the remedies of the problems, for a key with an older and a current generation.
+    fn judge(change: impl FnOnce(&mut KeyEvidence)) -> (ClaimState, Vec<String>) {
+        let mut keys = KeyEvidence::default();
+        keys.list.cache_time_s = 300;
+        for number in [1, 2] {
+            let mut status = KmsKeyStatus::default();
+            "app".clone_into(&mut status.key.name);
+            status.key.source = KmsSource::File;
+            (status.key.generation, status.key.fingerprint) = (number, format!("f{number}"));
+            (status.is_current, status.is_configured) = (number == 2, true);
+            keys.list.keys.push(status);
+        }
+        change(&mut keys);
+        let status = ClusterStatus {
+            keys: Some(keys),
+            ..ClusterStatus::default()
+        };
+        let (claim, mut findings) = (claims(&status).remove(0), Vec::new());
+        look(&status, &mut findings);
+        findings.retain(|it| it.is_problem);
+        assert_eq!(claim.needs_action(), !findings.is_empty());
+        let remedies = findings.into_iter().map(|it| it.remedy);
+        (claim.state, remedies.collect())
+    }
+
+    fn lose(keys: &mut KeyEvidence, index: usize) {
+        let status = &mut keys.list.keys[index];
+        status.error = Some("gone".to_owned());
+        keys.missing.insert(status.key.fingerprint.clone());
     }
 
     #[test]
-    fn a_key_is_reported_once_something_depends_on_it() {
-        check(|_, _| {}, &[]);
-        check(
-            |key, _| key.is_used = true,
-            &["kms-key-not-exported", "kms-key-beside-data"],
-        );
-        check(
-            |key, _| (key.is_used, key.is_exported) = (true, true),
-            &["kms-key-beside-data"],
-        );
-        check(
-            |key, _| key.error = Some(String::new()),
-            &["kms-key-unavailable"],
-        );
-        check(
-            |key, _| (key.error, key.is_configured) = (Some(String::new()), false),
-            &[],
-        );
-        check(
-            |_, preferred| *preferred = KmsSource::Vault,
-            &["master-key-built-in"],
-        );
+    fn an_older_generation_that_is_missing_is_a_problem() {
+        assert_eq!(judge(|_| {}), (ClaimState::Confirmed, Vec::new()));
+        let (state, remedies) = judge(|keys| lose(keys, 0));
+        assert_eq!(state, ClaimState::Broken);
+        assert!(remedies[0].ends_with("`ringfort kms retire app --generation 1`."));
+        let (_, remedies) = judge(|keys| (0..2).for_each(|index| lose(keys, index)));
+        assert!(remedies[0].ends_with("`ringfort kms retire app`."));
+    }
+
+    #[test]
+    fn what_could_not_be_checked_is_never_confirmed() {
+        let (state, remedies) = judge(|keys| keys.list.keys[0].error = Some("down".to_owned()));
+        assert_eq!((state, remedies.len()), (ClaimState::Unknown, 1));
+        let waiting = judge(|keys| keys.unchecked.extend(["f1".to_owned()]));
+        assert_eq!(waiting, (ClaimState::Unknown, Vec::new()));
+    }
+
+    #[test]
+    fn a_node_without_the_key_file_goes_by_the_reports_of_gateways() {
+        let on_node = |checked_s_ago, error: Option<&str>| {
+            let verdict = judge(|keys| {
+                lose(keys, 0);
+                keys.list.keys[0].is_configured = false;
+                keys.processes.push(ProcessKeys {
+                    checked_s_ago,
+                    generation_error: error.map(str::to_owned),
+                    ..ProcessKeys::default()
+                });
+            });
+            verdict.0
+        };
+        assert_eq!(on_node(None, None), ClaimState::Unknown);
+        assert_eq!(on_node(Some(5), None), ClaimState::Confirmed);
+        assert_eq!(on_node(Some(5_000), None), ClaimState::Unknown);
+        assert_eq!(on_node(Some(5), Some("gone")), ClaimState::Broken);
     }
 }

@@ -92,6 +92,9 @@ pub struct ClusterStatus {
     /// Why they could not be read.
     #[serde(default)]
     pub imports_error: Option<String>,
+    /// What this process knows about the encryption keys. Gathered only for the health report.
+    #[serde(skip)]
+    pub keys: Option<crate::kms::KeyEvidence>,
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,

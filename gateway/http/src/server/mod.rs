@@ -51,6 +51,11 @@ impl Gateway {
             let kms = kms.clone();
             async move { kms.watch_keys().await }
         });
+        let kms = self.catalog().kms().clone();
+        jobs.spawn(ringfort_kms::CHECK_KEYS_JOB, shutdown, move || {
+            let kms = kms.clone();
+            async move { kms.keep_checking().await }
+        });
         let (catalog, until) = (self.catalog().clone(), shutdown.clone());
         jobs.spawn("watch-access-keys", shutdown, move || {
             let (catalog, until) = (catalog.clone(), until.clone());
