@@ -6,6 +6,7 @@ use super::{AT_ONCE, DamageLog};
 use futures_util::future::{join, join_all};
 use ringfort_catalog::CatalogError;
 use ringfort_jobs::report;
+use ringfort_kms::EnvelopeVerifier;
 use ringfort_types::damage::{FoundBy, Suspicion};
 use ringfort_wire::task::boxed;
 use std::pin::pin;
@@ -44,7 +45,11 @@ impl DamageLog {
             report::pass_finished();
             let batch = self.coordinator().next_suspicions(AT_ONCE).await;
             self.local().is_taking_in.store(true, Ordering::Relaxed);
-            let checks = batch.suspicions.into_iter().map(|it| self.take_in(it));
+            let keys = &self.keys();
+            let checks = batch
+                .suspicions
+                .into_iter()
+                .map(|it| self.take_in(it, keys));
             let mut outcomes = join_all(Vec::from_iter(checks)).await;
             self.local().is_taking_in.store(false, Ordering::Relaxed);
             if batch.has_overflowed {
@@ -58,11 +63,15 @@ impl DamageLog {
     }
 
     #[boxed]
-    async fn take_in(&self, suspicion: Suspicion) -> Result<(), CatalogError> {
+    async fn take_in(
+        &self,
+        suspicion: Suspicion,
+        keys: &EnvelopeVerifier,
+    ) -> Result<(), CatalogError> {
         let suspected = DamageRecord::suspected(suspicion, self.now_ms());
         let (name, mut record) = (suspected.name(), suspected.clone());
         let verdict = {
-            let mut check = pin!(self.judge(&mut record, true));
+            let mut check = pin!(self.judge(&mut record, keys, true));
             match timeout(STORE_AFTER, &mut check).await {
                 Ok(verdict) => Ok(verdict),
                 Err(_) => {
@@ -80,7 +89,7 @@ impl DamageLog {
             // A scan also reports a body that it has found intact again.
             Ok(known @ Verdict::Known(_)) if record.suspicion.found_by == FoundBy::TierScan => {
                 match self.apply(&name, record, known).await? {
-                    Some(open) => self.recheck(&open.name(), true).await.map(drop),
+                    Some(open) => self.recheck(&open.name(), keys, true).await.map(drop),
                     None => Ok(()),
                 }
             }

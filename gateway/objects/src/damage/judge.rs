@@ -8,7 +8,7 @@ use crate::history::{ReplicationState, destination_id};
 use crate::verify::version::{CheckError, CheckOutcome, Depth, VersionChecker, VersionToCheck};
 use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_coordinator::ReadError;
-use ringfort_kms::{Envelope, KmsError};
+use ringfort_kms::{Envelope, EnvelopeVerifier, KmsError};
 use ringfort_ring::layout::DiskStanding;
 use ringfort_s3::names::{BucketName, VersionId};
 use ringfort_types::damage::{FoundBy, SuspectedVersion, Suspicion};
@@ -69,6 +69,7 @@ impl DamageLog {
     pub(super) async fn recheck(
         &self,
         name: &str,
+        keys: &EnvelopeVerifier,
         may_read_tier: bool,
     ) -> Result<Rechecked, CatalogError> {
         let Some(mut record) = self.get(name).await? else {
@@ -77,7 +78,7 @@ impl DamageLog {
                 is_unfinished: false,
             });
         };
-        let verdict = self.judge(&mut record, may_read_tier).await;
+        let verdict = self.judge(&mut record, keys, may_read_tier).await;
         let is_unfinished = verdict == Verdict::Unfinished;
         Ok(Rechecked {
             record: self.apply(name, record, verdict).await?,
@@ -87,7 +88,12 @@ impl DamageLog {
 
     /// Checks the version, and adds to the record what it learns about it.
     #[boxed]
-    pub(super) async fn judge(&self, record: &mut DamageRecord, may_read_tier: bool) -> Verdict {
+    pub(super) async fn judge(
+        &self,
+        record: &mut DamageRecord,
+        keys: &EnvelopeVerifier,
+        may_read_tier: bool,
+    ) -> Verdict {
         let found = match self.find(record).await {
             Ok(Some(found)) => found,
             Ok(None) => return Verdict::Ended,
@@ -112,13 +118,13 @@ impl DamageLog {
             Cause::Key(_) => true,
             Cause::Body | Cause::Parity | Cause::Tier(_) => false,
         };
-        if needs_key_first && let Some(verdict) = self.judge_key(record, &found.head).await {
+        if needs_key_first && let Some(verdict) = judge_key(record, &found.head, keys).await {
             return verdict;
         }
         if matches!(record.cause, Cause::Tier(_)) && record.cause == body_cause && !may_read_tier {
             return Verdict::Skipped;
         }
-        let verdict = match self.judge_body(record, &found).await {
+        let verdict = match self.judge_body(record, &found, keys).await {
             Ok(verdict) => verdict,
             Err(CheckError {
                 error: ReadError::Corrupt(why),
@@ -242,31 +248,12 @@ impl DamageLog {
         }
     }
 
-    /// `None` if nothing speaks against the key.
-    async fn judge_key(&self, record: &DamageRecord, head: &ObjectHead) -> Option<Verdict> {
-        let (kms, encoded) = (self.objects.catalog.kms(), head.body.envelope()?);
-        let mut opened = kms.verify(encoded).await;
-        // `verify` passes in a process without the key's source. That neither ends a record, nor refutes this process's own reader.
-        let is_recorded = matches!(record.cause, Cause::Key(_));
-        let was_needed = matches!(
-            record.suspicion.found_by,
-            FoundBy::Read | FoundBy::BackupLoad
-        );
-        if opened.is_ok()
-            && (is_recorded || was_needed)
-            && let Ok(envelope) = Envelope::decode(encoded)
-            && envelope.key().is_some()
-        {
-            opened = kms.open(&envelope, None).await.map(drop);
-        }
-        key_verdict(record, head, opened.err()?)
-    }
-
     /// Reads the chunk that has failed, and then whatever else has to pass before the record may end.
     async fn judge_body(
         &self,
         record: &mut DamageRecord,
         found: &Found,
+        keys: &EnvelopeVerifier,
     ) -> Result<Verdict, CheckError> {
         let (coordinator, bucket) = (self.coordinator(), found.bucket.reference);
         let is_inline = found.head.inline_len() > 0;
@@ -276,7 +263,7 @@ impl DamageLog {
         }
         let checker = |depth| VersionChecker {
             coordinator,
-            kms: self.objects.catalog.kms(),
+            keys,
             tiers: self.objects.tier_stores(),
             bucket,
             depth,
@@ -341,6 +328,21 @@ impl DamageLog {
         self.put(&new_name, &record).await?;
         self.remove(name).await.map(|()| Some(record))
     }
+}
+
+/// `None` if nothing speaks against the key.
+async fn judge_key(
+    record: &DamageRecord,
+    head: &ObjectHead,
+    keys: &EnvelopeVerifier,
+) -> Option<Verdict> {
+    let encoded = head.body.envelope()?;
+    let opened = match Envelope::decode(encoded) {
+        // `verify` passes on a node without the key's source, which must not end a record.
+        Ok(envelope) if matches!(record.cause, Cause::Key(_)) => keys.open(&envelope).await,
+        _ => keys.verify(encoded).await,
+    };
+    key_verdict(record, head, opened.err()?)
 }
 
 /// `None`: what was checked is intact.

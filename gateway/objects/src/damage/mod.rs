@@ -18,6 +18,7 @@ use crate::Objects;
 use parking_lot::Mutex;
 use record::DamageRecord;
 use ringfort_coordinator::Coordinator;
+use ringfort_kms::EnvelopeVerifier;
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
 use std::time::Duration;
@@ -78,6 +79,11 @@ impl DamageLog {
 
     fn coordinator(&self) -> &Coordinator {
         self.objects.coordinator()
+    }
+
+    /// For one batch of checks, which then asks for each generation of a key once.
+    fn keys(&self) -> EnvelopeVerifier {
+        self.objects.catalog.kms().verifier()
     }
 
     fn now_ms(&self) -> u64 {

@@ -119,7 +119,10 @@ impl DamageLog {
     pub async fn check(&self, query: &DamageQuery) -> Result<DamagePage, CatalogError> {
         let prefix = if query.is_accepted { ACCEPTED } else { OPEN };
         let (selected, mut page) = self.select(prefix, query, AT_ONCE).await?;
-        let checks = selected.iter().map(|(name, _)| self.recheck(name, true));
+        let keys = &self.keys();
+        let checks = selected
+            .iter()
+            .map(|(name, _)| self.recheck(name, keys, true));
         let mut is_unfinished = false;
         for outcome in join_all(Vec::from_iter(checks)).await {
             let outcome = outcome?;

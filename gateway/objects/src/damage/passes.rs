@@ -145,16 +145,15 @@ impl DamageLog {
         names: &[String],
         total: u64,
     ) -> Result<bool, CatalogError> {
-        let environment = self.coordinator().environment();
-        let is_drawn = || {
-            let drawn = u128::from_le_bytes(environment.random_id()) % u128::from(total.max(1));
-            drawn < u128::from(TIER_READS_PER_PASS)
-        };
-        let checks = names.iter().map(|name| self.recheck(name, is_drawn()));
+        let (environment, keys) = (self.coordinator().environment(), &self.keys());
+        let is_drawn = || environment.random_below(total.max(1)) < TIER_READS_PER_PASS;
+        let checks = names
+            .iter()
+            .map(|name| self.recheck(name, keys, is_drawn()));
         let outcomes = join_all(Vec::from_iter(checks)).await;
         let mut outcomes = outcomes.into_iter().collect::<Result<Vec<_>, _>>()?;
         if total > TIER_READS_PER_PASS && outcomes.iter().any(|it| it.record.is_none()) {
-            let checks = names.iter().map(|name| self.recheck(name, true));
+            let checks = names.iter().map(|name| self.recheck(name, keys, true));
             let again = join_all(Vec::from_iter(checks)).await;
             outcomes = again.into_iter().collect::<Result<_, _>>()?;
         }

@@ -184,7 +184,7 @@ impl Scan {
         let bucket = catalog.bucket_fresh(&name).await?;
         let checker = VersionChecker {
             coordinator: catalog.coordinator(),
-            kms: catalog.kms(),
+            keys: &catalog.kms().verifier(),
             tiers: objects.tier_stores(),
             bucket: bucket.ok_or(CatalogError::NoSuchBucket)?.reference,
             depth,

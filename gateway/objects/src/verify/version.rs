@@ -5,7 +5,7 @@ use crate::tier_store::TierStores;
 use futures_util::TryStreamExt as _;
 use futures_util::future::try_join_all;
 use ringfort_coordinator::{BucketRef, Coordinator, ReadError};
-use ringfort_kms::{Kms, KmsError};
+use ringfort_kms::{EnvelopeVerifier, KmsError};
 use ringfort_ring::piece::chunk_of;
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ChunkId, ObjectKey, RowKey};
@@ -84,7 +84,7 @@ struct VersionLocation {
 
 pub(crate) struct VersionChecker<'a> {
     pub(crate) coordinator: &'a Coordinator,
-    pub(crate) kms: &'a Kms,
+    pub(crate) keys: &'a EnvelopeVerifier,
     pub(crate) tiers: &'a TierStores,
     pub(crate) bucket: BucketRef,
     pub(crate) depth: Depth,
@@ -132,7 +132,7 @@ impl VersionChecker<'_> {
                 ..
             })
         ) && let Some(envelope) = stored.body.envelope()
-            && let Err(error) = self.kms.verify(envelope).await
+            && let Err(error) = self.keys.verify(envelope).await
         {
             return Ok(CheckOutcome::Undecryptable(error));
         }
@@ -332,7 +332,7 @@ mod tests {
         ] {
             let checker = VersionChecker {
                 coordinator: catalog.coordinator(),
-                kms: catalog.kms(),
+                keys: &catalog.kms().verifier(),
                 tiers: objects.tier_stores(),
                 bucket: bucket.reference,
                 depth: Depth::Quick,
