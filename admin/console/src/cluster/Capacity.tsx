@@ -3,8 +3,8 @@ import { bytes, count } from "../lib/format";
 import { Table } from "../ui/Table";
 
 function canFail({ disks, nodes, zones, partitions_unavailable }: Received<"FaultTolerance">) {
-  if (partitions_unavailable > 0) return `Nothing: ${count(partitions_unavailable, "partition")} unavailable`;
-  if (disks === 0) return "Nothing";
+  if (partitions_unavailable > 0) return `No margin: ${count(partitions_unavailable, "partition")} unavailable`;
+  if (disks === 0) return "No margin: one failed disk can make objects unreadable";
   const domains = [count(disks, "disk"), nodes > 0 && count(nodes, "node"), zones > 0 && count(zones, "zone")];
   return domains.filter(Boolean).join(" or ");
 }
@@ -13,12 +13,12 @@ export function CapacityTable({ capacity }: { capacity: Received<"CapacityState"
   const bodies = capacity.bodies.map((storage) => ({
     name: `${storage.class} bodies`,
     scheme: storage.code ? `Code ${storage.code}` : count(storage.members, "replica"),
-    usable: storage.is_current ? bytes(storage.usable_bytes) : "Earlier objects only",
+    room: storage.is_current ? bytes(storage.free_bytes ?? storage.usable_bytes) : "Earlier objects only",
     tolerance: storage.can_fail,
   }));
   const rows = [
     ...bodies,
-    { name: "Metadata and small objects", scheme: "Replicas", usable: "", tolerance: capacity.rows },
+    { name: "Metadata and small objects", scheme: "Replicas", room: "", tolerance: capacity.rows },
   ];
   return (
     <Table
@@ -29,7 +29,7 @@ export function CapacityTable({ capacity }: { capacity: Received<"CapacityState"
         { title: "Data", cell: (row) => row.name },
         { title: "Stored as", cell: (row) => row.scheme },
         { title: "Can fail", cell: (row) => canFail(row.tolerance) },
-        { title: "Usable", kind: "number", cell: (row) => row.usable },
+        { title: "Room left", kind: "number", cell: (row) => row.room },
       ]}
     />
   );

@@ -5,8 +5,9 @@ import { Card, Page } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Notice, Prose } from "../ui/status";
 import { CapacityTable } from "./Capacity";
+import { ClaimTable } from "./Claims";
 import { Findings } from "./Findings";
-import { clusterVerdict, type Finding, type Status } from "./health";
+import { clusterVerdict, type Report, type Status } from "./health";
 import { Moves } from "./Moves";
 import { useLive } from "./queries";
 import { Topology } from "./Topology";
@@ -19,7 +20,7 @@ export function OverviewPage() {
   return (
     <Page title="Overview" actions={query.data && <small>Ringfort {query.data[0].release}</small>}>
       <Loaded query={query}>
-        {([status, { findings }]) =>
+        {([status, report]) =>
           query.isError ? (
             <Notice tone="warn">
               <h2>The state of your data is unknown</h2>
@@ -27,8 +28,8 @@ export function OverviewPage() {
             </Notice>
           ) : (
             <>
-              <Verdict findings={findings} status={status} />
-              <Findings findings={findings} />
+              <Verdict report={report} status={status} />
+              <Findings report={report} />
               <Moves status={status} />
               <Topology status={status} />
               {status.capacity.bodies.length > 0 && (
@@ -36,6 +37,9 @@ export function OverviewPage() {
                   <CapacityTable capacity={status.capacity} />
                 </Card>
               )}
+              <Card title="Evidence" summary="What the report rests on.">
+                <ClaimTable report={report} />
+              </Card>
               <Traffic />
             </>
           )
@@ -45,9 +49,9 @@ export function OverviewPage() {
   );
 }
 
-function Verdict({ status, findings }: { status: Status; findings: Finding[] }) {
-  const { nodes, replication } = status;
-  const [tone, headline] = clusterVerdict(status, findings);
+function Verdict({ status, report }: { status: Status; report: Report }) {
+  const { nodes } = status;
+  const [tone, headline] = clusterVerdict(report);
   const calmIcon = tone === "good" ? <ShieldCheck /> : <ShieldEllipsis />;
   const hosts = new Set(nodes.map(({ address }) => address.replace(/:\d+$/, "")));
   const code = status.capacity.bodies[0]?.code;
@@ -62,10 +66,14 @@ function Verdict({ status, findings }: { status: Status; findings: Finding[] }) 
       <div className="row nowrap">
         {tone === "bad" || tone === "warn" ? <ShieldAlert /> : calmIcon}
         <div>
-          <h2 aria-live="polite">{headline}</h2>
-          <p className="muted">
-            <Prose text={capitalize(withLocalTimes(replication.sentence) || status.reason)} />
-          </p>
+          <h2 aria-live="polite">
+            <Prose text={withLocalTimes(headline)} />
+          </h2>
+          {report.state === "healthy" && (
+            <p className="muted">
+              <Prose text={capitalize(withLocalTimes(report.replication.sentence) || status.reason)} />
+            </p>
+          )}
           {hosts.size === 1 && <p className="muted">All of it is on one machine, so keep a copy elsewhere.</p>}
         </div>
       </div>

@@ -1,24 +1,31 @@
 import { expect, test } from "vitest";
-import { clusterVerdict, type Finding, type Status } from "./health";
+import { causes, clusterVerdict, type Report, summary } from "./health";
 
-const WHOLE = {
-  layout_version: 1,
-  replicas: 3,
-  partitions: {},
-  replication: { is_whole: true },
-  nodes: [],
-  bad_disks: [],
+const HEALTHY = {
+  state: "healthy",
+  headline: "No problems.",
+  claims: [{ state: "confirmed" }],
+  can_fail: { disks: 1 },
 };
 
-test.each<[string, string, object, Partial<Finding>[]]>([
-  ["a whole cluster with a note", "good", {}, [{ is_problem: false }]],
-  ["a single replica", "warn", { replicas: 1 }, []],
-  ["a loss that only this process has seen", "warn", { partitions: { degraded: 1 } }, []],
-  ["a lost quorum", "bad", { partitions: { without_quorum: 1, degraded: 1 } }, []],
-  ["a comparison that is due", "info", { replication: { is_whole: false } }, []],
-  ["a lost storage class", "bad", { nodes: [{ disks: [{ lost_class: "REDUCED_REDUNDANCY" }] }] }, []],
-  ["damage without repair", "bad", {}, [{ code: "rot-unmended" }]],
-  ["any other problem", "warn", {}, [{ is_problem: true }]],
-])("%s is %s", (_, tone, change, findings) => {
-  expect(clusterVerdict({ ...WHOLE, ...change } as unknown as Status, findings as Finding[])[0]).toBe(tone);
+test.each<[object, string, string]>([
+  [{}, "good", "Your data is safe"],
+  [{ claims: [{ state: "unknown" }] }, "info", "No problems so far"],
+  [{ can_fail: { disks: 0 } }, "warn", "No problems, but no disk may fail"],
+  [{ state: "degraded", headline: "n3 is down." }, "warn", "n3 is down"],
+  [{ state: "critical", headline: "2 versions are lost." }, "bad", "2 versions are lost"],
+  [{ state: undefined }, "warn", "The state of your data is unknown"],
+])("%j is %s", (change, tone, headline) => {
+  expect(clusterVerdict({ ...HEALTHY, ...change } as unknown as Report)).toEqual([tone, headline]);
+});
+
+test("consequences appear under their cause", () => {
+  const down = { code: "node-down", about: "n3", is_problem: true };
+  const short = { what: "8 partitions lack a replica: wait.", is_problem: true, caused_by: down };
+  const other = { code: "node-down", about: "n4", is_problem: true };
+  const grouped = causes({ findings: [down, short, other] } as unknown as Report);
+  expect(grouped.map(({ cause, consequences }) => [cause.about, consequences.map(summary)])).toEqual([
+    ["n3", ["8 partitions lack a replica."]],
+    ["n4", []],
+  ]);
 });

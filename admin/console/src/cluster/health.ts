@@ -1,4 +1,4 @@
-// What the status means, in a word or a line. Nothing is called safe or healthy unless the status shows it.
+// The health report and the status, in a word or a line. The server judges; nothing is called safe unless it has confirmed every claim.
 
 import type { Received } from "../api/admin";
 import type { Tone } from "../ui/status";
@@ -7,27 +7,32 @@ export type Status = Received<"ClusterStatus">;
 export type Node = Received<"NodeState">;
 export type Disk = Received<"DiskState">;
 
-export type Finding = Received<"Finding">;
+export type Report = Received<"Diagnosis">;
+type Finding = Received<"Finding">;
 
 type Verdict = [tone: Tone, label: string];
 
-export function clusterVerdict(
-  { layout_version, partitions, replication, replicas, nodes, bad_disks }: Status,
-  findings: Finding[],
-): Verdict {
-  const disks = nodes.flatMap((node) => node.disks);
-  if (layout_version === 0) return ["info", "The cluster is forming"];
-  if (disks.some((disk) => disk.lost_class)) return ["bad", "Some data has lost its only replica"];
-  if (partitions.without_quorum > 0 || replication.without_quorum > 0) return ["bad", "Some data is unavailable"];
-  if (findings.some(({ code }) => code === "rot-unmended")) return ["bad", "Damaged data has not been repaired"];
-  if (partitions.degraded > 0 || replication.partitions_short > 0)
-    return ["warn", "Your data is available, with fewer replicas"];
-  if (bad_disks.length > 0) return ["warn", "A disk needs attention"];
-  if (!replication.is_whole) return ["info", partitions.moving > 0 ? "Data is moving" : "Replicas are being checked"];
-  if (replicas === 1) return ["warn", "Your data has only one copy"];
-  if (findings.some(({ is_problem }) => is_problem)) return ["warn", "Fully replicated, but something needs attention"];
-  return ["good", "Your data is safe"];
+export function clusterVerdict({ state, headline, claims, can_fail }: Report): Verdict {
+  if (state === "critical" || state === "degraded")
+    return [state === "critical" ? "bad" : "warn", headline.replace(/\.$/, "")];
+  if (state !== "healthy") return ["warn", "The state of your data is unknown"];
+  if (claims.some((claim) => claim.state !== "confirmed")) return ["info", "No problems so far"];
+  return can_fail?.disks ? ["good", "Your data is safe"] : ["warn", "No problems, but no disk may fail"];
 }
+
+/** The findings that follow from no other, each with the problems that follow from it. */
+export const causes = ({ findings }: Report) =>
+  findings
+    .filter(({ caused_by }) => !caused_by)
+    .map((cause) => ({
+      cause,
+      consequences: findings.filter(
+        ({ is_problem, caused_by }) => is_problem && caused_by?.code === cause.code && caused_by.about === cause.about,
+      ),
+    }));
+
+/** What is wrong, up to the first full stop or colon. */
+export const summary = ({ what }: Finding) => `${what.split(/[.:](?: |$)/)[0]}.`;
 
 export const sortedNodes = ({ nodes }: Status) =>
   nodes.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
