@@ -76,11 +76,21 @@ fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
         | "moves-stalled" | "repair-stalled" | "sweep-overdue" => {
             any(&[NO_QUORUM, NODE_AWAY, DISK_DEAD, DISK_FULL])
         }
-        "job-stalled" | "tier-failing" | "replication-failing" | "feed-failing" => {
+        "job-stalled"
+        | "tier-failing"
+        | "replication-failing"
+        | "replication-stalled"
+        | "feed-failing"
+        | "import-failing" => {
             let says = |error| finding.what.contains(error);
             let no_quorum = any(&[NO_QUORUM]).filter(|_| says(NO_QUORUM_ERROR));
             no_quorum.or(any(&[DISK_FULL]).filter(|_| says(DISKS_FULL_ERROR)))
         }
+        "verification-overdue"
+        | "replication-check-overdue"
+        | "replication-behind"
+        | "feed-behind"
+        | "tier-behind" => any(&[NO_QUORUM]),
         code if code.ends_with("-unchecked") => any(&[NO_QUORUM]),
         _ => None,
     })
