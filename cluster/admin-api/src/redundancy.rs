@@ -120,8 +120,9 @@ impl ClusterStatus {
             .filter(|(_, disk)| disk.partitions > 0 && self.is_damaged(disk));
         let damaged_disks = damaged.count() as u64;
         let losses = self.damage.iter().flat_map(DamageState::losses);
+        let lost_versions = losses.map(|group| group.versions).sum();
         let state = &mut self.replication;
-        state.lost_versions = losses.map(|group| group.versions).sum();
+        state.lost_versions = lost_versions;
         (state.lost_chunks, state.damaged_disks) = (lost_chunks, damaged_disks);
         if let Some(damage) = state.damage() {
             state.is_whole = false;

@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 60] = [
+const KINDS: [(u16, &str); 61] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),

@@ -18,14 +18,12 @@ pub(crate) async fn judge_unfetchable(coordinator: &Coordinator, disk: &DiskRepl
     let mut owners = OwnerCache::new(coordinator, disk);
     for (chunk, owner) in disk.take_unfetchable() {
         match owners.is_in_object(chunk, &owner).await {
-            Some(true) => {
-                if disk.mark_lost(chunk) {
-                    report_chunk(coordinator, chunk, &owner, "has no intact replica");
-                }
+            Some(true) if disk.mark_lost(chunk) => {
+                report_chunk(coordinator, chunk, &owner, "has no intact replica");
             }
             Some(false) => disk.write_off(chunk),
-            // The next attempt asks again.
-            None => {}
+            // It is reported already, or the next attempt asks again.
+            Some(true) | None => {}
         }
     }
 }
