@@ -111,9 +111,10 @@ impl ClusterStatus {
 
     pub(crate) fn count_damage(&mut self) {
         let backlogs = self.disks().filter_map(|(_, disk)| disk.backlog.as_ref());
+        let reported: u64 = backlogs.map(|it| it.lost_chunks).sum();
         let lost_chunks = match self.are_losses_accepted() {
             true => 0,
-            false => backlogs.map(|it| it.lost_chunks).sum(),
+            false => reported,
         };
         let damaged = self
             .disks()
