@@ -8,6 +8,7 @@ use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::damage::{
     DamageCause, DamageQuery, DamagedVersion, PostDamageAccept, PostDamageList,
 };
+use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed};
 use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_admin_api::health::{Diagnosis, GetDiagnosis};
 use ringfort_admin_api::kms::{GetKmsKeys, KmsExported, KmsSource, PostKmsExported};
@@ -64,6 +65,26 @@ impl<'a> Checker<'a> {
         let trace = &self.cluster.world.trace;
         trace.note("report", &[report.headline.as_bytes()], || summary(&report));
         Ok(report)
+    }
+
+    /// Fails if a report is wrong, and is still so after the second look with which `doctor` rules out brief problems.
+    pub(super) async fn check_twice(
+        &self,
+        first: &Diagnosis,
+        is_wrong: impl Fn(&Diagnosis) -> bool,
+    ) -> Result<(), String> {
+        if !is_wrong(first) {
+            return Ok(());
+        }
+        if !first.needs_second_look() {
+            return Err(summary(first));
+        }
+        sleep(SECOND_LOOK).await;
+        let second = confirmed(first, self.report().await?);
+        match is_wrong(&second) {
+            true => Err(summary(&second)),
+            false => Ok(()),
+        }
     }
 
     /// One claim of a fresh report.
@@ -147,7 +168,7 @@ impl<'a> Checker<'a> {
 
     /// Waits until the report has no problem.
     pub async fn await_clear(&self, within: Duration) -> Result<(), String> {
-        let is_clear = |report: &Diagnosis| !report.findings.iter().any(|it| it.is_problem);
+        let is_clear = |report: &Diagnosis| !report.has_problems();
         self.await_report("clear", within, is_clear).await.map(drop)
     }
 

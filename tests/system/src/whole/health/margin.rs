@@ -1,7 +1,7 @@
 //! Green means green: as many nodes can fail as the report says, also while the cluster is degraded.
 
 use super::census::{self, Counted};
-use super::checker::{POLL_EVERY, summary};
+use super::checker::POLL_EVERY;
 use super::holdings::{self, fatal_set};
 use super::periods::MISSED_WRITE_SHOWS_WITHIN;
 use super::stage::Stage;
@@ -33,7 +33,11 @@ impl Stage<'_> {
         };
         let name = short(self.run.cluster.machines[machine].lock().id);
         for _ in 0..self.random.pick(&[1, 4, 10]) {
-            check_one_cause(&self.checker.report().await?, &name)?;
+            let report = self.checker.report().await?;
+            let checked = self
+                .checker
+                .check_twice(&report, |it| !blames_only(it, &name));
+            (checked.await).map_err(|said| format!("only {name} is stopped: {said}"))?;
             sleep(POLL_EVERY).await;
         }
         Ok(())
@@ -139,11 +143,7 @@ fn can_fail(capacity: &CapacityState, code: Option<Code>) -> u64 {
     least.unwrap_or_else(|| capacity.weakest().nodes)
 }
 
-fn check_one_cause(report: &Diagnosis, node: &str) -> Result<(), String> {
-    let problems = report.findings.iter().filter(|it| it.is_problem);
-    let causes = problems.filter(|it| it.caused_by.is_none());
-    match Vec::from_iter(causes)[..] {
-        [cause] if cause.about == node => Ok(()),
-        _ => Err(format!("only {node} is stopped: {}", summary(report))),
-    }
+fn blames_only(report: &Diagnosis, node: &str) -> bool {
+    let causes = report.causes().filter(|it| it.is_problem);
+    matches!(Vec::from_iter(causes)[..], [cause] if cause.about == node)
 }

@@ -88,7 +88,8 @@ impl Health {
             sleep(Duration::from_millis(random.between(0, 3_000))).await;
             // Faults keep many reports from coming.
             if let Ok(report) = checker.unchecked_report().await {
-                *self.broken.borrow_mut() = judge(&report, run.settings).err();
+                let judged = judge(&checker, &report, run.settings).await;
+                self.broken.replace(judged.err());
             }
         }
     }
@@ -148,15 +149,20 @@ impl Part for Health {
 }
 
 /// Judges a report from the time in which clients work. Only another store loses anything then.
-fn judge(report: &Diagnosis, settings: &Settings) -> Result<(), (&'static str, String)> {
+async fn judge(
+    checker: &Checker<'_>,
+    report: &Diagnosis,
+    settings: &Settings,
+) -> Result<(), (&'static str, String)> {
     consistency::check(report).map_err(|why| (CONSISTENT, why))?;
     let mut broken = (report.claims.iter()).filter(|it| it.state == ClaimState::Broken);
     let is_lost = broken.any(|it| matches!(it.kind, ClaimKind::Readable | ClaimKind::Keys));
     if is_lost && !settings.faults.contains(&Fault::StoreLoses) {
         return Err((NO_FALSE_DAMAGE, summary(report)));
     }
-    if settings.faults.iter().all(|it| it.is_staged()) && has_false_alarm(report) {
-        return Err((NO_FALSE_ALARM, summary(report)));
+    if settings.faults.iter().all(|it| it.is_staged()) {
+        let checked = checker.check_twice(report, has_false_alarm).await;
+        checked.map_err(|said| (NO_FALSE_ALARM, said))?;
     }
     Ok(())
 }

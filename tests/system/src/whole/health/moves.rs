@@ -1,6 +1,6 @@
 //! Changes of the layout that an operator asks for. They raise no alarm, and waiting for one succeeds only once it is done.
 
-use super::checker::{POLL_EVERY, has_false_alarm, summary};
+use super::checker::{POLL_EVERY, has_false_alarm};
 use super::holdings::engine;
 use super::periods::CLEARS_WITHIN;
 use super::stage::Stage;
@@ -89,9 +89,7 @@ impl Stage<'_> {
         loop {
             self.write(&[]).await?;
             let report = self.checker.report().await?;
-            if has_false_alarm(&report) {
-                return Err(summary(&report));
-            }
+            self.checker.check_twice(&report, has_false_alarm).await?;
             let rewrites = self.checker.call(GetRewrites {}).await?.rewrites;
             let is_converted = rewrites.iter().all(|it| it.state == RewriteState::Done);
             let left = self.judge(ALL_MOVED).await?;
