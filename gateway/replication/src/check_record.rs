@@ -137,9 +137,10 @@ impl CheckRecord {
         self.raise(faults, now_ms);
     }
 
-    /// Returns whether to start a copy. Where clients have written at the destination, it could bury their work.
+    /// Returns whether to start a copy. Where clients may have written at the destination, it could bury their work.
     pub(crate) fn claim_copy(&mut self, page: Findings) -> bool {
-        let has_writers = self.faults.different_keys > 0 || self.faults.overwritten_keys > 0;
+        let has_writers =
+            page.is_partial || self.faults.different_keys > 0 || self.faults.overwritten_keys > 0;
         let wants_copy = page.is_mendable && !has_writers && !self.has_copied_again;
         self.has_copied_again |= wants_copy;
         wants_copy

@@ -233,6 +233,7 @@ impl KeyTask<'_> {
             Some(head) if self.is_skipped(head) => None,
             Some(head) if self.delivery(head).is_none() => Some(FaultKind::Unsent),
             _ if is_lost && !is_foreign => None,
+            _ if listed.is_empty() => faults.is_empty().then_some(FaultKind::Unsent),
             _ => Some(FaultKind::Different),
         };
         faults.extend(kind.map(|kind| Fault::new(kind, newest, kind == FaultKind::Unsent)));
