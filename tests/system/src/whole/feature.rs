@@ -93,7 +93,7 @@ impl Feature {
 /// The features of a seed, before exclusions. Seeds differ in how many they have: few hide nothing, and many meet each other.
 pub(super) fn draw(seed: u64) -> Features {
     let mut random = Random::new(mix(seed ^ FEATURES));
-    let permille = random.pick(&[0, 200, 400, 400, 600, 900]);
+    let permille = random.pick(&[100, 250, 400, 400, 600, 900]);
     let all = Feature::ALL.iter().copied();
     let mut drawn: Features = all.filter(|_| random.chance(permille)).collect();
     let needed: Vec<_> = drawn.iter().filter_map(|it| it.needs()).collect();

@@ -214,6 +214,7 @@ async fn close(
     settings: &Settings,
     report: &mut Report,
 ) -> Result<(), String> {
+    cluster.world.trace.begin("closing");
     let mut closing = Closing::new(cluster, clients);
     if settings.has_short_days() && cluster.has_late_garbage.load(Ordering::Relaxed) {
         let expired = closing.await_new_expiry().await;
@@ -320,12 +321,14 @@ async fn use_it(
     if report.faults.contains_key(&Fault::ClocksFar) {
         await_writes(cluster, &register, report).await?;
     }
+    cluster.world.trace.begin("rest");
     let has_operator = report.faults.keys().any(|fault| fault.needs_operator());
     let mut at_rest = await_rest(cluster, has_operator).await;
     if at_rest.is_ok() && report.faults.contains_key(&Fault::Rot) {
         at_rest = await_scrubbed(cluster).await;
     }
     if at_rest.is_ok() {
+        cluster.world.trace.begin("incident");
         at_rest = Box::pin(Incident::new(cluster, &clients, settings).run(report)).await;
     }
     let all_read = timeout(READ_WITHIN, register.read_all()).await;
@@ -358,6 +361,7 @@ async fn use_it(
         report.violations.push(broken);
     }
     if at_rest.is_ok() {
+        cluster.world.trace.begin("checks");
         at_rest = parts.check(run, report).await;
     }
     let layout = cluster.layout();
@@ -384,6 +388,7 @@ async fn use_it(
     if cluster.lie.is_some() || !report.violations.is_empty() {
         return Ok(());
     }
+    cluster.world.trace.begin("disruptions");
     parts.disrupt(run, report).await?;
     if model.has_losses() || !report.violations.is_empty() {
         return Ok(());

@@ -220,6 +220,20 @@ impl Settings {
         self.clients = self.clients.min(2);
         self.pause_ms = self.pause_ms.max(400);
         self.has_ballast = false;
+        if matches!(
+            self.theme,
+            Theme::Mixed | Theme::HungDisks | Theme::NineNodes | Theme::Recovery | Theme::Feed
+        ) {
+            (self.has_versions, self.contested_keys) = (false, 0);
+        }
+        // Idle time costs as much as work, and a cluster is at rest only when its orphans are gone. Rewrites renew theirs after 15 s.
+        let garbage = &mut self.limits.garbage;
+        garbage.orphan_age = Duration::from_secs(if self.theme == Theme::NarrowLinks {
+            60
+        } else {
+            16
+        });
+        garbage.every = garbage.every.min(Duration::from_secs(2));
         if self.theme != Theme::OlderVersions {
             self.versions_pause_ms = self.versions_pause_ms.max(250);
         }
@@ -323,7 +337,10 @@ impl Settings {
 
     /// Whether a day of lifecycle rules lasts [`LIFECYCLE_DAY`].
     pub(super) fn has_short_days(&self) -> bool {
-        self.has_versions || self.theme == Theme::BusyKeys || !self.features.is_empty()
+        self.has_versions
+            || self.theme == Theme::BusyKeys
+            || self.has(Feature::Lifecycle)
+            || self.has(Feature::Tiers)
     }
 
     /// Small segments and early checkpoints, so that all of the engine has its part in a short run.

@@ -43,6 +43,11 @@ impl Trace {
         u64::try_from(self.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
+    /// Marks where a phase of the run begins.
+    pub fn begin(&self, phase: &str) {
+        self.note("phase", &[], || phase.to_owned());
+    }
+
     /// Something happened: `of` is all that tells it from other such events. `tell` is asked only where the trace is shown.
     pub fn note(&self, what: &str, of: &[&[u8]], tell: impl FnOnce() -> String) {
         let at_ms = self.elapsed_ms();
