@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 use tokio::sync::Notify;
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 /// The job that runs [`Kms::keep_checking`].
 pub const CHECK_KEYS_JOB: &str = "check-keys";
@@ -72,6 +72,12 @@ impl Checks {
     pub(crate) fn note_change(&self) {
         self.state.lock().last = None;
         self.changed.notify_one();
+    }
+
+    /// Other processes may still report the retired generations as missing.
+    pub(crate) fn note_retirement(&self) {
+        self.state.lock().repaired = Some(Instant::now());
+        self.note_change();
     }
 
     fn recent(&self) -> Option<KmsStatus> {
@@ -142,12 +148,12 @@ impl Kms {
                     false
                 }
             };
-            if is_settled {
-                // The only error is that nothing has changed.
-                let _ = timeout(self.cache_time, self.checks.changed.notified()).await;
-            } else {
-                sleep((began.elapsed() * DUTY_CYCLE).clamp(RETRY_EVERY, 6 * RETRY_EVERY)).await;
-            }
+            let pause = match is_settled {
+                true => self.cache_time,
+                false => (began.elapsed() * DUTY_CYCLE).clamp(RETRY_EVERY, 6 * RETRY_EVERY),
+            };
+            // The only error is that nothing has changed.
+            let _ = timeout(pause, self.checks.changed.notified()).await;
         }
     }
 

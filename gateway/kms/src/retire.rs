@@ -35,7 +35,7 @@ impl Kms {
                 if record.current.is_retired {
                     tokio::time::sleep(CURRENT_FOR).await;
                 }
-                self.checks.note_change();
+                self.checks.note_retirement();
                 return Ok(());
             }
         }
