@@ -58,7 +58,7 @@ impl Mishap {
 
 /// Whether the cluster has gone through `unsafe-recover`.
 pub(super) fn is_recovered(cluster: &Cluster) -> bool {
-    cluster.layout().is_some_and(|it| it.era > 0)
+    cluster.layout().is_some_and(|it| it.era.0 > 0)
 }
 
 /// Tries until it succeeds.
