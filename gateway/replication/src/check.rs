@@ -25,6 +25,8 @@ use tokio::time::{Instant, sleep};
 
 /// The feature level from which checks have a register.
 const RECORDED_FROM: Level = Level(4);
+/// How many versions a check compares. It is one page, unless a test has made pages smaller.
+const SAMPLED_VERSIONS: usize = 1_000;
 /// How long a check waits for the events that may explain a difference, and how often it asks.
 const DRAIN_MAX: Duration = Duration::from_secs(20);
 const DRAIN_POLL: Duration = Duration::from_millis(200);
@@ -141,7 +143,7 @@ impl Replicator {
     /// Fails only if the result cannot be recorded.
     #[boxed]
     async fn check_link(&self, surveyed: &SurveyedLink) -> Result<(), ReplicationError> {
-        let Err(error) = self.check_page(surveyed).await else {
+        let Err(error) = self.check_destination(surveyed).await else {
             return Ok(());
         };
         let (name, why) = (&surveyed.name, shorten(&error));
@@ -156,7 +158,7 @@ impl Replicator {
     }
 
     #[boxed]
-    async fn check_page(&self, surveyed: &SurveyedLink) -> Result<(), ReplicationError> {
+    async fn check_destination(&self, surveyed: &SurveyedLink) -> Result<(), ReplicationError> {
         let SurveyedLink {
             name,
             incarnation,
@@ -171,8 +173,35 @@ impl Replicator {
             self.update_check(name, *incarnation, note).await?;
             return self.copy_link_again(name).await;
         }
-        let page = link.pair(check.cursor()).await?;
-        let found = self.confirm_faults(&link, &page, true).await?.findings();
+        let mut after = check.cursor().map(str::to_owned);
+        let mut has_seen_first = false;
+        for _ in 0..SAMPLED_VERSIONS.div_ceil(self.catalog.coordinator().scan_page()) {
+            has_seen_first |= after.is_none();
+            after = self.check_page(surveyed, &link, after.as_deref()).await?;
+            if after.is_none() && has_seen_first {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns where the next page begins.
+    #[boxed]
+    async fn check_page(
+        &self,
+        surveyed: &SurveyedLink,
+        link: &Link,
+        after: Option<&str>,
+    ) -> Result<Option<String>, ReplicationError> {
+        let SurveyedLink {
+            name,
+            incarnation,
+            check,
+            clock_ms,
+            ..
+        } = surveyed;
+        let page = link.pair(after).await?;
+        let found = self.confirm_faults(link, &page, true).await?.findings();
         // A page of which nothing was ever sent would not show that the destination is empty.
         let anchor = check
             .anchor
@@ -181,7 +210,7 @@ impl Replicator {
         let mut at_anchor = Findings::default();
         if let Some(after) = anchor {
             let page = link.pair(Some(after).filter(|it| !it.is_empty())).await?;
-            at_anchor = self.confirm_faults(&link, &page, false).await?.findings();
+            at_anchor = self.confirm_faults(link, &page, false).await?.findings();
         }
         let note = |record: &mut CheckRecord| {
             record.was_versioned |= link.versioning.is_enabled;
@@ -196,7 +225,7 @@ impl Replicator {
         if self.update_check(name, *incarnation, note).await? {
             self.copy_link_again(name).await?;
         }
-        Ok(())
+        Ok(page.next)
     }
 
     /// Keeps the faults that a second look finds too. Except for a lost version, that look must follow the delivery of every
