@@ -27,7 +27,6 @@ use ringfort_admin_api::import::{
 };
 use std::cell::{Cell, OnceCell, RefCell};
 use std::sync::Arc;
-use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
