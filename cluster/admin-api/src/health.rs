@@ -1,6 +1,7 @@
 //! The cluster's health, as the admin API reports it: each node's state, and which data lacks replicas. Fields
 //! are only ever added.
 
+use crate::capacity::counted;
 use crate::claim::{Claim, ClaimKind};
 use crate::endpoints;
 use crate::figures::{bytes, moment, span};
@@ -367,6 +368,14 @@ pub struct NodeRepairState {
     pub lost_chunks: u64,
 }
 
+/// So many replicas or fragments, in words.
+pub(crate) fn pieces(count: u64) -> String {
+    match count {
+        1 => "1 replica or fragment".to_owned(),
+        _ => format!("{count} replicas or fragments"),
+    }
+}
+
 impl ReplicationState {
     /// The answer to "is everything replicated?". If nothing is known to lack but not everything was compared yet, it is no "no".
     #[must_use]
@@ -387,10 +396,12 @@ impl ReplicationState {
         match (self.lost_versions, self.lost_chunks) {
             (0, 0) => None,
             (0, chunks) => Some(format!(
-                "{chunks} replicas or fragments cannot be rebuilt: `ringfort doctor` says what would bring them back."
+                "{} cannot be rebuilt: `ringfort doctor` says what to do.",
+                pieces(chunks)
             )),
             (versions, _) => Some(format!(
-                "{versions} versions are lost or damaged: `ringfort doctor` says what would bring them back."
+                "The damage log has {}: `ringfort doctor` says what to do.",
+                counted(versions, "lost or damaged version")
             )),
         }
     }
@@ -400,7 +411,7 @@ impl ReplicationState {
         self.loss().or_else(|| {
             let disks = self.damaged_disks;
             (disks > 0).then(|| {
-                format!("The last scrub left damage on {disks} disks: `ringfort scrub --wait` repairs what it can.")
+                format!("The last scrub left damage on {}: `ringfort scrub --wait` repairs what it can.", counted(disks, "disk"))
             })
         })
     }

@@ -5,7 +5,7 @@
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::figures::{moment, quoted, span};
-use crate::health::Finding;
+use crate::health::{Finding, pieces};
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use crate::moves::{obstacle, unused_disk};
 
@@ -53,7 +53,7 @@ fn lost_chunks(status: &ClusterStatus) -> Option<Finding> {
         problem(
             "chunks-lost",
             "",
-            format!("{count} replicas or fragments cannot be rebuilt: too few others are intact."),
+            format!("{} cannot be rebuilt: too few others are intact.", pieces(count)),
             "Run `ringfort verify --objects` to find their objects. Until then, keep every disk that was replaced.",
         )
         .risking("Their objects cannot be read.")

@@ -19,6 +19,7 @@ use ringfort_engine::{Engine, EngineError};
 use ringfort_jobs::report;
 use ringfort_ring::id::DiskId;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::message::ScrubCounts;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
@@ -105,20 +106,41 @@ impl Scrubber<'_> {
     pub(crate) async fn run(&self, disk: &DiskReplica) {
         /// The longest wait before the wall clock is read again, since it may have been adjusted.
         const LOOK_MS: u64 = 60_000;
+        /// The same while the last pass has left damage, which may go at any time.
+        const LOOK_AT_DAMAGE_MS: u64 = 5_000;
+        let mut left = PendingRepairs::default();
         loop {
+            self.settle_left(disk, &mut left).await;
             let ordered = self.ordered.notified();
             let next = self.board.lock().next(disk.id(), self.environment.now_ms());
             match next {
                 NextAction::Run(under_way) => {
-                    self.scrub_disk(disk, *under_way).await;
+                    left = self.scrub_disk(disk, *under_way).await;
                     report::pass_finished();
                 }
                 NextAction::Wait(ms) => {
                     // Either an order or the timeout just means that it is time to check again.
-                    let wait = Duration::from_millis(ms.min(LOOK_MS));
+                    let look_ms = if left.left() > 0 {
+                        LOOK_AT_DAMAGE_MS
+                    } else {
+                        LOOK_MS
+                    };
+                    let wait = Duration::from_millis(ms.min(look_ms));
                     let _ = tokio::time::timeout(wait, ordered).await;
                 }
             }
+        }
+    }
+
+    /// Counts what the last pass had left damaged, and what has been repaired or deleted since.
+    async fn settle_left(&self, disk: &DiskReplica, left: &mut PendingRepairs) {
+        let mut counts = ScrubCounts::default();
+        if let Err(error) = left.settle(disk, &mut counts) {
+            tracing::debug!(%error, disk = %disk.id(), "cannot tell whether damage has gone; the next scrub does");
+        }
+        if counts.mended > 0 {
+            let kept = self.board.lock().mend_last(disk.id(), counts.mended);
+            self.keep(disk, &kept).await;
         }
     }
 
@@ -126,8 +148,8 @@ impl Scrubber<'_> {
         u64::try_from(self.pace.every.as_millis()).unwrap_or(u64::MAX)
     }
 
-    /// Starts or resumes a pass, and runs it until it ends or is preempted.
-    async fn scrub_disk(&self, disk: &DiskReplica, under_way: UnderWay) {
+    /// Starts or resumes a pass, and runs it until it ends or is preempted. Returns the damage that a finished pass has left.
+    async fn scrub_disk(&self, disk: &DiskReplica, under_way: UnderWay) -> PendingRepairs {
         let id = disk.id();
         let _turn = match under_way.bytes_per_s {
             0 => None,
@@ -153,8 +175,13 @@ impl Scrubber<'_> {
             under_way,
         };
         let ended = pass.run().await;
+        let is_finished = matches!(ended, Ok(PassEnd::Finished));
         if let Some(kept) = self.conclude(id, pass.under_way, ended) {
             self.keep(disk, &kept).await;
+        }
+        match is_finished {
+            true => pass.mending,
+            false => PendingRepairs::default(),
         }
     }
 

@@ -83,7 +83,14 @@ impl ScrubBoard {
     /// Loads a disk's saved state. Must be the first call for that disk.
     pub(crate) fn load_saved(&mut self, disk: DiskId, kept: SavedScrubState, every_ms: u64) {
         let entry = self.disks.entry(disk).or_default();
-        let last = kept.last.as_ref();
+        // Only memory knew which records the last pass left damaged, so they have to be found again.
+        let has_left_rot = |last: &ScrubPass| {
+            let counts = last.counts;
+            last.is_mending
+                && counts.unmended() > 0
+                && counts.rotten_rows + counts.rotten_chunks > 0
+        };
+        let last = kept.last.as_ref().filter(|last| !has_left_rot(last));
         entry.next_ms = last.map_or(0, |last| last.started_ms.saturating_add(every_ms));
         entry.current = kept.interrupted.as_ref().map(|it| it.pass.clone());
         entry.kept = kept;
@@ -192,6 +199,19 @@ impl ScrubBoard {
         entry.kept.clone()
     }
 
+    /// Counts records that were repaired or deleted after the last pass had ended, and returns the state to save.
+    pub(crate) fn mend_last(&mut self, disk: DiskId, mended: u64) -> SavedScrubState {
+        let entry = self.disks.entry(disk).or_default();
+        entry.ended.mended += mended;
+        if let Some(last) = &mut entry.kept.last {
+            last.counts.mended += mended;
+            if last.counts.unmended() == 0 {
+                last.trouble = None;
+            }
+        }
+        entry.kept.clone()
+    }
+
     /// The status of all disks.
     pub(crate) fn status(&self) -> Vec<DiskScrub> {
         let disks = self.disks.iter().map(|(disk, entry)| {
@@ -254,6 +274,21 @@ mod tests {
         let mut board = restarted(board.end(ONE, begun.pass, EVERY));
         assert_eq!(board.next(ONE, 600), NextAction::Wait(EVERY - 100));
         assert_eq!(board.order(ONE, 0, true), 2);
+    }
+
+    #[test]
+    fn damage_that_is_left_is_sought_again_after_a_restart_unless_it_has_gone() {
+        let mut board = ScrubBoard::default();
+        let mut begun = run(board.next(ONE, 100));
+        begun.pass.counts.rotten_chunks = 1;
+        begun.pass.trouble = Some("no other disk has it".to_owned());
+        run(restarted(board.end(ONE, begun.pass, EVERY)).next(ONE, 200));
+        let mut board = restarted(board.mend_last(ONE, 1));
+        assert_eq!(board.next(ONE, 200), NextAction::Wait(EVERY - 100));
+        assert_eq!(
+            board.status()[0].last.as_ref().map(|it| &it.trouble),
+            Some(&None)
+        );
     }
 
     #[test]
