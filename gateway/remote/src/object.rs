@@ -115,6 +115,14 @@ impl RemoteStore {
         }
         let request = with_range(S3Request::object(object), &range);
         let (head, body) = self.retry(|| self.attempt_get(&request)).await?;
+        if let Some(size) = object_size(&head).filter(|size| *size < range.end) {
+            // As if the range began beyond the end, so that callers see both as an object that is too short.
+            return Err(RemoteError::Refused {
+                status: 416,
+                code: "InvalidRange".to_owned(),
+                message: format!("the object has only {size} bytes"),
+            });
+        }
         // A store may answer with 200 if the range is the whole object.
         if content_range(&head.headers).unwrap_or(0..head.length) != range {
             let why = "it has sent another range than was asked for";
@@ -310,6 +318,14 @@ fn content_range(headers: &HeaderMap) -> Option<Range<u64>> {
     let (first, last) = range.split_once('-')?;
     let range = first.parse().ok()?..last.parse::<u64>().ok()?.checked_add(1)?;
     (range.start <= range.end).then_some(range)
+}
+
+/// The size of the whole object, if the answer to a GET tells it.
+fn object_size(head: &ObjectHead) -> Option<u64> {
+    match header(&head.headers, "content-range") {
+        Some(range) => range.rsplit_once('/')?.1.parse().ok(),
+        None => Some(head.length),
+    }
 }
 
 fn unexpected(why: &str) -> Failure {

@@ -76,7 +76,11 @@ async fn a_range_is_exact_or_an_error() {
     let cut = vec![range("e", "2-5", "cd"), range("e", "4-5", "ef")];
     assert_eq!(read(cut, 2..6).await.unwrap(), b"cdef");
     assert_eq!(read(vec![whole("abcd")], 0..4).await.unwrap(), b"abcd");
-    assert!(read(vec![whole("abcd")], 2..6).await.is_err());
+    let short = read(vec![whole("abcd")], 2..6).await;
+    assert!(matches!(
+        short,
+        Err(RemoteError::Refused { status: 416, .. })
+    ));
     assert!(read(vec![range("e", "2-3", "cd")], 2..6).await.is_err());
     let missing = read(vec![error(404, "NoSuchKey")], 0..4).await;
     assert!(missing.unwrap_err().is_not_found());

@@ -43,7 +43,8 @@ fn a_scan_finds_each_kind_of_loss_and_deletes_nothing() {
         store.restart_gateways().await;
         pass_seconds(60).await;
         assert_eq!(store.missing().await, Some(4));
-        assert_eq!(store.status().await.bodies, 5);
+        let status = store.status().await;
+        assert_eq!((status.bodies, status.last_error), (5, None));
         assert!(*store.remote.objects.lock() == damaged);
 
         *store.remote.objects.lock() = whole;
