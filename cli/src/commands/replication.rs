@@ -143,7 +143,15 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
             body: request,
         })
         .await;
-    show(&args.admin, &changed.map_err(failure)?)
+    let list = changed.map_err(failure)?;
+    if action == LinkAction::Repair && !args.admin.json {
+        // The links show their old error until their next run.
+        anstream::println!(
+            "the destination is set up, and a copy begins: `ringfort replication status --wait` waits for it"
+        );
+        return Ok(ExitCode::SUCCESS);
+    }
+    show(&args.admin, &list)
 }
 
 async fn add(args: AddArgs) -> Result<ExitCode, Failure> {

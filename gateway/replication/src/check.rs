@@ -71,6 +71,13 @@ impl ConfirmedFaults {
         }
     }
 
+    /// The keys of which the destination has lost a version.
+    pub(crate) fn lost_keys(&self) -> impl Iterator<Item = &str> {
+        let is_lost = |fault: &Fault| fault.kind == FaultKind::Lost;
+        let keys = self.keys.iter().filter(move |it| it.1.iter().any(is_lost));
+        keys.map(|it| it.0.key.as_str())
+    }
+
     /// Marks the objects that no copy would send as left behind on purpose, and returns their keys.
     pub(crate) async fn accept(&mut self, link: &Link) -> Result<Vec<String>, ReplicationError> {
         let mut accepted = Vec::new();

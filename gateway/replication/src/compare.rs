@@ -64,6 +64,13 @@ impl Replicator {
             return Ok(page);
         };
         let mut faults = self.confirm_faults(&link, &paired, true).await?;
+        // At a store that chooses its own ids, the listings alone tell only of current versions.
+        for key in faults.lost_keys() {
+            if page.differences.iter().all(|it| it.key != key) {
+                let (key, kind) = (key.to_owned(), DifferenceKind::Missing);
+                page.differences.push(Difference { key, kind });
+            }
+        }
         if request.accept {
             page.accepted = faults.accept(&link).await?;
         }

@@ -37,7 +37,7 @@ impl Causes {
             Some(_) => item
                 .message
                 .split(' ')
-                .filter(|word| !word.contains(|c: char| c.is_ascii_digit()))
+                .filter(|word| !is_figure(word))
                 .collect(),
             None => item.message.clone(),
         };
@@ -59,6 +59,13 @@ impl Causes {
             .sort_by_key(|((urgency, is_key, _), cause)| (*urgency, *is_key, Reverse(cause.count)));
         causes.into_iter().map(|(_, cause)| cause).collect()
     }
+}
+
+/// Whether a word is a number, a date or a digest.
+fn is_figure(word: &str) -> bool {
+    let is_allowed =
+        |c: char| c.is_ascii_hexdigit() || c.is_ascii_punctuation() || "TZ".contains(c);
+    word.contains(|c: char| c.is_ascii_digit()) && word.chars().all(is_allowed)
 }
 
 #[cfg(test)]

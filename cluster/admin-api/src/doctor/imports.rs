@@ -52,7 +52,7 @@ fn judge(import: &ImportInfo) -> Option<Finding> {
         (ImportState::Ready, _) => problem(
             "import-items-failed",
             name,
-            format!("The import {name} has failed items, and its buckets are read-only: {failed}."),
+            format!("The import {name} is incomplete: {failed} of its items failed, and its buckets are read-only."),
             format!("`ringfort import status {option}` groups them by cause. Remove the causes, then run `ringfort import sync {option}`."),
         ),
         (_, Some(why)) => problem(

@@ -32,8 +32,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let mut evidence = status.bucket_replication.iter().flat_map(|it| &it.evidence);
     if evidence.any(|it| !it.is_recorded) {
         let what = format!("The copies in other stores are not confirmed: {UNRECORDED}.");
-        let remedy =
-            "Finish the upgrade. Until then, `ringfort replication status --wait` checks them.";
+        let remedy = "Once all processes are upgraded, run `ringfort layout apply --level 4`. Until then, `ringfort replication status --wait` checks them.";
         findings.push(note("replication-unconfirmed", "", what, remedy));
     }
 }
@@ -168,8 +167,8 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
 }
 
 fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> String {
+    let bucket = quoted(&link.bucket);
     if link.is_mending() {
-        let bucket = quoted(&link.bucket);
         return format!(
             "It is being copied and compared again. `ringfort replication status {bucket} --wait` waits for that."
         );
@@ -180,7 +179,7 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
         _ => "Unless clients now write there, run",
     };
     format!(
-        "{run} `ringfort replication resync {names}`. If this stays, `ringfort replication compare {names} --accept` names the keys that cannot be mended, and accepts them."
+        "{run} `ringfort replication resync {names}`, then `ringfort replication status {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that cannot be mended, and accepts them."
     )
 }
 

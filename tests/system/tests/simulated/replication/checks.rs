@@ -121,7 +121,8 @@ fn a_lost_older_version_is_a_problem_until_it_is_accepted() {
         on_sites(is_plain, async |here, there| {
             here.replicate_and_idle().await;
             there.purge("key", |index| index == 1).await;
-            here.differences().await;
+            let missing = [("key".to_owned(), DifferenceKind::Missing)];
+            assert_eq!(here.differences().await, missing);
             here.restart_gateways().await;
             here.act(LinkAction::Resync).await;
             assert!(!here.wait().await);
