@@ -319,6 +319,9 @@ fn control_margin(status: &ClusterStatus) -> Option<Finding> {
                 "Only {answering} of the {members} nodes of the control set answer and can decide."
             ),
             match silent.is_empty() {
+                true if !control.recovering.is_empty() => {
+                    "Run the same `ringfort unsafe-recover` again to finish it.".to_owned()
+                }
                 true => "Run `ringfort unsafe-recover` without --give-up: that loses nothing."
                     .to_owned(),
                 false => format!("Start {} again.", silent.join(", ")),

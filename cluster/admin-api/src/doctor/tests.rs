@@ -538,8 +538,8 @@ fn who_answers_and_cannot_decide_is_told() {
             status.control.answering.truncate(1);
             status.control.recovering = vec!["n2".to_owned(), "n3".to_owned()];
         },
-        &["control-without-majority", "recovery-pending"],
-        &["Only 1 of the 3 nodes", "unsafe-recover"],
+        &["recovery-pending", "control-without-majority"],
+        &["decide nothing: n2, n3", "unsafe-recover"],
     );
 }
 
