@@ -129,12 +129,16 @@ pub(crate) fn problems(report: &Diagnosis, is_verbose: bool) -> Vec<String> {
 fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<String> {
     let label = if cause.is_problem { "PROBLEM" } else { "note" };
     let mut lines = vec![format!("{label}  {}", cause.what)];
+    let is_named = |it: &Finding| {
+        let mut words = cause.summary().split([' ', ',']);
+        it.code.starts_with("node-") && words.any(|word| word == it.about)
+    };
     for it in report.consequences(cause) {
         if is_verbose {
             let parts = [it.what.as_str(), &it.risk, &it.remedy];
             let parts: Vec<_> = parts.into_iter().filter(|it| !it.is_empty()).collect();
             lines.push(format!("   Also: {}", parts.join(" ")));
-        } else if it.is_problem {
+        } else if it.is_problem && !is_named(it) {
             lines.push(format!("   Also: {}.", it.summary()));
         }
     }

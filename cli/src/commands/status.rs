@@ -8,6 +8,7 @@ use crate::commands::output::{bytes, moment, print_json, print_table, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::doctor::SECOND_LOOK;
 use ringfort_admin_api::health::{ControlState, Diagnosis, HealthState};
 use ringfort_admin_api::layout::LayoutPlan;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, GatewayState, GetStatus, NodeState};
@@ -74,11 +75,12 @@ fn still_to_move(left: &LayoutPlan) -> Option<String> {
 
 /// The report that `doctor` prints, or why there is none.
 async fn health(client: &AdminClient) -> Result<Diagnosis, String> {
-    let deadline = Instant::now() + REPORT_TIMEOUT;
+    let began = Instant::now();
+    let deadline = began + REPORT_TIMEOUT;
     let first = timeout_at(deadline, doctor::look(client)).await;
     let first = first.map_err(|_| "the checks take long".to_owned())?;
     let first = first.map_err(|error| error.to_string())?;
-    if !first.needs_second_look() {
+    if !first.needs_second_look() || began.elapsed() * 2 + SECOND_LOOK > REPORT_TIMEOUT {
         return Ok(first);
     }
     // Without a second look, the first one stands.

@@ -84,9 +84,10 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
         return None;
     }
     let nodes = status.nodes.iter();
-    let down: Vec<_> = nodes
+    let mut down: Vec<_> = nodes
         .filter(|it| is_missed_for_quorum(status, it))
         .collect();
+    down.sort_by_key(|node| &node.name);
     let listed = names(down.iter().copied());
     let because = match down.len() {
         0 => String::new(),
@@ -456,7 +457,7 @@ fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             (true, Some(command), _) => format!("Replace it in the control set: {command}."),
             // A node that has left the control set is no longer bound by what it forgot.
             (true, None, Some(command)) => format!(
-                "Take it out of the control set, and in again: run {command}, then {}.",
+                "Take it out of the control set, and in again: run {command}, and ten seconds later {}.",
                 control_command(&control.members)
             ),
             _ => "Start all nodes, then run `ringfort unsafe-recover` without --give-up: that loses nothing.".to_owned(),

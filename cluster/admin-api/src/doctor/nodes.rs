@@ -126,10 +126,10 @@ fn silent(node: &NodeState, can_spare: bool) -> Finding {
         true => format!(" since {}", moment(watch.since_ms)),
         false => String::new(),
     };
-    let why = node
-        .error
-        .as_ref()
-        .map_or(String::new(), |why| format!(" ({why})"));
+    let why = node.error.as_deref().map_or(String::new(), |why| {
+        let repeated = format!("unreachable: {}: ", node.address);
+        format!(" ({})", why.strip_prefix(&repeated).unwrap_or(why))
+    });
     let follows = match (&watch.held, watch.due_ms.filter(|_| is_down)) {
         (Some(held), _) => format!(" Its data is not rebuilt elsewhere: {held}."),
         (None, Some(due_ms)) => format!(

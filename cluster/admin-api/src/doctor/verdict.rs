@@ -42,7 +42,12 @@ pub fn confirmed(first: &Diagnosis, mut second: Diagnosis) -> Diagnosis {
             (&other.code, &other.about) == (&finding.code, &finding.about)
                 && (finding.code != "layout-behind" || other.what == finding.what)
         };
-        first.findings.iter().any(is_same)
+        // A cause that was seen twice confirms its consequences.
+        let is_cause = |other: &Finding| {
+            let cause = finding.caused_by.as_ref();
+            cause.is_some_and(|it| (&it.code, &it.about) == (&other.code, &other.about))
+        };
+        first.findings.iter().any(|it| is_same(it) || is_cause(it))
     };
     second.findings.retain(|it| !it.may_pass || is_in_first(it));
     let has_problems = second.has_problems();

@@ -145,6 +145,16 @@ fn what_may_pass_counts_when_it_is_seen_twice() {
 }
 
 #[test]
+fn a_cause_that_is_seen_twice_keeps_its_new_consequences() {
+    let first = after(|status| die(status, 2, "up"));
+    let second = after(|status| {
+        die(status, 2, "suspect");
+        lack_replicas(status);
+    });
+    assert_eq!(confirmed(&first, second.clone()), second);
+}
+
+#[test]
 fn a_process_is_behind_only_if_it_misses_the_same_layout_twice() {
     let at = |version| after(|status| status.nodes[0].layout_version = Some(version));
     assert!(confirmed(&at(8), at(8)).has_problems());
