@@ -56,21 +56,30 @@ impl DamageLog {
     }
 
     async fn write(&self, name: &str, record: &DamageRecord) -> Result<(), CatalogError> {
+        for _ in 0..crate::ATTEMPTS_MAX {
+            if self.try_write(name, record).await? {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
+    }
+
+    /// Returns `false` if another check of the same version was faster.
+    async fn try_write(&self, name: &str, record: &DamageRecord) -> Result<bool, CatalogError> {
         let register = self.objects.catalog.ledger_register(name.to_owned());
         let mut register = register.await?;
         if register.value() == Some(record) {
-            return Ok(());
+            return Ok(true);
         }
         if register.value().is_none() && name.starts_with(OPEN) {
             let in_reserve = &self.local().in_reserve;
             match register.set_outside_reserve(record.clone()).await {
                 Err(CatalogError::Write(WriteError::Full))
                     if in_reserve.fetch_add(1, Ordering::Relaxed) < IN_RESERVE_MAX => {}
-                written => return written?.then_some(()).ok_or(CatalogError::Busy),
+                written => return written,
             }
         }
-        let is_written = register.set(record.clone()).await?;
-        is_written.then_some(()).ok_or(CatalogError::Busy)
+        register.set(record.clone()).await
     }
 
     #[boxed]
