@@ -230,6 +230,24 @@ def test_the_public_access_block_goes_before_policies(s3, nobody, guest, bucket)
     assert s3.get_object(Bucket=bucket, Key="a")["Body"].read() == b"x"
 
 
+def test_an_explanation_names_what_it_cannot_know(cluster, s3, bucket):
+    tag, tls = "s3:existingobjecttag/class", "aws:securetransport"
+    put_policy(
+        s3, bucket, statement(bucket, "s3:GetObject", "Deny", Condition={"StringEquals": {tag: "secret"}}),
+        statement(bucket, "s3:GetObject", "Deny", Condition={"Bool": {tls: "false"}}),
+    )  # fmt: skip
+
+    def explain(*conditions):
+        asked = ("--action", "s3:GetObject", "--access-key", cluster.keys.access_key)
+        told = cluster.admin("policy", "explain", f"{bucket}/a", *asked, *(f"--condition={it}" for it in conditions))
+        return told["is_allowed"], told["depends_on"]
+
+    assert explain() == (False, [tls])
+    assert explain(f"{tls}=true") == (True, [tag])
+    assert explain(f"{tls}=true", f"{tag}=open") == (True, [])
+    assert explain(f"{tag}=secret") == (False, [])
+
+
 def test_a_decision_is_explained(cluster, s3, guest_key, bucket):
     put_policy(
         s3, bucket, statement(bucket, "s3:GetObject", Condition={"IpAddress": {"aws:SourceIp": "10.0.0.0/8"}}),

@@ -18,7 +18,16 @@ use ringfort_catalog::{AccessKey, Bucket, CatalogError, IdentityKind, IdentityRe
 use ringfort_policy::{Effect, Policy, Request, Statement, Verdict};
 use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::sigv4::SignatureInfo;
+use std::collections::BTreeSet;
 use std::sync::Arc;
+
+/// The condition keys that only a requester's own connection tells.
+const CONNECTION_KEYS: [&str; 4] = [
+    "aws:sourceip",
+    "aws:securetransport",
+    "aws:referer",
+    "aws:useragent",
+];
 
 pub(crate) async fn explain(
     state: AdminState,
@@ -57,7 +66,7 @@ pub(crate) async fn explain(
         now_ms: state.now_ms(),
         region: &bucket.region,
     };
-    evaluate(&facts, &bucket, &request, true)
+    evaluate(&facts, &bucket, &request, true, &CONNECTION_KEYS)
 }
 
 pub(crate) async fn explain_self(
@@ -90,7 +99,7 @@ pub(crate) async fn explain_self(
             "trying conditions other than s3:… needs s3:GetBucketPolicy",
         ));
     }
-    evaluate(&facts, &bucket, &request, shows_policy)
+    evaluate(&facts, &bucket, &request, shows_policy, &[])
 }
 
 /// Whether the requester has an S3 permission for the bucket itself.
@@ -99,7 +108,7 @@ pub(crate) fn allows(facts: &RequestFacts<'_>, bucket: &Bucket, action: &str) ->
         action: action.to_owned(),
         ..ExplainRequest::default()
     };
-    evaluate(facts, bucket, &request, false).is_ok_and(|explanation| explanation.is_allowed)
+    evaluate(facts, bucket, &request, false, &[]).is_ok_and(|explanation| explanation.is_allowed)
 }
 
 /// What any plain access key of the user would be.
@@ -126,12 +135,13 @@ async fn key_of_user(
     ))
 }
 
-/// `shows_policy`: whether the explanation may quote the bucket's policy.
+/// `shows_policy`: whether the explanation may quote the bucket's policy. `unknown_keys`: those that `facts` only guess.
 fn evaluate(
     facts: &RequestFacts<'_>,
     bucket: &Bucket,
     request: &ExplainRequest,
     shows_policy: bool,
+    unknown_keys: &[&str],
 ) -> Result<Explanation, ApiError> {
     let requester = facts.requester;
     let permission = Permission::find(&request.action).ok_or_else(|| {
@@ -171,14 +181,22 @@ fn evaluate(
             },
         },
     });
-    let rules = rules.filter(|_| shows_policy);
-    let mut reason = reason(decision, rules, requester);
+    let mut reason = reason(decision, rules.filter(|_| shows_policy), requester);
     if is_by_list_of_object && is_open(decision) {
         reason.push_str("; the object's ACL was not read, and can change this");
     }
+    // Nearly all of S3's own keys come from the request's headers or from the object.
+    let is_unknown = |key: &str| {
+        let mut given = request.conditions.iter();
+        (unknown_keys.contains(&key) || key.starts_with("s3:") && key != "s3:resourceaccount")
+            && !given.any(|(name, _)| name.eq_ignore_ascii_case(key))
+    };
     let explain = |policy: Option<&str>, statements: &[Statement]| {
         let numbered = statements.iter().enumerate();
-        let explained = numbered.map(|(index, it)| explain_one(policy, index, it, &asked));
+        let explained = numbered.map(|(index, it)| ExplainedStatement {
+            depends_on: it.depends_on(&asked, &is_unknown),
+            ..explain_one(policy, index, it, &asked)
+        });
         explained.collect::<Vec<_>>()
     };
     let mut statements = explain(None, rules.map_or(&[], |rules| &rules.statements));
@@ -190,11 +208,39 @@ fn evaluate(
     for named in own {
         statements.extend(explain(Some(&named.name), &named.rules.statements));
     }
+    let depends_on = deciding_keys(decision, &statements, shows_policy);
+    statements.retain(|it| shows_policy || it.policy.is_some());
     Ok(Explanation {
         is_allowed: decision.is_allowed(),
         reason,
+        depends_on,
         statements,
     })
+}
+
+/// The unknown condition keys that can reverse a decision.
+fn deciding_keys(
+    decision: Decision,
+    statements: &[ExplainedStatement],
+    shows_policy: bool,
+) -> Vec<String> {
+    let is_sure_deny =
+        |it: &ExplainedStatement| it.effect == "Deny" && it.applies && it.depends_on.is_empty();
+    if matches!(decision, Decision::AllowedToOwner) || statements.iter().any(is_sure_deny) {
+        return Vec::new();
+    }
+    let supports =
+        |it: &&ExplainedStatement| decision.is_allowed() == ((it.effect == "Allow") == it.applies);
+    let keys = statements
+        .iter()
+        .filter(supports)
+        .flat_map(|it| &it.depends_on);
+    // The name of a tag is part of the policy's text.
+    let keys = keys.map(|key| match key.split_once('/') {
+        Some((kind, _)) if !shows_policy => kind.to_owned(),
+        _ => key.clone(),
+    });
+    keys.collect::<BTreeSet<_>>().into_iter().collect()
 }
 
 /// Whether an object's owner or its access list could still change the decision.
@@ -226,6 +272,7 @@ fn explain_one(
         },
         applies: mismatch.is_none(),
         mismatch: mismatch.map(|mismatch| mismatch.to_string()),
+        depends_on: Vec::new(),
     }
 }
 

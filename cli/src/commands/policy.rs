@@ -194,7 +194,16 @@ async fn explain(args: ExplainArgs) -> Result<ExitCode, Failure> {
     } else {
         "denied"
     };
-    anstream::println!("{outcome}: {}", printable(&explained.reason));
+    let reason = printable(&explained.reason);
+    if explained.depends_on.is_empty() {
+        anstream::println!("{outcome}: {reason}");
+    } else {
+        let keys = explained.depends_on.join(", ");
+        anstream::println!(
+            "depends on {}: give the request's values with --condition. Without them, it is {outcome}: {reason}",
+            printable(&keys)
+        );
+    }
     if !explained.statements.is_empty() {
         let rows = explained.statements.into_iter().map(row);
         let header = ["POLICY", "STATEMENT", "LINE", "EFFECT", "APPLIES"];
@@ -209,6 +218,9 @@ fn row(statement: ExplainedStatement) -> Vec<String> {
         None => statement.number.to_string(),
     };
     let applies = match statement.mismatch {
+        _ if !statement.depends_on.is_empty() => {
+            format!("depends on {}", statement.depends_on.join(", "))
+        }
         None => "yes".to_owned(),
         Some(mismatch) => format!("no: {mismatch}"),
     };

@@ -43,6 +43,9 @@ pub struct Explanation {
     pub is_allowed: bool,
     /// Why.
     pub reason: String,
+    /// Condition keys that were not given, and whose values can reverse the decision. It treats them as absent.
+    #[serde(default)]
+    pub depends_on: Vec<String>,
     /// What each statement of the bucket's policy says of it, and then those of the policies of whoever asks.
     pub statements: Vec<ExplainedStatement>,
 }
@@ -65,4 +68,7 @@ pub struct ExplainedStatement {
     pub applies: bool,
     /// Why it is not.
     pub mismatch: Option<String>,
+    /// Condition keys that were not given, and that decide whether it applies.
+    #[serde(default)]
+    pub depends_on: Vec<String>,
 }

@@ -167,6 +167,26 @@ impl Statement {
             Some(condition) => Err(Mismatch::Condition(condition.to_string())),
         }
     }
+
+    /// The unknown condition keys that decide whether it applies. Keys are in lookup form: lower case, but for the name of a tag.
+    #[must_use]
+    pub fn depends_on(
+        &self,
+        request: &Request<'_>,
+        is_unknown: &dyn Fn(&str) -> bool,
+    ) -> Vec<String> {
+        let (unknown, known): (Vec<_>, Vec<_>) =
+            self.conditions.iter().partition(|it| is_unknown(&it.key));
+        let is_for_request = matches!(self.test(request), Ok(_) | Err(Mismatch::Condition(_)));
+        match is_for_request
+            && known
+                .iter()
+                .all(|it| it.holds(request.context, self.effect))
+        {
+            true => unknown.iter().map(|it| it.key.clone()).collect(),
+            false => Vec::new(),
+        }
+    }
 }
 
 impl Patterns {

@@ -113,23 +113,9 @@ function Answer({ query }: { query: Query }) {
   return (
     <section className="stack" aria-label="Decision" aria-live="polite">
       <Loaded query={answer}>
-        {({ is_allowed, reason, statements }) => (
+        {({ statements, ...decision }) => (
           <>
-            <Notice tone={is_allowed ? "good" : "bad"}>
-              <h2>{is_allowed ? "Allowed" : "Denied"}</h2>
-              <p>
-                <Prose text={capitalize(reason)} />
-              </p>
-              {!is_allowed && (
-                <small>
-                  A request needs a permission that covers it, and no Deny that applies. An administrator of the account
-                  can change the policies of the user or the bucket.
-                </small>
-              )}
-              {is_allowed && (
-                <small>A retention, a legal hold, a quota or an object’s ACL can still refuse the request.</small>
-              )}
-            </Notice>
+            <Decision {...decision} />
             {statements.length > 0 && (
               <Table
                 label="Statements"
@@ -149,10 +135,7 @@ function Answer({ query }: { query: Query }) {
                     ),
                   },
                   { title: "Effect", cell: effect },
-                  {
-                    title: "Applies",
-                    cell: ({ applies, mismatch }) => (applies ? <strong>Yes</strong> : <bdi>No: {mismatch}</bdi>),
-                  },
+                  { title: "Applies", cell: applies },
                 ]}
               />
             )}
@@ -161,6 +144,42 @@ function Answer({ query }: { query: Query }) {
       </Loaded>
     </section>
   );
+}
+
+function Decision({ is_allowed, reason, depends_on }: Omit<Received<"Explanation">, "statements">) {
+  if (depends_on?.length)
+    return (
+      <Notice tone="warn">
+        <h2>
+          Depends on <bdi>{depends_on.join(", ")}</bdi>
+        </h2>
+        <p>
+          Add the request’s values as conditions above. Without them, it is {is_allowed ? "allowed" : "denied"}:{" "}
+          <Prose text={reason} />
+        </p>
+      </Notice>
+    );
+  return (
+    <Notice tone={is_allowed ? "good" : "bad"}>
+      <h2>{is_allowed ? "Allowed" : "Denied"}</h2>
+      <p>
+        <Prose text={capitalize(reason)} />
+      </p>
+      {is_allowed ? (
+        <small>A retention, a legal hold, a quota or an object’s ACL can still refuse the request.</small>
+      ) : (
+        <small>
+          A request needs a permission that covers it, and no Deny that applies. An administrator of the account can
+          change the policies of the user or the bucket.
+        </small>
+      )}
+    </Notice>
+  );
+}
+
+function applies({ applies, mismatch, depends_on }: Received<"ExplainedStatement">) {
+  if (depends_on?.length) return <bdi>Depends on {depends_on.join(", ")}</bdi>;
+  return applies ? <strong>Yes</strong> : <bdi>No: {mismatch}</bdi>;
 }
 
 function effect({ effect, applies }: Received<"ExplainedStatement">) {
