@@ -6,6 +6,7 @@ import subprocess
 import pytest
 from harness.clients import s3_client
 from harness.cluster import Cluster
+from harness.process import wait_until
 from harness.segments import Disk
 
 CLASS = "REDUCED_REDUNDANCY"
@@ -21,8 +22,12 @@ def one_node():
 
 
 def verify(cluster, *args, code):
-    argv = [cluster.binary, "verify", *args, "--admin-endpoint", f"http://{cluster.node_admin[0]}"]
-    env = {**cluster.env, "RINGFORT_ADMIN_TOKEN": cluster.admin_token}
+    return command(cluster, "verify", *args, code=code)
+
+
+def command(cluster, *args, code, token=None):
+    argv = [cluster.binary, *args, "--admin-endpoint", f"http://{cluster.node_admin[0]}"]
+    env = {**cluster.env, "RINGFORT_ADMIN_TOKEN": token or cluster.admin_token}
     done = subprocess.run(argv, check=False, capture_output=True, text=True, timeout=600, env=env)
     assert done.returncode == code, done.stdout + done.stderr
     return done
@@ -60,6 +65,18 @@ def test_versions_without_an_intact_copy_are_named(one_node):
     assert all(f"s3://kept/{key} (version {version})" in both.stderr for key, version in damaged.items()), both.stderr
     found = json.loads(verify(one_node, "--objects", "--bucket", "kept", "--json", code=1).stdout)
     assert {it["key"]: it["version_id"] for it in found["unreadable"]} == damaged
+
+    # The damage is remembered until it is accepted, and only those who may see its names do.
+    def logged():
+        return json.loads(command(one_node, "damage", "list", "--json", code=1).stdout)["versions"]
+
+    wait_until(lambda: {it["key"]: it["version_id"] for it in logged() if it["cause"] == "body_lost"} == damaged, "both losses", 60)
+    assert "s3://kept/in a class" in command(one_node, "doctor", code=1).stdout
+    reader = "{access_key}:{secret_key}".format(**one_node.admin("operator", "add", "reader", "--read-only"))
+    for args, code in [(["doctor"], 1), (["status"], 0), (["damage", "list"], 1)]:
+        assert "in a class" not in command(one_node, *args, "--json", code=code, token=reader).stdout
+    assert "accepted as lost: 2" in command(one_node, "damage", "accept", "--bucket", "kept", code=0).stdout
+    command(one_node, "damage", "check", code=0)
 
     assert "NoSuchBucket" in verify(one_node, "--objects", "--bucket", "absent", code=1).stderr
     verify(one_node, "--bucket", "kept", code=2)
