@@ -359,7 +359,12 @@ impl LinkRun<'_> {
         };
         let tasks = keys.into_iter().map(|history| {
             let dates = history.versions.iter().map(|it| it.modified_ms);
-            let (since_ms, name) = (dates.min().unwrap_or(0), history.key.as_str().to_owned());
+            // A date in the future does not tell since when the key is missing.
+            let since_ms = dates
+                .min()
+                .filter(|it| *it <= self.replicator.now_ms() + MINUTE_MS)
+                .unwrap_or(0);
+            let name = history.key.as_str().to_owned();
             // Sending only the current object of a lost key would leave its older versions out for good.
             let is_shown = history
                 .versions
