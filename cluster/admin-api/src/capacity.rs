@@ -20,7 +20,7 @@ pub struct CapacityState {
     pub rows: FaultTolerance,
     /// Each way in which bodies are stored, beginning with that of new `STANDARD` objects.
     pub bodies: Vec<BodyStorage>,
-    /// What every object survives now: the least of all the above. Only the status has it.
+    /// What every object survives now: the least of all the above, and nothing while a body is lost. Only the status has it.
     #[serde(default)]
     pub can_fail: Option<FaultTolerance>,
 }
@@ -104,11 +104,15 @@ impl CapacityState {
     #[must_use]
     pub fn weakest(&self) -> FaultTolerance {
         let bodies = self.bodies.iter().map(|storage| storage.can_fail);
-        bodies.fold(self.rows, |one, other| FaultTolerance {
-            disks: one.disks.min(other.disks),
-            nodes: one.nodes.min(other.nodes),
-            zones: one.zones.min(other.zones),
-            partitions_unavailable: one.partitions_unavailable.max(other.partitions_unavailable),
+        bodies.fold(self.can_fail.unwrap_or(self.rows), |one, other| {
+            FaultTolerance {
+                disks: one.disks.min(other.disks),
+                nodes: one.nodes.min(other.nodes),
+                zones: one.zones.min(other.zones),
+                partitions_unavailable: one
+                    .partitions_unavailable
+                    .max(other.partitions_unavailable),
+            }
         })
     }
 }

@@ -178,13 +178,18 @@ impl ClusterStatus {
         let mut capacity = CapacityState::measured(layout, state_of, room_of);
         let is_lost = self.replication.lost_chunks > 0
             || self.has_open(&[DamageCause::BodyLost, DamageCause::WrongParity]);
-        for storage in capacity.bodies.iter_mut().filter(|_| is_lost) {
-            storage.can_fail = FaultTolerance {
-                partitions_unavailable: storage.can_fail.partitions_unavailable,
+        let unless_lost = |can_fail: FaultTolerance| match is_lost {
+            true => FaultTolerance {
+                partitions_unavailable: can_fail.partitions_unavailable,
                 ..FaultTolerance::default()
-            };
+            },
+            false => can_fail,
+        };
+        // A loss does not say how its body was stored.
+        if let [only] = &mut capacity.bodies[..] {
+            only.can_fail = unless_lost(only.can_fail);
         }
-        capacity.can_fail = Some(capacity.weakest());
+        capacity.can_fail = Some(unless_lost(capacity.weakest()));
         capacity
     }
 
