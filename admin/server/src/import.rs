@@ -10,7 +10,7 @@ use ringfort_admin_api::import::{
 };
 use ringfort_admin_api::message::DiskState;
 use ringfort_admin_api::rights::Right;
-use ringfort_import::{ImportError, Imports, SourceClient};
+use ringfort_import::{ImportError, Imports};
 use ringfort_ring::pool::ChunkHome;
 use std::time::Duration;
 
@@ -61,7 +61,7 @@ pub(crate) async fn start(
             &name,
             &request,
             &consent,
-            &SourceClient::default(),
+            state.replicator.client(),
             free_bytes,
         )
         .await?;

@@ -87,6 +87,12 @@ impl Replicator {
         }
     }
 
+    /// How this process reaches other stores.
+    #[must_use]
+    pub const fn client(&self) -> &SourceClient {
+        &self.client
+    }
+
     fn now_ms(&self) -> u64 {
         self.catalog.coordinator().environment().now_ms()
     }

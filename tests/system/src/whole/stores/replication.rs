@@ -186,8 +186,10 @@ impl Replication {
         gone.map_or(Ok(()), |key| Err(format!("the destination has lost {key}")))
     }
 
-    /// Runs the commands that `doctor` names. The operator accepts faults only if the destination has really lost versions.
-    async fn follow_advice(&self, run: Run<'_>) -> Result<(), String> {
+    /// Runs the commands that `doctor` names. Faults are accepted only if the destination has really lost versions, and a
+    /// `resync` has not mended them.
+    async fn follow_advice(&self, run: Run<'_>, resyncs: &Cell<u32>) -> Result<(), String> {
+        let may_accept = self.has_gaps.get() && resyncs.get() > 0;
         for link in links(run).await? {
             for problem in link.problems() {
                 let trace = &run.cluster.world.trace;
@@ -199,13 +201,14 @@ impl Replication {
                     LinkProblem::NoDestination => LinkAction::Repair,
                     LinkProblem::FailingKeys => LinkAction::Retry,
                     LinkProblem::Faults if link.is_mending() => continue,
-                    LinkProblem::Faults if !self.has_gaps.get() => LinkAction::Resync,
+                    LinkProblem::Faults if !may_accept => LinkAction::Resync,
                     LinkProblem::Faults | LinkProblem::Gap => {
                         commands::accept_faults(run.cluster, &link).await?;
                         LinkAction::Resync
                     }
                     _ => continue,
                 };
+                resyncs.set(resyncs.get() + u32::from(action == LinkAction::Resync));
                 change_link(run.cluster, &link.bucket, action).await?;
             }
         }
@@ -216,10 +219,11 @@ impl Replication {
     async fn check_clear(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
         let (links, checker) = (links(run).await?, Checker::new(run.cluster));
         for link in &links {
+            let resyncs = Cell::new(0);
             let attempt = async || {
                 let waited = status_and_wait(run.cluster, &link.bucket).await;
                 if waited.is_err() {
-                    self.follow_advice(run).await?;
+                    self.follow_advice(run, &resyncs).await?;
                 }
                 waited
             };
