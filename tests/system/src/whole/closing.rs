@@ -12,6 +12,7 @@ use crate::clients::inventory::Inventory;
 use futures_util::TryStreamExt as _;
 use http::Method;
 use ringfort_engine::{Engine, EngineError};
+use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::layout::DiskStanding;
 use ringfort_types::id::BucketId;
 use std::collections::BTreeMap;
@@ -78,6 +79,19 @@ impl<'a> Closing<'a> {
         let bucket = self.buckets().await?.remove("later");
         let bucket = bucket.ok_or("a new bucket is not listed")?;
         self.await_gone(Gone::RowsOf(bucket), 0).await
+    }
+
+    /// Restarts the gateways with the usual periods of their daily work, whose short ones would cost more than all the closing.
+    pub(super) fn quiet_gateways(&self) {
+        let usual = GatewayConfig::default();
+        for gateway in &self.cluster.gateways.0 {
+            let mut gateway = gateway.lock();
+            gateway.config.lifecycle_day = usual.lifecycle_day;
+            gateway.config.verification.period = usual.verification.period;
+            gateway.config.replication_check_every = usual.replication_check_every;
+            gateway.crash();
+            gateway.start();
+        }
     }
 
     pub(super) async fn run(&mut self, report: &mut Report) -> Result<(), String> {

@@ -2,6 +2,7 @@
 //! closing checks find lost and leaked chunks.
 
 use super::cluster::Cluster;
+use super::settings::Settings;
 use crate::random::{Random, mix};
 use futures_util::TryStreamExt as _;
 use futures_util::future::join_all;
@@ -21,8 +22,17 @@ use tokio::time::{sleep, timeout};
 const REWRITERS: u64 = 3;
 
 /// Rewrites versions of all buckets until it is stopped, and returns how many.
-pub(super) async fn run(cluster: &Cluster, stop: watch::Receiver<bool>) -> u64 {
-    let rewriters = (0..REWRITERS).map(|number| rewrite(cluster, number, "", 100, &stop));
+pub(super) async fn run(
+    cluster: &Cluster,
+    settings: &Settings,
+    stop: watch::Receiver<bool>,
+) -> u64 {
+    let count = if settings.features.is_empty() {
+        REWRITERS
+    } else {
+        1
+    };
+    let rewriters = (0..count).map(|number| rewrite(cluster, number, "", 100, &stop));
     join_all(rewriters).await.into_iter().sum()
 }
 

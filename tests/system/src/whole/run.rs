@@ -220,6 +220,9 @@ async fn close(
         let expired = closing.await_new_expiry().await;
         report.check("expiry goes on after a wrong clock", expired);
     }
+    if !settings.features.is_empty() {
+        closing.quiet_gateways();
+    }
     closing.run(report).await
 }
 
@@ -286,7 +289,7 @@ async fn use_it(
     let contests = workload::contests(&clients, settings, seed, stops.clone());
     let has_rewrites =
         settings.theme == Theme::Rewrites || settings.faults.contains(&Fault::Recoded);
-    let rewriting = has_rewrites.then(|| rewrites::run(cluster, stops.clone()));
+    let rewriting = has_rewrites.then(|| rewrites::run(cluster, settings, stops.clone()));
     let feeding = feed
         .as_mut()
         .map(|it| Box::pin(it.run(cluster, &clients, stops.clone())));
