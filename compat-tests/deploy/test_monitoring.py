@@ -77,7 +77,9 @@ def server(tmp_path_factory):
 
 def test_every_metric_is_there_from_the_start(server):
     # Before their first event, but after the first look at the disks.
-    wait_until(lambda: names_in("".join(alerts().values())) <= server.metrics(), "the metrics of all alerts", 60)
+    # A tier's series begin with the tier.
+    alerted = {name for name in names_in("".join(alerts().values())) if not name.startswith("ringfort_tier_")}
+    wait_until(lambda: alerted <= server.metrics(), "the metrics of all alerts", 60)
     # Histograms and what goes up and down with requests come with the first one.
     server.get(server.port, "/health/ready")
     expressions = re.findall(r'"(?:expr|query)": (".*")', (MONITORING / "dashboard.json").read_text())
