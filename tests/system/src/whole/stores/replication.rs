@@ -28,7 +28,7 @@ use std::cell::{Cell, RefCell};
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 const HOST: &str = "replica.test";
 const REMOTE: &str = "dr";
@@ -264,10 +264,7 @@ impl Replication {
         let is_green = if mishap.is_asked {
             status_and_wait(cluster, MAIN).await.is_ok()
         } else {
-            sleep(SHOWS_WITHIN).await;
-            let (checker, subject) = (Checker::new(cluster), subject_of(&link));
-            let claim = checker.claim(ClaimKind::RemoteCopy, &subject).await?;
-            claim.state == ClaimState::Confirmed
+            stays_confirmed(cluster, &link).await?
         };
         if is_green {
             let truth = match mishap.has_loss {
@@ -380,6 +377,21 @@ fn definition() -> PutRemote {
             replace: true,
         },
     }
+}
+
+/// Whether a link's claim is still confirmed when the evidence has had its time.
+async fn stays_confirmed(cluster: &Cluster, link: &LinkInfo) -> Result<bool, String> {
+    let (checker, end) = (Checker::new(cluster), Instant::now() + SHOWS_WITHIN);
+    while Instant::now() < end {
+        sleep(CHECK_EVERY / 2).await;
+        let claim = checker
+            .claim(ClaimKind::RemoteCopy, &subject_of(link))
+            .await?;
+        if claim.state != ClaimState::Confirmed {
+            return Ok(false);
+        }
+    }
+    Ok(true)
 }
 
 fn draw_loss(random: &mut Random) -> Loss {
