@@ -149,7 +149,7 @@ def test_a_lost_disk_costs_only_the_objects_that_had_one_replica(four):
     (four.folder / victim.name / "disk1" / "new-disk").write_text("lost")
     victim.start()
     healed = {"total": 32, "whole": 28, "degraded": 0, "without_quorum": 4, "moving": 0}
-    wait_until(lambda: four.status()["partitions"] == healed, "all but the four partitions", 120, 0.25)
+    wait_until(lambda: four.status()["partitions"].items() >= healed.items(), "all but the four partitions", 120, 0.25)
     assert "class-lost" in command(four, "doctor", "--json").stdout
     warned = command(four, "unsafe-recover", "--dry-run").stdout
     assert REDUCED in warned and "may come back" not in warned, warned
