@@ -10,8 +10,10 @@ use ringfort_admin_api::damage::{
 };
 use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed};
 use ringfort_admin_api::endpoint::Endpoint;
+use ringfort_admin_api::feed::PostFeedGaps;
 use ringfort_admin_api::health::{Diagnosis, GetDiagnosis};
 use ringfort_admin_api::kms::{GetKmsKeys, KmsExported, KmsSource, PostKmsExported};
+use ringfort_ring::id::Era;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
 use std::collections::BTreeSet;
@@ -57,6 +59,7 @@ impl<'a> Checker<'a> {
     pub async fn report(&self) -> Result<Diagnosis, String> {
         let report = self.unchecked_report().await?;
         consistency::check(&report)?;
+        consistency::check_dates(&report)?;
         Ok(report)
     }
 
@@ -108,10 +111,8 @@ impl<'a> Checker<'a> {
             if holds(&report) {
                 return Ok(report);
             }
-            if report.findings.iter().any(|it| it.code == KEY_NOT_EXPORTED) {
-                // The next look tries again, and a lasting failure leaves the problem in the report.
-                self.export_keys().await.ok();
-            }
+            // The next look tries again, and a lasting failure leaves the problem in the report.
+            self.follow_remedies(&report).await.ok();
             if is_late {
                 let said = summary(&report);
                 return Err(format!(
@@ -120,6 +121,23 @@ impl<'a> Checker<'a> {
             }
             sleep(POLL_EVERY).await;
         }
+    }
+
+    /// Does what the report asks for, where a problem is true and outlasts its cause.
+    async fn follow_remedies(&self, report: &Diagnosis) -> Result<(), String> {
+        let is_recovered = self.cluster.layout().is_some_and(|it| it.era > Era(0));
+        for finding in &report.findings {
+            match finding.code.as_str() {
+                KEY_NOT_EXPORTED => self.export_keys().await?,
+                "feed-gap" if is_recovered => {
+                    let bucket = finding.about.split(' ').next();
+                    let name = bucket.unwrap_or_default().to_owned();
+                    self.call(PostFeedGaps { name }).await?;
+                }
+                _ => {}
+            }
+        }
+        Ok(())
     }
 
     async fn export_keys(&self) -> Result<(), String> {
@@ -252,7 +270,8 @@ impl<'a> Checker<'a> {
 /// Whether the report of a store without any fault has a problem that it should not have.
 pub(super) fn has_false_alarm(report: &Diagnosis) -> bool {
     let mut problems = report.findings.iter().filter(|it| it.is_problem);
-    problems.any(|it| it.code != KEY_NOT_EXPORTED)
+    // The consumers of a run's feeds fail on purpose.
+    problems.any(|it| ![KEY_NOT_EXPORTED, "feed-failing"].contains(&it.code.as_str()))
 }
 
 fn is_confirmed(claim: &Claim) -> bool {

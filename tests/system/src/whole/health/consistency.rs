@@ -1,13 +1,10 @@
 //! What holds of every report, whatever is wrong with the cluster.
 
 use super::checker::summary;
-use crate::whole::settings::MAX_CLOCK_SKEW_MS;
 use ringfort_admin_api::claim::{Claim, ClaimState};
+use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_admin_api::health::{Diagnosis, Finding, HealthState};
 use std::collections::BTreeSet;
-
-/// How far the clock that has dated some evidence may be ahead of the reporter's.
-const AHEAD_MAX_MS: u64 = 2 * MAX_CLOCK_SKEW_MS;
 
 /// Says how a report contradicts itself.
 pub(super) fn check(report: &Diagnosis) -> Result<(), String> {
@@ -27,16 +24,23 @@ fn contradiction(report: &Diagnosis) -> Option<String> {
     if (report.state == HealthState::Healthy) != problems.is_empty() {
         return Some(format!("the state is {:?}", report.state));
     }
-    let mut of_claims = report.claims.iter();
-    let of_claims = of_claims.find_map(|claim| of_claim(claim, report.at_ms));
-    of_claims.or_else(|| problems.iter().find_map(|it| of_problem(it, &problems)))
+    let mut claims = report.claims.iter();
+    let unfounded = claims.find(|it| it.evidence.is_empty());
+    let unfounded = unfounded.map(|it| format!("{it:?} has no evidence"));
+    unfounded.or_else(|| problems.iter().find_map(|it| of_problem(it, &problems)))
 }
 
-fn of_claim(claim: &Claim, now_ms: u64) -> Option<String> {
-    let is_dated = claim.at_ms.is_some_and(|it| it <= now_ms + AHEAD_MAX_MS);
-    let is_unfounded = claim.state == ClaimState::Confirmed && !is_dated;
-    (is_unfounded || claim.evidence.is_empty())
-        .then(|| format!("at {now_ms}, {claim:?} has no evidence"))
+/// Evidence is not from the future. This holds only if the reporter's clock does not jump while it reports.
+pub(super) fn check_dates(report: &Diagnosis) -> Result<(), String> {
+    let now_ms = report.at_ms;
+    let is_undated = |claim: &&Claim| {
+        claim.state == ClaimState::Confirmed
+            && claim
+                .at_ms
+                .is_none_or(|it| it > now_ms + CLOCK_TOLERANCE_MS)
+    };
+    let undated = report.claims.iter().find(is_undated);
+    undated.map_or(Ok(()), |it| Err(format!("at {now_ms}, it says {it:?}")))
 }
 
 fn of_problem(problem: &Finding, problems: &[&Finding]) -> Option<String> {

@@ -6,6 +6,7 @@ use super::holdings::{self, Held, engine, fatal_set};
 use super::periods::{CLEARS_WITHIN, LOSS_SHOWS_WITHIN, READ_SHOWS_WITHIN};
 use super::stage::Stage;
 use crate::whole::cluster::Cluster;
+use crate::whole::network::{Life, OPERATOR};
 use crate::whole::rest::await_rest;
 use bytes::Bytes;
 use futures_util::future::try_join_all;
@@ -13,8 +14,11 @@ use http::Method;
 use ringfort_admin_api::claim::ClaimKind;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::{ChunkFacts, Mutation};
-use ringfort_ring::id::DiskId;
+use ringfort_ring::id::NodeId;
 use ringfort_types::id::ChunkId;
+use ringfort_types::manifest::ChunkRef;
+use ringfort_wire::message::{StoreChunkReply, StoreChunkRequest};
+use ringfort_wire::transport::{Lane, call};
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::sleep;
@@ -137,16 +141,6 @@ impl Stage<'_> {
             }
         }
         self.note("brings the chunk back");
-        // While its partition moves, nobody knows which disks will need it.
-        let is_moving = || {
-            let layout = self.run.cluster.layout();
-            layout.is_none_or(|it| it.rows.iter().any(ringfort_ring::layout::Row::is_joint))
-        };
-        for _ in 0..CLEARS_WITHIN.as_secs() {
-            if is_moving() {
-                sleep(Duration::from_secs(1)).await;
-            }
-        }
         let storing = saved.iter().map(|it| store(self.run.cluster, it));
         try_join_all(storing).await.map(drop)
     }
@@ -192,31 +186,43 @@ fn rot(cluster: &Cluster, piece: &Saved) {
     }
 }
 
-/// Stores a piece on the disks that should have it now.
+/// Hands a piece to the members of its partition, as a disk does that has returned. Only those that should have it take it.
 async fn store(cluster: &Cluster, piece: &Saved) -> Result<(), String> {
-    let layout = cluster.layout().ok_or("there is no layout")?;
-    let (id, partition) = (piece.held.id, piece.facts.partition);
-    let rule = layout.rule(partition).ok_or("a partition has no rule")?;
-    let epoch = layout.row(partition).ok_or("a partition has no row")?.epoch;
-    let is_home = |disk: DiskId| match (piece.held.fragment(), layout.slots(partition)) {
-        (Some(index), Some(slots)) => slots.index_of(disk) == Some(index),
-        _ => rule.members().iter().any(|it| it.disk == disk),
-    };
-    let engines = (0..cluster.machines.len()).filter_map(|it| engine(cluster, it));
-    for engine in engines.filter(|it| is_home(it.disk_id())) {
-        let chunk = Mutation::Chunk {
-            id,
-            partition,
-            epoch,
-            owner: piece.facts.owner.clone(),
-            digest: piece.facts.digest,
-            data: piece.data.clone(),
-        };
+    let (Held { machine, id }, facts) = (piece.held, &piece.facts);
+    // A node that has not met the rot yet would keep its own copy.
+    if let Some(engine) = engine(cluster, machine) {
         let deleted = engine.submit(Mutation::DeleteChunk { id }).await;
         deleted.map_err(in_words)?;
-        engine.submit(chunk).await.map_err(in_words)?;
     }
-    Ok(())
+    let line = (cluster.world.network).line(NodeId::from_u128(OPERATOR.into()), Life::default());
+    for _ in 0..CLEARS_WITHIN.as_secs() {
+        let layout = cluster.layout().ok_or("there is no layout")?;
+        let row = layout.row(facts.partition).ok_or("a partition is gone")?;
+        let rule = layout.rule(facts.partition).filter(|it| !it.is_joint());
+        let mut is_stored = false;
+        for to in rule.map(|it| it.members()).unwrap_or_default() {
+            let request = StoreChunkRequest {
+                to,
+                partition: facts.partition,
+                epoch: row.epoch,
+                chunk: ChunkRef {
+                    id,
+                    len: facts.len_bytes,
+                    digest: facts.digest,
+                },
+                owner: facts.owner.clone(),
+            };
+            let node = layout.node_of(to.disk).ok_or("a disk has no node")?.id;
+            let (data, within) = (piece.data.clone(), Duration::from_secs(10));
+            let reply = call(line.as_ref(), node, Lane::Repair, request, data, within).await;
+            is_stored |= matches!(reply, Ok((StoreChunkReply::Stored, _)));
+        }
+        if is_stored {
+            return Ok(());
+        }
+        sleep(Duration::from_secs(1)).await;
+    }
+    Err(format!("no member takes the piece {id} back"))
 }
 
 fn in_words(error: impl std::fmt::Display) -> String {

@@ -68,6 +68,12 @@ impl Stage<'_> {
                 return Err(format!("a key was retired although {lost:?} need it"));
             }
             self.retire(true).await?;
+            let keys = self
+                .checker
+                .await_confirmed(ClaimKind::Keys, "", CLEARS_WITHIN);
+            keys.await?;
+            // The versions stay a problem of their own.
+            self.checker.accept_losses().await?;
             self.checker.await_clear(CLEARS_WITHIN).await?;
         }
         self.note("puts the first generation back");

@@ -18,6 +18,7 @@ use http::Method;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::health::Diagnosis;
 use ringfort_ring::change::LayoutChange;
+use ringfort_ring::level::Level;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -99,8 +100,12 @@ impl<'a> Stage<'a> {
         await_rest(cluster, true).await
     }
 
+    /// Below the newest feature level, some checks do not exist, and their claims stay unknown.
     pub(super) async fn await_green(&self) -> Result<(), String> {
-        self.checker.await_green(CLEARS_WITHIN).await
+        match self.run.settings.level == Level::NEWEST {
+            true => self.checker.await_green(CLEARS_WITHIN).await,
+            false => self.checker.await_clear(CLEARS_WITHIN).await,
+        }
     }
 
     /// After a restart, a broken claim may be unknown for a moment, but never confirmed. The damage log keeps its records.
