@@ -309,6 +309,8 @@ async fn use_it(
         .extend(rewritten.map(|count| ("rewrite".to_owned(), count)));
     network.set_accept_jitter(0);
     report.faults = happened?;
+    // A cluster that breaks a promise may never come to rest.
+    model.report_broken(report);
     worked?;
     let segments = cluster.machines.iter().map(|it| it.lock().segments());
     report.segments = count(segments.max().unwrap_or(0));

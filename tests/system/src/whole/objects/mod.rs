@@ -109,9 +109,7 @@ impl Objects {
             "every version can be read",
             read.and(reader.read_all().await),
         );
-        for (promise, why) in model.take_broken() {
-            report.check(promise, Err(why));
-        }
+        model.report_broken(report);
         for (bucket, sent) in &done.sent {
             if let Some(sink) = self.sinks.get(bucket) {
                 let stored = reader.insist(async |it| it.list(bucket, "").await).await?;

@@ -5,6 +5,7 @@ use super::reader::Reader;
 use crate::clients::cluster::Cluster as Clients;
 use crate::whole::fault::Fault;
 use crate::whole::feature::{Feature, Features};
+use crate::whole::run::Report;
 use crate::whole::settings::{LIFECYCLE_DAY, MAX_CLOCK_SKEW_MS, Settings};
 use bytes::Bytes;
 use parking_lot::Mutex;
@@ -190,7 +191,14 @@ impl Model {
         }
     }
 
-    pub(super) fn take_broken(&self) -> BTreeMap<&'static str, String> {
+    /// Moves the promises that were broken so far to the report.
+    pub(in crate::whole) fn report_broken(&self, report: &mut Report) {
+        for (promise, why) in self.take_broken() {
+            report.check(promise, Err(why));
+        }
+    }
+
+    fn take_broken(&self) -> BTreeMap<&'static str, String> {
         std::mem::take(&mut self.broken.lock())
     }
 
