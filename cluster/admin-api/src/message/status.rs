@@ -125,8 +125,8 @@ pub struct PartitionsStatus {
     pub degraded: u64,
     /// No quorum serves: their keys answer 503.
     pub without_quorum: u64,
-    /// A quorum serves, but too few of its disks have room: writes to their keys answer 503.
-    #[serde(default)]
+    /// A quorum serves, but too few of its disks have room: writes to their keys answer 503. Only the health report shows it.
+    #[serde(skip)]
     pub without_room: u64,
     /// In the middle of a move.
     pub moving: u64,
