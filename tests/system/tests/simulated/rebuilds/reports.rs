@@ -113,7 +113,9 @@ fn a_rebuild_that_meets_a_lost_chunk_is_a_problem_until_a_fragment_returns() {
             store.remove(chunk.fragment(0)),
             store.remove(chunk.fragment(1))
         );
-        let is_lost = |it: &ClusterStatus| it.replication.lost_versions == 1;
+        let is_lost = |it: &ClusterStatus| {
+            it.replication.lost_versions == 1 && it.replication.lost_chunks > 0
+        };
         store.until_status("the loss is recorded", is_lost).await;
         let status = store.status().await;
         assert_eq!(
@@ -137,7 +139,9 @@ fn a_new_disk_reports_a_chunk_that_has_rotted_on_the_other_replicas() {
         let chunk = store.first_chunk().await;
         tokio::join!(store.rot_on(0, chunk), store.rot_on(1, chunk));
         store.wipe(2);
-        let is_lost = |it: &ClusterStatus| it.replication.lost_versions == 1;
+        let is_lost = |it: &ClusterStatus| {
+            it.replication.lost_versions == 1 && it.replication.lost_chunks > 0
+        };
         store.until_status("the loss is recorded", is_lost).await;
         assert_eq!(store.status().await.replication.word(), "NO");
     });
