@@ -81,7 +81,10 @@ impl<'a> Incident<'a> {
     async fn narrow_link(&mut self) -> Result<(), String> {
         create_bucket(self.clients, BUCKET).await?;
         let network = &self.cluster.world.network;
-        network.narrow(Some(self.random.pick(&[20, 50, 100])));
+        let mbit_per_s = self.random.pick(&[20, 50, 100]);
+        // With features, every second costs more, and no upload may outlast the shorter age of orphans.
+        let has_features = !self.settings.features.is_empty();
+        network.narrow(Some(if has_features { 100 } else { mbit_per_s }));
         let (large, small) = (8 + self.random.index(9), self.random.pick(&[0, 10, 50]));
         let inline_max = self.settings.limits.coordinator.inline_max_bytes;
         let sizes = [vec![self.chunks(2); large], vec![inline_max; small]].concat();

@@ -229,7 +229,7 @@ impl Settings {
         // Idle time costs as much as work, and a cluster is at rest only when its orphans are gone. Rewrites renew theirs after 15 s.
         let garbage = &mut self.limits.garbage;
         garbage.orphan_age = Duration::from_secs(if self.theme == Theme::NarrowLinks {
-            60
+            120
         } else {
             16
         });

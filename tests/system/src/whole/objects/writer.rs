@@ -27,7 +27,7 @@ use tokio::time::sleep;
 const WRITES: u64 = 0x7772_6974_6573;
 /// Inline, in one chunk, and in several.
 const SIZES: [usize; 6] = [100, 700, 1_500, 2_500, 5_000, 9_000];
-const PAUSES_MS: [u64; 4] = [0, 10, 100, 500];
+const PAUSES_MS: [u64; 4] = [0, 20, 200, 700];
 
 type Headers = Vec<(&'static str, String)>;
 
