@@ -200,10 +200,12 @@ impl Tiering {
     }
 
     async fn await_no_garbage(&self, run: Run<'_>) -> Result<(), String> {
-        let mut left = Vec::new();
+        // A recovery strands the garbage of earlier eras: it may be the last copy of a lost version.
+        let era = run.cluster.layout().map_or(0, |it| it.era.0);
+        let (folder, mut left) = (format!("/{TIER}/{era}/"), Vec::new());
         for _ in 0..SWEEPS_MAX {
             left = self.store.keys();
-            left.retain(|key| !self.foreign.borrow().contains_key(key));
+            left.retain(|key| key.contains(&folder) && !self.foreign.borrow().contains_key(key));
             if left.is_empty() {
                 return Ok(());
             }
