@@ -12,6 +12,7 @@ use ringfort_admin_api::message::GetStatus;
 use ringfort_ring::code::Code;
 use ringfort_types::id::ChunkId;
 use std::collections::BTreeSet;
+use std::time::Duration;
 use tokio::time::sleep;
 
 /// A chunk, and the fewest machines whose failure loses it.
@@ -58,7 +59,11 @@ impl Stage<'_> {
             // Writes that need the full disk are refused, which breaks no promise.
             self.write(&[]).await.ok();
         }
-        sleep(MISSED_WRITE_SHOWS_WITHIN).await;
+        for _ in 0..MISSED_WRITE_SHOWS_WITHIN.as_secs() {
+            // Compaction makes room.
+            self.fill_disk(full);
+            sleep(Duration::from_secs(1)).await;
+        }
         let versions = census::versions(self.run).await?;
         let can_fail = self.check_margin(&versions).await?;
         if can_fail > 0 && self.random.chance(600) {

@@ -14,8 +14,8 @@ pub(super) const LOSS_SHOWS_WITHIN: Duration = Duration::from_secs(2 * VERIFY_EV
 pub(super) const KEY_SHOWS_WITHIN: Duration = Duration::from_secs(3);
 /// After a restart, the report says again what it said before.
 pub(super) const RESTARTS_WITHIN: Duration = Duration::from_secs(20);
-/// The figures of what can fail count the writes that a disk has missed.
-pub(super) const MISSED_WRITE_SHOWS_WITHIN: Duration = Duration::from_secs(2);
+/// The figures of what can fail count the writes that a disk has missed. For ten seconds, they pass for writes in progress.
+pub(super) const MISSED_WRITE_SHOWS_WITHIN: Duration = Duration::from_secs(12);
 /// Without a fault, every claim is confirmed: longer than any backoff.
 pub(super) const CLEARS_WITHIN: Duration = Duration::from_secs(150);
 
