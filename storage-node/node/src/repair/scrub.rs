@@ -258,6 +258,7 @@ impl Pass<'_> {
             self.under_way.pass.bytes_expected = self.engine().bytes_from(ScrubCursor::default());
         }
         self.engine().check_writes()?;
+        self.disk.recheck_lost_pieces().await;
         if self.read_segments().await? == PassEnd::Superseded {
             return Ok(PassEnd::Superseded);
         }

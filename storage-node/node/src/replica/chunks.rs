@@ -149,6 +149,17 @@ impl DiskReplica {
         Ok(true)
     }
 
+    /// Reads the damaged pieces of lost chunks again. No rebuild replaces them, so only this notices that a read error has passed.
+    pub(crate) async fn recheck_lost_pieces(&self) {
+        let pieces = self.rebuilds().damaged_and_lost();
+        for piece in pieces {
+            let is_wrong = self.has_wrong_digest(ChunkId(piece.to_bytes())).await;
+            if matches!(is_wrong, Ok(false)) {
+                self.rebuilds().note_intact(piece);
+            }
+        }
+    }
+
     async fn has_wrong_digest(&self, id: ChunkId) -> Result<bool, EngineError> {
         let engine = &self.inner.engine;
         if let Some(facts) = engine.chunk_facts(id).await?

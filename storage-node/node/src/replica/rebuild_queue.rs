@@ -165,6 +165,16 @@ impl RebuildQueue {
         self.damaged.contains(&id)
     }
 
+    pub(super) fn damaged_and_lost(&self) -> Vec<PieceId> {
+        let damaged = self.damaged.iter().copied();
+        damaged.filter(|id| self.is_lost(*id)).collect()
+    }
+
+    /// Its chunk stays queued, until the next attempt finds it in order.
+    pub(super) fn note_intact(&mut self, id: PieceId) {
+        self.damaged.remove(&id);
+    }
+
     pub(super) fn note_stored(&mut self, id: PieceId) {
         self.damaged.remove(&id);
         self.abandoned.remove(&id.chunk());

@@ -201,3 +201,32 @@ fn a_drain_that_has_nowhere_to_go_fails_and_has_stalled() {
         assert!(store.problems().await.contains(&"moves-stalled".to_owned()));
     });
 }
+
+/// A loose cable makes good pieces unreadable for a while. Their disks used to call them damaged until they restarted.
+#[test]
+fn a_chunk_is_no_longer_lost_once_its_pieces_read_back() {
+    on_coded_cluster(29, 3, "2+1", async |cluster| {
+        let store = Store::new(&cluster, 1).await;
+        let (chunk, mut places) = (store.coded_chunk(), Vec::new());
+        for piece in [chunk.fragment(0), chunk.fragment(1)] {
+            let (machine, id) = (store.holder(piece), ChunkId(piece.to_bytes()));
+            let start = store.engine(machine).chunk(id, 0..32).await;
+            let start = start.unwrap().unwrap();
+            let platter = cluster.machines[machine].lock().disk.platter.clone();
+            for name in platter.list().unwrap() {
+                let bytes = platter.bytes(&name).unwrap();
+                let found = bytes.windows(32).position(|it| *it == *start);
+                places.extend(found.map(|at| (platter.clone(), name, at as u64)));
+            }
+        }
+        for is_lost in [true, false] {
+            for (platter, name, at) in &places {
+                platter.flip_bit(name, *at, 0);
+            }
+            let holds = |it: &ClusterStatus| (it.replication.lost_chunks == 2) == is_lost;
+            store.until_status("the count follows", holds).await;
+        }
+        let is_whole = |it: &ClusterStatus| it.replication.is_whole;
+        store.until_status("everything is whole", is_whole).await;
+    });
+}
