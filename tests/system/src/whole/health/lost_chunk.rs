@@ -12,6 +12,7 @@ use bytes::Bytes;
 use futures_util::future::try_join_all;
 use http::Method;
 use ringfort_admin_api::claim::ClaimKind;
+use ringfort_admin_api::message::GetStatus;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::{ChunkFacts, Mutation};
 use ringfort_ring::id::NodeId;
@@ -27,7 +28,7 @@ use tokio::time::sleep;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Harm {
     Rot,
-    /// Each rots or vanishes.
+    /// One rots, and the others vanish.
     Mixed,
     /// All vanish, so that no disk misses anything.
     AllVanish,
@@ -53,16 +54,25 @@ impl Stage<'_> {
         let lost = versions.iter().filter(is_lost).map(|it| it.name.clone());
         let lost: BTreeSet<_> = lost.collect();
         let survives_a_disk = self.check_margin(&versions).await? > 0;
-        let saved = self.harm(chunk, survives_a_disk).await?;
+        let harm = self.draw_harm(survives_a_disk);
+        let saved = self.harm(chunk, harm).await?;
 
         let mut within = LOSS_SHOWS_WITHIN;
-        if self.random.chance(400) {
+        let is_hidden = harm == Harm::AllVanish && !self.health.repeats_passes;
+        if self.random.chance(250) || is_hidden {
             self.check_unreadable(&lost).await?;
             within = READ_SHOWS_WITHIN;
         }
         self.await_broken(ClaimKind::Readable, within).await?;
         self.checker.await_damage(&lost, within).await?;
         self.check_unreadable(&lost).await?;
+        let status = self.checker.call(GetStatus {}).await?;
+        if status.replication.is_whole || status.capacity.weakest().nodes > 0 {
+            let (line, can_fail) = (&status.replication.sentence, status.capacity.weakest());
+            return Err(format!(
+                "despite the loss, the status says: {line} {can_fail}"
+            ));
+        }
         if self.random.chance(500) {
             self.check_restart(ClaimKind::Readable).await?;
         }
@@ -80,14 +90,20 @@ impl Stage<'_> {
         Ok(())
     }
 
+    fn draw_harm(&mut self, may_exchange: bool) -> Harm {
+        // Only a pass or a reader finds what no disk misses.
+        let permille = if self.health.repeats_passes { 600 } else { 150 };
+        if self.random.chance(permille) {
+            return Harm::AllVanish;
+        }
+        let harms = [Harm::Rot, Harm::Mixed, Harm::RotAndNewDisk];
+        self.random.pick(&harms[..2 + usize::from(may_exchange)])
+    }
+
     /// Harms as few pieces as lose the chunk, or all.
-    async fn harm(&mut self, chunk: ChunkId, may_exchange: bool) -> Result<Vec<Saved>, String> {
-        use Harm::{AllVanish, Mixed, Rot, RotAndNewDisk};
+    async fn harm(&mut self, chunk: ChunkId, harm: Harm) -> Result<Vec<Saved>, String> {
+        use Harm::{AllVanish, Mixed, RotAndNewDisk};
         let cluster = self.run.cluster;
-        let harm = match self.random.pick(&[Rot, Mixed, AllVanish, RotAndNewDisk]) {
-            RotAndNewDisk if !may_exchange => Rot,
-            harm => harm,
-        };
         let mut pieces = (holdings::by_chunk(cluster).remove(&chunk)).unwrap_or_default();
         let code = (cluster.layout()).and_then(|it| it.chunk_placement().code_of(chunk.0));
         let mut harmed = Vec::new();
@@ -105,7 +121,7 @@ impl Stage<'_> {
                 machine.crash(true);
                 machine.exchange_disk();
                 machine.start()?;
-            } else if harm == AllVanish || harm == Mixed && self.random.chance(500) {
+            } else if harm == AllVanish || harm == Mixed && number > 0 {
                 let engine = engine(cluster, machine);
                 deletions.extend(engine.map(|it| it.submit(Mutation::DeleteChunk { id })));
             } else {

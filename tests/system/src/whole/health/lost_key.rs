@@ -42,7 +42,11 @@ impl KeyFile {
 
 impl Stage<'_> {
     pub(super) async fn lose_key(&mut self) -> Result<(), String> {
-        let file = self.key_file.ok_or("there is no key file")?;
+        let file = self
+            .health
+            .key_file
+            .as_ref()
+            .ok_or("there is no key file")?;
         self.write(ENCRYPTED).await?;
         file.set(&[1, 2]);
         self.rotate().await?;

@@ -73,10 +73,12 @@ pub(super) struct Health {
 impl Health {
     pub(super) fn new(settings: &Settings, seed: u64) -> Self {
         let has = |fault| settings.faults.contains(&fault);
-        let is_drawn = Random::new(mix(seed ^ STAGED ^ 2)).chance(150);
+        // Without passes, the nodes alone must find a chunk that has rotted.
+        let permille = if has(Fault::LostChunk) { 350 } else { 150 };
+        let is_drawn = Random::new(mix(seed ^ STAGED ^ 2)).chance(permille);
         Self {
             key_file: has(Fault::LostKey).then(KeyFile::new),
-            repeats_passes: is_drawn || has(Fault::LostChunk) || has(Fault::LostKey),
+            repeats_passes: is_drawn || has(Fault::LostKey),
             broken: RefCell::default(),
         }
     }
@@ -96,7 +98,7 @@ impl Health {
 
     async fn test(&self, run: Run<'_>, report: &mut Report) -> Result<(), String> {
         let is_damaged = report.faults.keys().any(|fault| fault.destroys());
-        let mut stage = Stage::new(run, self.key_file.as_ref(), is_damaged);
+        let mut stage = Stage::new(run, self, is_damaged);
         census::inventory(run)
             .await?
             .remove_lifecycle_rules()

@@ -2,9 +2,8 @@
 
 use super::census::{self, VersionName};
 use super::checker::{Checker, POLL_EVERY, summary};
-use super::lost_key::KeyFile;
 use super::periods::{CLEARS_WITHIN, RESTARTS_WITHIN};
-use super::{CLEARS, GREEN, NO_FALSE_ALARM};
+use super::{CLEARS, GREEN, Health, NO_FALSE_ALARM};
 use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::random::{Random, mix};
@@ -30,7 +29,7 @@ pub(super) struct Stage<'a> {
     pub(super) run: Run<'a>,
     pub(super) checker: Checker<'a>,
     pub(super) random: Random,
-    pub(super) key_file: Option<&'a KeyFile>,
+    pub(super) health: &'a Health,
     /// Whether a disk may have damage with which it does not start again.
     pub(super) is_damaged: bool,
     client: Client,
@@ -38,12 +37,12 @@ pub(super) struct Stage<'a> {
 }
 
 impl<'a> Stage<'a> {
-    pub(super) fn new(run: Run<'a>, key_file: Option<&'a KeyFile>, is_damaged: bool) -> Self {
+    pub(super) fn new(run: Run<'a>, health: &'a Health, is_damaged: bool) -> Self {
         Self {
             run,
             checker: Checker::new(run.cluster),
             random: Random::new(mix(run.cluster.world.seed ^ 0x7472_7574)),
-            key_file,
+            health,
             is_damaged,
             client: Client::new(run.clients, PATIENCE),
             written: 0,
