@@ -1,6 +1,5 @@
 //! The features that a seed can draw, and what each of them needs and excludes.
 
-use super::fault::Fault;
 use super::settings::Settings;
 use super::theme::Theme;
 use crate::random::{Random, mix};
@@ -77,11 +76,9 @@ impl Feature {
     #[must_use]
     pub fn exclusion(self, settings: &Settings) -> Option<&'static str> {
         use Feature::{Codes, FullDisks, Lifecycle, Locks, Multipart, Versions};
-        let has = |fault| settings.faults.contains(&fault);
         match self {
             Versions | Locks | Multipart | Lifecycle | FullDisks => None,
             _ if settings.level < Level::NEWEST => Some("the feature level is too low"),
-            Codes if has(Fault::Resized) => Some("a code needs its number of replicas"),
             Codes if settings.theme == Theme::Recovery => {
                 Some("too few nodes remain for a code; the theme Codes recovers wider clusters")
             }
@@ -93,7 +90,7 @@ impl Feature {
 /// The features of a seed, before exclusions. Seeds differ in how many they have: few hide nothing, and many meet each other.
 pub(super) fn draw(seed: u64) -> Features {
     let mut random = Random::new(mix(seed ^ FEATURES));
-    let permille = random.pick(&[100, 250, 400, 400, 600, 900]);
+    let permille = random.pick(&[120, 200, 300, 400, 800]);
     let all = Feature::ALL.iter().copied();
     let mut drawn: Features = all.filter(|_| random.chance(permille)).collect();
     let needed: Vec<_> = drawn.iter().filter_map(|it| it.needs()).collect();

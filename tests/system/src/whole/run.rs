@@ -267,7 +267,7 @@ async fn use_it(
     let ballast = Ballast::put(&clients, settings).await?;
     let mut feed = None;
     if settings.theme == Theme::Feed {
-        feed = Some(Box::pin(FeedRun::prepare(cluster, &clients)).await?);
+        feed = Some(Box::pin(FeedRun::prepare(cluster, &clients, settings)).await?);
     }
     if settings.theme == Theme::WrongDate {
         start_ahead(cluster, &register).await?;

@@ -7,6 +7,7 @@ pub use sink::Sink;
 
 use super::cluster::Cluster;
 use super::run::Report;
+use super::settings::Settings;
 use crate::clients::client::{Client, Conditional, Request, create_bucket};
 use crate::clients::cluster::Cluster as Clients;
 use crate::clients::document::Element;
@@ -38,13 +39,19 @@ const DELIVERED_WITHIN_S: u64 = 60;
 pub(super) struct FeedRun {
     sink: Arc<Sink>,
     is_versioned: bool,
+    /// The longest pauses of the writers, in milliseconds.
+    pauses_ms: [u64; 3],
     sent: Vec<Sent>,
     watermarks: Vec<Watermark>,
 }
 
 impl FeedRun {
     /// Creates the bucket. The other workloads' buckets get feeds too, which their checkers must not notice.
-    pub(super) async fn prepare(cluster: &Cluster, clients: &Clients) -> Result<Self, String> {
+    pub(super) async fn prepare(
+        cluster: &Cluster,
+        clients: &Clients,
+        settings: &Settings,
+    ) -> Result<Self, String> {
         let seed = mix(cluster.world.seed ^ 11);
         let (sink, is_versioned) = (Sink::flaky("sink", seed), !seed.is_multiple_of(3));
         for machine in &cluster.gateways.0 {
@@ -80,6 +87,11 @@ impl FeedRun {
         Ok(Self {
             sink,
             is_versioned,
+            pauses_ms: if settings.features.is_empty() {
+                [5, 50, 300]
+            } else {
+                [5, 300, 1_000]
+            },
             sent: Vec::new(),
             watermarks: Vec::new(),
         })
@@ -176,7 +188,7 @@ impl FeedRun {
         let mut client = Client::new(clients, PATIENCE).expecting(&["MethodNotAllowed"]);
         let mut sent = Vec::<Sent>::new();
         while !*stop.borrow() {
-            let pause_ms = random.pick(&[5, 50, 300]);
+            let pause_ms = random.pick(&self.pauses_ms);
             sleep(Duration::from_millis(random.between(0, pause_ms))).await;
             let (key, unique) = (
                 format!("k{}", random.below(KEYS)),
