@@ -108,14 +108,21 @@ impl Scrubber<'_> {
         const LOOK_MS: u64 = 60_000;
         /// The same while the last pass has left damage, which may go at any time.
         const LOOK_AT_DAMAGE_MS: u64 = 5_000;
-        let mut left = PendingRepairs::default();
+        /// How often chunks that nothing could replace are judged again.
+        const JUDGE_EVERY: Duration = Duration::from_secs(60);
+        let (mut left, mut judged_at) = (PendingRepairs::default(), Instant::now());
         loop {
             self.settle_left(disk, &mut left).await;
+            if judged_at.elapsed() >= JUDGE_EVERY {
+                left.judge_again(disk);
+                judged_at = Instant::now();
+            }
             let ordered = self.ordered.notified();
             let next = self.board.lock().next(disk.id(), self.environment.now_ms());
             match next {
                 NextAction::Run(under_way) => {
                     left = self.scrub_disk(disk, *under_way).await;
+                    judged_at = Instant::now();
                     report::pass_finished();
                 }
                 NextAction::Wait(ms) => {

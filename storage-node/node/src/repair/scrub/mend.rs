@@ -67,6 +67,15 @@ impl PendingRepairs {
         self.open.iter().filter(is_hopeless).collect()
     }
 
+    /// Queues the unrecoverable chunks again. That of an open upload becomes a loss when the upload is completed.
+    pub(super) fn judge_again(&self, disk: &DiskReplica) {
+        for rotten in self.unrecoverable(disk) {
+            if let CorruptRecord::Chunk { id } = &rotten.record {
+                disk.note_rotten_chunk(*id);
+            }
+        }
+    }
+
     /// Reports the rows whose bodies could not be replaced. The queues of chunks report theirs.
     pub(super) fn report_rows(&self, coordinator: &Coordinator) {
         for rotten in &self.open {
