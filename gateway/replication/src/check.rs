@@ -224,10 +224,19 @@ impl Replicator {
             if page.has_copies() {
                 record.anchor = Some(page.after.clone().unwrap_or_default());
             }
+            let round = record.recent_round(page.range(), found);
             record.note_page(page.range(), found, *clock_ms);
             record.note_faults(at_anchor.faults, *clock_ms);
             // A copy would also send the replicas here back to where they may have been deleted.
-            !link.bucket.has_replicas && (record.claim_copy(found) || record.claim_copy(at_anchor))
+            if link.bucket.has_replicas {
+                return false;
+            }
+            if let Some(round) = round {
+                return record.claim_copy(round);
+            }
+            record.prepare_copy(found, *clock_ms);
+            record.prepare_copy(at_anchor, *clock_ms);
+            false
         };
         if self.update_check(name, *incarnation, note).await? {
             self.copy_link_again(name).await?;

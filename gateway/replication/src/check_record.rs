@@ -27,7 +27,7 @@ pub(crate) struct CheckRecord {
     pub(crate) was_versioned: bool,
     /// The last key that the round has seen, and what it has found.
     round: Option<(String, Findings)>,
-    /// Whether the round hurries, because a copy may have mended the faults.
+    /// Whether the round hurries, because a copy waits for it, or may have mended the faults.
     is_urgent: bool,
     /// The key before a page of which the destination had something; empty for the first page.
     pub(crate) anchor: Option<String>,
@@ -100,20 +100,8 @@ impl CheckRecord {
         now_ms: u64,
     ) {
         (self.checked_ms, self.failure) = (Some(now_ms), None);
-        let before = match (after, &self.round) {
-            (None, _) => Findings::default(),
-            (Some(after), Some((seen, before)))
-                if after <= seen.as_str() && last.is_none_or(|it| it > seen.as_str()) =>
-            {
-                *before
-            }
-            _ => return self.note_faults(page.faults, now_ms),
-        };
-        let round = Findings {
-            faults: before.faults.merge(page.faults, u64::saturating_add),
-            extra_keys: before.extra_keys.saturating_add(page.extra_keys),
-            is_mendable: before.is_mendable || page.is_mendable,
-            is_partial: before.is_partial || page.is_partial,
+        let Some(round) = self.round_with((after, last), page) else {
+            return self.note_faults(page.faults, now_ms);
         };
         self.round = last.map(|last| (last.to_owned(), round));
         if last.is_none() {
@@ -137,13 +125,29 @@ impl CheckRecord {
         self.raise(faults, now_ms);
     }
 
-    /// Returns whether to start a copy. Where clients may have written at the destination, it could bury their work.
-    pub(crate) fn claim_copy(&mut self, page: Findings) -> bool {
-        let has_writers =
-            page.is_partial || self.faults.different_keys > 0 || self.faults.overwritten_keys > 0;
-        let wants_copy = page.is_mendable && !has_writers && !self.has_copied_again;
+    /// What a round over all keys has found, if this page ends one whose first pages are still recent. Ask before noting the page.
+    pub(crate) fn recent_round(
+        &self,
+        (after, last): (Option<&str>, Option<&str>),
+        page: Findings,
+    ) -> Option<Findings> {
+        let is_recent = after.is_none() || self.is_urgent;
+        self.round_with((after, last), page)
+            .filter(|_| is_recent && last.is_none())
+    }
+
+    /// Returns whether to start a copy. That covers every key, so only a whole round can tell that it buries no client's work.
+    pub(crate) fn claim_copy(&mut self, round: Findings) -> bool {
+        let wants_copy = self.wants_copy(round);
         self.has_copied_again |= wants_copy;
         wants_copy
+    }
+
+    /// Begins such a round at once if a page calls for a copy.
+    pub(crate) fn prepare_copy(&mut self, page: Findings, now_ms: u64) {
+        if !self.is_urgent && self.wants_copy(page) {
+            (self.round, self.is_urgent, self.due_ms) = (None, true, now_ms);
+        }
     }
 
     /// A pass may have mended the faults, so a new round begins.
@@ -176,6 +180,35 @@ impl CheckRecord {
             gap_ms: self.gap_ms,
             ..CopyEvidence::default()
         }
+    }
+
+    /// The round's findings together with this page's, unless that would leave a hole.
+    fn round_with(
+        &self,
+        (after, last): (Option<&str>, Option<&str>),
+        page: Findings,
+    ) -> Option<Findings> {
+        let before = match (after, &self.round) {
+            (None, _) => Findings::default(),
+            (Some(after), Some((seen, before)))
+                if after <= seen.as_str() && last.is_none_or(|it| it > seen.as_str()) =>
+            {
+                *before
+            }
+            _ => return None,
+        };
+        Some(Findings {
+            faults: before.faults.merge(page.faults, u64::saturating_add),
+            extra_keys: before.extra_keys.saturating_add(page.extra_keys),
+            is_mendable: before.is_mendable || page.is_mendable,
+            is_partial: before.is_partial || page.is_partial,
+        })
+    }
+
+    const fn wants_copy(&self, found: Findings) -> bool {
+        let has_writers =
+            found.is_partial || self.faults.different_keys > 0 || self.faults.overwritten_keys > 0;
+        found.is_mendable && !has_writers && !self.has_copied_again
     }
 
     fn raise(&mut self, faults: CopyFaults, now_ms: u64) {
@@ -227,6 +260,23 @@ mod tests {
         for (found, expected) in [(1, true), (1, false), (0, false), (1, true)] {
             record.note_page((None, None), missing(found), 5);
             assert_eq!(record.claim_copy(missing(found)), expected);
+        }
+    }
+
+    #[test]
+    fn a_copy_waits_for_a_whole_round_without_writes_of_clients() {
+        let (first, second) = ((None, Some("f")), (Some("f"), None));
+        for (different_keys, expected) in [(0, true), (1, false)] {
+            let (mut record, mut last_page) = (CheckRecord::default(), missing(0));
+            last_page.faults.different_keys = different_keys;
+            for _ in 0..2 {
+                assert_eq!(record.recent_round(first, missing(1)), None);
+                record.note_page(first, missing(1), 5);
+                record.prepare_copy(missing(1), 5);
+            }
+            let round = record.recent_round(second, last_page).unwrap();
+            record.note_page(second, last_page, 5);
+            assert_eq!(record.claim_copy(round), expected);
         }
     }
 
