@@ -75,8 +75,16 @@ impl KeyTask<'_> {
             let stored = current.as_ref().map(|it| StoredObject::of(&it.headers));
             let is_known = Option::zip(last_sent.as_ref(), stored.as_ref())
                 .is_some_and(|((_, delivery), stored)| is_copy(delivery, stored));
-            if pending.is_empty() && !is_known {
-                pending.extend(last_sent.map(|(entry, _)| entry));
+            if pending.is_empty()
+                && !is_known
+                && let Some((entry, delivery)) = last_sent
+            {
+                // An operator has accepted what a client has put on top of this object's copy.
+                let id = delivery.version_id.as_deref();
+                let is_accepted = delivery.is_skipped
+                    && self.work.purged.is_none()
+                    && self.head_at_destination(id).await?.is_some();
+                pending.extend((!is_accepted).then_some(entry));
             }
             let mut skipped = 0;
             if let Some(current) = current.as_ref().filter(|_| !is_known) {

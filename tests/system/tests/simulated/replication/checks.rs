@@ -161,6 +161,10 @@ fn a_clients_write_at_another_store_is_reported_and_left_alone() {
             .await;
         pass_seconds(2 * PERIOD_S).await;
         assert_eq!(there.read("key").await, "theirs");
+        assert_eq!(here.accept().await, ["key"]);
+        here.act(LinkAction::Resync).await;
+        assert!(here.wait().await);
+        assert_eq!(there.read("key").await, "theirs");
     });
 }
 
