@@ -178,8 +178,14 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
         0 => "Run",
         _ => "Unless clients now write there, run",
     };
+    let hint = match faults.missing_keys {
+        0 => "",
+        _ => {
+            " If lifecycle rules remove older versions there, first allow the remote's key s3:GetLifecycleConfiguration."
+        }
+    };
     format!(
-        "{run} `ringfort replication resync {names}`, then `ringfort replication status {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that cannot be mended, and accepts them."
+        "{run} `ringfort replication resync {names}`, then `ringfort replication status {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that cannot be mended, and accepts them.{hint}"
     )
 }
 
