@@ -177,12 +177,12 @@ impl DamageCause {
                 disks.join(" or ")
             ),
             Self::TieredBodyLost => format!(
-                "Put the objects back into the remote bucket of the tier {subject} and run `ringfort damage check`; otherwise {copy}."
+                "Put the objects back into the remote bucket of the tier {subject}; otherwise {copy}."
             ),
             Self::KeyMissing => {
                 let (key, generation) = subject.rsplit_once(':').unwrap_or((subject, "?"));
                 format!(
-                    "Put generation {generation} of the KMS key {key} back into its source and run `ringfort damage check`; otherwise {copy}."
+                    "Put generation {generation} of the KMS key {key} back into its source; otherwise {copy}."
                 )
             }
             Self::WrongParity => {

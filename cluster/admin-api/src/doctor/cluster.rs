@@ -281,10 +281,16 @@ fn moves(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             let waiting = waiting.map_or("an unknown number of replicas".to_owned(), |count| {
                 format!("{count} replicas")
             });
+            let is_draining = |disk: &DiskState| disk.weight_bytes == 0 && disk.partitions > 0;
+            let nodes = status.nodes.iter();
+            let draining = match names(nodes.filter(|it| it.disks.iter().any(is_draining))) {
+                none if none.is_empty() => none,
+                nodes => format!(" Disks of {nodes} are to be emptied."),
+            };
             findings.push(problem(
                 "moves-paused",
                 "",
-                format!("Moves that only balance or empty nodes are paused. Waiting to be copied: {waiting}."),
+                format!("Moves that only balance or empty nodes are paused. Waiting to be copied: {waiting}.{draining}"),
                 match replication.can_abort {
                     true => "Run `ringfort layout resume` to continue, or `ringfort layout abort` to undo the change.",
                     false => "Run `ringfort layout resume` to continue.",

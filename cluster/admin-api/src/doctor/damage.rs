@@ -89,7 +89,7 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
         _ => "--all".to_owned(),
     };
     let remedy = format!(
-        "{remedy} `ringfort damage list` names them; `ringfort damage accept {accept}` gives them up."
+        "{remedy} `ringfort damage list` names them, and `ringfort damage check` confirms a repair. If they are lost for good, `ringfort damage accept {accept}` ends this problem and deletes nothing."
     );
     let what = format!("{what} Since {}{}.", moment(group.since_ms), names(group));
     let finding = problem(code, subject, what, remedy).risking(risk);

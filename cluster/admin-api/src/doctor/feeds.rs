@@ -67,7 +67,8 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
         Some(why) => {
             let target = quoted(name.split_once('/').map_or(name.as_str(), |it| it.1));
             let remedy = format!(
-                "Remove that cause, until `ringfort target test {target}` passes. Delivery then goes on by itself."
+                "Repair the receiver, until `ringfort target test {target}` passes. If its address or password has changed, repeat its \
+                 definition: `ringfort target add {target} URL --replace`, with its other flags. The waiting events then follow."
             );
             Some(Finding {
                 may_pass: *lag_ms < LAG_SHOWN_MS,

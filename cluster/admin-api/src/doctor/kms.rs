@@ -109,7 +109,9 @@ fn generations_missing(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]
         _ => format!("Generations {numbers} of the KMS key {name} are unavailable: {why}."),
     };
     let bring_back = match missing.first().map(|it| it.key.source) {
-        Some(KmsSource::File) => "Put its line back into every gateway's --kms-key-file",
+        Some(KmsSource::File) => {
+            "Add its line to every gateway's --kms-key-file, and keep the other lines. No restart is needed"
+        }
         Some(KmsSource::Vault) => {
             "In Vault, lower the transit key's min_decryption_version or restore its backup"
         }

@@ -89,7 +89,7 @@ fn out(node: &NodeState, can_spare: bool, may_be_needed: bool) -> Finding {
         "down and out"
     };
     let follows = match can_spare {
-        true => "its data is rebuilt on other nodes",
+        true => "other nodes take over its data",
         false => "too few other nodes are left to take its data",
     };
     problem(

@@ -98,6 +98,7 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
     let (bucket, remote) = (quoted(&link.bucket), quoted(&link.remote));
     let names = format!("{bucket} --to {}", quoted(&link.destination()));
     let error = link.last_error().unwrap_or("no gateway has tried");
+    let error = error.trim_end_matches('.');
     let finding =
         |code, what, risk: &str, remedy: String| problem(code, &about, what, remedy).risking(risk);
     match found {
@@ -111,13 +112,13 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
             "replication-failing",
             format!("The replication of {about} has lost its destination: {error}."),
             INCOMPLETE,
-            format!("Run `ringfort replication repair {names}`. It creates the bucket, enables versioning and copies what is missing."),
+            format!("Run `ringfort replication repair {names}`. It creates the bucket, enables versioning and copies what is missing; `ringfort replication status {bucket} --wait` waits for that."),
         ),
         LinkProblem::Failing => finding(
             "replication-failing",
             format!("The replication of {about} is failing: {error}."),
             LATE,
-            format!("Remove that cause; `ringfort remote test {remote}` tests the address and the key. Replication then catches up by itself."),
+            format!("Repair the remote, until `ringfort remote test {remote}` passes. If its address or key has changed, repeat what `ringfort remote list` shows: `ringfort remote add {remote} URL --remote-access-key KEY --remote-secret-key-file FILE --replace`. Then run `ringfort replication status {bucket} --wait`."),
         )
         .passing(),
         LinkProblem::Stalled => finding(

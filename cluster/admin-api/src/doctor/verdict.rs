@@ -135,11 +135,15 @@ impl Diagnosis {
 }
 
 impl Finding {
-    /// What is wrong, up to the first full stop or colon.
+    /// What is wrong, up to the first full stop or colon, and without a parenthesis that this would cut.
     #[must_use]
     pub fn summary(&self) -> &str {
         let ends = [". ", ": "].into_iter().filter_map(|it| self.what.find(it));
         let first = ends.min().and_then(|end| self.what.get(..end));
-        first.unwrap_or(&self.what).trim_end_matches('.')
+        let first = first.unwrap_or(&self.what).trim_end_matches('.');
+        match first.rsplit_once(" (") {
+            Some((before, aside)) if !aside.contains(')') => before,
+            _ => first,
+        }
     }
 }
