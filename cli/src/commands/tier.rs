@@ -29,7 +29,7 @@ pub(crate) enum TierCommand {
     List(AdminArgs),
     /// Show a tier's settings, contents and last error
     Show(ClassArgs),
-    /// Write, read, list and delete an object in a tier, and then scan it to check that it has all its bodies
+    /// Write, read, list and delete an object in a tier
     Test(ClassArgs),
     /// Move the objects that already have the class, check that all bodies are there, and delete unused ones, now and not within a day
     Sweep(WaitArgs),
@@ -136,7 +136,7 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
                 .map_err(failure)?;
             show(&admin, &tier, "")?;
         }
-        TierCommand::Test(tier) => act(&tier, TierAction::Test, true).await?,
+        TierCommand::Test(tier) => act(&tier, TierAction::Test, false).await?,
         TierCommand::Sweep(args) => act(&args.tier, TierAction::Sweep, args.wait).await?,
         TierCommand::BringHome(args) => act(&args.tier, TierAction::BringHome, args.wait).await?,
         TierCommand::Resume(tier) => act(&tier, TierAction::Resume, false).await?,
@@ -176,17 +176,14 @@ impl AddArgs {
 
 async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Failure> {
     let client = args.admin.client()?;
-    let post = |action| {
-        client.call(PostTierAction {
+    let body = ChangeTier { action };
+    let mut tier = client
+        .call(PostTierAction {
             name: args.class.clone(),
-            body: ChangeTier { action },
+            body,
         })
-    };
-    let mut tier = post(action).await.map_err(failure)?;
-    let warnings = std::mem::take(&mut tier.warnings);
-    if action == TierAction::Test {
-        tier = post(TierAction::Sweep).await.map_err(failure)?;
-    }
+        .await
+        .map_err(failure)?;
     if waits {
         let name = tier.name.clone();
         let mut before = tier.clone();
@@ -197,7 +194,6 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
         })
         .await?;
     }
-    tier.warnings = warnings;
     let why_failed = waits.then(|| conclude(&mut tier, action)).flatten();
     let has_failed = why_failed.is_some();
     let outcome = match (action, waits) {
@@ -242,8 +238,7 @@ fn conclude(tier: &mut TierInfo, action: TierAction) -> Option<String> {
 fn is_done(tier: &TierInfo, action: TierAction) -> bool {
     match action {
         TierAction::BringHome => tier.is_home(),
-        TierAction::Test => !tier.is_sweeping,
-        TierAction::Sweep | TierAction::Resume => tier.has_swept(),
+        _ => tier.has_swept(),
     }
 }
 
