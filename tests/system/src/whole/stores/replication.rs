@@ -85,6 +85,9 @@ pub(super) struct Replication {
     foreign: RefCell<Vec<String>>,
     /// Whether the destination has lost versions that will not be sent again.
     has_gaps: Cell<bool>,
+    /// Whether it was replaced while the link may have been sending. A run that began before then puts new versions there first,
+    /// and older ones cannot follow. The report must name that gap: only an operator's acceptance excuses it.
+    was_replaced_in_use: Cell<bool>,
     seed: u64,
 }
 
@@ -95,6 +98,7 @@ impl Replication {
             site: Arc::new(Site::new("replica", cluster)),
             foreign: RefCell::default(),
             has_gaps: Cell::new(false),
+            was_replaced_in_use: Cell::new(false),
             seed: mix(cluster.world.seed ^ DRAWS ^ 1),
         }
     }
@@ -132,6 +136,7 @@ impl Replication {
             return Ok(());
         }
         self.has_gaps.set(!self.rule.is_exact);
+        self.was_replaced_in_use.set(false);
         self.foreign.borrow_mut().clear();
         self.site.build().await?;
         if matches!(loss, Loss::Contents) {
@@ -145,7 +150,10 @@ impl Replication {
         while let Some(fault) = run.cluster.outside.next_fault(HOST, stop).await {
             match fault {
                 Fault::StoreWrites => self.write_foreign(run).await?,
-                Fault::StoreLoses => self.lose(run, draw_loss(&mut random)).await?,
+                Fault::StoreLoses => {
+                    self.lose(run, draw_loss(&mut random)).await?;
+                    self.was_replaced_in_use.set(true);
+                }
                 _ => {}
             }
         }
@@ -189,7 +197,8 @@ impl Replication {
     /// Runs the commands that `doctor` names. Faults are accepted only if the destination has really lost versions, and a
     /// `resync` has not mended them.
     async fn follow_advice(&self, run: Run<'_>, resyncs: &Cell<u32>) -> Result<(), String> {
-        let may_accept = self.has_gaps.get() && resyncs.get() > 0;
+        let has_lost = self.has_gaps.get() || self.was_replaced_in_use.get();
+        let may_accept = has_lost && resyncs.get() > 0;
         for link in links(run).await? {
             for problem in link.problems() {
                 let trace = &run.cluster.world.trace;
@@ -204,6 +213,7 @@ impl Replication {
                     LinkProblem::Faults if !may_accept => LinkAction::Resync,
                     LinkProblem::Faults | LinkProblem::Gap => {
                         commands::accept_faults(run.cluster, &link).await?;
+                        self.has_gaps.set(has_lost);
                         LinkAction::Resync
                     }
                     _ => continue,
