@@ -27,8 +27,8 @@ pub(crate) struct Tracker {
     last_pass: Option<Instant>,
     last_error: Option<(String, Instant)>,
     has_pass_failed: bool,
-    /// How many items it is working on under their leases.
-    leases_held: usize,
+    /// The items that it is working on under their leases, oldest first.
+    held: Vec<Arc<ItemTracker>>,
     /// The items of its schedulers.
     items: Vec<Weak<ItemTracker>>,
 }
@@ -42,8 +42,11 @@ impl Tracker {
             last_error: self.last_error.clone().map(|(why, at)| (why, age_s(at))),
             ..self.status.clone()
         };
-        if self.leases_held > 0 && job.state == JobState::Idle {
-            job.state = JobState::Running;
+        if let Some(item) = self.held.first() {
+            job.subject = Some(item.subject.clone());
+            if job.state == JobState::Idle {
+                job.state = JobState::Running;
+            }
         }
         let (mut stalled, now) = (Vec::new(), Instant::now());
         for item in self.items.iter().filter_map(Weak::upgrade) {
@@ -105,11 +108,14 @@ pub(crate) fn add_item(subject: String) -> Arc<ItemTracker> {
 }
 
 /// Shows a job as running until it is dropped.
-pub(crate) struct Working(Arc<Mutex<Tracker>>);
+pub(crate) struct Working(Arc<Mutex<Tracker>>, Arc<ItemTracker>);
 
 impl Drop for Working {
     fn drop(&mut self) {
-        self.0.lock().leases_held -= 1;
+        let held = &mut self.0.lock().held;
+        if let Some(at) = held.iter().position(|it| Arc::ptr_eq(it, &self.1)) {
+            held.remove(at);
+        }
     }
 }
 
@@ -118,9 +124,9 @@ pub(crate) fn working() -> Option<Working> {
     let job = CURRENT.try_with(Arc::clone).ok()?;
     let mut tracker = job.lock();
     tracker.status.subject = Some(item.subject.clone());
-    tracker.leases_held += 1;
+    tracker.held.push(Arc::clone(&item));
     drop(tracker);
-    Some(Working(job))
+    Some(Working(job, item))
 }
 
 /// Lets a future report to the current job from another task.

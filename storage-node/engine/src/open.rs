@@ -147,7 +147,15 @@ impl Engine {
             watchdog: Arc::clone(watchdog),
             bulk_files: &[INDEX_NAME, RENEWED_NAME],
         });
-        Self::start(recovery::open(&disk, watchdog, options, rebuild)?)
+        match recovery::open(&disk, watchdog, options, rebuild) {
+            Err(EngineError::Full) => Err(EngineError::Io {
+                what: "open it".to_owned(),
+                message:
+                    "the disk is full; nothing is lost: free some space and start the node again"
+                        .to_owned(),
+            }),
+            opened => Self::start(opened?),
+        }
     }
 
     /// Opens a disk and rebuilds its index from the segments alone. Blocks while it reads the whole disk.

@@ -76,10 +76,7 @@ impl Recovery {
                 self.rewrite_in_place(tail)?;
                 self.apply_in_place(tail)?;
                 items.clear();
-                writer.begin(facts.iter()).map_err(|error| match error {
-                    EngineError::Full => no_room(),
-                    other => other,
-                })?;
+                writer.begin(facts.iter())?;
             }
             begun => begun?,
         }
@@ -136,12 +133,4 @@ fn rewrite(segment: &SegmentFile, at: &Location) -> io::Result<()> {
     let offset = at.position.offset;
     segment.file.read_exact_at(offset, &mut bytes)?;
     segment.file.write_all_at(offset, &[IoSlice::new(&bytes)])
-}
-
-fn no_room() -> EngineError {
-    EngineError::Io {
-        what: "start a segment".to_owned(),
-        message: "the disk is full; nothing is lost: free some space and start the node again"
-            .to_owned(),
-    }
 }

@@ -33,7 +33,12 @@ impl Inventory {
     pub async fn remove_lifecycle_rules(&mut self) -> Result<(), String> {
         for bucket in self.buckets.clone() {
             let path = format!("/{bucket}");
-            self.delete(&path, &[("lifecycle", "")]).await?;
+            let request = Request {
+                query: &[("lifecycle", "")],
+                ..Request::new(Method::DELETE, &path)
+            };
+            // After clocks were ahead, a gateway's first change may get SlowDown.
+            self.client.insist(request).await?;
         }
         Ok(())
     }

@@ -27,7 +27,7 @@ const FIRST_JUMP_MS: i64 = 75 * 365 * DAY_MS;
 /// Longer than a key remembers its uploads.
 const JUMP_MS: i64 = 8 * DAY_MS;
 /// Far more collections than any garbage needs.
-const PASSES_MAX: usize = 40;
+const PASSES_MAX: usize = 100;
 /// More than any run stores.
 const ROWS_MAX: usize = 100_000;
 

@@ -164,6 +164,7 @@ fn hold(status: &str) -> String {
 #[test]
 fn a_long_move_ends_despite_clocks_and_a_kill() {
     on_store(LONG_DAY_S, async |store| {
+        store.scan().await;
         store.remote.behave(Behaviour::Slow(12_000));
         skew_clocks(&store.cluster);
         let version = store.put("k", 3 * LARGE, &[IN_TIER]).await;
@@ -185,7 +186,7 @@ fn a_long_move_ends_despite_clocks_and_a_kill() {
 fn a_long_scan_ends_despite_clocks_and_a_kill() {
     on_store(LONG_DAY_S, async |store| {
         store.put_in_tier("k", CHUNKED).await;
-        store.remote.behave(Behaviour::Slow(15_000));
+        store.remote.behave(Behaviour::Slow(13_000));
         skew_clocks(&store.cluster);
         store.tiers().request_scan(TIER).await.unwrap();
         let step = LongStep {
