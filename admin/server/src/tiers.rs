@@ -6,10 +6,11 @@ use crate::error::ApiError;
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use ringfort_admin_api::change::{ChangeRequest, WantedChange};
+use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_admin_api::message::Deleted;
 use ringfort_admin_api::tier::{
-    AddTier, ChangeTier, DeleteTier, FUTURE_SLACK_MS, GetTier, GetTiers, PostTierAction, PutTier,
-    TierAction, TierInfo, TierList, TierSettings,
+    AddTier, ChangeTier, DeleteTier, GetTier, GetTiers, PostTierAction, PutTier, TierAction,
+    TierInfo, TierList, TierSettings,
 };
 use ringfort_catalog::{AllowedAccounts, DefinitionError, DefinitionHead, DefinitionKind as _};
 use ringfort_objects::tier_store::TierDefinition;
@@ -245,7 +246,7 @@ async fn info_of(
     let name = head.name;
     let status = state.tiers.status(&name).await?;
     let now_ms = state.now_ms();
-    let is_past = |at_ms: &u64| *at_ms <= now_ms.saturating_add(FUTURE_SLACK_MS);
+    let is_past = |at_ms: &u64| *at_ms <= now_ms.saturating_add(CLOCK_TOLERANCE_MS);
     // A scan from the future proves nothing, but what it has missed is still missing.
     let is_dated = status.scanned_ms.as_ref().is_some_and(is_past);
     let check = status.check.filter(|it| is_dated || it.missing > 0);

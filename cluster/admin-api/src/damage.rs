@@ -208,11 +208,4 @@ impl DamageState {
         let mut groups = self.groups.iter();
         groups.any(|group| group.cause == DamageCause::Suspected)
     }
-
-    /// Whether this disk may hold what a lost version lacks.
-    #[must_use]
-    pub fn needs_disk(&self, id: &str) -> bool {
-        let mut disks = self.groups.iter().flat_map(|group| &group.disks);
-        disks.any(|disk| disk == id)
-    }
 }

@@ -67,6 +67,11 @@ impl ClusterStatus {
         nodes.flat_map(|node| node.disks.iter().map(move |disk| (node, disk)))
     }
 
+    /// How long the cluster has been running, if any node says so.
+    pub(crate) fn longest_uptime_s(&self) -> Option<u64> {
+        self.nodes.iter().filter_map(|node| node.uptime_s).max()
+    }
+
     /// Whether the store is so new that no node can have missed a write: none has been away, and none is due for a sweep.
     #[must_use]
     pub fn is_new(&self) -> bool {

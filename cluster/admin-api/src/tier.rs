@@ -31,8 +31,6 @@ endpoints! {
 
 /// A tier counts no more waiting work than this.
 pub const WAITING_MAX: u64 = 1_000;
-/// A scan that is dated further in the future than this is no evidence.
-pub const FUTURE_SLACK_MS: u64 = 5 * 60 * 1000;
 
 /// Where a tier keeps its bodies, and how they are read.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]

@@ -8,7 +8,7 @@ use super::queue::{POLL_EVERY, Queue, Task};
 use super::{TaskKind, Tiers};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use parking_lot::Mutex;
-use ringfort_admin_api::tier::FUTURE_SLACK_MS;
+use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{
     Bucket, CatalogError, DefinitionError, DefinitionKind as _, LedgerRecord, LedgerRegister,
@@ -248,7 +248,7 @@ impl TierScan {
         if is_new_day || last.era != tiers.era()? {
             return Ok(true);
         }
-        if *finished_ms > now_ms.saturating_add(FUTURE_SLACK_MS) {
+        if *finished_ms > now_ms.saturating_add(CLOCK_TOLERANCE_MS) {
             return Ok(self.may_distrust());
         }
         let setbacks = register.extension(EVIDENCE).map_or(0, |it| it.setbacks);

@@ -31,7 +31,10 @@ fn judge(status: &ClusterStatus, damage: &DamageState) -> (Claim, Vec<Finding>) 
     let claim = if !findings.is_empty() {
         let versions = damage.losses().map(|group| group.versions).sum();
         let has_more = damage.losses().any(|group| group.has_more);
-        let evidence = format!("The damage log holds {}.", counted(versions, has_more));
+        let evidence = format!(
+            "The damage log holds {}.",
+            versions_in_words(versions, has_more)
+        );
         let since_ms = damage.losses().map(|group| group.since_ms).min();
         Claim::broken(ClaimKind::Readable, "", evidence, since_ms)
     } else if let Some((why, finding)) = &doubt {
@@ -43,7 +46,7 @@ fn judge(status: &ClusterStatus, damage: &DamageState) -> (Claim, Vec<Finding>) 
             true => " but the accepted losses",
             false => "",
         };
-        let versions = counted(damage.verification.versions, false);
+        let versions = versions_in_words(damage.verification.versions, false);
         let evidence = format!("The last pass verified {versions}, and nothing is damaged{but}.");
         Claim::confirmed(ClaimKind::Readable, "", evidence, confirmed_ms.unwrap_or(0))
     };
@@ -52,7 +55,10 @@ fn judge(status: &ClusterStatus, damage: &DamageState) -> (Claim, Vec<Finding>) 
 }
 
 fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
-    let (versions, subject) = (counted(group.versions, group.has_more), &group.subject);
+    let (versions, subject) = (
+        versions_in_words(group.versions, group.has_more),
+        &group.subject,
+    );
     let reason = &group.reason;
     let unreadable = "Reads of them fail. Other objects are not affected.";
     let (code, what, risk) = match group.cause {
@@ -134,7 +140,7 @@ fn suspicion(
         "" => "the check is running",
         reason => reason,
     };
-    let versions = counted(group.versions, group.has_more);
+    let versions = versions_in_words(group.versions, group.has_more);
     let what = format!("{versions} may be damaged: {why}.");
     let age_ms = status.at_ms.saturating_sub(group.since_ms);
     let finding = (group.since_ms > 0 && age_ms >= SUSPICION_NOTE_MS).then(|| {
@@ -185,11 +191,11 @@ fn verification(
 
 /// The part of a wait during which the cluster has been running.
 fn waited_ms(status: &ClusterStatus, age_ms: u64) -> u64 {
-    let uptimes = status.nodes.iter().filter_map(|node| node.uptime_s);
-    age_ms.min(uptimes.max().unwrap_or(0).saturating_mul(1_000))
+    let uptime_s = status.longest_uptime_s().unwrap_or(0);
+    age_ms.min(uptime_s.saturating_mul(1_000))
 }
 
-fn counted(versions: u64, has_more: bool) -> String {
+fn versions_in_words(versions: u64, has_more: bool) -> String {
     match (versions, has_more) {
         (_, true) => format!("{versions} or more versions"),
         (1, _) => "1 version".to_owned(),

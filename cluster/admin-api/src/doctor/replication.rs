@@ -77,7 +77,7 @@ fn claim(status: &ClusterStatus, link: &LinkInfo) -> Claim {
 
 /// A cluster that has just started could not have done the work that is late.
 fn problems(status: &ClusterStatus, link: &LinkInfo) -> Vec<LinkProblem> {
-    let uptime_s = status.nodes.iter().filter_map(|it| it.uptime_s).max();
+    let uptime_s = status.longest_uptime_s();
     let has_run = |ms: u64| uptime_s.is_none_or(|it| it > ms / 1_000);
     let evidence = link.evidence.clone().unwrap_or_default();
     let mut problems = link.problems();

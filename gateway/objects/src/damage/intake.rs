@@ -26,7 +26,7 @@ impl DamageLog {
     /// Turns this process's suspicions into records. Never returns.
     #[boxed]
     pub async fn record_damage(self) {
-        join(self.take_in_all(), self.tend_unsaved()).await;
+        join(self.take_in_all(), self.recheck_unsaved()).await;
     }
 
     /// Waits until the suspicions of this process are in the log, but no longer than `limit`.
@@ -111,7 +111,7 @@ impl DamageLog {
     }
 
     /// Checks the records in memory. That also stores them, once the cluster can.
-    async fn tend_unsaved(&self) {
+    async fn recheck_unsaved(&self) {
         let mut after: Option<String> = None;
         loop {
             let names = self.unsaved_names("", after.as_deref(), AT_ONCE);
