@@ -205,7 +205,7 @@ impl CheckRecord {
         })
     }
 
-    const fn wants_copy(&self, found: Findings) -> bool {
+    fn wants_copy(&self, found: Findings) -> bool {
         let has_writers =
             found.is_partial || self.faults.different_keys > 0 || self.faults.overwritten_keys > 0;
         found.is_mendable && !has_writers && !self.has_copied_again

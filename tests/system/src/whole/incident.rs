@@ -117,8 +117,9 @@ impl<'a> Incident<'a> {
     }
 
     async fn transfer_until_rebuilt(&self, node: NodeId) -> Result<(), String> {
-        // A minute to notice, and the rest to copy.
-        let deadline = Instant::now() + Duration::from_secs(90);
+        // A minute to notice, and some seconds to copy. But compaction still writes to a simulated disk that hangs, and until it
+        // has ended, the watchdog sees progress.
+        let deadline = Instant::now() + Duration::from_secs(300);
         for key in (0..4).cycle().take_while(|_| self.holds_replicas(node)) {
             if Instant::now() > deadline {
                 return Err(format!("the disk of {} is not rebuilt", short(node)));

@@ -395,7 +395,7 @@ async fn use_it(
     }
     cluster.world.trace.begin("disruptions");
     parts.disrupt(run, report).await?;
-    if model.has_losses() || !report.violations.is_empty() {
+    if !report.violations.is_empty() {
         return Ok(());
     }
     Box::pin(close(cluster, &clients, settings, report)).await?;

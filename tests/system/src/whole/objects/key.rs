@@ -80,7 +80,6 @@ pub(super) struct Entry {
     /// Only acknowledged versions have a known place among the others.
     pub(super) is_acknowledged: bool,
     pub(super) is_encrypted: bool,
-    pub(super) is_lost: bool,
     /// How many tags it has.
     pub(super) tags: Label<usize>,
     pub(super) hold: Label<bool>,
@@ -242,7 +241,7 @@ impl Key {
     /// Judges an answer that says that a version does not exist.
     pub(super) fn missed(&mut self, id: &str, now_ms: u64) -> Result<(), Broken> {
         let known = self.known().find(|it| it.id.as_deref() == Some(id));
-        let Some(entry) = known.filter(|it| !it.is_lost) else {
+        let Some(entry) = known else {
             return Ok(());
         };
         if entry.is_surely_locked(now_ms, self.rules) {

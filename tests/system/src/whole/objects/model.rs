@@ -53,8 +53,6 @@ pub struct Version {
     pub is_encrypted: bool,
     /// Whether a retention or a legal hold may protect it.
     pub is_locked: bool,
-    /// Whether it was lost on purpose.
-    pub is_lost: bool,
 }
 
 /// A bucket's name and a key.
@@ -134,16 +132,10 @@ impl Model {
                         && key.rules.expires_after_ms.is_none(),
                     is_encrypted: entry.is_encrypted,
                     is_locked: entry.may_be_locked(0),
-                    is_lost: entry.is_lost,
                 })
             }));
         }
         versions
-    }
-
-    /// Says that a version was lost on purpose, or is back. A lost one may be unreadable or gone, but never has other bytes.
-    pub fn set_lost(&self, version: &Version, is_lost: bool) {
-        self.change(version, |entry| entry.is_lost = is_lost);
     }
 
     /// Says that another part has deleted a version.
@@ -160,16 +152,10 @@ impl Model {
         });
     }
 
-    /// Whether any version is lost.
-    #[must_use]
-    pub fn has_losses(&self) -> bool {
-        self.versions().iter().any(|it| it.is_lost)
-    }
-
     /// Reads every version, and compares it.
     ///
     /// # Errors
-    /// The first one that is wrong, or unreadable without being lost.
+    /// The first one that is wrong or unreadable.
     pub async fn read_all(&self, clients: &Clients) -> Result<(), String> {
         Reader::new(self, clients).read_all().await?;
         let broken = self.take_broken().into_iter().next();

@@ -149,12 +149,8 @@ impl<'a> Reader<'a> {
     pub(super) async fn read_all(&mut self) -> Result<(), String> {
         for version in self.model.versions() {
             let place = (version.bucket, version.key);
-            if version.is_lost {
-                self.read(&place, &version.id, 0).await.ok();
-            } else {
-                self.insist(async |reader| reader.read(&place, &version.id, 0).await)
-                    .await?;
-            }
+            self.insist(async |reader| reader.read(&place, &version.id, 0).await)
+                .await?;
         }
         Ok(())
     }
