@@ -176,9 +176,11 @@ impl<'a> KeyTask<'a> {
         })
     }
 
-    /// Whether a version is so recent that earlier work on the key may not have covered it.
+    /// Whether a version is so recent that earlier work on the key may not have covered it. A write from before the link has no
+    /// event, so if the copy has missed it, the key's next change is its last chance: a gap is never filled.
     pub(crate) fn is_due(&self, position: Ballot) -> bool {
         let changed = self.work.changed.as_ref();
+        let changed = changed.filter(|_| !self.link.is_settling);
         changed.is_none_or(|it| it.first().is_some_and(|first| position >= *first))
     }
 

@@ -29,6 +29,8 @@ pub(crate) struct Link {
     pub(crate) destination: ReplicationDestination,
     pub(crate) remote: Arc<Remote>,
     pub(crate) versioning: BucketVersioning,
+    /// Whether the last full copy may have missed a write that only a minority of replicas had.
+    pub(crate) is_settling: bool,
     /// The prefixes below which the destination's lifecycle rules remove older versions.
     expiring: OnceCell<Vec<String>>,
 }
@@ -49,6 +51,7 @@ impl Replicator {
             destination: destination.clone(),
             remote,
             versioning,
+            is_settling: false,
             expiring: OnceCell::new(),
         };
         if link.incarnation() == Some(&incarnation(&self.catalog, bucket)) {

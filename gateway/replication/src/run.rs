@@ -195,7 +195,7 @@ impl Replicator {
         events: &[KeyEvent],
         progress: &mut Progress,
     ) -> Result<bool, ReplicationError> {
-        let run = LinkRun {
+        let mut run = LinkRun {
             replicator: self,
             link: self.open_link(bucket, &name.destination).await?,
             link_incarnation,
@@ -226,6 +226,7 @@ impl Replicator {
         }
         let rules = rules_digest(bucket, &name.destination);
         progress.begin_pass(rules, run.link.incarnation(), now_ms);
+        run.link.is_settling = progress.settling.is_some();
         if progress.failing_keys == 0 {
             (progress.retry_ms, progress.retry_rounds) = (now_ms + RETRY_BACKOFF.pause_ms(0), 0);
             progress.retry_after = None;

@@ -41,6 +41,8 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
     }
     let (code, what) = match &disk.writes_closed {
         Some(why) => ("disk-closed", format!("{name} takes no writes: {why}.")),
+        // A node that does not answer cannot say that it has replaced this disk.
+        None if !node.is_reachable && disk.partitions == 0 => return None,
         None if disk.standing == "out" => {
             ("disk-out", format!("{name} is out: it takes no new data."))
         }

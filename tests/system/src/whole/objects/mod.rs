@@ -179,10 +179,16 @@ impl Done {
 /// Waits until every version that no lock protects has expired, and every cold one has the tier's class.
 async fn await_rules(run: Run<'_>, reader: &mut Reader<'_>) -> Result<(), String> {
     let (places, mut waited_s) = (run.model.places(), 0);
+    // Rules leave a version alone until it is replicated. After a recovery or the loss of its destination, a link waits for an
+    // operator, who comes later in the run.
+    let is_recovered = run.cluster.layout().is_some_and(|it| it.era > Era(0));
+    let may_await_replication = run.settings.has(Feature::Replication)
+        && (is_recovered || run.settings.faults.contains(&Fault::StoreLoses));
     for bucket in run.model.buckets() {
         let is_due = |row: &Listed| {
             let place = (bucket.name, row.key.clone());
-            if row.etag.is_none() || !places.contains(&place) {
+            let is_excused = may_await_replication && bucket.name == MAIN;
+            if row.etag.is_none() || !places.contains(&place) || is_excused {
                 return false;
             }
             if row.key.starts_with(COLD) {
