@@ -94,7 +94,9 @@ impl Stage<'_> {
             // They share the file, but report it only now and then.
             skip_gateway_check: true,
         };
-        self.checker.call(PostKmsRotation { body }).await?;
+        self.checker
+            .change(|| PostKmsRotation { body: body.clone() })
+            .await?;
         sleep(SPREADS_WITHIN).await;
         Ok(())
     }
@@ -108,8 +110,9 @@ impl Stage<'_> {
             cursor: None,
         };
         loop {
-            let retirement = PostKmsRetirement { body: body.clone() };
-            body.cursor = self.checker.call(retirement).await?.next;
+            let retirement = || PostKmsRetirement { body: body.clone() };
+            let next = self.checker.change(retirement).await?.next;
+            body.cursor = next;
             if body.cursor.is_none() {
                 return Ok(());
             }

@@ -83,7 +83,9 @@ impl Stage<'_> {
                 action: RewriteKind::Relocate,
                 bucket: None,
             };
-            self.checker.call(PostRewrite { body }).await?;
+            self.checker
+                .change(|| PostRewrite { body: body.clone() })
+                .await?;
         }
         let deadline = Instant::now() + CLEARS_WITHIN;
         loop {
