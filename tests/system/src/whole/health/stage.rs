@@ -189,7 +189,7 @@ impl<'a> Stage<'a> {
         changed.is_ok()
     }
 
-    /// Leaves a disk less than its reserve.
+    /// Leaves a disk so little of its reserve that it takes no repairs either.
     pub(super) fn fill_disk(&self, machine: usize) {
         self.note(&format!("fills the disk of machine {machine}"));
         let platter = self.run.cluster.machines[machine]
@@ -197,7 +197,9 @@ impl<'a> Stage<'a> {
             .disk
             .platter
             .clone();
-        platter.set_capacity(Some(platter.used_bytes() + 200_000));
+        platter.set_capacity(Some(
+            platter.used_bytes() + self.run.settings.reserve_bytes / 4,
+        ));
     }
 
     pub(super) fn stop(&self, machine: usize) {
