@@ -53,7 +53,7 @@ impl Stage<'_> {
             self.set_code(code).await;
         }
         let full = self.any_machine();
-        self.fill_disk(full);
+        self.fill_disk(full, 47);
         sleep(POLL_EVERY).await;
         for _ in 0..4 {
             // Writes that need the full disk are refused, which breaks no promise.
@@ -61,7 +61,7 @@ impl Stage<'_> {
         }
         for _ in 0..MISSED_WRITE_SHOWS_WITHIN.as_secs() {
             // Compaction makes room.
-            self.fill_disk(full);
+            self.fill_disk(full, 47);
             sleep(Duration::from_secs(1)).await;
         }
         let versions = census::versions(self.run).await?;
@@ -74,6 +74,8 @@ impl Stage<'_> {
                 self.check_margin(&versions).await?;
             }
         }
+        // The figures count data. A read may also have to repair a row, and that needs room.
+        self.fill_disk(full, 76);
         self.spend_margin(&versions).await.map(drop)
     }
 

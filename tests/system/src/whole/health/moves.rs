@@ -32,7 +32,7 @@ impl Stage<'_> {
             0 => {}
             1 => {
                 let others = (0..self.machines()).filter(|it| *it != drained);
-                others.for_each(|it| self.fill_disk(it));
+                others.for_each(|it| self.fill_disk(it, 76));
             }
             _ => {
                 let dead = self.another_machine(drained);

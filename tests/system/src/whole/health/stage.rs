@@ -189,8 +189,8 @@ impl<'a> Stage<'a> {
         changed.is_ok()
     }
 
-    /// Leaves a disk so little of its reserve that it takes no repairs either.
-    pub(super) fn fill_disk(&self, machine: usize) {
+    /// Leaves a disk so many percent of its reserve. Below half, it takes no repairs either.
+    pub(super) fn fill_disk(&self, machine: usize, percent: u64) {
         self.note(&format!("fills the disk of machine {machine}"));
         let platter = self.run.cluster.machines[machine]
             .lock()
@@ -198,7 +198,7 @@ impl<'a> Stage<'a> {
             .platter
             .clone();
         platter.set_capacity(Some(
-            platter.used_bytes() + self.run.settings.reserve_bytes / 4,
+            platter.used_bytes() + self.run.settings.reserve_bytes * percent / 100,
         ));
     }
 
