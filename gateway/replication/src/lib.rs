@@ -8,6 +8,7 @@
 //!
 //! Nothing is removed at a destination because it is absent here.
 
+mod capability;
 mod check;
 mod check_record;
 mod compare;
@@ -29,6 +30,7 @@ mod status;
 mod worker;
 mod writers;
 
+pub use capability::{Capability, capabilities};
 pub use error::ReplicationError;
 pub use link::incarnation;
 pub use protocol::receive;

@@ -124,13 +124,25 @@ impl Link {
         message: Message,
         body: Option<Payload>,
     ) -> Result<T, ReplicationError> {
+        self.send(key, message.operation(), encode(&message), body)
+            .await
+    }
+
+    /// The same for the encoded message of any operation.
+    pub(crate) async fn send<T: DeserializeOwned>(
+        &self,
+        key: &str,
+        operation: ReplicaOperation,
+        message: Vec<u8>,
+        body: Option<Payload>,
+    ) -> Result<T, ReplicationError> {
         let (encoded, body) = (
-            Bytes::from(encode(&message)),
+            Bytes::from(message),
             body.unwrap_or_else(|| Payload::of("")),
         );
         let (length, digest) = (encoded.len().to_string(), blake3::hash(&encoded).to_hex());
         let query = [
-            (REPLICA_PARAMETER, message.operation().name()),
+            (REPLICA_PARAMETER, operation.name()),
             ("length", length.as_str()),
             ("digest", digest.as_str()),
         ];
@@ -170,7 +182,7 @@ pub async fn receive(
         catalog.admit_replicas(object.bucket).await?;
         return Err(OperationError::BucketChanged);
     }
-    let (message, rest) = read_message(query, body).await?;
+    let (message, rest) = read_message::<Message>(query, body).await?;
     if message.operation() != operation {
         return Err(refuse("The message is not that of the operation."));
     }
@@ -211,10 +223,10 @@ pub async fn receive(
 }
 
 /// Also returns what has been read beyond it.
-async fn read_message(
+pub(crate) async fn read_message<M: DeserializeOwned>(
     query: &Query,
     body: &mut impl BodySource,
-) -> Result<(Message, Bytes), OperationError> {
+) -> Result<(M, Bytes), OperationError> {
     let length = query.get("length").and_then(|it| it.parse().ok());
     let length = length.filter(|it| (1..=MESSAGE_BYTES_MAX).contains(it));
     let length = length.ok_or_else(|| refuse("The message has no valid length."))?;
@@ -233,7 +245,7 @@ async fn read_message(
 }
 
 /// A body of which some has been read already.
-struct PartlyReadBody<'a, S>(Option<Bytes>, &'a mut S);
+pub(crate) struct PartlyReadBody<'a, S>(pub(crate) Option<Bytes>, pub(crate) &'a mut S);
 
 impl<S: BodySource> BodySource for PartlyReadBody<'_, S> {
     async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
@@ -244,6 +256,6 @@ impl<S: BodySource> BodySource for PartlyReadBody<'_, S> {
     }
 }
 
-fn refuse(message: &'static str) -> OperationError {
+pub(crate) fn refuse(message: &'static str) -> OperationError {
     S3Error::with_message(ErrorCode::InvalidRequest, message).into()
 }

@@ -15,6 +15,8 @@ pub const STATUS_HEADER: &str = "x-amz-replication-status";
 pub const INCARNATION_HEADER: &str = "x-ringfort-bucket-incarnation";
 /// Sent beside it: whether the bucket has object lock. The key that sends replicas need not be allowed to read that setting.
 pub const OBJECT_LOCK_HEADER: &str = "x-ringfort-bucket-object-lock";
+/// Sent beside it: what the receiver can do beyond the first protocol, as names between commas.
+pub const CAPABILITIES_HEADER: &str = "x-ringfort-replica-capabilities";
 /// Selects a [`ReplicaOperation`] in a POST to a key.
 pub const REPLICA_PARAMETER: &str = "ringfort-replica";
 /// The start of a destination's ARN that names its remote: `arn:ringfort:s3:REMOTE::BUCKET`.

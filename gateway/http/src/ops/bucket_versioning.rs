@@ -8,9 +8,9 @@ use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_import::IMPORTING_HEADER;
-use ringfort_replication::incarnation;
+use ringfort_replication::{capabilities, incarnation};
 use ringfort_s3::error::S3Error;
-use ringfort_s3::replication::{INCARNATION_HEADER, OBJECT_LOCK_HEADER};
+use ringfort_s3::replication::{CAPABILITIES_HEADER, INCARNATION_HEADER, OBJECT_LOCK_HEADER};
 use ringfort_s3::xml::read_versioning::read_versioning;
 use ringfort_s3::xml::write_bucket::versioning;
 use ringfort_types::form::ExtensionTag;
@@ -24,6 +24,9 @@ pub(super) fn get_bucket_versioning(request: &RequestContext, bucket: &Bucket) -
     }
     let incarnation = incarnation(request.gateway.catalog(), bucket);
     put_header(response.headers_mut(), INCARNATION_HEADER, &incarnation);
+    if let Some(names) = capabilities(request.gateway.catalog()) {
+        put_header(response.headers_mut(), CAPABILITIES_HEADER, &names);
+    }
     let has_lock = bucket.lock.is_some().to_string();
     put_header(response.headers_mut(), OBJECT_LOCK_HEADER, &has_lock);
     response

@@ -1,0 +1,71 @@
+//! How a Ringfort learns what its destination can do beyond the first protocol.
+//!
+//! The destination lists its capabilities in a header of GetBucketVersioning, which every run at a link asks first. A release
+//! without that header, or a cluster below the feature level, has none. Unknown names are ignored.
+
+use crate::link::Link;
+use ringfort_catalog::Catalog;
+use ringfort_ring::level::Level;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::replication::CAPABILITIES_HEADER;
+
+/// From this level on, no gateway of a cluster is too old for the requests that a capability stands for.
+const LEVEL: Level = Level(4);
+
+/// A group of requests. Its name is sent between clusters, and never changes its meaning.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Capability {
+    /// The receiver orders versions and labels itself, so that a late one never covers a later one.
+    Merge,
+}
+
+impl Capability {
+    const ALL: &[Self] = &[Self::Merge];
+
+    const fn name(self) -> &'static str {
+        match self {
+            Self::Merge => "merge",
+        }
+    }
+
+    /// Whether a value of the header names it.
+    #[must_use]
+    pub fn is_in(self, header: &str) -> bool {
+        header.split(',').any(|it| it.trim() == self.name())
+    }
+
+    /// Whether this cluster has it.
+    #[must_use]
+    pub fn is_offered(self, catalog: &Catalog) -> bool {
+        catalog.level().is_some_and(|level| level >= LEVEL)
+    }
+
+    /// Refuses a request that needs it, unless this cluster has it. The sender may have asked a gateway that knew the level sooner.
+    pub(crate) fn require(self, catalog: &Catalog) -> Result<(), S3Error> {
+        if self.is_offered(catalog) {
+            return Ok(());
+        }
+        let why = "The destination's feature level is too low for this request.";
+        Err(S3Error::with_message(ErrorCode::ServiceUnavailable, why))
+    }
+}
+
+/// The value of the header; `None` if this cluster has no capabilities.
+#[must_use]
+pub fn capabilities(catalog: &Catalog) -> Option<String> {
+    let offered = Capability::ALL.iter().filter(|it| it.is_offered(catalog));
+    let names: Vec<_> = offered.map(|it| it.name()).collect();
+    (!names.is_empty()).then(|| names.join(","))
+}
+
+impl Link {
+    /// Whether the destination and this cluster both have a capability.
+    pub(crate) fn can(&self, capability: Capability) -> bool {
+        let header = self.versioning.headers.get(CAPABILITIES_HEADER);
+        let header = header.and_then(|it| it.to_str().ok());
+        let layout = self.objects.coordinator().layout();
+        self.is_exact()
+            && layout.is_some_and(|it| it.level >= LEVEL)
+            && header.is_some_and(|it| capability.is_in(it))
+    }
+}
