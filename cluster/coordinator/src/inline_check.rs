@@ -7,7 +7,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::message::{ReadReply, ReadRequest};
+use ringfort_wire::message::ReadReply;
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 
@@ -38,14 +38,7 @@ impl Coordinator {
         let place = self.view().and_then(|view| view.place_row(bucket, &row));
         let (place, row) = (&place.ok_or_else(unsure)?, &row);
         let asked = place.recipients().into_iter().map(|(to, node)| async move {
-            let request = ReadRequest {
-                to,
-                partition: place.partition,
-                epoch: place.epoch,
-                generation: bucket.generation,
-                key: row.clone(),
-                wants_body: true,
-            };
+            let request = place.read_request(to, bucket, row, true);
             match self.call(node, Lane::Metadata, request, Bytes::new()).await {
                 Ok((ReadReply::Row { accepted, .. }, body)) if accepted <= ballot => {
                     Some(accepted == ballot && body.len() as u64 == len)

@@ -352,14 +352,7 @@ impl Coordinator {
             .collect();
         holders.sort_by_key(|holder| self.distance(*holder));
         let ask = |(to, node): (Replica, NodeId)| async move {
-            let request = ReadRequest {
-                to,
-                partition: place.partition,
-                epoch: place.epoch,
-                generation: bucket.generation,
-                key: row.clone(),
-                wants_body: true,
-            };
+            let request = place.read_request(to, bucket, row, true);
             let reply = self.call(node, Lane::Metadata, request, Bytes::new()).await;
             match reply {
                 Ok((ReadReply::Row { accepted, .. }, body))

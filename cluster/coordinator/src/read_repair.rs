@@ -16,7 +16,7 @@ use ringfort_ring::register::reader::{Reader, Reading};
 use ringfort_types::id::{BucketId, RowKey};
 use ringfort_types::manifest::{KeyState, PartState};
 use ringfort_wire::error::{CallError, NodeErrorCode};
-use ringfort_wire::message::{AcceptReply, AcceptRequest, ReadReply, ReadRequest};
+use ringfort_wire::message::{AcceptReply, AcceptRequest, ReadReply};
 use ringfort_wire::task::{boxed, spawn_boxed};
 use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
@@ -202,14 +202,7 @@ impl Coordinator {
     async fn survey(&self, bucket: BucketRef, row: &RowKey) -> Option<(Place, Survey)> {
         let place = self.view()?.place_row(bucket, row)?;
         let mut answers = self.fan_out(Lane::Repair, &place.recipients(), |to| {
-            let request = ReadRequest {
-                to,
-                partition: place.partition,
-                epoch: place.epoch,
-                generation: bucket.generation,
-                key: row.clone(),
-                wants_body: false,
-            };
+            let request = place.read_request(to, bucket, row, false);
             (request, bytes::Bytes::new())
         });
         let mut survey = Survey {
@@ -394,14 +387,7 @@ impl Coordinator {
         let is_full =
             |replica: &Replica| row.bucket != BucketId::SYSTEM && health.is_full(replica.disk);
         let wants_body = !behind.iter().all(is_full);
-        let request = ReadRequest {
-            to: holder,
-            partition: place.partition,
-            epoch: place.epoch,
-            generation: bucket.generation,
-            key: row.clone(),
-            wants_body,
-        };
+        let request = place.read_request(holder, bucket, row, wants_body);
         let Ok((ReadReply::Row { accepted, state }, body)) = self
             .call(node, Lane::Repair, request, bytes::Bytes::new())
             .await

@@ -8,6 +8,7 @@ use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_ring::slots::Slots;
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, ChunkOwner};
+use ringfort_wire::message::ReadRequest;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
@@ -41,6 +42,24 @@ impl Place {
             .into_iter()
             .filter_map(|replica| Some((replica, self.view.node(replica)?)))
             .collect()
+    }
+
+    /// Asks one member for a row.
+    pub(super) fn read_request(
+        &self,
+        to: Replica,
+        bucket: BucketRef,
+        row: &RowKey,
+        wants_body: bool,
+    ) -> ReadRequest {
+        ReadRequest {
+            to,
+            partition: self.partition,
+            epoch: self.epoch,
+            generation: bucket.generation,
+            key: row.clone(),
+            wants_body,
+        }
     }
 }
 

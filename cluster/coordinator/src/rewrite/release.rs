@@ -10,7 +10,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_types::rewrites::{RetiredBody, Rewrites};
-use ringfort_wire::message::{ReadReply, ReadRequest};
+use ringfort_wire::message::ReadReply;
 use ringfort_wire::task::boxed;
 use ringfort_wire::transport::Lane;
 use std::time::Duration;
@@ -114,14 +114,7 @@ impl Coordinator {
             return None;
         }
         let mut answers = self.fan_out(Lane::Repair, &recipients, |to| {
-            let request = ReadRequest {
-                to,
-                partition: place.partition,
-                epoch: place.epoch,
-                generation: bucket.generation,
-                key: row.clone(),
-                wants_body: false,
-            };
+            let request = place.read_request(to, bucket, row, false);
             (request, Bytes::new())
         });
         let mut values = Vec::new();
