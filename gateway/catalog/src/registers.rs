@@ -269,8 +269,8 @@ impl Registers {
         match proposed {
             Ok(Proposed::Written { ballot, state, .. }) => Ok(Some((ballot, dated(state)))),
             Ok(Proposed::AlreadyDone { record, state }) => Ok(Some((record.ballot, dated(state)))),
-            // After a conflict, too, nothing was written: the caller reads again.
-            Ok(Proposed::Refused(())) | Err(WriteError::Conflict) => Ok(None),
+            // Nothing was written in any of these cases. The caller reads again, and starts a new operation.
+            Ok(Proposed::Refused(())) | Err(WriteError::Conflict | WriteError::TooOld) => Ok(None),
             Err(error) => Err(error.into()),
         }
     }

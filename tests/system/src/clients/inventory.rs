@@ -37,8 +37,7 @@ impl Inventory {
                 query: &[("lifecycle", "")],
                 ..Request::new(Method::DELETE, &path)
             };
-            // After clocks were ahead, a gateway's first change may get SlowDown.
-            self.client.insist(request).await?;
+            self.client.demand(0, request).await?;
         }
         Ok(())
     }

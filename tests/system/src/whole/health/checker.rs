@@ -17,7 +17,6 @@ use ringfort_ring::id::Era;
 use serde::de::DeserializeOwned;
 use std::cell::Cell;
 use std::collections::BTreeSet;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -54,22 +53,6 @@ impl<'a> Checker<'a> {
         let calls = self.calls.replace(self.calls.get() + 1);
         let admin = &self.admins[calls % self.admins.len()];
         admin.call(endpoint).await.map_err(|why| why.to_string())
-    }
-
-    /// Makes a change. After clocks were ahead, each gateway's first attempt may time out before it proposes anything.
-    pub async fn change<E>(&self, endpoint: impl Fn() -> E) -> Result<E::Response, String>
-    where
-        E: Endpoint<Response: DeserializeOwned>,
-    {
-        if self.cluster.has_late_garbage.load(Ordering::Relaxed) {
-            for _ in &self.admins {
-                match self.call(endpoint()).await {
-                    Err(why) if why.contains("took too long") => {}
-                    answer => return answer,
-                }
-            }
-        }
-        self.call(endpoint()).await
     }
 
     /// A fresh report.
@@ -149,7 +132,7 @@ impl<'a> Checker<'a> {
                 "feed-gap" if is_recovered => {
                     let bucket = finding.about.split(' ').next();
                     let name = bucket.unwrap_or_default().to_owned();
-                    self.change(|| PostFeedGaps { name: name.clone() }).await?;
+                    self.call(PostFeedGaps { name }).await?;
                 }
                 _ => {}
             }
@@ -163,9 +146,7 @@ impl<'a> Checker<'a> {
         let body = KmsExported {
             fingerprints: built_in.map(|it| it.key.fingerprint).collect(),
         };
-        self.change(|| PostKmsExported { body: body.clone() })
-            .await
-            .map(drop)
+        self.call(PostKmsExported { body }).await.map(drop)
     }
 
     /// Waits until a claim needs an operator.
@@ -264,9 +245,7 @@ impl<'a> Checker<'a> {
     pub async fn accept_losses(&self) -> Result<(), String> {
         let mut body = DamageQuery::default();
         loop {
-            let page = self
-                .change(|| PostDamageAccept { body: body.clone() })
-                .await?;
+            let page = self.call(PostDamageAccept { body: body.clone() }).await?;
             body.cursor = page.next;
             if body.cursor.is_none() {
                 return Ok(());

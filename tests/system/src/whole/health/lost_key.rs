@@ -94,9 +94,7 @@ impl Stage<'_> {
             // They share the file, but report it only now and then.
             skip_gateway_check: true,
         };
-        self.checker
-            .change(|| PostKmsRotation { body: body.clone() })
-            .await?;
+        self.checker.call(PostKmsRotation { body }).await?;
         sleep(SPREADS_WITHIN).await;
         Ok(())
     }
@@ -110,8 +108,8 @@ impl Stage<'_> {
             cursor: None,
         };
         loop {
-            let retirement = || PostKmsRetirement { body: body.clone() };
-            let next = self.checker.change(retirement).await?.next;
+            let retirement = PostKmsRetirement { body: body.clone() };
+            let next = self.checker.call(retirement).await?.next;
             body.cursor = next;
             if body.cursor.is_none() {
                 return Ok(());

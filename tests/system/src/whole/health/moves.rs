@@ -83,9 +83,7 @@ impl Stage<'_> {
                 action: RewriteKind::Relocate,
                 bucket: None,
             };
-            self.checker
-                .change(|| PostRewrite { body: body.clone() })
-                .await?;
+            self.checker.call(PostRewrite { body }).await?;
         }
         let deadline = Instant::now() + CLEARS_WITHIN;
         loop {

@@ -18,6 +18,7 @@ use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::health::Diagnosis;
 use ringfort_ring::change::LayoutChange;
 use ringfort_ring::level::Level;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
@@ -159,7 +160,7 @@ impl<'a> Stage<'a> {
             body: body::of(&body::id(&path, bytes)).unwrap_or_default(),
             ..Request::new(Method::PUT, &path)
         };
-        self.client.demand(0, put).await.map(drop)
+        self.demand(0, put).await
     }
 
     /// Reads or deletes a version, once, through any gateway.
@@ -170,7 +171,17 @@ impl<'a> Stage<'a> {
             ..Request::new(method, &path)
         };
         let gateway = self.random.index(self.run.clients.gateways());
-        self.client.demand(gateway, request).await.map(drop)
+        self.demand(gateway, request).await
+    }
+
+    /// After clocks were ahead, a birth bound refuses a gateway's first write to a partition (DESIGN 4.16).
+    async fn demand(&mut self, gateway: usize, request: Request<'_>) -> Result<(), String> {
+        let may_meet_bound = self.run.cluster.has_late_garbage.load(Ordering::Relaxed);
+        let mut answer = self.client.demand(gateway, request.clone()).await;
+        if may_meet_bound && answer.as_ref().is_err_and(|why| why.contains("SlowDown")) {
+            answer = self.client.demand(gateway, request).await;
+        }
+        answer.map(drop)
     }
 
     pub(super) async fn read_all(&self) -> Result<(), String> {
