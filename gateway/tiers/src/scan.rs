@@ -1,40 +1,31 @@
 //! Each tier's daily scan, which finds whatever was missed. One gateway at a time walks the buckets, the ledger and the store.
 
-use super::abandoned::BusyReason;
-use super::compare::{Comparison, LossState, NeededBody};
-use super::ledger::{EntryVerdict, LedgerEntry, NamedVersion, bodies_prefix, parse_name};
+mod pages;
+
+use super::Tiers;
+use super::compare::{Comparison, LossState};
 use super::leftovers::{DeletionRecord, deletions_prefix};
 use super::queue::{POLL_EVERY, Queue, Task};
-use super::{TaskKind, Tiers};
-use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
 use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{
     Bucket, CatalogError, DefinitionError, DefinitionKind as _, LedgerRecord, LedgerRegister,
 };
-use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{
     Backoff, Checkpoint, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
     SteppedJob, report, run_steps,
 };
-use ringfort_objects::tier_store::TierClient;
-use ringfort_objects::{ATTEMPTS_MAX, System};
-use ringfort_rewrite::scan::{ListedObject, Position, list_objects};
-use ringfort_ring::id::{ClusterId, Era};
-use ringfort_s3::names::BucketName;
+use ringfort_rewrite::scan::Position;
+use ringfort_ring::id::Era;
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
-use ringfort_types::id::UploadId;
-use ringfort_types::tier::RemoteName;
 use serde::{Deserialize, Serialize};
-use std::collections::BTreeSet;
-use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 const PAGE: usize = 500;
-const AT_ONCE: usize = 16;
 /// While a tier is recalled, the next scan begins after this time, unless the queue is still long.
 const DRAINING_EVERY_MS: u64 = 10_000;
 /// A scan that has left something open is repeated after this time, which doubles until the daily scan comes first.
@@ -73,15 +64,6 @@ pub(super) struct ScanCursor {
     comparison: Comparison,
     /// How many bodies the scan before it has counted.
     population: u64,
-}
-
-/// What an entry of the ledger stands for.
-enum EntryOutcome {
-    Needed(Box<NeededBody>),
-    Stranded(RemoteName),
-    /// It is on its way in or out.
-    Passing(RemoteName),
-    Gone,
 }
 
 /// What the last finished scan has found, unless an older release has finished it.
@@ -339,230 +321,6 @@ impl TierScan {
         Ok(name.map_or(Phase::Ledger(None), |name| {
             Phase::Bucket(name.as_str().to_owned(), None)
         }))
-    }
-
-    /// Finds the versions of the class that are not in the tier, or not in the ledger.
-    async fn scan_bucket(
-        &self,
-        client: &TierClient,
-        name: String,
-        after: Option<Position>,
-    ) -> Result<Phase, OperationError> {
-        let parsed = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
-        let bucket = self.tiers.catalog.bucket_fresh(&parsed).await?;
-        let era = self.tiers.era()?;
-        let takes = |bucket: &Bucket| {
-            let is_open = !client.definition.is_draining && !bucket.is_closed();
-            is_open && client.accounts.includes(&bucket.owner)
-        };
-        if let Some(bucket) = bucket.filter(|it| takes(it) || era != Era::default()) {
-            let coordinator = self.tiers.coordinator();
-            let takes = takes(&bucket);
-            let (listed, next) = list_objects(coordinator, bucket.reference, after, PAGE).await?;
-            let checks: Vec<_> = listed
-                .iter()
-                .filter(|it| it.storage_class.as_deref() == Some(self.tier))
-                .map(|it| self.check_version(&bucket, it, takes).boxed())
-                .collect();
-            let checked = stream::iter(checks).buffer_unordered(AT_ONCE);
-            checked.try_collect::<()>().await?;
-            if next.is_some() {
-                return Ok(Phase::Bucket(name, next));
-            }
-        }
-        Ok(self.next_bucket(Some(&name)).await?)
-    }
-
-    async fn check_version(
-        &self,
-        bucket: &Bucket,
-        listed: &ListedObject,
-        may_move: bool,
-    ) -> Result<(), OperationError> {
-        let tiers = &self.tiers;
-        let object = self.tiers.objects.object(&System, bucket, &listed.key);
-        let era = tiers.era()?;
-        let read =
-            tiers
-                .coordinator()
-                .read_version(bucket.reference, &listed.key, listed.version.id);
-        let Some(head) = read.await?.and_then(|state| state.head) else {
-            return Ok(());
-        };
-        match head.tiered() {
-            None if may_move && !tiers.handle(object).is_held_by_restore(&head) => {
-                tiers
-                    .handle(object)
-                    .queue(self.tier, &head, None, TaskKind::Reconcile)
-                    .await
-            }
-            Some(body) if era != Era::default() => {
-                let register = tiers.entry(&body.tier, body.name.id, head.size).await?;
-                if register.value().is_some() {
-                    return Ok(());
-                }
-                let segments = match tiers.stores().open_body(&body, head.size).await {
-                    // A lost list must not stop every scan.
-                    Err(ReadError::Corrupt(_)) => 0,
-                    opened => opened?.segments(),
-                };
-                let named = NamedVersion::Stored(head.version);
-                let entry = LedgerEntry::new(&object, named, (&body, segments), Some(era));
-                Ok(tiers.enter(&body.tier, head.size, entry).await?)
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Judges a page of entries, and compares their bodies with the store. Also looks for rules in the folders of other clusters and eras that they name.
-    async fn scan_ledger(
-        &self,
-        client: &Arc<TierClient>,
-        after: Option<String>,
-        cursor: &mut ScanCursor,
-    ) -> Result<Phase, OperationError> {
-        let catalog = &self.tiers.catalog;
-        let prefix = bodies_prefix(self.tier);
-        let (names, has_more) = catalog
-            .ledger_names(&prefix, after.as_deref(), PAGE)
-            .await?;
-        let entries: Vec<_> = names.iter().filter_map(|name| parse_name(name)).collect();
-        let checks: Vec<_> = entries
-            .iter()
-            .map(|&(id, size)| self.check_entry(client, id, size).boxed())
-            .collect();
-        let results: Vec<_> = stream::iter(checks)
-            .buffered(AT_ONCE)
-            .collect::<Vec<_>>()
-            .await;
-        let own = self.tiers.incarnation()?;
-        let (progress, comparison) = (&mut cursor.progress, &mut cursor.comparison);
-        let (mut folders, mut needed) = (BTreeSet::new(), Vec::new());
-        for ((_, size), result) in entries.into_iter().zip(results) {
-            progress.bodies += 1;
-            progress.bytes = progress.bytes.saturating_add(size);
-            comparison.entries += 1;
-            let name = match result {
-                Ok(EntryOutcome::Needed(body)) => {
-                    let name = body.entry.name;
-                    needed.push(*body);
-                    name
-                }
-                Ok(EntryOutcome::Stranded(name)) => {
-                    progress.stranded += 1;
-                    name
-                }
-                Ok(EntryOutcome::Passing(name)) => name,
-                Ok(EntryOutcome::Gone) => continue,
-                Err(error) => {
-                    progress.note_failure(&error);
-                    continue;
-                }
-            };
-            folders.insert((name.cluster, name.era));
-        }
-        // A recall reads every body anyway, and scans every few seconds.
-        let population = cursor.population.max(progress.bodies);
-        let population = Some(population).filter(|_| !client.definition.is_draining);
-        // A store that is down must not hold up every page.
-        if progress.failed == 0 || client.last_error().is_none() {
-            let compared = self.tiers.compare(client, &needed, population, comparison);
-            for error in compared.await {
-                progress.note_failure(&error);
-            }
-        }
-        report::progress(progress.bodies, None, "bodies");
-        // The next phase checks this one.
-        folders.remove(&own);
-        for incarnation in folders {
-            Self::check_rules(client, incarnation, cursor).await;
-        }
-        Ok(match names.last().filter(|_| has_more) {
-            Some(last) => Phase::Ledger(Some(last.clone())),
-            None => Phase::Store(String::new()),
-        })
-    }
-
-    /// Fails the scan if a lifecycle rule of the store reaches the folder of a cluster's era.
-    async fn check_rules(
-        client: &Arc<TierClient>,
-        incarnation: (ClusterId, Era),
-        cursor: &mut ScanCursor,
-    ) {
-        if client.definition.is_draining {
-            return;
-        }
-        let folder = client.folder(incarnation);
-        match client.check_rules(&folder).await {
-            Ok(None) => {}
-            Ok(refusal) => cursor.comparison.hidden_rules = refusal,
-            Err(error) => cursor.progress.note_failure(&error.into()),
-        }
-    }
-
-    async fn check_entry(
-        &self,
-        client: &TierClient,
-        id: UploadId,
-        size: u64,
-    ) -> Result<EntryOutcome, OperationError> {
-        let tiers = &self.tiers;
-        let is_draining = client.definition.is_draining;
-        let era = tiers.era()?;
-        let mut register = tiers.entry(self.tier, id, size).await?;
-        let Some(entry) = register.value().cloned() else {
-            return Ok(EntryOutcome::Gone);
-        };
-        let name = entry.name;
-        let mut verdict = tiers.judge(&entry).await?;
-        let mut obstacle = BusyReason::Passing;
-        if matches!(verdict, EntryVerdict::Busy) {
-            obstacle = tiers.clear_obstacle(&entry).await?;
-            verdict = tiers.judge(&entry).await?;
-        }
-        match verdict {
-            EntryVerdict::Busy if is_draining && obstacle == BusyReason::Retirement => {
-                let why = "a body that has come home stays in its tier until all replicas of its key are up and in place: see `ringfort status`";
-                return Err(WriteError::NotEnoughReplicas(why.to_owned()).into());
-            }
-            EntryVerdict::Busy => {}
-            EntryVerdict::Garbage if obstacle == BusyReason::DeadUpload => {
-                tiers.discard_unread(self.tier, entry, size);
-            }
-            EntryVerdict::Garbage => tiers.discard(self.tier, entry, size),
-            EntryVerdict::Stranded => {
-                // Its objects stay, in the folder of an earlier era.
-                if is_draining {
-                    register.remove().await?;
-                }
-                return Ok(EntryOutcome::Stranded(name));
-            }
-            EntryVerdict::Needed(head) => {
-                let seen = LedgerEntry {
-                    version: NamedVersion::Stored(head.version),
-                    seen_in: Some(era),
-                    ..entry.clone()
-                };
-                if seen != entry {
-                    register.set(seen).await?;
-                }
-                if (is_draining || head.tier_restore().is_some())
-                    && let Some(bucket) = tiers.bucket_of(&entry.address).await?
-                {
-                    let object = tiers.objects.object(&System, &bucket, &entry.address.key);
-                    if is_draining {
-                        tiers
-                            .handle(object)
-                            .queue(self.tier, &head, None, TaskKind::Reconcile)
-                            .await?;
-                    } else {
-                        tiers.handle(object).queue_restore(self.tier, &head).await?;
-                    }
-                }
-                return Ok(EntryOutcome::Needed(Box::new(NeededBody { entry, head })));
-            }
-        }
-        Ok(EntryOutcome::Passing(name))
     }
 }
 
