@@ -130,7 +130,7 @@ fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<Strin
     let label = if cause.is_problem { "PROBLEM" } else { "note" };
     let mut lines = vec![format!("{label}  {}", cause.what)];
     let is_named = |it: &Finding| {
-        let mut words = cause.summary().split([' ', ',']);
+        let mut words = cause.first_clause().split([' ', ',']);
         it.code.starts_with("node-") && words.any(|word| word == it.about)
     };
     for it in report.consequences(cause) {
@@ -139,7 +139,7 @@ fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<Strin
             let parts: Vec<_> = parts.into_iter().filter(|it| !it.is_empty()).collect();
             lines.push(format!("   Also: {}", parts.join(" ")));
         } else if it.is_problem && !is_named(it) {
-            lines.push(format!("   Also: {}.", it.summary()));
+            lines.push(format!("   Also: {}.", it.first_clause()));
         }
     }
     // A consequence may put more at risk than its cause would alone.

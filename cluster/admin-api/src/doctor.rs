@@ -6,6 +6,7 @@
 mod causes;
 mod cluster;
 mod codes;
+mod control;
 mod damage;
 mod disks;
 mod feeds;

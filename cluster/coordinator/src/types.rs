@@ -12,6 +12,7 @@ use ringfort_types::id::{BucketId, InvocationDigest, OperationId, RowKey, Upload
 use ringfort_types::labels::storage_class;
 use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{BodyOwner, ChunkRef, DecodeError, KeyState, ObjectHead, PartState};
+use ringfort_wire::error::{DISKS_FULL, NO_QUORUM};
 use ringfort_wire::message::{ObjectSummary, UploadSummary};
 use std::borrow::Cow;
 use tokio::time::Instant;
@@ -373,7 +374,7 @@ pub enum Proposed<S, R> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WriteError {
     /// Nothing was written: too few replicas answer.
-    #[error("not enough replicas: {0}")]
+    #[error("{NO_QUORUM}: {0}")]
     NotEnoughReplicas(String),
     /// Nothing was written: concurrent writes kept winning.
     #[error("nothing was written: concurrent writes kept winning")]
@@ -389,7 +390,7 @@ pub enum WriteError {
     #[error("the bucket has changed")]
     BucketChanged,
     /// Nothing was written: the replicas' disks are full.
-    #[error("the disks are full")]
+    #[error("{DISKS_FULL}")]
     Full,
     /// Nothing was written: the write would remove a locked version.
     #[error("the version is locked")]
@@ -403,7 +404,7 @@ pub enum WriteError {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ReadError {
     /// Too few replicas answer.
-    #[error("not enough replicas: {0}")]
+    #[error("{NO_QUORUM}: {0}")]
     NotEnoughReplicas(String),
     /// The bucket has changed since the request was checked. Look it up again.
     #[error("the bucket has changed")]

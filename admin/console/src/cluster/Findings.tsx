@@ -1,6 +1,6 @@
 import { capitalize, withLocalTimes } from "../lib/format";
 import { Notice, Prose } from "../ui/status";
-import { causes, type Report, summary } from "./health";
+import { causes, type Report } from "./health";
 
 /** What `ringfort doctor` prints: one notice for each cause, worst first. */
 export function Findings({ report }: { report: Report }) {
@@ -12,7 +12,7 @@ export function Findings({ report }: { report: Report }) {
           <p>
             <strong>{is_problem ? "Problem" : "Note"}:</strong> <Prose text={withLocalTimes(what)} />
           </p>
-          {consequences.length > 0 && <Detail label="Also" text={consequences.map(summary).join(" ")} />}
+          {consequences.length > 0 && <Detail label="Also" text={consequences.map(({ summary }) => `${summary}.`).join(" ")} />}
           {risk && <Detail label="At risk" text={risk} />}
           <Detail label="To do" text={remedy} />
         </Notice>

@@ -1,5 +1,5 @@
 import { expect, test } from "vitest";
-import { causes, clusterVerdict, type Report, summary } from "./health";
+import { causes, clusterVerdict, type Report } from "./health";
 
 const HEALTHY = {
   state: "healthy",
@@ -21,11 +21,11 @@ test.each<[object, string, string]>([
 
 test("consequences appear under their cause", () => {
   const down = { code: "node-down", about: "n3", is_problem: true };
-  const short = { what: "8 partitions lack a replica: wait.", is_problem: true, caused_by: down };
+  const short = { code: "partitions-short", is_problem: true, caused_by: down };
   const other = { code: "node-down", about: "n4", is_problem: true };
   const grouped = causes({ findings: [down, short, other] } as unknown as Report);
-  expect(grouped.map(({ cause, consequences }) => [cause.about, consequences.map(summary)])).toEqual([
-    ["n3", ["8 partitions lack a replica."]],
+  expect(grouped.map(({ cause, consequences }) => [cause.about, consequences])).toEqual([
+    ["n3", [short]],
     ["n4", []],
   ]);
 });

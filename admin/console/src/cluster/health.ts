@@ -31,9 +31,6 @@ export const causes = ({ findings }: Report) =>
       ),
     }));
 
-/** What is wrong, up to the first full stop or colon. */
-export const summary = ({ what }: Finding) => `${what.split(/[.:](?: |$)/)[0]?.replace(/ \([^)]*$/, "")}.`;
-
 export const sortedNodes = ({ nodes }: Status) =>
   nodes.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
 

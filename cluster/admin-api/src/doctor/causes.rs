@@ -4,6 +4,7 @@
 //! rule: it outlasts every other fault, so nothing may hide it.
 
 use crate::health::{Cause, Finding};
+use ringfort_wire::error;
 
 /// The codes that say that a node does not take part.
 const NODE_AWAY: &[&str] = &[
@@ -16,10 +17,6 @@ const NODE_AWAY: &[&str] = &[
 const DISK_DEAD: &[&str] = &["disk-closed", "disk-out", "class-lost"];
 const DISK_FULL: &[&str] = &["disk-full"];
 const NO_QUORUM: &[&str] = &["partitions-without-quorum"];
-
-/// How the coordinator's errors read in the text of a job that they stop.
-const NO_QUORUM_ERROR: &str = "not enough replicas";
-const DISKS_FULL_ERROR: &str = "the disks are full";
 
 /// Gives each consequence its root cause, and puts it behind that. `findings` come worst first, and a cause takes the place of
 /// its worst consequence.
@@ -44,6 +41,7 @@ pub(super) fn group(findings: &[Finding]) -> Vec<Finding> {
             code: findings[roots[at]].code.clone(),
             about: findings[roots[at]].about.clone(),
         }),
+        summary: findings[at].first_clause().to_owned(),
         ..findings[at].clone()
     });
     placed.collect()
@@ -82,9 +80,9 @@ fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
         | "replication-stalled"
         | "feed-failing"
         | "import-failing" => {
-            let says = |error| finding.what.contains(error);
-            let no_quorum = any(&[NO_QUORUM]).filter(|_| says(NO_QUORUM_ERROR));
-            no_quorum.or(any(&[DISK_FULL]).filter(|_| says(DISKS_FULL_ERROR)))
+            let says = |words| finding.what.contains(words);
+            let no_quorum = any(&[NO_QUORUM]).filter(|_| says(error::NO_QUORUM));
+            no_quorum.or(any(&[DISK_FULL]).filter(|_| says(error::DISKS_FULL)))
         }
         "verification-overdue"
         | "replication-check-overdue"

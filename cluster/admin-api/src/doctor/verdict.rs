@@ -73,7 +73,7 @@ fn break_claims(findings: &[Finding], claims: &mut Vec<Claim>) {
         if claims.iter().any(|it| it.kind == kind && it.needs_action()) {
             continue;
         }
-        let evidence = format!("{}.", finding.summary());
+        let evidence = format!("{}.", finding.first_clause());
         let is_meant =
             |it: &Claim| it.kind == kind && (it.subject.is_empty() || it.subject == finding.about);
         match claims.iter_mut().find(|it| is_meant(it)) {
@@ -137,7 +137,7 @@ impl Diagnosis {
 impl Finding {
     /// What is wrong, up to the first full stop or colon, and without a parenthesis that this would cut.
     #[must_use]
-    pub fn summary(&self) -> &str {
+    pub fn first_clause(&self) -> &str {
         let ends = [". ", ": "].into_iter().filter_map(|it| self.what.find(it));
         let first = ends.min().and_then(|end| self.what.get(..end));
         let first = first.unwrap_or(&self.what).trim_end_matches('.');

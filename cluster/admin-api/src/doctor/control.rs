@@ -1,0 +1,200 @@
+//! Findings about the control set: its margin, its shape, and members that decide nothing.
+
+use super::{note, problem};
+use crate::figures::quoted;
+use crate::health::Finding;
+use crate::message::{ClusterStatus, NodeState};
+use std::collections::BTreeSet;
+
+const NO_DECISIONS: &str = "nothing can join or move, and lost replicas are not rebuilt";
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    aside(status, findings);
+    findings.extend(control_margin(status));
+    control_shape(status, findings);
+}
+
+/// Members of the control set that do not answer.
+fn control_margin(status: &ClusterStatus) -> Option<Finding> {
+    let control = &status.control;
+    let (members, answering) = (control.members.len(), control.answering.len());
+    let most = members / 2 + 1;
+    let is_aside = |name| control.lost.contains(name) || control.recovering.contains(name);
+    let silent: Vec<&str> = control
+        .members
+        .iter()
+        .filter(|name| !control.answering.contains(name) && !is_aside(name))
+        .map(String::as_str)
+        .collect();
+    let finding = if answering < most {
+        problem(
+            "control-without-majority",
+            "",
+            format!(
+                "Only {answering} of the {members} nodes of the control set answer and can decide."
+            ),
+            match silent.is_empty() {
+                true if !control.recovering.is_empty() => {
+                    "Run the same `ringfort unsafe-recover` again to finish it.".to_owned()
+                }
+                true => "Run `ringfort unsafe-recover` without --give-up: that loses nothing."
+                    .to_owned(),
+                false => format!("Start {} again.", silent.join(", ")),
+            },
+        )
+        .risking(format!("Until it has a majority, {NO_DECISIONS}."))
+    } else if members > 1 && answering == most && !silent.is_empty() {
+        let others = choose_control(status, members, Prefer::Members)
+            .map_or(String::new(), |command| {
+                format!(", or replace the nodes that do not answer: {command}")
+            });
+        problem(
+            "control-without-margin",
+            "",
+            format!("Only {answering} of the {members} nodes of the control set answer."),
+            format!("Start {} again{others}.", silent.join(", ")),
+        )
+        .risking(format!("If one more fails, {NO_DECISIONS}."))
+    } else {
+        return None;
+    };
+    let mut nodes = status.nodes.iter();
+    let down = nodes.find(|node| !node.is_reachable && silent.contains(&node.name.as_str()));
+    Some(match down {
+        Some(node) => finding
+            .passing()
+            .caused_by(super::nodes::absence_code(node), &node.name),
+        None => finding.passing(),
+    })
+}
+
+/// A control set that survives less than the cluster would allow.
+fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let control = &status.control;
+    let members = control.members.len();
+    let run = |command: Option<String>| match command {
+        Some(command) => format!("Run {command}."),
+        None => "Start the nodes that are down, and run `ringfort doctor` again.".to_owned(),
+    };
+    if members > 0 && members.is_multiple_of(2) {
+        let choose = |count| choose_control(status, count, Prefer::Members);
+        findings.push(problem(
+            "control-even",
+            "",
+            format!("The control set has {members} nodes. One node fewer would survive just as many failures."),
+            run(choose((members + 1).min(5)).or_else(|| choose(members - 1))),
+        ));
+    } else if members == 1
+        && let Some(command) = choose_control(status, 3, Prefer::Members)
+    {
+        findings.push(note(
+            "control-alone",
+            "",
+            format!(
+                "{} alone decides the layout: without it, {NO_DECISIONS}.",
+                control.members.join(", ")
+            ),
+            run(Some(command)),
+        ));
+    }
+    let zone_of = |name: &String| {
+        let node = status.nodes.iter().find(|node| node.name == *name);
+        node.map_or("", |node| node.zone.as_str())
+    };
+    let zones: BTreeSet<&str> = control.members.iter().map(zone_of).collect();
+    let able = status
+        .nodes
+        .iter()
+        .filter(|node| node.watch.standing != "out");
+    let all: BTreeSet<&str> = able.map(|node| node.zone.as_str()).collect();
+    if members >= 3 && zones.len() == 1 && all.len() > 1 {
+        let zone = zones.first().copied().unwrap_or("");
+        let finding = problem(
+            "control-in-one-zone",
+            "",
+            format!("All nodes of the control set are in zone {zone}."),
+            run(choose_control(status, members, Prefer::Zones)),
+        );
+        findings.push(finding.risking(format!("If that zone fails, {NO_DECISIONS}.")));
+    }
+}
+
+/// What matters most in a new control set.
+#[derive(Clone, Copy)]
+enum Prefer {
+    /// Keep the members that answer.
+    Members,
+    /// Use as many zones as possible.
+    Zones,
+}
+
+/// The command that makes `count` able nodes the control set; `None` if there are too few.
+fn choose_control(status: &ClusterStatus, count: usize, prefer: Prefer) -> Option<String> {
+    let control = &status.control;
+    let mut able: Vec<&NodeState> = status
+        .nodes
+        .iter()
+        .filter(|node| node.is_reachable && node.watch.standing != "out")
+        .filter(|node| !control.lost.contains(&node.name))
+        .collect();
+    let mut chosen: Vec<&NodeState> = Vec::new();
+    while chosen.len() < count {
+        let cost = |node: &NodeState| {
+            let is_new = usize::from(!control.answering.contains(&node.name));
+            let in_zone = chosen.iter().filter(|one| one.zone == node.zone).count();
+            match prefer {
+                Prefer::Members => (is_new, in_zone),
+                Prefer::Zones => (in_zone, is_new),
+            }
+        };
+        let best = (0..able.len()).min_by_key(|at| cost(able[*at]))?;
+        chosen.push(able.remove(best));
+    }
+    let names: Vec<&str> = chosen.iter().map(|node| node.name.as_str()).collect();
+    Some(control_command(&names))
+}
+
+fn control_command(names: &[impl std::borrow::Borrow<str>]) -> String {
+    format!(
+        "`ringfort layout apply --control {}`",
+        quoted(&names.join(","))
+    )
+}
+
+/// Nodes that answer and decide nothing.
+fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    let control = &status.control;
+    let members = control.members.len();
+    for name in &control.lost {
+        let choose = |count| choose_control(status, count, Prefer::Members);
+        let remedy = match (control.answering.len() > members / 2, choose(members), choose(1)) {
+            (true, Some(command), _) => format!("Replace it in the control set: {command}."),
+            // A node that has left the control set is no longer bound by what it forgot.
+            (true, None, Some(command)) => format!(
+                "Take it out of the control set, and in again: run {command}, and ten seconds later {}.",
+                control_command(&control.members)
+            ),
+            _ => "Start all nodes, then run `ringfort unsafe-recover` without --give-up: that loses nothing.".to_owned(),
+        };
+        let what = format!(
+            "Node {name} has lost its `control` file: it can no longer take part in decisions about the layout."
+        );
+        let risk = format!("Without a majority of the control set, {NO_DECISIONS}.");
+        findings.push(problem("control-lost", name, what, remedy).risking(risk));
+    }
+    if !control.recovering.is_empty() {
+        findings.push(
+            problem(
+                "recovery-pending",
+                "",
+                format!(
+                    "A recovery was started but is not in effect. Until it is finished, these nodes decide nothing: {}.",
+                    control.recovering.join(", ")
+                ),
+                "Run the same `ringfort unsafe-recover` again to finish it. If the lost nodes are back, `ringfort \
+                 unsafe-recover --abandon` ends it and gives up nothing; all nodes must answer for that.",
+            )
+            .passing(),
+        );
+    }
+}
