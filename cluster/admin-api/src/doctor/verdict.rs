@@ -97,7 +97,7 @@ fn unexplained(claim: &Claim) -> Finding {
 
 fn headline(report: &Diagnosis) -> String {
     let mut problems = report.causes().filter(|it| it.is_problem);
-    let Some(worst) = problems.next().map(Finding::summary) else {
+    let Some(worst) = problems.next().map(Finding::first_clause) else {
         return "No problems.".to_owned();
     };
     match problems.count() {
