@@ -18,6 +18,7 @@ mod kms_risks;
 mod nodes;
 mod redundancy;
 mod replication;
+mod roles;
 mod tiers;
 mod verdict;
 
@@ -40,6 +41,7 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (redundancy::look, ClaimKind::Redundant),
     (feeds::look, ClaimKind::Events),
     (replication::look, ClaimKind::RemoteCopy),
+    (roles::look, ClaimKind::RemoteCopy),
     (imports::look, ClaimKind::Import),
     (kms::look, ClaimKind::Keys),
     (kms_risks::look, ClaimKind::Cluster),

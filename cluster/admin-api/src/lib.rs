@@ -13,6 +13,7 @@ pub mod client;
 pub mod damage;
 pub mod doctor;
 pub mod endpoint;
+pub mod failover;
 pub mod feed;
 pub mod figures;
 pub mod health;

@@ -93,6 +93,8 @@ extension_tags! {
     REPLICATION = 3 / 200;
     /// Present once a bucket may hold replicas.
     BUCKET_REPLICAS = 3 / 201;
+    /// Which of two sites accepts writes to a bucket.
+    BUCKET_ROLE = 4 / 210;
     /// Whether an object is a replica, and which destinations have it.
     REPLICATION_STATE = 3 / 202;
     /// How a client named the KMS key of an object or an upload.

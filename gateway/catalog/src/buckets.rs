@@ -3,6 +3,7 @@
 use super::Catalog;
 use super::access::BucketPolicy;
 use super::bucket_register::{self, StepOutcome};
+use super::bucket_role::BucketRole;
 use super::closed_buckets::{BucketImport, CLOSED};
 use super::error::CatalogError;
 use super::feed_state::FeedState;
@@ -76,6 +77,8 @@ pub struct Bucket {
     pub sharing: Sharing,
     /// Whether another Ringfort has replicated into it.
     pub has_replicas: bool,
+    /// Its part in a pair of sites, if an operator has given it one.
+    pub role: Option<BucketRole>,
     /// Set if an import has created it.
     pub import: Option<BucketImport>,
     /// Its change feed.
@@ -347,6 +350,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
             .extensions
             .bytes(ExtensionTag::BUCKET_REPLICAS)
             .is_some(),
+        role: record.role().map_err(corrupt)?,
         sharing: record.sharing().map_err(corrupt)?,
         import: record.import().map_err(corrupt)?,
         feed: record.feed().map_err(corrupt)?,

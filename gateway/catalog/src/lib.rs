@@ -11,6 +11,7 @@ pub mod audit;
 mod bucket_cache;
 mod bucket_grants;
 mod bucket_register;
+mod bucket_role;
 mod bucket_tags;
 mod buckets;
 mod closed_buckets;
@@ -56,6 +57,7 @@ mod versioning;
 
 pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
+pub use bucket_role::{BucketRole, RoleState, Term};
 pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARDS_MAX};
 pub use closed_buckets::{BucketImport, BucketOrigin};
 pub use definitions::{

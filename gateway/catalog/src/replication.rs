@@ -140,11 +140,12 @@ impl Catalog {
     }
 }
 
-/// One for each destination of the bucket's rules.
+/// One for each destination of the bucket's rules. A link without a subscription does not exist, so none runs to the bucket's primary.
 pub(crate) fn subscriptions(bucket: &Bucket) -> Vec<String> {
     let rules = bucket.settings.replication.iter();
     let destinations = rules.flat_map(|it| it.destinations());
     destinations
+        .filter(|it| !bucket.follows(it))
         .map(ReplicationDestination::subscription)
         .collect()
 }

@@ -54,8 +54,8 @@ impl BackupEntry {
     pub fn read(name: &str, value: &[u8]) -> Result<Self, String> {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
-            // The bucket is loaded empty, and no import would open it.
-            let record = record.with_import(None).with_new_feed();
+            // The bucket is loaded empty, and no import would open it. It holds no term either: its destination tells it the current one.
+            let record = record.with_import(None).with_role(None).with_new_feed();
             let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,

@@ -71,6 +71,10 @@ impl Expiry<'_> {
 
     /// Removes the newest version of a key, if it is an object that has expired.
     pub(crate) async fn expire_object(&self, key: &ObjectKey) -> Result<Removed, OperationError> {
+        // The primary sends its own delete markers. One from here could hide a newer object that is still on its way.
+        if !self.bucket.accepts_writes() {
+            return Ok(Removed::default());
+        }
         let has_expired = |head: &ObjectHead, seen: &Seen<'_, KeyState>| {
             is_due(self.object_expiry(key, head), seen)
         };

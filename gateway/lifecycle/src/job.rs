@@ -146,7 +146,7 @@ impl SharedJob for Worker {
 
     async fn run(&self, name: &BucketName, holder: &LeaseHolder) -> Result<Step, Interrupted> {
         let bucket = self.objects.catalog().bucket_fresh(name).await?;
-        let Some(bucket) = bucket.filter(|it| !it.is_closed()) else {
+        let Some(bucket) = bucket.filter(|it| it.runs_lifecycle()) else {
             return Ok(Step::Done);
         };
         let Some(lifecycle) = &bucket.lifecycle else {
@@ -270,8 +270,9 @@ fn with_rules(found: Vec<BucketLookup>) -> (Vec<Arc<Bucket>>, bool) {
     let mut are_all = true;
     for (bucket, name) in found {
         match bucket {
-            Ok(bucket) => buckets
-                .extend(bucket.filter(|bucket| bucket.lifecycle.is_some() && !bucket.is_closed())),
+            Ok(bucket) => buckets.extend(
+                bucket.filter(|bucket| bucket.lifecycle.is_some() && bucket.runs_lifecycle()),
+            ),
             Err(error) => {
                 are_all = false;
                 let bucket = name.as_str();
@@ -380,6 +381,7 @@ mod tests {
                 rate_limit: Default::default(),
                 policy: None,
                 has_replicas: false,
+                role: None,
                 import: None,
                 feed: Default::default(),
                 sharing: Sharing::new(ObjectOwnership::default(), ""),

@@ -174,6 +174,25 @@ impl Operation {
         )
     }
 
+    /// Whether a client adds, changes or removes versions by it, or prepares to.
+    #[must_use]
+    pub const fn changes_versions(self) -> bool {
+        self.describes_object()
+            || matches!(
+                self,
+                Self::UploadPart
+                    | Self::UploadPartCopy
+                    | Self::CompleteMultipartUpload
+                    | Self::DeleteObject
+                    | Self::DeleteObjects
+                    | Self::PutObjectAcl
+                    | Self::PutObjectTagging
+                    | Self::DeleteObjectTagging
+                    | Self::PutObjectRetention
+                    | Self::PutObjectLegalHold
+            )
+    }
+
     /// Whether the operation names one version of an object, so that it reads `versionId`.
     #[must_use]
     pub const fn takes_version(self) -> bool {

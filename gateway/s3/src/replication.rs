@@ -221,17 +221,20 @@ pub enum ReplicaOperation {
     Remove,
     /// Makes a version current again that an older replica has hidden.
     Reinstate,
+    /// Tells the role of the sender, and asks for that of the bucket. It changes no role by itself.
+    Role,
 }
 
 impl ReplicaOperation {
     /// All of them.
-    pub const ALL: [Self; 6] = [
+    pub const ALL: [Self; 7] = [
         Self::List,
         Self::Object,
         Self::Marker,
         Self::Labels,
         Self::Remove,
         Self::Reinstate,
+        Self::Role,
     ];
 
     /// Its name in the query, in logs and in metrics.
@@ -244,6 +247,7 @@ impl ReplicaOperation {
             Self::Labels => "ReplicateLabels",
             Self::Remove => "ReplicateDelete",
             Self::Reinstate => "ReinstateVersion",
+            Self::Role => "ExchangeRoles",
         }
     }
 
@@ -251,7 +255,9 @@ impl ReplicaOperation {
     #[must_use]
     pub const fn actions(self) -> &'static [Permission] {
         match self {
-            Self::List | Self::Object | Self::Reinstate => &[Permission::ReplicateObject],
+            Self::Role | Self::List | Self::Object | Self::Reinstate => {
+                &[Permission::ReplicateObject]
+            }
             Self::Marker => &[Permission::ReplicateDelete],
             Self::Labels => &[Permission::ReplicateObject, Permission::ReplicateTags],
             Self::Remove => &[Permission::ReplicateDelete, Permission::DeleteObjectVersion],

@@ -53,6 +53,9 @@ pub struct ClusterStatus {
     /// Why that could not be read.
     #[serde(default)]
     pub bucket_replication_error: Option<String>,
+    /// The buckets that have a role in a pair of sites, or that another Ringfort replicates into.
+    #[serde(default)]
+    pub bucket_roles: Vec<crate::failover::BucketRoleInfo>,
     /// The storage classes that live in other stores.
     #[serde(default)]
     pub tiers: Vec<crate::tier::TierInfo>,

@@ -67,6 +67,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         rate_limit: Default::default(),
         policy: None,
         has_replicas: false,
+        role: None,
         import: None,
         feed: Default::default(),
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),

@@ -98,6 +98,10 @@ impl Actor for RequestContext {
         retry_status(self.headers())
     }
 
+    fn check_writable(&self, bucket: &Bucket) -> Result<(), S3Error> {
+        bucket.check_write(self.routed.operation)
+    }
+
     fn reauthorize<'a>(
         &'a self,
         stale: &'a Bucket,

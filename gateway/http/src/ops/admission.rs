@@ -54,7 +54,7 @@ impl RequestContext {
         self.check_version_id(bucket)?;
         self.check_parameters()?;
         if self.routed.operation.is_write() {
-            bucket.check_open()?;
+            bucket.check_write(self.routed.operation)?;
         }
         self.check_bypass(bucket)?;
         self.check_checksums()?;

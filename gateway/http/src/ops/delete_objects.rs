@@ -36,6 +36,10 @@ impl Actor for BatchEntry<'_> {
     fn event_source(&self) -> EventSource {
         self.0.event_source()
     }
+
+    fn check_writable(&self, bucket: &Bucket) -> Result<(), S3Error> {
+        self.0.check_writable(bucket)
+    }
 }
 
 /// Removes every object named.

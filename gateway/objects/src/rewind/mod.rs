@@ -158,6 +158,8 @@ impl Objects {
             "enable the bucket's versioning first: while it is suspended, a restore would overwrite versions".to_owned()
         } else if bucket.is_closed() {
             "the bucket is being imported: finish the import first".to_owned()
+        } else if !bucket.accepts_writes() {
+            "the bucket is read-only at this site: restore it at the primary".to_owned()
         } else if let Err(refusal) = self
             .catalog
             .require(ExtensionTag::REWRITES, "`bucket restore`")

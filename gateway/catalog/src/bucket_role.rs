@@ -1,0 +1,168 @@
+//! Which of two sites accepts writes to a bucket. A change raises the generation: once it is done, no write that was checked against
+//! the old role succeeds. `ringfort-replication` decides when a role changes.
+
+use crate::bucket_register::raising;
+use crate::buckets::to_bucket;
+use crate::record::{BucketRecord, RecordError, read_extension};
+use crate::{Bucket, Catalog, CatalogError};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::operation::Operation;
+use ringfort_s3::replication::{ReplicaOperation, ReplicationDestination};
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::id::BucketId;
+use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
+use std::sync::Arc;
+
+const ROLE: Extension<BucketRole> = Extension::new(ExtensionTag::BUCKET_ROLE);
+
+#[cfg(test)]
+ringfort_pins::pin!("catalog-bucket-role", extensions: [ROLE]);
+
+const READ_ONLY: &str = "The bucket is read-only at this site, because another site takes its writes. \
+    Use that site's address; `ringfort replication role` names it.";
+const PROMOTED: &str = "The bucket is the primary, so it accepts no replicas. \
+    To replicate into it, first run `ringfort replication failover` or `ringfort replication role --clear` at its site.";
+
+/// One reign of a primary. The higher term wins, and the holder decides between two promotions with the same number.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub struct Term {
+    /// How many switches came before it.
+    pub number: u64,
+    /// The bucket that is the primary.
+    pub holder: BucketId,
+}
+
+impl Term {
+    /// The term that follows this one.
+    #[must_use]
+    pub const fn next(self, holder: BucketId) -> Self {
+        Self {
+            number: self.number.saturating_add(1),
+            holder,
+        }
+    }
+}
+
+/// What a bucket accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RoleState {
+    /// Clients' writes, and no replicas.
+    Primary,
+    /// Neither. It sends its last changes.
+    HandingOver,
+    /// Replicas, and no clients' writes.
+    Secondary,
+    /// The same, but it may hold versions that the primary never got.
+    Deposed,
+    /// No clients' writes: they go to a store that keeps no role.
+    Retired,
+}
+
+/// A bucket's part in a pair of sites. Without one, a bucket accepts both writes and replicas.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketRole {
+    /// What it accepts.
+    pub state: RoleState,
+    /// The highest term that it knows.
+    pub term: Term,
+    /// The other site's bucket.
+    pub peer: Option<ReplicationDestination>,
+    /// When it entered this state, in milliseconds since 1970.
+    pub since_ms: u64,
+}
+
+impl Bucket {
+    /// The state of its role, if it has one.
+    #[must_use]
+    pub fn role_state(&self) -> Option<RoleState> {
+        self.role.as_ref().map(|role| role.state)
+    }
+
+    /// The highest term that it knows.
+    #[must_use]
+    pub fn term(&self) -> Term {
+        self.role.as_ref().map(|role| role.term).unwrap_or_default()
+    }
+
+    /// Whether its role lets clients write.
+    #[must_use]
+    pub fn accepts_writes(&self) -> bool {
+        matches!(self.role_state(), None | Some(RoleState::Primary))
+    }
+
+    /// Whether another site has taken over. Its rules to that site then rest.
+    #[must_use]
+    pub fn is_demoted(&self) -> bool {
+        !self.accepts_writes() && self.role_state() != Some(RoleState::HandingOver)
+    }
+
+    /// Whether its rules to this destination rest.
+    #[must_use]
+    pub fn follows(&self, destination: &ReplicationDestination) -> bool {
+        let peer = self.role.as_ref().and_then(|role| role.peer.as_ref());
+        self.is_demoted() && peer == Some(destination)
+    }
+
+    /// Whether lifecycle rules may act. They wait while the bucket may hold the only copy of a change that its successor needs.
+    #[must_use]
+    pub fn runs_lifecycle(&self) -> bool {
+        let is_frozen = matches!(
+            self.role_state(),
+            Some(RoleState::HandingOver | RoleState::Deposed)
+        );
+        !self.is_closed() && !is_frozen
+    }
+
+    /// Checks that neither an import nor its role forbids an operation that writes. The role leaves its settings alone.
+    ///
+    /// # Errors
+    /// `InvalidBucketState`.
+    pub fn check_write(&self, operation: Operation) -> Result<(), S3Error> {
+        self.check_open()?;
+        let why = match operation {
+            Operation::Replica(ReplicaOperation::Role) => return Ok(()),
+            Operation::Replica(_) if self.role.is_some() && !self.is_demoted() => PROMOTED,
+            _ if operation.changes_versions() && !self.accepts_writes() => READ_ONLY,
+            _ => return Ok(()),
+        };
+        Err(S3Error::with_message(ErrorCode::InvalidBucketState, why))
+    }
+}
+
+impl BucketRecord {
+    pub(super) fn role(&self) -> Result<Option<BucketRole>, RecordError> {
+        read_extension(&self.extensions, ROLE, "its role")
+    }
+
+    pub(super) fn with_role(mut self, role: Option<&BucketRole>) -> Self {
+        self.extensions.set(ROLE, role);
+        self
+    }
+}
+
+impl Catalog {
+    /// Gives a bucket the role that `decide` derives from its current state, in one step. Returns the bucket as it is afterwards.
+    ///
+    /// # Errors
+    /// `Invalid` if the feature level is too low; as [`Catalog::set_setting`].
+    #[boxed]
+    pub async fn change_role(
+        &self,
+        bucket: &Bucket,
+        decide: impl Fn(&Bucket) -> Option<BucketRole> + Send + Sync,
+    ) -> Result<Arc<Bucket>, CatalogError> {
+        self.require(ExtensionTag::BUCKET_ROLE, "a failover")?;
+        self.change_rules(bucket, |record| {
+            let current = to_bucket(&bucket.name, record)?;
+            let role = decide(&current);
+            Ok((role != current.role).then(|| raising(record).with_role(role.as_ref())))
+        })
+        .await?;
+        let current = self.bucket_fresh(&bucket.name).await?;
+        current
+            .filter(|it| it.reference.id == bucket.reference.id)
+            .ok_or(CatalogError::NoSuchBucket)
+    }
+}
