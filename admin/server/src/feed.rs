@@ -6,7 +6,7 @@ use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::feed::{
     AcceptedGaps, EventInfo, EventPage, FeedInfo, GetEvents, GetFeed, LAG_SHOWN_MS, PostFeedGaps,
-    PutFeed, SubscriptionInfo,
+    PutFeed, RETENTION_S_MAX, SubscriptionInfo,
 };
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_admin_api::rights::Right;
@@ -18,7 +18,6 @@ use ringfort_types::event::KeyEvent;
 use std::cmp::Reverse;
 use std::time::Duration;
 
-const RETENTION_S_MAX: u64 = 366 * 24 * 60 * 60;
 /// How long a request waits for events.
 const WAIT: Duration = Duration::from_secs(3);
 /// `status` and `doctor` must answer even if the feeds cannot be read.

@@ -27,13 +27,6 @@ pub(crate) async fn add(
         body: request,
     }: PutTarget,
 ) -> Result<AddedTarget, ApiError> {
-    // It would count as a key of its own, and the receiver would reject every signature.
-    let secret = request.definition.signing_secret.as_deref();
-    if secret.is_some_and(|it| it.find("whsec_").is_some_and(|at| at > 0)) {
-        return Err(ApiError::invalid(
-            "the signing secret has quotes or other text before whsec_: give only the secret",
-        ));
-    }
     let added = state.notifier.add(&name, request).await.map_err(refusal)?;
     caller.changed(OPERATORS_ACCOUNT, "AddTarget", &name, &added.address);
     Ok(added)

@@ -14,7 +14,6 @@ use ringfort_admin_api::tier::{
 };
 use ringfort_catalog::{AllowedAccounts, DefinitionError, DefinitionHead, DefinitionKind as _};
 use ringfort_objects::tier_store::TierDefinition;
-use ringfort_ring::class::ClassName;
 use ringfort_s3::lifecycle::TRANSITION_CLASSES;
 use std::time::Duration;
 
@@ -22,7 +21,6 @@ use std::time::Duration;
 const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 /// A scan is due once a day.
 const SCAN_OVERDUE_DAYS: u32 = 3;
-const PREFIX_BYTES_MAX: usize = 512;
 
 pub(crate) async fn list(state: AdminState, _: Caller, _: GetTiers) -> Result<TierList, ApiError> {
     let tiers = describe_all(&state).await?;
@@ -163,36 +161,15 @@ pub(crate) async fn why_elsewhere(
 }
 
 fn refuse_local_class(state: &AdminState, name: &str) -> Result<(), ApiError> {
-    let layout = state
-        .coordinator
-        .layout()
-        .ok_or_else(ApiError::not_formed)?;
-    if layout.home_for(ClassName::parse(name)) == layout.home_for(None) {
-        return Ok(());
-    }
-    Err(ApiError::invalid(format!(
-        "{name} has its own replicas, zones or code in this cluster: choose another class, or take them away with `ringfort layout apply --class {name}:standard`"
-    )))
+    let layout = state.coordinator.layout();
+    let layout = layout.ok_or_else(ApiError::not_formed)?;
+    ringfort_tiers::refuse_local_class(&layout, name).map_err(ApiError::invalid)
 }
 
 fn definition_of(request: AddTier) -> Result<TierDefinition, ApiError> {
     let settings = request.settings;
-    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
-    let is_segment = |text: &str| !matches!(text, "" | "." | "..") && text.bytes().all(is_plain);
-    if !is_segment(&settings.bucket) || settings.bucket.len() > PREFIX_BYTES_MAX {
-        return Err(ApiError::invalid(
-            "give the remote bucket's name alone, without s3:// or a path: a path goes into --prefix",
-        ));
-    }
-    let mut prefix = settings.prefix.trim_matches('/').to_owned();
-    if !prefix.is_empty() {
-        if prefix.len() > PREFIX_BYTES_MAX || !prefix.split('/').all(is_segment) {
-            return Err(ApiError::invalid(format!(
-                "the prefix must be a path such as site-a/cold, with up to {PREFIX_BYTES_MAX} letters, digits, `-`, `_`, `.` and `/`"
-            )));
-        }
-        prefix.push('/');
-    }
+    let prefix = ringfort_tiers::checked_prefix(&settings.bucket, &settings.prefix);
+    let prefix = prefix.map_err(ApiError::invalid)?;
     Ok(TierDefinition {
         endpoint: settings.endpoint,
         region: settings.region,

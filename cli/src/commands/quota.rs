@@ -148,26 +148,13 @@ pub(crate) fn count(text: &str) -> Result<Limit, String> {
 
 /// Reads a number of bytes, or `none`.
 pub(crate) fn size(text: &str) -> Result<Limit, String> {
-    const WRONG: &str = "give a number of bytes, with a unit if you like: 500GB, 10GiB, or `none`";
     if text == "none" {
         return Ok(Limit(None));
     }
-    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-    let unit = text[digits.len()..].to_ascii_uppercase();
-    let (letter, base) = match unit.strip_suffix("IB") {
-        Some(letter) => (letter, 1024_u64),
-        None => (unit.strip_suffix('B').unwrap_or(&unit), 1000),
-    };
-    let power = ["", "K", "M", "G", "T", "P"]
-        .iter()
-        .position(|it| *it == letter);
-    let power = power
-        .and_then(|power| u32::try_from(power).ok())
-        .ok_or(WRONG)?;
-    let number: u64 = digits.trim_end().parse().map_err(|_| WRONG)?;
-    let size = number.checked_mul(base.pow(power));
-    size.map(|size| Limit(Some(size)))
-        .ok_or_else(|| "that is more than any cluster holds".to_owned())
+    let size = ringfort_admin_api::figures::parse_bytes(text);
+    size.map(|size| Limit(Some(size))).ok_or_else(|| {
+        "give a number of bytes, with a unit if you like: 500GB, 10GiB, or `none`".to_owned()
+    })
 }
 
 #[cfg(test)]

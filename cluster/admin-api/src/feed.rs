@@ -4,6 +4,9 @@ use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
+/// The longest time for which a feed keeps events, in seconds.
+pub const RETENTION_S_MAX: u64 = 366 * 24 * 60 * 60;
+
 endpoints! {
     /// Shows a bucket's feed and its subscriptions.
     pub GetFeed(name): GET "/admin/v1/buckets/{name}/feed",

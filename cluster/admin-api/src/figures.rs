@@ -2,6 +2,21 @@
 
 use time::UtcDateTime;
 
+/// Reads a whole number of bytes with an optional unit, such as `500GB` or `10GiB`.
+#[must_use]
+pub fn parse_bytes(text: &str) -> Option<u64> {
+    let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
+    let unit = text[digits.len()..].to_ascii_uppercase();
+    let (letter, base) = match unit.strip_suffix("IB") {
+        Some(letter) => (letter, 1024_u64),
+        None => (unit.strip_suffix('B').unwrap_or(&unit), 1000),
+    };
+    let letters = ["", "K", "M", "G", "T", "P"];
+    let power = letters.iter().position(|it| *it == letter)?;
+    let number: u64 = digits.trim_end().parse().ok()?;
+    number.checked_mul(base.pow(u32::try_from(power).ok()?))
+}
+
 /// Bytes as people read them: 1024-based, one digit.
 #[must_use]
 pub fn bytes(count: u64) -> String {

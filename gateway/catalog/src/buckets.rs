@@ -30,7 +30,7 @@ use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// K of a new bucket (DESIGN 3), unless an operator chooses another.
-const SHARD_COUNT: u16 = 16;
+pub const SHARD_COUNT: u16 = 16;
 
 /// The most shards of a bucket. Every listing asks a majority of each.
 pub const SHARDS_MAX: u16 = 256;

@@ -100,8 +100,11 @@ impl Catalog {
         Ok(())
     }
 
-    /// Makes every gateway reload its keys within [`HOLDS_FOR`].
-    pub(super) async fn forget_keys(&self) -> Result<(), CatalogError> {
+    /// Makes every gateway reload its keys within a second.
+    ///
+    /// # Errors
+    /// If the keys' epoch could not be raised.
+    pub async fn forget_keys(&self) -> Result<(), CatalogError> {
         self.keys.start_over();
         self.raise_epoch().await
     }

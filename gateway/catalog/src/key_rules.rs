@@ -112,7 +112,10 @@ fn check_buckets(names: Option<&[String]>) -> Result<(), CatalogError> {
 }
 
 /// An account's name is compared, shown in documents and matched against a header, so it must not be blank.
-pub(super) fn check_owner(owner: &str) -> Result<(), CatalogError> {
+///
+/// # Errors
+/// `Invalid`, with the rule.
+pub fn check_owner(owner: &str) -> Result<(), CatalogError> {
     if owner.trim().is_empty() {
         return Err(CatalogError::Invalid("an account needs a name".to_owned()));
     }
@@ -120,7 +123,10 @@ pub(super) fn check_owner(owner: &str) -> Result<(), CatalogError> {
 }
 
 /// Checks text that is shown to people and in documents.
-fn check_shown(what: &str, text: &str) -> Result<(), CatalogError> {
+///
+/// # Errors
+/// `Invalid`, with the rule.
+pub fn check_shown(what: &str, text: &str) -> Result<(), CatalogError> {
     if text.len() <= SHOWN_BYTES_MAX && !text.chars().any(char::is_control) {
         return Ok(());
     }

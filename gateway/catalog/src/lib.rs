@@ -16,6 +16,7 @@ mod bucket_tags;
 mod buckets;
 mod closed_buckets;
 mod credentials;
+mod declared;
 mod definitions;
 mod emptiness;
 mod error;
@@ -58,8 +59,9 @@ mod versioning;
 pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
 pub use bucket_role::{BucketRole, RoleState, Term};
-pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARDS_MAX};
+pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARD_COUNT, SHARDS_MAX};
 pub use closed_buckets::{BucketImport, BucketOrigin};
+pub use declared::DeclaredBucket;
 pub use definitions::{
     AllowedAccounts, ClientCache, DEFINITIONS_PREFIX, Definition, DefinitionBackup,
     DefinitionError, DefinitionHead, DefinitionKind, Definitions, NewDefinition,
@@ -67,6 +69,7 @@ pub use definitions::{
 pub use error::CatalogError;
 pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StoredProgress};
 pub use feed_state::{FeedOwner, FeedState, Subscription};
+pub use identities::{DeclaredRole, PrincipalResolver, rules as identity_rules};
 pub use identities::{
     Identity, IdentityError, IdentityKind, IdentityRef, KeyTerms, KnownIds, ManagedPolicy,
     NamedPolicy, NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
@@ -78,6 +81,7 @@ pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
 pub use import_jobs::{ImportPages, ImportRecord, StoredImport};
 pub use job_claim::JobClaim;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
+pub use key_rules::{check_owner as check_account, check_shown};
 pub use lifecycle_jobs::{LifecycleJob, Removed};
 pub use quota::Quota;
 pub use rate_limit::RateLimit;

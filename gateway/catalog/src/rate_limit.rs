@@ -40,7 +40,10 @@ impl RateLimit {
     }
 
     /// Refuses a limit that is too low to be usable.
-    fn check(&self) -> Result<(), CatalogError> {
+    ///
+    /// # Errors
+    /// `Invalid`, with the lowest limit.
+    pub fn check(&self) -> Result<(), CatalogError> {
         let invalid = |why: String| Err(CatalogError::Invalid(why));
         if self.requests == Some(0) {
             return invalid("the limit must be at least 1 request per second".to_owned());

@@ -75,7 +75,20 @@ impl SecretKey {
     /// Encrypts a value that fits in memory. It opens only with the same `context`.
     #[must_use]
     pub fn seal(&self, context: &[u8], plain: &[u8], environment: &Environment) -> Vec<u8> {
-        let salt: [u8; SALT_BYTES] = environment.random_id();
+        self.seal_with(environment.random_id(), context, plain)
+    }
+
+    /// Like [`SecretKey::seal`], but the same value in the same context always gives the same bytes: the salt is derived from both.
+    #[must_use]
+    pub fn seal_repeatably(&self, context: &[u8], plain: &[u8]) -> Vec<u8> {
+        let derived = self
+            .derive("ringfort salt", context)
+            .derive("ringfort salt", plain);
+        let salt = std::array::from_fn(|at| derived.as_bytes()[at]);
+        self.seal_with(salt, context, plain)
+    }
+
+    fn seal_with(&self, salt: [u8; SALT_BYTES], context: &[u8], plain: &[u8]) -> Vec<u8> {
         let (cipher, nonce) = self.cipher(&salt);
         let mut sealed = [&salt[..], plain].concat();
         let tag = cipher

@@ -65,6 +65,16 @@ struct NodeKeys {
 }
 
 impl Kms {
+    /// The names of all keys that have a record.
+    ///
+    /// # Errors
+    /// `LevelTooLow`, or if the records cannot be read.
+    pub async fn key_names(&self) -> Result<Vec<KeyName>, KmsError> {
+        self.check_level()?;
+        let records = self.registry.list().await?;
+        Ok(records.iter().map(|it| it.name().clone()).collect())
+    }
+
     /// Checks all recorded generations. Changes nothing.
     ///
     /// # Errors

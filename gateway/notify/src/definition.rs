@@ -41,6 +41,17 @@ ringfort_pins::pin_json!(TargetDefinition);
 
 impl Definition for StoredTarget {
     const KIND: &'static str = "target";
+
+    fn validate(&self, _name: &str) -> Result<(), String> {
+        // It would count as a key of its own, and the receiver would reject every signature.
+        let secret = self.0.signing_secret.as_deref();
+        if secret.is_some_and(|it| it.find("whsec_").is_some_and(|at| at > 0)) {
+            let why =
+                "the signing secret has quotes or other text before whsec_: give only the secret";
+            return Err(why.to_owned());
+        }
+        to_config(&self.0).map(drop)
+    }
 }
 
 /// A target's URL.

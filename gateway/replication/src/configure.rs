@@ -82,6 +82,24 @@ impl Replicator {
         self.start_over(&bucket, &destination).await
     }
 
+    /// Like [`Replicator::put_rules`], for an operator: as in [`Replicator::add_rule`], new destinations are created and admitted.
+    ///
+    /// # Errors
+    /// The same.
+    #[boxed]
+    pub async fn declare_rules(
+        &self,
+        bucket: &Arc<Bucket>,
+        rules: Replication,
+    ) -> Result<(), ReplicationError> {
+        let before = bucket.settings.replication.clone().unwrap_or_default();
+        for destination in rules.changed_destinations(&before) {
+            self.prepare_destination(bucket, destination).await?;
+            self.note_writer(bucket, destination, true).await?;
+        }
+        self.put_rules(bucket, rules).await
+    }
+
     /// Creates the destination if it does not exist, and enables its versioning.
     #[boxed]
     async fn prepare_destination(

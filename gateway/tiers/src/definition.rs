@@ -11,7 +11,11 @@ use ringfort_catalog::{
     NewDefinition,
 };
 use ringfort_objects::tier_store::TierDefinition;
+use ringfort_ring::class::ClassName;
+use ringfort_ring::layout::Layout;
 use ringfort_s3::storage_class::STORAGE_CLASS;
+
+const PREFIX_BYTES_MAX: usize = 512;
 
 impl DefinitionKind for Tiers {
     type Definition = TierDefinition;
@@ -132,6 +136,42 @@ impl Tiers {
         }
         self.definitions().swap(&closed, new).await
     }
+}
+
+/// Refuses a new tier for a class that the cluster keeps in a way of its own.
+///
+/// # Errors
+/// A sentence for the operator.
+pub fn refuse_local_class(layout: &Layout, name: &str) -> Result<(), String> {
+    if layout.home_for(ClassName::parse(name)) == layout.home_for(None) {
+        return Ok(());
+    }
+    Err(format!(
+        "{name} has its own replicas, zones or code in this cluster: choose another class, or take them away with `ringfort layout apply --class {name}:standard`"
+    ))
+}
+
+/// Checks a tier's bucket and prefix, and returns the prefix as it is stored.
+///
+/// # Errors
+/// A sentence for the operator.
+pub fn checked_prefix(bucket: &str, prefix: &str) -> Result<String, String> {
+    let is_plain = |byte: u8| byte.is_ascii_alphanumeric() || b"-_.".contains(&byte);
+    let is_segment = |text: &str| !matches!(text, "" | "." | "..") && text.bytes().all(is_plain);
+    if !is_segment(bucket) || bucket.len() > PREFIX_BYTES_MAX {
+        let why = "give the remote bucket's name alone, without s3:// or a path: a path goes into --prefix";
+        return Err(why.to_owned());
+    }
+    let mut prefix = prefix.trim_matches('/').to_owned();
+    if !prefix.is_empty() {
+        if prefix.len() > PREFIX_BYTES_MAX || !prefix.split('/').all(is_segment) {
+            return Err(format!(
+                "the prefix must be a path such as site-a/cold, with up to {PREFIX_BYTES_MAX} letters, digits, `-`, `_`, `.` and `/`"
+            ));
+        }
+        prefix.push('/');
+    }
+    Ok(prefix)
 }
 
 fn in_use(name: &str) -> DefinitionError {

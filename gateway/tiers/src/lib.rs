@@ -24,6 +24,7 @@ mod upload;
 mod worker;
 
 pub use adopt::Adoption;
+pub use definition::{checked_prefix, refuse_local_class};
 pub use job::run_tiers;
 pub use restore::RestoreOutcome;
 pub use status::TierStatus;

@@ -192,6 +192,20 @@ impl<T: Definition> Definitions<'_, T> {
         catalog.registers.update(&register, decide).await
     }
 
+    /// Checks the form of a name.
+    ///
+    /// # Errors
+    /// `Invalid`, with the rule.
+    pub fn check_name(name: &str) -> Result<(), CatalogError> {
+        if is_valid_name(name) {
+            return Ok(());
+        }
+        Err(CatalogError::Invalid(format!(
+            "the name of a {} must have 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores",
+            T::KIND
+        )))
+    }
+
     fn register(name: &str) -> String {
         format!("{DEFINITIONS_PREFIX}{}/{name}", T::KIND)
     }
@@ -243,12 +257,7 @@ impl<T: Definition> Definitions<'_, T> {
     ) -> Result<SecretRecord, CatalogError> {
         let invalid = |why: String| Err(CatalogError::Invalid(why));
         self.catalog.require_definitions()?;
-        if !is_valid_name(name) {
-            return invalid(format!(
-                "the name of a {} must have 1 to {NAME_BYTES_MAX} letters, digits, hyphens and underscores",
-                T::KIND
-            ));
-        }
+        Self::check_name(name)?;
         let environment = self.catalog.coordinator.environment();
         let head = DefinitionHead {
             name: name.to_owned(),

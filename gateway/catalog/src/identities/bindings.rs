@@ -61,48 +61,20 @@ impl Catalog {
     /// `MalformedPolicy`; or if a register could not be read.
     pub async fn admit_policy(
         &self,
-        mut policy: Policy,
+        policy: Policy,
         previous: Option<&Policy>,
     ) -> IdentityResult<Policy> {
-        let malformed = IdentityError::MalformedPolicy;
-        if let Some(why) = &policy.diagnostics.unsafe_statement {
-            return Err(malformed(why.to_string()));
-        }
-        self.check_policy_level(&policy)
-            .map_err(|why| malformed(why.to_string()))?;
-        let directory = PrincipalResolver {
+        self.principal_resolver().admit(policy, previous).await
+    }
+
+    /// Admits many policies, and lists accounts and access keys at most once for all of them.
+    #[must_use]
+    pub fn principal_resolver(&self) -> PrincipalResolver<'_> {
+        PrincipalResolver {
             catalog: self,
             accounts: OnceCell::new(),
             keys: OnceCell::new(),
-        };
-        let mut bindings = Bindings::new();
-        for (principal, is_denied) in policy.principal_names() {
-            let Some(account) = directory.account(principal.account()).await? else {
-                // Only an operator can create an account, so a right for a missing one does no harm.
-                if !is_denied {
-                    continue;
-                }
-                return Err(malformed(format!(
-                    "Invalid principal in policy: there is no account {:?}; for a user, write arn:aws:iam::ACCOUNT:user/NAME",
-                    principal.account()
-                )));
-            };
-            let (kind, name) = match &principal {
-                PrincipalName::Account(_) => continue,
-                PrincipalName::User(_, name) => (IdentityKind::User, name),
-                PrincipalName::Role(_, name) => (IdentityKind::Role, name),
-            };
-            let arn = principal.arn();
-            let earlier = previous.and_then(|policy| policy.bindings().get(&arn).cloned());
-            let Some(id) = directory.id(account, kind, name).await?.or(earlier) else {
-                return Err(malformed(format!(
-                    "Invalid principal in policy: {arn} does not exist; create it first"
-                )));
-            };
-            bindings.insert(arn, id);
         }
-        policy.bind(bindings);
-        Ok(policy)
     }
 
     /// Binds a user in all policies that were stored without its id, so that they follow it through a rename.
@@ -145,8 +117,8 @@ impl Catalog {
     }
 }
 
-/// Finds the principals of one policy. Lists accounts and access keys only if it must, and at most once.
-struct PrincipalResolver<'a> {
+/// Finds the principals of policies. Lists accounts and access keys only if it must, and at most once.
+pub struct PrincipalResolver<'a> {
     catalog: &'a Catalog,
     /// The names of the accounts that have identities, by number.
     accounts: OnceCell<HashMap<String, String>>,
@@ -155,6 +127,52 @@ struct PrincipalResolver<'a> {
 }
 
 impl PrincipalResolver<'_> {
+    /// See [`Catalog::admit_policy`].
+    ///
+    /// # Errors
+    /// The same.
+    pub async fn admit(
+        &self,
+        mut policy: Policy,
+        previous: Option<&Policy>,
+    ) -> IdentityResult<Policy> {
+        let malformed = IdentityError::MalformedPolicy;
+        if let Some(why) = &policy.diagnostics.unsafe_statement {
+            return Err(malformed(why.to_string()));
+        }
+        self.catalog
+            .check_policy_level(&policy)
+            .map_err(|why| malformed(why.to_string()))?;
+        let mut bindings = Bindings::new();
+        for (principal, is_denied) in policy.principal_names() {
+            let Some(account) = self.account(principal.account()).await? else {
+                // Only an operator can create an account, so a right for a missing one does no harm.
+                if !is_denied {
+                    continue;
+                }
+                return Err(malformed(format!(
+                    "Invalid principal in policy: there is no account {:?}; for a user, write arn:aws:iam::ACCOUNT:user/NAME",
+                    principal.account()
+                )));
+            };
+            let (kind, name) = match &principal {
+                PrincipalName::Account(_) => continue,
+                PrincipalName::User(_, name) => (IdentityKind::User, name),
+                PrincipalName::Role(_, name) => (IdentityKind::Role, name),
+            };
+            let arn = principal.arn();
+            let earlier = previous.and_then(|policy| policy.bindings().get(&arn).cloned());
+            let Some(id) = self.id(account, kind, name).await?.or(earlier) else {
+                return Err(malformed(format!(
+                    "Invalid principal in policy: {arn} does not exist; create it first"
+                )));
+            };
+            bindings.insert(arn, id);
+        }
+        policy.bind(bindings);
+        Ok(policy)
+    }
+
     /// The name of the account that has this name or number.
     async fn account(&self, account: &str) -> Result<Option<&str>, CatalogError> {
         let number = account_id(account);

@@ -14,7 +14,7 @@ use crate::{Catalog, CatalogError};
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
 
-pub(super) const POLICY_NAME_BYTES_MAX: usize = 128;
+pub(super) use super::rules::POLICY_NAME_BYTES_MAX;
 
 pub(super) type IdentityResult<T> = Result<T, IdentityError>;
 

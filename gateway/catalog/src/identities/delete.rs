@@ -114,7 +114,10 @@ impl Catalog {
     }
 
     /// Removes the user first, so that it cannot get new keys meanwhile.
-    async fn remove_with_keys(&self, whose: (&str, IdentityKind, &str)) -> IdentityResult<()> {
+    pub(super) async fn remove_with_keys(
+        &self,
+        whose: (&str, IdentityKind, &str),
+    ) -> IdentityResult<()> {
         let (account, _, name) = whose;
         match self.remove_identity(whose, |_| Ok(())).await {
             Ok(gone) => {

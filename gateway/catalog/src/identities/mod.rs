@@ -10,6 +10,7 @@
 mod binding_tests;
 pub(super) mod bindings;
 mod change;
+mod declared;
 mod delete;
 mod error;
 mod homonyms;
@@ -23,13 +24,15 @@ mod principal;
 mod record;
 mod rename;
 mod role;
-mod rules;
+pub mod rules;
 mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;
 mod user_keys;
 
+pub use bindings::PrincipalResolver;
+pub use declared::DeclaredRole;
 pub use error::IdentityError;
 pub use imported::IdentityRights;
 pub use load::KnownIds;

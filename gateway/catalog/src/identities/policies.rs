@@ -4,7 +4,10 @@ use super::change::{IdentityResult, POLICY_NAME_BYTES_MAX};
 use super::error::IdentityError;
 use super::managed::aws_policies;
 use super::record::{IdentityKind, IdentityRef, ManagedPolicy, PolicyVersion};
-use super::rules::{NewIdentity, VERSIONS_MAX, check_document, check_name, check_path, check_tags};
+use super::rules::{
+    NewIdentity, VERSIONS_MAX, check_description, check_document, check_name, check_path,
+    check_tags,
+};
 use crate::{Catalog, CatalogError};
 use ringfort_policy::account_id;
 use ringfort_types::manifest::Extensions;
@@ -53,18 +56,27 @@ impl Catalog {
         description: &str,
         document: &str,
     ) -> IdentityResult<ManagedPolicy> {
+        let policy = self.new_policy(account, new, description, document)?;
+        self.insert_policy(&policy).await?;
+        Ok(policy)
+    }
+
+    pub(super) fn new_policy(
+        &self,
+        account: &str,
+        new: NewIdentity,
+        description: &str,
+        document: &str,
+    ) -> IdentityResult<ManagedPolicy> {
         check_name("policy", &new.name, POLICY_NAME_BYTES_MAX)?;
         let path = new.path.unwrap_or_else(|| "/".to_owned());
         check_path(&path)?;
         check_tags(&new.tags)?;
         check_document(document)?;
         self.check_document_levels([document])?;
-        if description.len() > 1000 {
-            let why = "A description can have at most 1000 bytes";
-            return Err(IdentityError::Invalid(why.to_owned()));
-        }
+        check_description(description)?;
         let now_ms = self.coordinator.environment().now_ms();
-        let policy = ManagedPolicy {
+        Ok(ManagedPolicy {
             account: account.to_owned(),
             name: new.name,
             path,
@@ -80,9 +92,7 @@ impl Catalog {
             default: 1,
             tags: new.tags,
             extensions: Extensions::new(),
-        };
-        self.insert_policy(&policy).await?;
-        Ok(policy)
+        })
     }
 
     /// Adds a version to a managed policy. `makes_room`: if the policy has the maximum number of versions, delete the oldest one
@@ -103,30 +113,7 @@ impl Catalog {
         self.check_document_levels([document])?;
         let now_ms = self.coordinator.environment().now_ms();
         let change = |policy: &mut ManagedPolicy| {
-            let default = policy.default;
-            if policy.versions.len() >= VERSIONS_MAX && makes_room {
-                let mut numbers = policy.versions.iter().map(|version| version.number);
-                let oldest = numbers.find(|number| *number != default);
-                policy.versions.retain(|it| Some(it.number) != oldest);
-            }
-            if policy.versions.len() >= VERSIONS_MAX {
-                let why = format!(
-                    "A managed policy can have at most {VERSIONS_MAX} versions: delete one first"
-                );
-                return Err(IdentityError::LimitExceeded(why));
-            }
-            let last = policy.versions.last().map_or(0, |version| version.number);
-            let number = last.max(default).saturating_add(1);
-            policy.versions.push(PolicyVersion {
-                number,
-                document: document.to_owned(),
-                created_ms: now_ms,
-            });
-            policy.updated_ms = now_ms;
-            if is_default {
-                policy.default = number;
-            }
-            Ok(())
+            policy.add_version(document, is_default, makes_room, now_ms)
         };
         let changed = self.change_policy(account, name, change).await;
         match is_default {
@@ -215,6 +202,42 @@ impl Catalog {
         }
         let removed = self.remove_policy(account, name, |_| Ok(())).await;
         removed.map(drop)
+    }
+}
+
+impl ManagedPolicy {
+    /// See [`Catalog::add_policy_version`].
+    pub(super) fn add_version(
+        &mut self,
+        document: &str,
+        is_default: bool,
+        makes_room: bool,
+        now_ms: u64,
+    ) -> IdentityResult<()> {
+        let default = self.default;
+        if self.versions.len() >= VERSIONS_MAX && makes_room {
+            let mut numbers = self.versions.iter().map(|version| version.number);
+            let oldest = numbers.find(|number| *number != default);
+            self.versions.retain(|it| Some(it.number) != oldest);
+        }
+        if self.versions.len() >= VERSIONS_MAX {
+            let why = format!(
+                "A managed policy can have at most {VERSIONS_MAX} versions: delete one first"
+            );
+            return Err(IdentityError::LimitExceeded(why));
+        }
+        let last = self.versions.last().map_or(0, |version| version.number);
+        let number = last.max(default).saturating_add(1);
+        self.versions.push(PolicyVersion {
+            number,
+            document: document.to_owned(),
+            created_ms: now_ms,
+        });
+        self.updated_ms = now_ms;
+        if is_default {
+            self.default = number;
+        }
+        Ok(())
     }
 }
 

@@ -5,7 +5,7 @@ use super::change::POLICY_NAME_BYTES_MAX;
 use super::error::IdentityError;
 use super::principal::Principal;
 use super::record::{Identity, IdentityKind, IdentityRef};
-use super::rules::{NewIdentity, check_document, check_inline, check_name};
+use super::rules::{NewIdentity, check_description, check_document, check_inline, check_name};
 use crate::access_keys::ROOT_ACCOUNT;
 use crate::key_rules::{check_owner, draw_id};
 use crate::record::RecordError;
@@ -21,7 +21,6 @@ const ROLE_TERMS: Extension<StoredRole> = Extension::new(ExtensionTag::ROLE_TERM
 
 /// The range that a role's session limit must be in, as in IAM.
 const SESSION_S: RangeInclusive<u32> = 3_600..=43_200;
-const DESCRIPTION_BYTES_MAX: usize = 1_000;
 
 /// Random bytes generated for each role, from which its sessions' secret keys are derived. Knowing the old secrets reveals
 /// nothing about those of a recreated role.
@@ -39,7 +38,11 @@ pub struct RoleTerms {
 }
 
 impl RoleTerms {
-    fn check(&self) -> Result<(), IdentityError> {
+    /// Checks the settings.
+    ///
+    /// # Errors
+    /// `Invalid`, `MalformedPolicy`.
+    pub fn check(&self) -> Result<(), IdentityError> {
         let invalid = |why: String| Err(IdentityError::Invalid(why));
         if !SESSION_S.contains(&self.session_max_s) {
             let (least, most) = (SESSION_S.start(), SESSION_S.end());
@@ -47,11 +50,7 @@ impl RoleTerms {
                 "The maximum session duration of a role must be {least} to {most} seconds"
             ));
         }
-        if self.description.len() > DESCRIPTION_BYTES_MAX {
-            return invalid(format!(
-                "A description can have at most {DESCRIPTION_BYTES_MAX} bytes"
-            ));
-        }
+        check_description(&self.description)?;
         parse_trust(&self.trust).map(drop)
     }
 }
@@ -95,6 +94,12 @@ impl Identity {
     /// Replaces the role's part of the record. Extensions written by later releases are kept.
     fn store(&mut self, stored: &StoredRole) {
         self.extensions.set(ROLE_TERMS, Some(stored));
+    }
+
+    /// Makes this a role with these settings. `trust` is their trust policy, with its principals bound.
+    pub(super) fn set_role(&mut self, terms: RoleTerms, trust: &Policy, seed: SessionSeed) {
+        bindings::write(&mut self.extensions, &terms.trust, trust.bindings());
+        self.store(&StoredRole { terms, seed });
     }
 
     /// Who may assume the role.
@@ -159,10 +164,9 @@ impl Catalog {
         let trust = self
             .admit_policy(parse_trust(&terms.trust)?, Some(&itself))
             .await?;
-        bindings::write(&mut role.extensions, &terms.trust, trust.bindings());
         let mut seed = SessionSeed::default();
         self.coordinator.environment().fill(&mut seed);
-        role.store(&StoredRole { terms, seed });
+        role.set_role(terms, &trust, seed);
         role.set_shared_limit(shared.as_ref());
         self.check_account_id(account).await?;
         self.insert_identity(IdentityKind::Role, &role).await?;

@@ -23,6 +23,9 @@ pub const LINKS_MAX: usize = 100;
 pub(super) const VERSIONS_MAX: usize = 5;
 /// Managed policies per account.
 pub const POLICIES_MAX: usize = 1_500;
+/// The longest name of a policy.
+pub const POLICY_NAME_BYTES_MAX: usize = 128;
+const DESCRIPTION_BYTES_MAX: usize = 1_000;
 const TAGS_MAX: usize = 50;
 const PATH_BYTES_MAX: usize = 512;
 
@@ -45,8 +48,23 @@ pub const QUOTAS: &[(&str, usize)] = &[
     ("VersionsPerPolicyQuota", VERSIONS_MAX),
 ];
 
+/// Checks the description of a role or a policy.
+///
+/// # Errors
+/// The rule that it breaks.
+pub fn check_description(description: &str) -> Result<(), IdentityError> {
+    if description.len() <= DESCRIPTION_BYTES_MAX {
+        return Ok(());
+    }
+    let why = format!("A description can have at most {DESCRIPTION_BYTES_MAX} bytes");
+    Err(IdentityError::Invalid(why))
+}
+
 /// Checks the name of a user, a group or a policy.
-pub(super) fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), IdentityError> {
+///
+/// # Errors
+/// The rule that it breaks.
+pub fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), IdentityError> {
     if (1..=bytes_max).contains(&name.len()) && name.chars().all(is_name_char) {
         return Ok(());
     }
@@ -77,7 +95,11 @@ pub const fn count_max(kind: IdentityKind) -> usize {
     }
 }
 
-pub(super) fn check_path(path: &str) -> Result<(), IdentityError> {
+/// Checks the path of an identity or a policy.
+///
+/// # Errors
+/// The rule that it breaks.
+pub fn check_path(path: &str) -> Result<(), IdentityError> {
     let is_whole = path.starts_with('/') && path.ends_with('/');
     if is_whole && path.len() <= PATH_BYTES_MAX && path.bytes().all(|byte| byte.is_ascii_graphic())
     {
@@ -93,7 +115,11 @@ pub(super) fn is_same_tag(key: &str, other: &str) -> bool {
     key.eq_ignore_ascii_case(other)
 }
 
-pub(super) fn check_tags(tags: &[(String, String)]) -> Result<(), IdentityError> {
+/// Checks the tags of an identity or a policy.
+///
+/// # Errors
+/// The rule that it breaks.
+pub fn check_tags(tags: &[(String, String)]) -> Result<(), IdentityError> {
     if tags.len() > TAGS_MAX {
         let why = format!("There can be at most {TAGS_MAX} tags");
         return Err(IdentityError::LimitExceeded(why));
@@ -125,14 +151,23 @@ pub(super) fn check_document(document: &str) -> Result<(), IdentityError> {
 
 /// All inline policies of a user or a group must fit into its record.
 pub(super) fn check_inline(identity: &Identity) -> Result<(), IdentityError> {
-    let documents = identity.inline.iter();
-    let bytes: usize = documents.map(|(name, text)| name.len() + text.len()).sum();
+    check_inline_size(&identity.name, &identity.inline)
+}
+
+/// Checks the total size of an identity's inline policies, given as name and document.
+///
+/// # Errors
+/// The rule that it breaks.
+pub fn check_inline_size(whose: &str, inline: &[(String, String)]) -> Result<(), IdentityError> {
+    let bytes: usize = inline
+        .iter()
+        .map(|(name, text)| name.len() + text.len())
+        .sum();
     if bytes <= POLICY_BYTES_MAX + 1024 {
         return Ok(());
     }
     let why = format!(
-        "The inline policies of {} would exceed {POLICY_BYTES_MAX} bytes in total: use managed policies",
-        identity.name
+        "The inline policies of {whose} would exceed {POLICY_BYTES_MAX} bytes in total: use managed policies"
     );
     Err(IdentityError::LimitExceeded(why))
 }

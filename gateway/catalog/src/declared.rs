@@ -1,0 +1,131 @@
+//! Writes identities, access keys and buckets whole, for a set-up that declares thousands of them.
+//!
+//! Each call is one write, lists nothing and is safe to repeat. Once for the whole batch, the caller checks the accounts' limits and
+//! numbers and the names of standalone keys, and finally calls [`Catalog::settle_keys`].
+
+use crate::access_keys::{PREFIX, register_name, to_key};
+use crate::record::KeyRecord;
+use crate::registers::Update;
+use crate::{
+    AccessKey, Bucket, BucketPolicy, Catalog, CatalogError, CreateOutcome, KeyTerms, NewKey,
+    RateLimit, Sharing,
+};
+use ringfort_s3::names::BucketName;
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::locks::BucketLock;
+use ringfort_wire::task::boxed;
+
+/// The settings that protect a bucket's objects, and that it therefore has from the start.
+pub struct DeclaredBucket {
+    /// How many shards it has.
+    pub shards: u16,
+    /// Its ownership and access control list.
+    pub sharing: Sharing,
+    /// Its versioning.
+    pub versioning: ringfort_s3::versioning::Versioning,
+    /// Its object lock.
+    pub lock: Option<BucketLock>,
+    /// Its policy, which has been [admitted](Catalog::admit_policy).
+    pub policy: Option<BucketPolicy>,
+    /// The stored forms of further settings.
+    pub settings: Vec<(ExtensionTag, Option<Vec<u8>>)>,
+}
+
+impl Catalog {
+    /// All access keys with their secrets, by id. A secret that is lost is empty.
+    ///
+    /// # Errors
+    /// If a register or the master key could not be read.
+    #[boxed]
+    pub async fn list_keys_with_secrets(&self) -> Result<Vec<AccessKey>, CatalogError> {
+        let records: Vec<KeyRecord> = self.registers.all_records(PREFIX).await?;
+        let mut keys = Vec::new();
+        for record in records {
+            let register = register_name(&record.id)?;
+            keys.push(to_key(
+                match self.unseal(&register, record.clone()).await {
+                    Err(error) if error.is_secret_lost() => {
+                        // This fails in a process that merely lacks the master key.
+                        self.kms.seal_secret(&register, &[]).await?;
+                        record
+                    }
+                    opened => opened?,
+                },
+            )?);
+        }
+        Ok(keys)
+    }
+
+    /// Creates an access key, or replaces the one that has its id and its account.
+    ///
+    /// # Errors
+    /// `KeyExists` if another account has the id; `Invalid`; or if the register could not be changed.
+    #[boxed]
+    pub async fn declare_key(
+        &self,
+        spec: NewKey,
+        terms: KeyTerms,
+        limit: RateLimit,
+    ) -> Result<(), CatalogError> {
+        limit.check()?;
+        self.require(ExtensionTag::KEY_TERMS, "replacing an access key")?;
+        self.check_document_levels(terms.policy.as_deref())?;
+        let new = self.new_key(spec, &terms)?;
+        let register = register_name(&new.id)?;
+        let (new, terms, name) = (&new, &terms, register.as_str());
+        let put = |found: Option<KeyRecord>| async move {
+            let mut record = new.clone();
+            if let Some(known) = found {
+                if known.owner != record.owner {
+                    return Err(CatalogError::KeyExists);
+                }
+                (record.created_ms, record.extensions) = (known.created_ms, known.extensions);
+                record.set_terms(terms);
+            }
+            limit.write(&mut record.extensions);
+            Ok(Update::Set(self.seal(name, record).await?, ()))
+        };
+        self.registers.update_async(name, put).await
+    }
+
+    /// Creates a bucket with its protections, unless it exists.
+    ///
+    /// # Errors
+    /// As [`Catalog::create_sharded_bucket`].
+    #[boxed]
+    pub async fn declare_bucket(
+        &self,
+        name: &BucketName,
+        owner: &str,
+        declared: &DeclaredBucket,
+    ) -> Result<CreateOutcome, CatalogError> {
+        self.check_settings_level(ExtensionTag::BUCKET_ENCRYPTION.level())?;
+        self.insert_bucket(name, owner, |record| {
+            let mut record = record
+                .with_sharing(&declared.sharing)
+                .with_versioning(declared.versioning)
+                .with_policy(declared.policy.as_ref());
+            if let Some(lock) = &declared.lock {
+                record = record.with_lock(lock);
+            }
+            for (tag, encoded) in &declared.settings {
+                record.extensions.set_bytes(*tag, encoded.clone());
+            }
+            record.shard_count = declared.shards;
+            record
+        })
+        .await
+    }
+
+    /// Whether a bucket holds an object, a version or a delete marker.
+    ///
+    /// # Errors
+    /// If its register or its rows could not be read.
+    #[boxed]
+    pub async fn has_contents(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
+        match self.settled_bucket(&bucket.name).await?.record {
+            Some(record) => self.holds_objects(&record).await,
+            None => Ok(false),
+        }
+    }
+}
