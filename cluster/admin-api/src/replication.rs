@@ -1,7 +1,9 @@
 //! Remotes, and the replication of buckets to them.
 
+mod backlog;
 mod check;
 
+pub use backlog::Backlog;
 pub use check::{
     Arrival, CheckCopies, CheckedCopies, CopyEvidence, CopyFaults, LAG_MAX_MS, LinkProblem,
     PostCopyCheck, UNVERSIONED, needs_repair,
@@ -218,9 +220,12 @@ pub struct LinkInfo {
     pub parked_keys: u64,
     /// Why it is failing or paused.
     pub error: Option<String>,
-    /// Where its unsent events begin; `None` if it has sent the whole log.
+    /// Where its unsent events begin, including those of transfers under way; `None` if it has sent the whole log.
     #[serde(default)]
     pub next_unsent: Option<FeedPosition>,
+    /// How many bytes wait, and for how long; `None`: the server's release does not say.
+    #[serde(default)]
+    pub backlog: Option<Backlog>,
     /// What is known about the copy; `None`: the server's release does not say.
     #[serde(default)]
     pub evidence: Option<CopyEvidence>,
@@ -267,6 +272,7 @@ impl LinkInfo {
             (None, keys) => parts.push(format!("copying, {} keys so far", keys.unwrap_or(0))),
         }
         parts.extend(self.lag_ms.map(|ms| format!("lag {}", span(ms / 1_000))));
+        parts.extend(self.backlog.as_ref().and_then(Backlog::sentence));
         if self.parked_keys > 0 {
             parts.push(format!("keys that keep failing: {}", self.parked_keys));
         }

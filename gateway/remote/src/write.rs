@@ -7,7 +7,7 @@ use crate::object::expiry;
 use crate::request::S3Request;
 use crate::retry::Failure;
 use crate::store::{RESPONSE_TIMEOUT, header};
-use crate::xml::{parse_tree, parse_tree_as, required};
+use crate::xml::{parse_bool, parse_tree, parse_tree_as, required};
 use crate::{ObjectRef, RemoteError, RemoteStore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -17,6 +17,7 @@ use http::{HeaderMap, Method, Request, Response};
 use parking_lot::Mutex;
 use quick_xml::escape::escape;
 use ringfort_http_client::{BodyStream, HttpClient, HttpError};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::{Instant, timeout_at};
 
@@ -277,6 +278,36 @@ impl RemoteStore {
             .with(Method::PUT, payload);
         let (headers, _) = self.retry(|| self.attempt_document(&request)).await?;
         Ok(with_etag(StoredObject::of(&headers))?.etag)
+    }
+
+    /// ListParts. Returns the size and the ETag of each part, by its number.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn list_parts(
+        &self,
+        object: ObjectRef<'_>,
+        upload: &str,
+    ) -> Result<BTreeMap<usize, (u64, String)>, RemoteError> {
+        let mut parts = BTreeMap::new();
+        loop {
+            let after = parts.keys().next_back().copied().unwrap_or(0_usize);
+            let request = S3Request::object(object)
+                .query("part-number-marker", &after.to_string())
+                .query("uploadId", upload);
+            let page = self.fetch(&request, |body| parse_tree_as(&body, "ListPartsResult"));
+            let page = page.await?;
+            for part in page.all("Part") {
+                let number = required(part, "PartNumber", |it| it.parse::<u16>().ok())?;
+                let size = required(part, "Size", |it| it.parse::<u64>().ok())?;
+                let etag = required(part, "ETag", |it| Some(it.trim_matches('"').to_owned()))?;
+                parts.insert(usize::from(number), (size, etag));
+            }
+            let has_advanced = parts.keys().next_back().is_some_and(|it| *it > after);
+            if !has_advanced || page.text_of("IsTruncated").and_then(parse_bool) != Some(true) {
+                return Ok(parts);
+            }
+        }
     }
 
     /// CompleteMultipartUpload with the ETags of parts 1, 2 and so on, tried once.

@@ -168,6 +168,7 @@ impl Replicator {
             parked_keys: progress.failing_keys,
             error,
             next_unsent: (feed.backlog_batches > 0).then_some(to_position(feed.next)),
+            backlog: None,
             evidence: Some(evidence),
         };
         Ok(Some(SurveyedLink {

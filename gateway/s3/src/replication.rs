@@ -211,6 +211,8 @@ impl ReplicationRule {
 pub enum ReplicaOperation {
     /// Lists its newest versions.
     List,
+    /// Stores the body of a large object piece by piece, ahead of [`Self::Object`]. Clients see none of it.
+    Piece,
     /// Appends an object.
     Object,
     /// Appends a delete marker.
@@ -227,8 +229,9 @@ pub enum ReplicaOperation {
 
 impl ReplicaOperation {
     /// All of them.
-    pub const ALL: [Self; 7] = [
+    pub const ALL: [Self; 8] = [
         Self::List,
+        Self::Piece,
         Self::Object,
         Self::Marker,
         Self::Labels,
@@ -242,6 +245,7 @@ impl ReplicaOperation {
     pub const fn name(self) -> &'static str {
         match self {
             Self::List => "ListReplicas",
+            Self::Piece => "ReplicatePiece",
             Self::Object => "ReplicateObject",
             Self::Marker => "ReplicateDeleteMarker",
             Self::Labels => "ReplicateLabels",
@@ -255,7 +259,7 @@ impl ReplicaOperation {
     #[must_use]
     pub const fn actions(self) -> &'static [Permission] {
         match self {
-            Self::Role | Self::List | Self::Object | Self::Reinstate => {
+            Self::Role | Self::List | Self::Piece | Self::Object | Self::Reinstate => {
                 &[Permission::ReplicateObject]
             }
             Self::Marker => &[Permission::ReplicateDelete],

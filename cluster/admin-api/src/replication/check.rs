@@ -311,6 +311,7 @@ impl LinkInfo {
             parked_keys: 0,
             error: None,
             next_unsent: None,
+            backlog: None,
             evidence: Some(CopyEvidence {
                 is_recorded: true,
                 period_ms: 300_000,

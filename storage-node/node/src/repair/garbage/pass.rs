@@ -1,7 +1,7 @@
 //! One pass over one disk, step by step: rows, the tombstones found among them, chunks.
 
 use super::orphans::OwnerVerdicts;
-use super::rules::{Kind, has_turn, is_first, kind_of};
+use super::rules::{Kind, has_turn, is_first, kind_of, needs_parts};
 use super::tombstones::{DropOutcome, Tombstones, collect_partition, raise_floor};
 use super::undated::RaisedFloors;
 use super::{GarbagePace, GarbageReport};
@@ -398,7 +398,7 @@ impl Pass<'_> {
         let is_suspicious = self.is_suspicious(row.key.bucket);
         let is_open_here = || {
             let state = self.disk.own_state(&key);
-            state.is_some_and(|state| state.has_open(upload))
+            state.is_some_and(|state| needs_parts(&state, upload))
         };
         if !is_suspicious && is_open_here() {
             return;
@@ -428,7 +428,7 @@ impl Pass<'_> {
         let bucket = self.bucket_of(row.key.bucket, row.partition, key).await?;
         if !is_removed {
             let read = coordinator.read::<KeyState>(bucket, key, false).await?;
-            if read.state.is_some_and(|state| state.has_open(upload)) {
+            if read.state.is_some_and(|state| needs_parts(&state, upload)) {
                 return Ok(false);
             }
         }

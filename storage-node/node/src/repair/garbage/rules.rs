@@ -111,6 +111,11 @@ pub(super) fn is_named_here(state: &KeyState, owner: &ChunkOwner, chunk: ChunkId
     }
 }
 
+/// Whether an upload's part registers are in use. A hidden upload keeps the pieces of a replica in them.
+pub(super) fn needs_parts(state: &KeyState, upload: UploadId) -> bool {
+    state.has_open(upload) || state.rewrites().protects(BodyOwner::Upload(upload))
+}
+
 /// Whether the owner still needs the chunk.
 pub(crate) fn is_spared(owned: &Owned, chunk: ChunkId) -> bool {
     match owned {
