@@ -11,6 +11,7 @@ mod damage;
 mod definition;
 mod doctor;
 mod feed;
+mod find;
 mod identity;
 mod import;
 mod jobs;
@@ -126,6 +127,8 @@ pub(crate) enum Command {
     /// Show buckets, their usage and lifecycle rules; set quotas and rate limits
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
+    /// Find a bucket's objects by name, tag, size and date
+    Find(find::FindArgs),
     /// Add, list, test and remove the webhooks and brokers that buckets may send events to
     #[command(subcommand)]
     Target(target::TargetCommand),
@@ -185,6 +188,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Kms(command) => kms::run(command).await,
         Command::Role(command) => role::run(command).await,
         Command::Bucket(command) => bucket::run(command).await,
+        Command::Find(args) => find::run(args).await,
         Command::Target(command) => target::run(command).await,
         Command::Account(command) => quota::run(command).await,
         Command::Operator(command) => operator::run(command).await,

@@ -43,6 +43,7 @@ mod route_table;
 mod routes;
 mod s3;
 mod scrub;
+mod search;
 mod status;
 mod targets;
 #[cfg(test)]

@@ -108,7 +108,16 @@ pub(crate) fn allows(facts: &RequestFacts<'_>, bucket: &Bucket, action: &str) ->
         action: action.to_owned(),
         ..ExplainRequest::default()
     };
-    evaluate(facts, bucket, &request, false, &[]).is_ok_and(|explanation| explanation.is_allowed)
+    allows_request(facts, bucket, &request)
+}
+
+/// Whether the requester may make this request. It must be one that no object's ACL decides.
+pub(crate) fn allows_request(
+    facts: &RequestFacts<'_>,
+    bucket: &Bucket,
+    request: &ExplainRequest,
+) -> bool {
+    evaluate(facts, bucket, request, false, &[]).is_ok_and(|explanation| explanation.is_allowed)
 }
 
 /// What any plain access key of the user would be.

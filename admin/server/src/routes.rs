@@ -30,6 +30,9 @@ pub(crate) fn table() -> RouteTable {
         .add_plain(SignedIn, routes!(proxy::iam))
         .add(SignedIn, share::create)
 
+        // The handler applies the caller's policies, to each key.
+        .add(SignedIn, search::page)
+
         .add(OwnAccount(Right::ReadAccounts), quotas::accounts)
         .add(OwnAccount(Right::ReadAccounts), buckets::list)
         .add(OwnAccount(Right::ReadAccounts), keys::list)

@@ -158,7 +158,7 @@ impl RewindSummary {
 }
 
 /// A time without a zone is refused, because a wrong guess would be hours off.
-fn parse_time(text: &str) -> Result<u64, &'static str> {
+pub(super) fn parse_time(text: &str) -> Result<u64, &'static str> {
     let text = text.trim().replace(" UTC", "Z").replacen(' ', "T", 1);
     let has_zone = text
         .split_once('T')

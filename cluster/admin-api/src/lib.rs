@@ -36,6 +36,7 @@ pub mod replication;
 pub mod rewrite;
 pub mod rights;
 pub mod role;
+pub mod search;
 pub mod setup;
 pub mod target;
 pub mod tier;

@@ -20,6 +20,7 @@ mod hidden_upload;
 pub mod history;
 mod invocation;
 pub mod limits;
+pub mod list_position;
 pub mod metrics;
 pub mod multipart;
 mod mutation;
@@ -30,6 +31,7 @@ mod receipt;
 mod relabel;
 mod resume;
 mod rewind;
+pub mod search;
 pub mod stored_chunks;
 pub mod swap;
 #[cfg(test)]

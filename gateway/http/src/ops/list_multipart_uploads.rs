@@ -3,12 +3,12 @@
 //! By key, then by upload id, which begins with the upload's start time. So a marker means the same on every page, whatever was
 //! opened or ended in between.
 
-use super::list_position::after_marker;
 use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{ListQuery, Listed, ReadError};
+use ringfort_objects::list_position::after_marker;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::paging::{encodes_url, max_uploads};
 use ringfort_s3::stored_checksums;

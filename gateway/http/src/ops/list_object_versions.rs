@@ -1,13 +1,12 @@
 //! ListObjectVersions (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectVersions.html>).
 
 use super::list_objects::listed;
-use super::list_position::after_marker;
-use super::restore_object::add_restore_status;
 use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{AfterVersion, ListQuery, Listed, ListedVersion, VersionQuery};
+use ringfort_objects::list_position::after_marker;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_s3::error::S3Error;
@@ -52,14 +51,17 @@ pub(super) async fn list_object_versions(
     } else {
         add_objects(request, bucket, after, &mut page).await?;
     }
-    let objects = page
-        .versions
-        .iter_mut()
-        .filter_map(|entry| match &mut entry.what {
-            VersionEntryKind::Object(object) => Some((object, Some(entry.id.as_str()))),
-            VersionEntryKind::Marker { .. } => None,
-        });
-    add_restore_status(request, bucket, objects).await?;
+    if request.wants_details()? {
+        let objects = page
+            .versions
+            .iter_mut()
+            .filter_map(|entry| match &mut entry.what {
+                VersionEntryKind::Object(object) => Some((object, Some(entry.id.as_str()))),
+                VersionEntryKind::Marker { .. } => None,
+            })
+            .collect();
+        request.add_details(bucket, objects).await?;
+    }
     Ok(xml(list_versions(&page)))
 }
 

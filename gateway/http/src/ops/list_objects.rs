@@ -1,12 +1,11 @@
 //! ListObjects and ListObjectsV2 (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_ListObjectsV2.html>).
 
-use super::list_position::{after_key, after_marker, from_payload, to_payload};
-use super::restore_object::add_restore_status;
 use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{ListQuery, Listed};
+use ringfort_objects::list_position::{after_key, after_marker, from_payload, to_payload};
 use ringfort_s3::paging::{encodes_url, fetches_owner};
 use ringfort_s3::xml::write_list::{
     ListPage, ListV2, ListedObject, list_objects as write_v1, list_objects_v2 as write_v2,
@@ -154,8 +153,14 @@ impl ListRequest {
                 Listed::Uploads { .. } | Listed::Versions(_) => {}
             }
         }
-        let objects = page.objects.iter_mut().map(|object| (object, None));
-        add_restore_status(request, bucket, objects).await?;
+        if request.wants_details()? {
+            let objects = page
+                .objects
+                .iter_mut()
+                .map(|object| (object, None))
+                .collect();
+            request.add_details(bucket, objects).await?;
+        }
         Ok((page, last))
     }
 }
@@ -182,6 +187,8 @@ pub(super) fn listed(
             .map(|(_, is_composite)| stored_checksums::to_type(*is_composite).name()),
         storage_class: summary.storage_class,
         restore: None,
+        metadata: None,
+        tags: Vec::new(),
         owner: shows_owner.then(|| owner(&bucket.owner)),
     }
 }

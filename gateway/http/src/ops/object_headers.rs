@@ -7,10 +7,12 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::etag::ETag;
 use ringfort_s3::headers::{ResponseOverrides, write_stored};
+use ringfort_s3::names::VersionId;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::storage_class::STORAGE_CLASS;
 use ringfort_s3::time::http_date;
 use ringfort_s3::{object_lock, stored_checksums};
+use ringfort_types::id::ObjectKey;
 use ringfort_types::labels;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{ObjectHead, StoredChecksum};
@@ -36,15 +38,23 @@ impl RequestContext {
         head: &ObjectHead,
         headers: &mut HeaderMap,
     ) -> Result<(), OperationError> {
+        let named = (self.routed.key.as_ref(), self.routed.version.as_ref());
+        self.hide_restricted_of(bucket, named, head, headers).await
+    }
+
+    /// The same for another object than the request's own.
+    pub(super) async fn hide_restricted_of(
+        &self,
+        bucket: &Bucket,
+        (key, version): (Option<&ObjectKey>, Option<&VersionId>),
+        head: &ObjectHead,
+        headers: &mut HeaderMap,
+    ) -> Result<(), OperationError> {
         for (name, operation) in &RESTRICTED {
             if !headers.contains_key(name) {
                 continue;
             }
-            let read = self.access_for(
-                *operation,
-                self.routed.key.as_ref(),
-                self.routed.version.as_ref(),
-            );
+            let read = self.access_for(*operation, key, version);
             let context = self.context(bucket, &read, Some(head)).await?;
             if self
                 .permit(bucket, &read, &bucket.sharing.list, &context)

@@ -14,6 +14,7 @@ use ringfort_s3::access_list::allows::is_by_object;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::operation::Operation;
 use ringfort_types::access_list::AccessList;
+use ringfort_types::manifest::ObjectHead;
 use std::borrow::Cow;
 
 impl RequestContext {
@@ -44,15 +45,10 @@ impl RequestContext {
         }
         let access = self.access();
         match found {
-            Ok(found) => {
-                let context = self.context(bucket, &access, Some(&found.head)).await?;
-                let list = match uses_object_acl(&access) {
-                    true => &bucket.list_of(&found.head.extensions),
-                    false => &bucket.sharing.list,
-                };
-                self.permit(bucket, &access, list, &context)?;
-                Ok(found)
-            }
+            Ok(found) => match self.may_read(bucket, &access, &found.head).await? {
+                true => Ok(found),
+                false => Err(ErrorCode::AccessDenied.into()),
+            },
             Err(OperationError::Refused(error)) if is_missing(&error) => {
                 let context = self.context(bucket, &access, None).await?;
                 self.permit_missing(bucket, &access, &context).await?;
@@ -60,6 +56,21 @@ impl RequestContext {
             }
             Err(failure) => Err(failure),
         }
+    }
+
+    /// Whether a read of this very object is allowed.
+    pub(super) async fn may_read(
+        &self,
+        bucket: &Bucket,
+        access: &RequestedAccess<'_>,
+        head: &ObjectHead,
+    ) -> Result<bool, OperationError> {
+        let context = self.context(bucket, access, Some(head)).await?;
+        let list = match uses_object_acl(access) {
+            true => &bucket.list_of(&head.extensions),
+            false => &bucket.sharing.list,
+        };
+        Ok(self.permit(bucket, access, list, &context).is_ok())
     }
 
     /// The ACL that applies to an access; `None`: the object that would have it does not exist.

@@ -187,7 +187,7 @@ pub struct Checksums {
 /// Appends a name under `encoding-type=url`: every byte but letters, digits, `-`, `_`, `.`, `*` and `/` as `%XX`.
 ///
 /// A space is `%20`, never `+`: decoders that read `+` as a space and those that do not both get it right.
-fn push_url_encoded(xml: &mut String, name: &str) {
+pub(super) fn push_url_encoded(xml: &mut String, name: &str) {
     const HEX: &[u8; 16] = b"0123456789ABCDEF";
     let is_plain =
         |byte: u8| byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'*' | b'/');

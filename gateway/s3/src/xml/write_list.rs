@@ -4,7 +4,7 @@
 //! A key may hold characters that XML 1.0 cannot represent. Without `encoding-type=url` they are written as S3 writes them
 //! ([`super::escape::push_name`]); with it (every AWS SDK's listing asks for it) every parser reads them.
 
-use super::write::{Document, Owner};
+use super::write::{Document, Owner, push_url_encoded};
 use crate::restore::RestoreStatus;
 
 /// One object of a listing.
@@ -26,6 +26,10 @@ pub struct ListedObject {
     pub storage_class: Option<String>,
     /// Its restored copy, on request.
     pub restore: Option<RestoreStatus>,
+    /// Its headers by their lower-case names, for MinIO's `metadata=true`.
+    pub metadata: Option<Vec<(String, String)>>,
+    /// Its tags, likewise.
+    pub tags: Vec<(String, String)>,
     /// Its owner: always in V1, on request in V2.
     pub owner: Option<Owner>,
 }
@@ -64,7 +68,45 @@ impl ListedObject {
             }
             document.close("RestoreStatus");
         }
+        if let Some(metadata) = &self.metadata {
+            write_metadata(document, metadata);
+        }
+        if !self.tags.is_empty() {
+            document.text("UserTags", &as_query(&self.tags));
+        }
     }
+}
+
+/// MinIO makes an element of each header, and capitalizes the names of S3's own. A name that XML does not allow is left out.
+fn write_metadata(document: &mut Document, headers: &[(String, String)]) {
+    let is_plain = |c: char| c.is_ascii_alphanumeric() || "-_.".contains(c);
+    let capitalized = |word: &str| {
+        let (first, rest) = word.split_at_checked(1).unwrap_or_default();
+        first.to_ascii_uppercase() + rest
+    };
+    document.open("UserMetadata");
+    for (name, value) in headers.iter().filter(|it| it.0.chars().all(is_plain)) {
+        if name.starts_with("x-amz-") {
+            let name: String = name.split_inclusive('-').map(capitalized).collect();
+            document.text(&name, value);
+        } else {
+            document.text(name, value);
+        }
+    }
+    document.close("UserMetadata");
+}
+
+fn as_query(tags: &[(String, String)]) -> String {
+    let mut query = String::new();
+    for (key, value) in tags {
+        if !query.is_empty() {
+            query.push('&');
+        }
+        push_url_encoded(&mut query, key);
+        query.push('=');
+        push_url_encoded(&mut query, value);
+    }
+    query
 }
 
 /// What both versions of the listing have in common.
@@ -176,6 +218,8 @@ mod tests {
                 checksum_type: Some("COMPOSITE"),
                 storage_class: None,
                 restore: None,
+                metadata: None,
+                tags: Vec::new(),
                 owner: Some(Owner {
                     id: "i".into(),
                     display_name: "d".into(),
@@ -215,6 +259,28 @@ mod tests {
                 "Contents/Owner/DisplayName=d",
                 "Contents/StorageClass=STANDARD",
                 "CommonPrefixes/Prefix=a%20b/",
+            ]
+        );
+    }
+
+    #[test]
+    fn metadata_and_tags_are_written_as_minio_writes_them() {
+        let pair = |name: &str, value: &str| (name.to_owned(), value.to_owned());
+        let mut page = page(true);
+        page.objects[0].tags = vec![pair("a", "b+c"), pair("d e", "")];
+        page.objects[0].metadata = Some(vec![
+            pair("content-type", "a/b"),
+            pair("x-amz-meta-my-colour", "red"),
+            pair("x-amz-meta-no&name", "left out"),
+        ]);
+        let mut found = leaves(&list_objects_v2(&page, &ListV2::default()));
+        found.retain(|leaf| leaf.starts_with("Contents/User"));
+        assert_eq!(
+            found,
+            [
+                "Contents/UserMetadata/content-type=a/b",
+                "Contents/UserMetadata/X-Amz-Meta-My-Colour=red",
+                "Contents/UserTags=a=b%2Bc&d%20e=",
             ]
         );
     }

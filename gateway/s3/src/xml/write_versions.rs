@@ -154,6 +154,8 @@ mod tests {
                 owner: None,
                 storage_class: None,
                 restore: None,
+                metadata: None,
+                tags: Vec::new(),
             }),
         };
         let page = VersionsPage {

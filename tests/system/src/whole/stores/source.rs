@@ -103,7 +103,8 @@ impl Source {
 }
 
 impl HttpClient for Source {
-    fn send(&self, request: http::Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
+    fn send(&self, mut request: http::Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
+        super::wire::name_the_client(&mut request);
         Box::pin(async move {
             assert!(
                 matches!(*request.method(), Method::GET | Method::HEAD),

@@ -109,8 +109,15 @@ impl Wire {
     }
 }
 
+/// As the real client does. A gateway then leaves metadata out of its listings.
+pub(super) fn name_the_client(request: &mut Request<Bytes>) {
+    let agent = "ringfort/simulated".parse().expect("the value is ASCII");
+    request.headers_mut().insert("user-agent", agent);
+}
+
 impl HttpClient for Wire {
-    fn send(&self, request: Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
+    fn send(&self, mut request: Request<Bytes>, _: Limits) -> ResponseFuture<'_> {
+        name_the_client(&mut request);
         Box::pin(async move {
             let uri = request.uri().path_and_query().map_or("", |it| it.as_str());
             let line = format!("{} {uri}", request.method());

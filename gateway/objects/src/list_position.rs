@@ -4,7 +4,7 @@ use ringfort_s3::error::S3Error;
 use ringfort_wire::message::After;
 
 /// After this marker. A marker that is a folded prefix, or lies under one, stands for all keys under it: S3 skips them.
-pub(super) fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) -> After {
+pub fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) -> After {
     match folded(marker, prefix, delimiter) {
         _ if marker.is_empty() => After::Start,
         Some(folded) => After::Prefix(folded.to_owned()),
@@ -13,7 +13,7 @@ pub(super) fn after_marker(marker: &str, prefix: &str, delimiter: Option<&str>) 
 }
 
 /// After the `start-after` of ListObjectsV2, which names a key: the prefix above it is still shown for the keys that follow.
-pub(super) fn after_key(key: &str, prefix: &str, delimiter: Option<&str>) -> After {
+pub fn after_key(key: &str, prefix: &str, delimiter: Option<&str>) -> After {
     match after_marker(key, prefix, delimiter) {
         After::Prefix(folded) if folded != key => After::Key(key.to_owned()),
         after => after,
@@ -32,7 +32,7 @@ const AT: u8 = b'a';
 const PREFIX: u8 = b'p';
 
 /// A token's payload for the position after the last entry of a page.
-pub(super) fn to_payload(after: &After) -> Vec<u8> {
+pub fn to_payload(after: &After) -> Vec<u8> {
     let (tag, text) = match after {
         After::Prefix(text) => (PREFIX, text.as_str()),
         After::Key(text) => (KEY, text.as_str()),
@@ -42,7 +42,8 @@ pub(super) fn to_payload(after: &After) -> Vec<u8> {
     [&[tag], text.as_bytes()].concat()
 }
 
-pub(super) fn from_payload(payload: Vec<u8>) -> Result<After, S3Error> {
+/// The position in a payload; `InvalidArgument` if it holds none.
+pub fn from_payload(payload: Vec<u8>) -> Result<After, S3Error> {
     let refused = || {
         S3Error::invalid_argument(
             "The continuation token provided is incorrect",

@@ -1,0 +1,199 @@
+//! What a listing cannot tell: the tags and metadata of its objects, and which of them meet a search's conditions.
+//!
+//! There is no index. A page is one listing, and at most one read for each of its entries.
+
+use crate::list_position::{from_payload, to_payload};
+use crate::{Actor, Objects, System};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use ringfort_admin_api::search::{FoundObject, PAGE_KEYS_MAX, SearchPage, SearchRequest};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{ListQuery, Listed};
+use ringfort_policy::matches_wildcards;
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::labels::{self, Tags};
+use ringfort_types::manifest::ObjectHead;
+use ringfort_wire::message::{After, ListWhat};
+use ringfort_wire::task::boxed;
+
+const READS_AT_ONCE: usize = 16;
+
+/// Whether the searcher may read the tags that this key has.
+pub type MayReadTags<'a> = &'a (dyn Fn(&str, &Tags) -> bool + Sync);
+
+impl Objects {
+    /// The head of each listed key, or of the named version of it. `None` for one that was deleted after the listing.
+    #[boxed]
+    pub async fn listed_heads(
+        &self,
+        actor: &dyn Actor,
+        bucket: &Bucket,
+        listed: &[(&str, Option<&str>)],
+    ) -> Result<Vec<Option<Box<ObjectHead>>>, OperationError> {
+        let mut reads = Vec::with_capacity(listed.len());
+        for (key, version) in listed {
+            reads.push(self.listed_head(actor, bucket, key, *version).boxed());
+        }
+        let heads = stream::iter(reads).buffered(READS_AT_ONCE).boxed();
+        heads.try_collect().await
+    }
+
+    async fn listed_head(
+        &self,
+        actor: &dyn Actor,
+        bucket: &Bucket,
+        key: &str,
+        version: Option<&str>,
+    ) -> Result<Option<Box<ObjectHead>>, OperationError> {
+        let Some(key) = ObjectKey::parse(key) else {
+            return Ok(None);
+        };
+        let version = version.map(VersionId::parse).transpose()?;
+        let object = self.object(actor, bucket, &key);
+        match object.find(version.as_ref(), false).await {
+            Ok(found) => Ok(Some(found.head)),
+            Err(OperationError::Refused(error)) if error.status() < 500 => Ok(None),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Searches the next keys. The caller has [checked](SearchRequest::check) the request, and may list its prefix.
+    #[boxed]
+    pub async fn search_page<'a>(
+        &self,
+        bucket: &Bucket,
+        request: &SearchRequest,
+        may_read_tags: MayReadTags<'a>,
+    ) -> Result<SearchPage, OperationError> {
+        let after = request.after.clone().map(|it| from_payload(it.into()));
+        let query = ListQuery {
+            prefix: request.prefix.clone(),
+            after: after.transpose()?.unwrap_or(After::Start),
+            delimiter: None,
+            limit: request.keys_max.unwrap_or(PAGE_KEYS_MAX),
+            what: ListWhat::Objects,
+        };
+        let coordinator = self.coordinator();
+        let listed = coordinator.list_in_pieces(bucket.reference, &query).await?;
+        let last = listed.entries.last().map(|it| After::Key(it.name().into()));
+        let next = listed.next.or(last).filter(|_| listed.is_truncated);
+        let mut page = SearchPage {
+            examined: listed.entries.len(),
+            next: next.map(|next| String::from_utf8_lossy(&to_payload(&next)).into_owned()),
+            ..SearchPage::default()
+        };
+        for entry in listed.entries {
+            if let Listed::Object { key, summary } = entry {
+                page.objects.push(FoundObject {
+                    key,
+                    bytes: summary.size,
+                    modified_ms: summary.modified_ms,
+                    etag: summary.etag,
+                    tags: None,
+                });
+            }
+        }
+        page.objects.retain(|object| matches(request, object));
+        if request.tags.is_empty() {
+            return Ok(page);
+        }
+        let candidates = std::mem::take(&mut page.objects);
+        let keys: Vec<(&str, Option<&str>)> =
+            candidates.iter().map(|it| (&*it.key, None)).collect();
+        let heads = self.listed_heads(&System, bucket, &keys).await?;
+        for (candidate, head) in candidates.into_iter().zip(heads) {
+            let Some(head) = head else { continue };
+            let tags = labels::tags(&head.extensions);
+            if !may_read_tags(&candidate.key, &tags) {
+                page.withheld += 1;
+                continue;
+            }
+            // The key may have been overwritten since the listing.
+            let object = FoundObject {
+                key: candidate.key,
+                bytes: head.size,
+                modified_ms: head.modified_ms,
+                etag: head.etag,
+                tags: Some(tags),
+            };
+            page.objects
+                .extend(matches(request, &object).then_some(object));
+        }
+        Ok(page)
+    }
+}
+
+/// Whether an object meets the conditions, as far as it is known: its tags count only once they have been read.
+fn matches(request: &SearchRequest, object: &FoundObject) -> bool {
+    let fits = |pattern: &Option<String>, text: &str| {
+        let mut patterns = pattern.iter();
+        patterns.all(|pattern| matches_wildcards(pattern, text))
+    };
+    let mut segments = object.key.trim_end_matches('/').rsplit('/');
+    let (bytes, time_ms) = (object.bytes, object.modified_ms);
+    let has_tags = |tags: &Tags| {
+        request.tags.iter().all(|wanted| {
+            tags.iter()
+                .any(|(key, value)| *key == wanted.key && matches_wildcards(&wanted.value, value))
+        })
+    };
+    request.larger_than_bytes.is_none_or(|it| bytes > it)
+        && request.smaller_than_bytes.is_none_or(|it| bytes < it)
+        && request.modified_since_ms.is_none_or(|it| time_ms >= it)
+        && request.modified_before_ms.is_none_or(|it| time_ms < it)
+        && fits(&request.name, segments.next().unwrap_or_default())
+        && fits(&request.path, &object.key)
+        && object.tags.as_ref().is_none_or(has_tags)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use crate::PutOptions;
+    use crate::tests::{new_bucket, put_text};
+    use ringfort_admin_api::search::WantedTag;
+    use ringfort_catalog::testing::OneNode;
+    use ringfort_s3::versioning::Versioning;
+
+    #[tokio::test(start_paused = true)]
+    async fn pages_are_bounded_and_show_only_tags_that_may_be_read() {
+        let node = OneNode::default();
+        let objects = Objects::new(node.catalog());
+        let bucket = new_bucket(objects.catalog(), Versioning::Unversioned).await;
+        for (key, colour) in [
+            ("a.jpg/b.txt", "red"),
+            ("a/1.jpg", "red"),
+            ("a/2.jpg", "blue"),
+            ("a/secret.jpg", "red"),
+            ("b.jpg", "rose"),
+        ] {
+            let mut options = PutOptions::default();
+            labels::set_tags(&mut options.labels, &vec![("colour".into(), colour.into())]);
+            let key = ObjectKey::parse(key).unwrap();
+            let object = objects.object(&System, &bucket, &key);
+            put_text(object, "body", options).await.unwrap();
+        }
+        let mut request = SearchRequest {
+            name: Some("*.jpg".into()),
+            tags: vec![WantedTag {
+                key: "colour".into(),
+                value: "r*".into(),
+            }],
+            larger_than_bytes: Some(3),
+            keys_max: Some(2),
+            ..SearchRequest::default()
+        };
+        let may_read_tags = |key: &str, _: &Tags| !key.contains("secret");
+        let mut pages = Vec::new();
+        while pages.is_empty() || request.after.is_some() {
+            let page = objects.search_page(&bucket, &request, &may_read_tags).await;
+            let page = page.unwrap();
+            let keys: Vec<_> = page.objects.iter().map(|it| it.key.as_str()).collect();
+            pages.push(format!("{keys:?} {} {}", page.examined, page.withheld));
+            request.after = page.next;
+        }
+        assert_eq!(pages, [r#"["a/1.jpg"] 2 0"#, "[] 2 1", r#"["b.jpg"] 1 0"#]);
+    }
+}
