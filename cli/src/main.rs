@@ -6,10 +6,12 @@
 mod commands;
 mod input;
 mod logging;
+mod user;
 
 use clap::{CommandFactory, FromArgMatches};
 use commands::{Cli, Command};
 use failure::Failure;
+use input::stand_in::Translation;
 use ringfort_server::{failure, folder, secrets, settings};
 use std::process::ExitCode;
 
@@ -18,22 +20,32 @@ static ALLOCATOR: mimalloc::MiMalloc = mimalloc::MiMalloc;
 
 fn main() -> ExitCode {
     let words = match input::stand_in::translate(std::env::args_os().collect()) {
-        Ok(words) => words,
+        Ok(Translation::Ringfort(words)) => words,
+        Ok(Translation::Skipped(note)) => {
+            anstream::eprintln!("ringfort: {note}");
+            return ExitCode::SUCCESS;
+        }
+        Ok(Translation::Shell(arguments)) => {
+            anstream::eprintln!("ringfort: {}", input::stand_in::run_shell(&arguments));
+            return ExitCode::from(failure::USAGE);
+        }
         Err(why) => {
             anstream::eprintln!("ringfort: {why}");
             return ExitCode::from(failure::USAGE);
         }
     };
     let variables = std::env::vars_os().collect();
-    let (cli, notes) = input::command_line::parse(&Cli::command(), words, &variables)
-        .and_then(|(matches, notes)| Ok((Cli::from_arg_matches(&matches)?, notes)))
+    let (cli, matches, notes) = input::command_line::parse(&Cli::command(), words, &variables)
+        .and_then(|(matches, notes)| Ok((Cli::from_arg_matches(&matches)?, matches, notes)))
         .unwrap_or_else(|error| error.exit());
     let started = logging::start(&cli.log);
     for warning in &notes.warnings {
         tracing::warn!("{warning}");
     }
     ringfort_engine::disk::os::raise_files_max();
-    let ended = started.and_then(|()| run(cli.command));
+    let ended = started
+        .and_then(|()| user::settle(&matches))
+        .and_then(|()| run(cli.command));
     ended.unwrap_or_else(|failure| {
         let failure = notes.explain(failure);
         anstream::eprintln!("ringfort: {failure}");

@@ -21,23 +21,90 @@ pub(crate) mod probe;
 
 use crate::failure::Failure;
 use crate::secrets::GivenKeys;
-use ringfort_control::file::{self, FolderLock, Secrecy};
+use ringfort_admin_api::figures::quoted;
+use ringfort_control::file::{self, FileError, FolderLock, Secrecy};
 use ringfort_wire::environment::Environment;
+use rustix::fs::Access;
+use rustix::io::Errno;
+use rustix::process::{getegid, geteuid};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 /// Makes the folder if need be, and takes it for this process.
 pub fn open(path: &Path) -> Result<FolderLock, Failure> {
-    file::create_folder(path).map_err(Failure::start)?;
-    file::lock_folder(path)
-        .map_err(Failure::start)?
-        .ok_or_else(|| {
-            Failure::usage(format!(
-                "{} is in use by another process: stop it, or choose another --data folder",
-                path.display()
-            ))
-        })
+    let refusal = |error| with_remedy(path, error);
+    file::create_folder(path).map_err(refusal)?;
+    file::lock_folder(path).map_err(refusal)?.ok_or_else(|| {
+        Failure::usage(format!(
+            "{} is in use by another process: stop it, or choose another --data folder",
+            path.display()
+        ))
+    })
+}
+
+/// Says what to `chown`, if that is why a file of the folder cannot be used.
+pub(crate) fn with_remedy(folder: &Path, error: FileError) -> Failure {
+    match &error {
+        FileError::Io { source, .. } if source.kind() == ErrorKind::PermissionDenied => {
+            Failure::failed(format!("{error}. {}", chown_advice(folder)))
+        }
+        _ => Failure::start(error),
+    }
+}
+
+/// Refuses a folder that this user can neither write to nor create. Other faults are left to the store, which may do without it.
+pub(crate) fn check_permitted(folder: &Path) -> Result<(), Failure> {
+    let is_denied = |folder: &Path| {
+        let wanted = Access::WRITE_OK | Access::EXEC_OK;
+        let mut answers = folder.ancestors().map(|it| rustix::fs::access(it, wanted));
+        answers.find(|it| *it != Err(Errno::NOENT)) == Some(Err(Errno::ACCESS))
+    };
+    match probe::one(folder, is_denied) {
+        Some(true) => Err(Failure::failed(format!(
+            "cannot write to {}: Permission denied. {}",
+            folder.display(),
+            chown_advice(folder)
+        ))),
+        _ => Ok(()),
+    }
+}
+
+fn chown_advice(folder: &Path) -> String {
+    let (uid, gid) = (geteuid().as_raw(), getegid().as_raw());
+    let name = quoted(&folder.to_string_lossy());
+    let create = if folder.exists() {
+        String::new()
+    } else {
+        format!("mkdir -p {name} && ")
+    };
+    format!(
+        "If the folder is meant for this store, run `{create}chown -R {uid}:{gid} {name}` as root; for a container, do that to \
+         the folder that is mounted there"
+    )
+}
+
+/// Whether this is a folder with nothing in it but placeholders, such as `.gitkeep`.
+pub(crate) fn is_empty(folder: &Path) -> bool {
+    has_only(folder, is_placeholder)
+}
+
+/// Like [`is_empty`], but it may also have what `mkfs` and the `mkdir` of a bucket leave.
+pub(crate) fn holds_no_data(folder: &Path) -> bool {
+    has_only(folder, |entry| is_placeholder(entry) || is_empty(entry))
+}
+
+fn has_only(folder: &Path, is_allowed: fn(&Path) -> bool) -> bool {
+    folder.symlink_metadata().is_ok_and(|it| it.is_dir())
+        && matches!(file::names_in(folder), Ok(Some(names)) if names.iter().all(|it| is_allowed(&folder.join(it))))
+}
+
+fn is_placeholder(entry: &Path) -> bool {
+    let name = entry.file_name().unwrap_or_default().as_encoded_bytes();
+    let found = entry.symlink_metadata();
+    name.starts_with(b".")
+        && found.is_ok_and(|it| it.is_file() && (it.len() == 0 || name == b".gitignore"))
 }
 
 /// The length of a JSON file's last line, without its line break.

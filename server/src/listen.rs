@@ -60,6 +60,13 @@ pub(crate) async fn bind(flag: &str, address: SocketAddr) -> Result<TcpListener,
     })
 }
 
+/// Whether this machine has IPv6, and a listener on `[::]` gets IPv4 connections too.
+pub(crate) fn has_dual_stack() -> bool {
+    let setting =
+        ringfort_control::file::read(std::path::Path::new("/proc/sys/net/ipv6/bindv6only"));
+    matches!(setting, Ok(Some(text)) if text.starts_with(b"0"))
+}
+
 /// Where a client on this machine reaches the process.
 pub(crate) struct Endpoint {
     pub(crate) s3: Option<String>,

@@ -3,6 +3,7 @@
 //! The folder holds `server.json` (what the cluster is made of, written before anything else), and what [`crate::folder`]
 //! lists; with several nodes, a folder for each. The gateway reaches the nodes by function calls.
 
+mod bucket_folders;
 mod first_bucket;
 mod folders;
 mod home;
@@ -27,6 +28,7 @@ use crate::input::ranges;
 use crate::listen::s3::gateway_ready;
 use crate::listen::{ReadinessCheck, check_distinct, or_loopback};
 use crate::member::removed;
+use crate::run_as;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::storage::StorageSettings;
@@ -97,7 +99,8 @@ impl ProcessKind for ServerProcess {
             None => flags,
         };
         let mut variables = MinioVariables::of_process();
-        let is_minio = minio.apply(&mut args, &mut variables)?;
+        let minio_mode = minio.apply(&mut args, &mut variables)?;
+        let is_minio = minio_mode.is_some();
         let storage = StorageSettings::from(&args);
         storage.check()?;
         let folders = data_folders(&args)?;
@@ -107,8 +110,24 @@ impl ProcessKind for ServerProcess {
         let s3 = Some(("--listen", listen));
         let flags = GatewayFlags::from(&args);
         let mut plan = Plan::new(first, s3, admin_listen, flags, storage.drain())?;
+        if is_check {
+            run_as::act_in(&folders[0])?;
+        } else if run_as::is_pending() {
+            run_as::start_in(&folders, &found_by_root(&args, &variables))?;
+        }
         let home = ServerHome::find(&folders, is_check)?;
         home.path().clone_into(&mut plan.data);
+        let kept_defaults = manifest::has_minio_defaults(home.folders());
+        if kept_defaults.is_none() && !is_check {
+            manifest::refuse_minio_data(&folders)?;
+            folders
+                .iter()
+                .try_for_each(|it| folder::check_permitted(it))?;
+        }
+        if let Some(mode) = minio_mode.filter(|_| kept_defaults.unwrap_or(true)) {
+            args.has_minio_defaults = true;
+            mode.apply_open_defaults(&mut plan);
+        }
         if is_minio || variables.has(DEFAULT_BUCKETS) && !first_key::is_made(&plan.data)? {
             args.bucket.extend(variables.take_list(DEFAULT_BUCKETS));
         }
@@ -250,6 +269,9 @@ impl ProcessKind for ServerProcess {
         first_key::propose(&process.plan.data, self.key.as_ref(), gateway.catalog()).await?;
         self.is_prepared.send_replace(true);
         first_bucket::create(gateway, std::mem::take(&mut self.buckets), &process.stops).await;
+        if self.args.has_minio_defaults || self.is_minio && run_as::is_set() {
+            bucket_folders::create(gateway, self.home.folders(), &process.stops).await;
+        }
         Ok(())
     }
 
@@ -271,6 +293,9 @@ impl ProcessKind for ServerProcess {
                 .layout()
                 .map(|layout| welcome::replicas(&layout, store)),
         });
+        if self.is_minio {
+            welcome::announce_as_minio(&process.endpoint);
+        }
     }
 }
 
@@ -302,6 +327,20 @@ impl ServerProcess {
             }));
         }
     }
+}
+
+/// What another user may not find, as changes to the environment. A hidden `~/.minio/certs` would turn TLS off without a word.
+fn found_by_root(args: &ServerArgs, variables: &MinioVariables) -> Vec<(String, Option<String>)> {
+    let mut changes = variables.key_without_files();
+    if let ([certificate], [key]) = (&args.tls_cert[..], &args.tls_key[..]) {
+        let files = [
+            ("RINGFORT_TLS_CERT", certificate),
+            ("RINGFORT_TLS_KEY", key),
+        ];
+        changes
+            .extend(files.map(|(name, file)| (name.to_owned(), Some(file.display().to_string()))));
+    }
+    changes
 }
 
 /// The folders of `--data`, with their ranges expanded.

@@ -5,7 +5,7 @@
 //! unknown key in a file is rejected: a setting that has no effect is worse than none.
 
 pub mod gateway;
-mod gateway_config;
+pub(crate) mod gateway_config;
 pub mod kms;
 pub(crate) mod minio_variables;
 mod oidc;

@@ -1,8 +1,11 @@
-//! The container image has one program, but MinIO's compose files also run `minio`, `mc`, `curl` and `sh`. The image links these
-//! names to `ringfort`, which turns their usual health checks and entry points into its own commands, and refuses all else.
+//! MinIO's compose files run `minio`, `mc`, `curl` and `bash` in the server's image. Our images link these names to `ringfort`, and
+//! the minimal one also `sh` and `timeout`. It turns their usual health checks and entry points into its own commands, and refuses
+//! all else with the way out.
 
 use std::ffi::OsString;
+use std::os::unix::process::CommandExt as _;
 use std::path::Path;
+use std::process::Command;
 
 const NAMES: [&str; 7] = [
     "bash",
@@ -13,29 +16,66 @@ const NAMES: [&str; 7] = [
     "sh",
     "timeout",
 ];
-const REFUSAL: &str = "this image has no shell or other tools, and understands only MinIO's usual health checks and entry points. \
-    Run `ringfort ready` as a health check, `ringfort server` as the command, and mc from its own image";
+const SHELL: &str = "/bin/sh";
+const NO_SHELL: &str = "this image has no shell or other tools, and understands only MinIO's usual health checks and entry points. \
+    Run `ringfort ready` as a health check and `ringfort server` as the command, or use the image without -minimal";
+const NO_MC: &str = "this image has no real mc, only a stand-in for `mc ready`. Run mc from its own image, or mount its binary at \
+    /usr/local/bin/mc. To do without it, name buckets in MINIO_DEFAULT_BUCKETS, or declare buckets, users and policies in a file \
+    for `ringfort apply`";
+const NO_CURL: &str = "this image has no real curl, only a stand-in for health checks. Use wget, or run curl from its own image";
+const NO_ALIAS: &str = "skipping `mc alias set`: this image's mc is a stand-in, whose `mc ready` asks the local server";
 
-/// Ringfort's command line for this one, the program's name included.
-pub(crate) fn translate(mut words: Vec<OsString>) -> Result<Vec<OsString>, &'static str> {
+/// What a command line comes to.
+pub(crate) enum Translation {
+    /// Ringfort's command line, the program's name included.
+    Ringfort(Vec<OsString>),
+    /// The arguments of a `bash` that is no health check, for [`run_shell`].
+    Shell(Vec<OsString>),
+    /// Nothing to do but to say so.
+    Skipped(&'static str),
+}
+
+/// Reads a command line, the program's name included.
+pub(crate) fn translate(mut words: Vec<OsString>) -> Result<Translation, &'static str> {
     // MinIO's entry point takes the command with or without the program's name.
     if words.get(1).is_some_and(|word| word == "minio") {
         words.remove(1);
     }
-    if !words
-        .first()
-        .and_then(|word| word.to_str())
-        .is_some_and(|word| NAMES.contains(&program(word)))
-    {
-        return Ok(words);
+    let name = words.first().and_then(|word| word.to_str()).map(program);
+    let Some(name) = name.filter(|name| NAMES.contains(name)) else {
+        return Ok(Translation::Ringfort(words));
+    };
+    let texts: Option<Vec<_>> = words.iter().map(|word| word.to_str()).collect();
+    if let Some(translated) = texts.as_deref().and_then(command) {
+        let words = ["ringfort".to_owned()].into_iter().chain(translated);
+        return Ok(Translation::Ringfort(words.map(OsString::from).collect()));
     }
-    let words: Option<Vec<_>> = words.iter().map(|word| word.to_str()).collect();
-    let translated = words.and_then(|words| command(&words)).ok_or(REFUSAL)?;
-    Ok(["ringfort".to_owned()]
-        .into_iter()
-        .chain(translated)
-        .map(OsString::from)
-        .collect())
+    match name {
+        "mc" if texts.as_deref().is_some_and(is_alias) => Ok(Translation::Skipped(NO_ALIAS)),
+        "mc" => Err(NO_MC),
+        "curl" => Err(NO_CURL),
+        "bash" => Ok(Translation::Shell(words[1..].to_vec())),
+        _ => Err(NO_SHELL),
+    }
+}
+
+/// Replaces this process with the image's own shell. Returns why that failed.
+pub(crate) fn run_shell(arguments: &[OsString]) -> String {
+    let error = Command::new(SHELL).args(arguments).exec();
+    format!("cannot run {SHELL}: {error}")
+}
+
+/// Whether this is the `mc` command with which health checks begin.
+fn is_alias(words: &[&str]) -> bool {
+    let words: Vec<_> = words
+        .iter()
+        .filter(|it| !it.starts_with('-'))
+        .map(|it| program(it))
+        .collect();
+    matches!(
+        words[..],
+        ["mc", "alias", "set", ..] | ["mc", "config", "host", "add", ..]
+    )
 }
 
 fn program(path: &str) -> &str {
@@ -46,10 +86,17 @@ fn command(words: &[&str]) -> Option<Vec<String>> {
     let (name, arguments) = words.split_first()?;
     let is_health_check = match (program(name), arguments) {
         ("minio" | "ringfort" | "docker-entrypoint.sh", ["minio", rest @ ..] | rest) => {
-            return Some(rest.iter().map(|word| (*word).to_owned()).collect());
+            let mut words: Vec<_> = rest.iter().map(|word| (*word).to_owned()).collect();
+            // MinIO also takes flags before the command.
+            if rest.first().is_some_and(|word| word.starts_with('-'))
+                && let Some(at) = rest.iter().position(|word| *word == "server")
+            {
+                words[..=at].rotate_right(1);
+            }
+            return Some(words);
         }
         ("exec", rest) | ("timeout", [_, rest @ ..]) => return command(rest),
-        ("sh" | "bash", ["-c" | "-ec" | "-euc", text]) => return script(text),
+        ("sh" | "bash", [flags @ .., text]) if runs_script(flags) => return script(text),
         ("mc", _) => arguments
             .iter()
             .find(|word| !word.starts_with('-'))
@@ -62,6 +109,15 @@ fn command(words: &[&str]) -> Option<Vec<String>> {
             .any(|port| words.concat().contains(port)),
     };
     is_health_check.then(|| vec!["ready".to_owned()])
+}
+
+/// Whether a shell's flags are `-c` and those that change nothing in a plain script, in any order.
+fn runs_script(flags: &[&str]) -> bool {
+    let is_known = |flag: &&str| {
+        let letters = flag.strip_prefix('-');
+        letters.is_some_and(|letters| letters.chars().all(|it| "celux".contains(it)))
+    };
+    flags.iter().all(is_known) && flags.iter().any(|flag| flag.contains('c'))
 }
 
 fn is_local_port(url: &str) -> bool {
@@ -87,7 +143,7 @@ fn script(text: &str) -> Option<Vec<String>> {
     let mut translated = command(&steps.pop()?)?;
     for step in steps {
         match (step.as_slice(), translated.first()?.as_str()) {
-            (["mc", "alias", "set", ..], "ready") => {}
+            (words, "ready") if is_alias(words) => {}
             (["mkdir", "-p", paths @ ..] | ["mkdir", paths @ ..], "server") => {
                 for path in paths.iter().map(Path::new) {
                     let is_data =
@@ -132,8 +188,36 @@ mod tests {
     use super::*;
 
     fn shell(text: &str) -> Option<String> {
-        let words = translate(["/bin/sh", "-c", text].map(OsString::from).to_vec()).ok()?;
-        words.join(std::ffi::OsStr::new(" ")).into_string().ok()
+        run(&["/bin/sh", "-c", text]).ok()
+    }
+
+    fn run(words: &[&str]) -> Result<String, &'static str> {
+        Ok(
+            match translate(words.iter().map(OsString::from).collect())? {
+                Translation::Ringfort(words) => words
+                    .join(std::ffi::OsStr::new(" "))
+                    .to_string_lossy()
+                    .into_owned(),
+                Translation::Shell(_) => "shell".to_owned(),
+                Translation::Skipped(_) => "skipped".to_owned(),
+            },
+        )
+    }
+
+    #[test]
+    fn each_tool_does_what_it_can_and_names_the_way_out() {
+        let server = Ok("ringfort server -C /etc /data");
+        for (words, expected) in [
+            (&["sh", "-ce", "minio server -C /etc /data"][..], server),
+            (&["bash", "-e", "-c", "minio -C /etc server /data"], server),
+            (&["sh", "-e", "minio server /data"], Err(NO_SHELL)),
+            (&["bash", "-c", "echo $HOME"], Ok("shell")),
+            (&["/bin/mc", "-q", "alias", "set", "a"], Ok("skipped")),
+            (&["mc", "mb", "a/b"], Err(NO_MC)),
+            (&["curl", "http://localhost:9000/a/b"], Err(NO_CURL)),
+        ] {
+            assert_eq!(run(words), expected.map(str::to_owned), "{words:?}");
+        }
     }
 
     #[test]

@@ -15,6 +15,7 @@ use super::sharing::Sharing;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
+use ringfort_ring::level::{self, Level};
 use ringfort_s3::lifecycle::Lifecycle;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::notification::Notifications;
@@ -161,6 +162,10 @@ impl Catalog {
         owner: &str,
         configure: impl Fn(BucketRecord) -> BucketRecord,
     ) -> Result<CreateOutcome, CatalogError> {
+        // Older releases take such a bucket's register for none.
+        if name.is_reserved_by_aws() {
+            level::require("a bucket name that AWS reserves", Level(4), self.level())?;
+        }
         let register = bucket_register::register_name(name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;

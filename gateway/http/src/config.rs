@@ -18,6 +18,10 @@ pub struct GatewayConfig {
     pub region: String,
     /// Whether signatures and new buckets may name any other region, too.
     pub allow_any_region: bool,
+    /// Whether clients may create buckets with names that AWS keeps for its own features.
+    pub allow_reserved_bucket_names: bool,
+    /// Patterns for the origins whose pages may send any request, unless its bucket has CORS rules.
+    pub cors_origins: Vec<String>,
     /// Domains under which `<bucket>.<domain>` names a bucket. Empty: only path style.
     pub base_domains: Vec<String>,
     /// Whether it serves websites instead of S3. The domains above are then website domains.
@@ -81,6 +85,8 @@ impl Default for GatewayConfig {
         Self {
             region: "us-east-1".to_owned(),
             allow_any_region: false,
+            allow_reserved_bucket_names: false,
+            cors_origins: Vec::new(),
             base_domains: Vec::new(),
             is_website: false,
             allow_signature_v2: false,

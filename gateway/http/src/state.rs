@@ -104,6 +104,7 @@ impl Gateway {
             config: GatewayConfig {
                 base_domains: domains,
                 is_website: true,
+                cors_origins: Vec::new(),
                 ..self.config.clone()
             },
             verifier: Verifier::new(self.config.region.clone()),

@@ -66,6 +66,25 @@ impl CorsRequest {
         })
     }
 
+    /// The origin of the page.
+    #[must_use]
+    pub fn origin(&self) -> &str {
+        &self.origin
+    }
+
+    /// Rules that allow just this request, and let its page read every header of `answer`.
+    #[must_use]
+    pub fn own_rules(&self, answer: &HeaderMap) -> Cors {
+        let rule = CorsRule {
+            origins: vec![self.origin.clone()],
+            methods: vec![self.method.clone()],
+            headers: vec!["*".to_owned()],
+            exposed: answer.keys().map(ToString::to_string).collect(),
+            ..CorsRule::default()
+        };
+        Cors { rules: vec![rule] }
+    }
+
     /// Reads a preflight: the question whether a request may follow.
     ///
     /// # Errors

@@ -12,12 +12,15 @@ use std::fmt;
 ///
 /// - 3 to 63 bytes of `a-z`, `0-9`, `.` and `-`, the first and last a letter or digit;
 /// - no two adjacent periods, not formed as an IPv4 address;
-/// - none of the prefixes and suffixes that S3 reserves.
+/// - not the suffix `-s3alias`, which is kept for aliases of buckets.
+///
+/// Other stores allow the remaining names that AWS [reserves](Self::is_reserved_by_aws), so a bucket can have one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketName(String);
 
 const RESERVED_PREFIXES: [&str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
-const RESERVED_SUFFIXES: [&str; 5] = ["-s3alias", "--ol-s3", ".mrap", "--x-s3", "--table-s3"];
+const ALIAS_SUFFIX: &str = "-s3alias";
+const RESERVED_SUFFIXES: [&str; 4] = ["--ol-s3", ".mrap", "--x-s3", "--table-s3"];
 
 impl BucketName {
     /// The name, or `InvalidBucketName`.
@@ -27,6 +30,13 @@ impl BucketName {
         } else {
             Err(S3Error::new(ErrorCode::InvalidBucketName).with_extra("BucketName", text))
         }
+    }
+
+    /// Whether AWS keeps the name for its own features.
+    #[must_use]
+    pub fn is_reserved_by_aws(&self) -> bool {
+        RESERVED_PREFIXES.iter().any(|it| self.0.starts_with(it))
+            || RESERVED_SUFFIXES.iter().any(|it| self.0.ends_with(it))
     }
 
     /// The name as text.
@@ -65,12 +75,7 @@ fn is_bucket_name(text: &str) -> bool {
         && bytes.last().is_some_and(is_alphanumeric)
         && !text.contains("..")
         && !is_like_ipv4(text)
-        && !RESERVED_PREFIXES
-            .iter()
-            .any(|prefix| text.starts_with(prefix))
-        && !RESERVED_SUFFIXES
-            .iter()
-            .any(|suffix| text.ends_with(suffix))
+        && !text.ends_with(ALIAS_SUFFIX)
 }
 
 /// Four groups of one to three digits: the form alone counts, `999.999.999.999` is refused as well.
@@ -252,24 +257,21 @@ mod tests {
     }
 
     #[test]
-    fn row_73_reserved_bucket_names_are_refused() {
+    fn row_73_reserved_bucket_names_are_recognised() {
+        for name in ["a..b", "abc-s3alias"] {
+            assert!(BucketName::parse(name).is_err(), "{name}");
+        }
         for name in [
-            "a..b",
             "xn--abc",
             "sthree-abc",
             "sthree-configurator",
-            "abc-s3alias",
             "abc--ol-s3",
             "abc.mrap",
             "abc--x-s3",
             "abc--table-s3",
             "amzn-s3-demo-x",
         ] {
-            assert_eq!(
-                BucketName::parse(name).unwrap_err().code,
-                ErrorCode::InvalidBucketName,
-                "{name}"
-            );
+            assert!(BucketName::parse(name).unwrap().is_reserved_by_aws());
         }
     }
 

@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::folder;
+use crate::listen::has_dual_stack;
 use crate::listen::tls::Tls;
 use crate::settings::absolute;
 use ringfort_control::file::{self, Secrecy};
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 use tokio::net::TcpListener;
 
-const FILE: &str = "admin-endpoint.json";
+pub(crate) const FILE: &str = "admin-endpoint.json";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// How to reach a process from its own machine.
@@ -40,6 +41,10 @@ impl AdminEndpoint {
         let mut address = listener.local_addr().map_err(Failure::failed)?;
         match address.ip() {
             IpAddr::V4(ip) if ip.is_unspecified() => address.set_ip(Ipv4Addr::LOCALHOST.into()),
+            // A container often has no IPv6 address, not even ::1.
+            IpAddr::V6(ip) if ip.is_unspecified() && has_dual_stack() => {
+                address.set_ip(Ipv4Addr::LOCALHOST.into())
+            }
             IpAddr::V6(ip) if ip.is_unspecified() => address.set_ip(Ipv6Addr::LOCALHOST.into()),
             _ => {}
         }

@@ -22,8 +22,22 @@ pub(super) fn given(
         return Ok(other);
     }
     let mut remaining = variables.clone();
-    let of_minio = remaining.take_root_key();
+    let mut of_minio = remaining.take_root_key();
     let kept = folder::root_key(data)?;
+    if let Ok(Some(given)) = &mut of_minio
+        && unquote(&given.secret_key) != given.secret_key
+    {
+        match &kept {
+            // Earlier releases dropped the quotes, and the store's clients rely on that.
+            Some(kept) if kept.secret_key == unquote(&given.secret_key) => {
+                given.secret_key.clone_from(&kept.secret_key)
+            }
+            _ if variables.has("MINIO_ROOT_PASSWORD_FILE") => {}
+            _ => tracing::warn!(
+                "as in MinIO, the quotes around the root password are part of it: clients must include them"
+            ),
+        }
+    }
     let is_kept = |given: &GivenKeys| {
         kept.as_ref()
             .is_none_or(|it| it.access_key == given.access_key && it.secret_key == given.secret_key)

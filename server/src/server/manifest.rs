@@ -1,6 +1,6 @@
 //! What a folder's cluster is made of: `server.json`, written before anything else.
 
-use super::folders::check_new;
+use super::folders::{FOLDER, check_new};
 use super::settings::ServerArgs;
 use crate::failure::Failure;
 use crate::folder::{self, remembered_path};
@@ -33,6 +33,9 @@ pub(super) struct ServerManifest {
     /// contains one for each node of a cluster for trying out.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) is_store: bool,
+    /// Whether MinIO's command line has created it, in a release that then admits every web page and IPv6.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) has_minio_defaults: bool,
 }
 
 #[cfg(test)]
@@ -82,9 +85,35 @@ pub(super) fn load_or_create(
         code: wanted_code(args)?,
         partitions: shape.partitions,
         is_store: shape.is_store,
+        has_minio_defaults: args.has_minio_defaults,
     };
     folder::write_json(&folders[0].join("server.json"), &made, Secrecy::Plain)?;
     Ok(made)
+}
+
+/// Whether the store in `folders` has [MinIO's defaults](ServerManifest::has_minio_defaults); `None` if there is no store yet.
+pub(super) fn has_minio_defaults(folders: &[PathBuf]) -> Option<bool> {
+    let copies = folders[1..].iter().map(|it| it.join(FOLDER));
+    let mut homes = folders[..1].iter().cloned().chain(copies);
+    homes.find_map(
+        |home| match folder::read_json::<ServerManifest>(&home.join("server.json")) {
+            Ok(made) => made.map(|made| made.has_minio_defaults),
+            // The start reports or repairs that.
+            Err(_) => Some(false),
+        },
+    )
+}
+
+/// A user who swaps the image and keeps the volume would otherwise get an empty store, and think the objects are lost.
+pub(super) fn refuse_minio_data(folders: &[PathBuf]) -> Result<(), Failure> {
+    match folders.iter().find(|it| it.join(".minio.sys").exists()) {
+        None => Ok(()),
+        Some(folder) => Err(Failure::usage(format!(
+            "{} contains MinIO's data, which Ringfort cannot read: choose another --data folder, then copy everything from the \
+             running MinIO with `ringfort import`",
+            folder.display()
+        ))),
+    }
 }
 
 /// Refuses settings that a start would refuse, by what is in the folder or would be made there. Returns whether it is a store.
@@ -141,14 +170,7 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<FolderState, Failure> 
             data.display()
         )));
     }
-    // A user who swaps the image and keeps the volume would otherwise get an empty store, and think the objects are lost.
-    if let Some(folder) = folders.iter().find(|it| it.join(".minio.sys").exists()) {
-        return Err(Failure::usage(format!(
-            "{} contains MinIO's data, which Ringfort cannot read: choose another --data folder, then copy everything from the \
-             running MinIO with `ringfort import`",
-            folder.display()
-        )));
-    }
+    refuse_minio_data(folders)?;
     check_new(folders)?;
     Ok(FolderState::Nothing)
 }

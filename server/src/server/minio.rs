@@ -7,22 +7,26 @@ use super::{DEFAULT_DATA, ServerArgs};
 use crate::failure::Failure;
 use crate::folder;
 use crate::input::{paths, ranges, text};
+use crate::listen::has_dual_stack;
+use crate::settings::gateway_config::is_origin_pattern;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::{absolute, listen_at};
+use crate::startup::Plan;
 use clap::Args;
 use ringfort_control::file::Secrecy;
-use std::net::{SocketAddr, ToSocketAddrs as _};
+use std::net::{Ipv6Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
 
 /// Tells commands in a container which folders its server uses instead of `RINGFORT_DATA`.
 const REDIRECT_FILE: &str = "server-folders.json";
 const BITNAMI_DATA: &str = "/bitnami/minio/data";
+const CORS_ORIGINS: &str = "MINIO_API_CORS_ALLOW_ORIGIN";
 const S3_PORT: u16 = 9000;
 
 #[derive(Args, Clone, Debug, Default)]
 pub(crate) struct MinioArgs {
-    /// MinIO's form of --data. It makes `--listen :9000`, --allow-any-region and --allow-signature-v2 the defaults, as do
-    /// MinIO's flags
+    /// MinIO's form of --data. It makes `--listen :9000`, --allow-any-region, --allow-reserved-bucket-names and
+    /// --allow-signature-v2 the defaults, as do MinIO's flags. A store that is created so also gets `--cors-origin '*'` and IPv6
     #[arg(value_name = "FOLDER")]
     folders: Vec<String>,
     /// MinIO's flag for --listen
@@ -34,24 +38,52 @@ pub(crate) struct MinioArgs {
     /// MinIO's flag for a folder with public.crt and private.key [default: ~/.minio/certs]
     #[arg(long, short = 'S')]
     certs_dir: Option<PathBuf>,
+    /// MinIO's older flag for the folder above --certs-dir
+    #[arg(long, short = 'C')]
+    config_dir: Option<PathBuf>,
     #[arg(long, hide = true, aliases = ["anonymous", "json", "compat"], action = clap::ArgAction::Count)]
     quiet: u8,
 }
 
+/// What MinIO's command line has left to its defaults.
+pub(super) struct MinioMode {
+    /// Whether the S3 port and the admin port are given without a host.
+    is_hostless: [bool; 2],
+    has_no_origins: bool,
+}
+
+impl MinioMode {
+    /// Opens the server as far as MinIO is open. Only for a store that has always been so: an upgrade must not open one.
+    pub(super) fn apply_open_defaults(&self, plan: &mut Plan) {
+        if self.has_no_origins {
+            plan.gateway.cors_origins = vec!["*".to_owned()];
+        }
+        let s3 = plan.s3_listen.as_mut().map(|(_, address)| address);
+        let addresses = [s3, Some(&mut plan.admin_listen)];
+        for (address, is_hostless) in addresses.into_iter().zip(self.is_hostless) {
+            if let Some(address) = address.filter(|_| is_hostless && has_dual_stack()) {
+                address.set_ip(Ipv6Addr::UNSPECIFIED.into());
+            }
+        }
+    }
+}
+
 impl MinioArgs {
-    /// Fills in the settings that MinIO's flags and variables stand for. Returns whether this is MinIO's command line.
+    /// Fills in the settings that MinIO's flags and variables stand for. `None` if this is not MinIO's command line.
     pub(super) fn apply(
         self,
         args: &mut ServerArgs,
         variables: &mut MinioVariables,
-    ) -> Result<bool, Failure> {
+    ) -> Result<Option<MinioMode>, Failure> {
         if self.quiet > 0 {
             tracing::warn!(
                 "ignoring --quiet, --anonymous, --json and --compat: see --log-level and --log-format"
             );
         }
-        let has_flags =
-            self.address.is_some() || self.console_address.is_some() || self.certs_dir.is_some();
+        let has_flags = self.address.is_some()
+            || self.console_address.is_some()
+            || self.certs_dir.is_some()
+            || self.config_dir.is_some();
         let has_volumes = variables.has("MINIO_VOLUMES")
             && args.data.is_empty()
             && !Path::new(DEFAULT_DATA).exists();
@@ -60,12 +92,17 @@ impl MinioArgs {
             variables.read_env_file()?;
             self.set_folders(args, variables, has_flags)?;
             self.set_certificate(args)?;
-            self.set_addresses(args, variables)?;
+            let is_hostless = self.set_addresses(args, variables)?;
             set_s3(args, variables)?;
-        } else if variables.has("MINIO_ROOT") {
+            return Ok(Some(MinioMode {
+                is_hostless,
+                has_no_origins: args.cors_origin.is_empty(),
+            }));
+        }
+        if variables.has("MINIO_ROOT") {
             check_bitnami(args)?;
         }
-        Ok(is_minio)
+        Ok(None)
     }
 
     fn set_folders(
@@ -95,32 +132,43 @@ impl MinioArgs {
         Ok(())
     }
 
+    /// Returns [`MinioMode::is_hostless`].
     fn set_addresses(
         self,
         args: &mut ServerArgs,
         variables: &mut MinioVariables,
-    ) -> Result<(), Failure> {
-        for (written, flag, variable, own) in [
-            (self.address, "--address", "MINIO_ADDRESS", &mut args.listen),
+    ) -> Result<[bool; 2], Failure> {
+        let (mut is_s3_hostless, mut is_admin_hostless) = (args.listen.is_none(), false);
+        let lacks_host = |written: &str| text::unquote(written).starts_with(':');
+        for (written, flag, variable, own, is_hostless) in [
+            (
+                self.address,
+                "--address",
+                "MINIO_ADDRESS",
+                &mut args.listen,
+                &mut is_s3_hostless,
+            ),
             (
                 self.console_address,
                 "--console-address",
                 "MINIO_CONSOLE_ADDRESS",
                 &mut args.admin_listen,
+                &mut is_admin_hostless,
             ),
         ] {
             if let Some(written) = written {
+                *is_hostless = lacks_host(&written);
                 let address = address(flag, &written)?;
                 if let Some(other) = own.replace(address).filter(|other| *other != address) {
                     return Err(Failure::usage(format!(
                         "{flag} says {address}, but another setting says {other}: give one of them"
                     )));
                 }
-            } else if own.is_none() {
-                *own = variables
-                    .take(variable)
-                    .map(|written| address(variable, &written))
-                    .transpose()?;
+            } else if own.is_none()
+                && let Some(written) = variables.take(variable)
+            {
+                *is_hostless = lacks_host(&written);
+                *own = Some(address(variable, &written)?);
             }
         }
         // Like MinIO's, several servers on one machine need only differ in --address.
@@ -133,16 +181,21 @@ impl MinioArgs {
             args.admin_listen
                 .get_or_insert(SocketAddr::from(([127, 0, 0, 1], 0)));
         }
-        Ok(())
+        Ok([is_s3_hostless, is_admin_hostless])
     }
 
     fn set_certificate(&self, args: &mut ServerArgs) -> Result<(), Failure> {
-        // MinIO's image runs as root, and ours does not.
+        // MinIO's set-ups mount them for root, which our image may no longer be.
         let homes = std::env::home_dir()
             .into_iter()
             .chain(preset_folder().map(|_| PathBuf::from("/root")));
-        let default = homes
-            .map(|home| home.join(".minio/certs"))
+        let homes = homes.map(|home| home.join(".minio"));
+        let default = self
+            .config_dir
+            .iter()
+            .cloned()
+            .chain(homes)
+            .map(|config| config.join("certs"))
             .find(|folder| folder.exists());
         let Some(folder) = self.certs_dir.clone().or(default) else {
             return Ok(());
@@ -160,7 +213,7 @@ impl MinioArgs {
         if exists && args.tls_cert.is_empty() && args.tls_self_signed != Some(true) {
             args.tls_cert = vec![certificate];
             args.tls_key = vec![folder.join("private.key")];
-        } else if self.certs_dir.is_some() {
+        } else if self.certs_dir.is_some() && args.tls_cert != [certificate] {
             let why = if exists {
                 "other TLS settings are given"
             } else {
@@ -181,6 +234,20 @@ fn set_s3(args: &mut ServerArgs, variables: &mut MinioVariables) -> Result<(), F
     // Even with a region of its own, MinIO's clients ask for a bucket's location in us-east-1.
     args.allow_any_region.get_or_insert(true);
     args.allow_signature_v2.get_or_insert(true);
+    args.allow_reserved_bucket_names.get_or_insert(true);
+    if args.cors_origin.is_empty() && variables.has(CORS_ORIGINS) {
+        let origins = variables.take_list(CORS_ORIGINS).into_iter();
+        let (usable, others): (Vec<_>, Vec<_>) = origins.partition(|it| is_origin_pattern(it));
+        // MinIO has no switch for CORS, so people write a word that no origin equals.
+        for other in others {
+            tracing::warn!("`{other}` in {CORS_ORIGINS} matches no origin");
+        }
+        args.cors_origin = if usable.is_empty() {
+            vec!["none".to_owned()]
+        } else {
+            usable
+        };
+    }
     if args.base_domain.is_empty() {
         args.base_domain = variables.take_list("MINIO_DOMAIN");
     }

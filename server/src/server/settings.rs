@@ -62,5 +62,9 @@ with_gateway_settings! { with_storage_settings! {
         #[command(flatten)]
         #[serde(skip)]
         pub(super) minio: MinioArgs,
+        /// Whether a new store is to keep MinIO's open defaults.
+        #[arg(skip)]
+        #[serde(skip)]
+        pub(super) has_minio_defaults: bool,
     }
 }}

@@ -84,6 +84,13 @@ pub(super) fn print_welcome(up: &StartupSummary<'_>) {
     anstream::println!("{}", welcome(up, std::io::stdout().is_terminal()));
 }
 
+/// Testcontainers' module for Rust waits for `API:`, on either output, depending on its version.
+pub(super) fn announce_as_minio(endpoint: &Endpoint) {
+    let s3 = endpoint.s3.as_deref().unwrap_or_default();
+    anstream::println!("API: {s3}");
+    tracing::info!("API: {s3}");
+}
+
 fn welcome(up: &StartupSummary<'_>, is_terminal: bool) -> String {
     let Endpoint {
         s3,

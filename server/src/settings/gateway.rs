@@ -57,6 +57,16 @@ macro_rules! with_gateway_settings {
             #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
             #[serde(skip_serializing_if = "Option::is_none")]
             allow_any_region: Option<bool>,
+            /// Let clients create buckets with names that AWS keeps for its own features, such as NAME--table-s3
+            #[arg(long, env = "RINGFORT_ALLOW_RESERVED_BUCKET_NAMES")]
+            #[arg(num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            allow_reserved_bucket_names: Option<bool>,
+            /// An origin whose web pages may use the buckets that have no CORS rules; `*` stands for any text (repeatable)
+            /// [default: none]
+            #[arg(long, env = "RINGFORT_CORS_ORIGIN", value_delimiter = ',')]
+            #[serde(skip_serializing_if = "Vec::is_empty")]
+            cors_origin: Vec<String>,
             /// A domain for virtual-host-style requests, to `<bucket>.<domain>` (repeatable)
             #[arg(long, env = "RINGFORT_BASE_DOMAIN", value_delimiter = ',')]
             #[serde(skip_serializing_if = "Vec::is_empty")]

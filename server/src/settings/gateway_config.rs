@@ -26,6 +26,8 @@ impl GatewayFlags {
         Ok(GatewayConfig {
             region: self.region.as_ref().unwrap_or(&defaults.region).clone(),
             allow_any_region: self.allow_any_region.unwrap_or_default(),
+            allow_reserved_bucket_names: self.allow_reserved_bucket_names.unwrap_or_default(),
+            cors_origins: cors_origins(&self.cors_origin)?,
             base_domains: self.base_domain.clone(),
             allow_signature_v2: self.allow_signature_v2.unwrap_or_default(),
             allow_sse_c_over_http: self.allow_sse_c_over_http.unwrap_or_default(),
@@ -71,6 +73,26 @@ impl GatewayFlags {
             &[&self.base_domain[..], &self.website_domain].concat(),
             listeners,
         )
+    }
+}
+
+/// Whether a pattern could match what a browser sends: a scheme, a host and perhaps a port.
+pub(crate) fn is_origin_pattern(text: &str) -> bool {
+    match text.split_once("://") {
+        Some((_, host)) => !host.is_empty() && !host.contains('/'),
+        None => text == "null" || text.contains('*'),
+    }
+}
+
+fn cors_origins(given: &[String]) -> Result<Vec<String>, Failure> {
+    if given == ["none"] {
+        return Ok(Vec::new());
+    }
+    match given.iter().find(|it| !is_origin_pattern(it)) {
+        Some(wrong) => Err(Failure::usage(format!(
+            "--cors-origin {wrong}: give origins without a path, such as https://app.example.com, or `*`, or only `none`"
+        ))),
+        None => Ok(given.iter().map(|it| it.to_ascii_lowercase()).collect()),
     }
 }
 

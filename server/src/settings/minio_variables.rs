@@ -20,7 +20,7 @@ const ROOT_KEYS: [(&str, &str); 2] = [
 
 /// What to use instead, by the beginning of a variable's name.
 const ADVICE: [(&str, &str); 8] = [
-    ("MINIO_API_CORS", ": give each bucket CORS rules"),
+    ("MINIO_API_CORS", ": see --cors-origin"),
     ("MINIO_BROWSER", ": the console is always on the admin port"),
     ("MINIO_DOMAIN", ": see --base-domain"),
     ("MINIO_IDENTITY_OPENID", ": see --oidc-issuer"),
@@ -41,7 +41,14 @@ impl MinioVariables {
     pub(crate) fn of_process() -> Self {
         let mut variables = Self(BTreeMap::new());
         for (name, value) in std::env::vars_os() {
-            variables.set(&name.to_string_lossy(), &value.to_string_lossy());
+            let (name, value) = (name.to_string_lossy(), value.to_string_lossy());
+            variables.set(&name, &value);
+            // As in MinIO, only its own env file loses the quotes around a password. Clients get them from the same variable.
+            if ROOT_KEYS.iter().any(|(_, password)| *password == name)
+                && let Some(password) = variables.0.get_mut(&*name)
+            {
+                text::trim(&value).clone_into(password);
+            }
         }
         variables
     }
@@ -150,6 +157,21 @@ impl MinioVariables {
             }
         }
         Ok(None)
+    }
+
+    /// The changes to the environment that give the root user's key to a process that may not be able to read its files.
+    pub(crate) fn key_without_files(&self) -> Vec<(String, Option<String>)> {
+        let mut changes = Vec::new();
+        for name in ROOT_KEYS.into_iter().flat_map(<[&str; 2]>::from) {
+            let from_file = format!("{name}_FILE");
+            // If the file cannot be read, that process says so.
+            if self.0.contains_key(&from_file)
+                && let Ok(secret @ Some(_)) = self.clone().take_secret(name)
+            {
+                changes.extend([(name.to_owned(), secret), (from_file, None)]);
+            }
+        }
+        changes
     }
 
     /// As in MinIO, the file of `NAME_FILE` wins if it exists.

@@ -78,6 +78,10 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
         .bucket
         .as_ref()
         .ok_or(ErrorCode::InvalidBucketName)?;
+    if name.is_reserved_by_aws() && !request.gateway.config().allow_reserved_bucket_names {
+        let refusal = S3Error::new(ErrorCode::InvalidBucketName);
+        return Err(refusal.with_extra("BucketName", name.as_str()).into());
+    }
     let key = request.signer()?;
     if !may_create(request, key, name.as_str()) {
         return Err(ErrorCode::AccessDenied.into());

@@ -7,6 +7,7 @@ use http::request::Parts;
 use http::{Method, StatusCode};
 use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::refusal;
+use ringfort_policy::matches_wildcards;
 use ringfort_s3::cors::{CorsRequest, put_vary};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::host::website_bucket;
@@ -16,21 +17,40 @@ use ringfort_s3::route::bucket_of;
 /// Answers a CORS preflight request. Browsers send it without credentials.
 ///
 /// # Errors
-/// `AccessForbidden` if none of the bucket's rules allows it.
+/// `AccessForbidden` if no rule allows it.
 pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Response, S3Error> {
     let asked = CorsRequest::of_preflight(&parts.headers)?;
     let refused = |why| S3Error::with_message(ErrorCode::AccessForbidden, why);
-    let not_enabled = || refused("CORSResponse: CORS is not enabled for this bucket.");
-    let name = named_bucket(parts, gateway)?.ok_or_else(not_enabled)?;
-    // A preflight asks no storage node, so nothing would confirm the cached bucket.
-    let found = gateway.catalog().bucket_for_anyone(&name, true).await;
-    let bucket = found
-        .map_err(|error| refusal(&error.into()))?
-        .ok_or_else(|| refused("CORSResponse: Bucket not found"))?;
-    let cors = bucket.settings.cors.as_ref().ok_or_else(not_enabled)?;
+    let name = named_bucket(parts, gateway)?;
+    let bucket = match &name {
+        // A preflight asks no storage node, so nothing would confirm the cached bucket.
+        Some(name) => gateway.catalog().bucket_for_anyone(name, true).await,
+        None => Ok(None),
+    };
+    let bucket = bucket.map_err(|error| refusal(&error.into()))?;
     let mut answer = empty(StatusCode::OK);
-    cors.allow(&asked, answer.headers_mut())?;
+    let headers = answer.headers_mut();
+    match bucket.as_ref().and_then(|it| it.settings.cors.as_ref()) {
+        Some(cors) => cors.allow(&asked, headers)?,
+        None if is_allowed_by_default(gateway, &asked) => {
+            asked.own_rules(headers).allow(&asked, headers)?;
+        }
+        None if name.is_some() && bucket.is_none() => {
+            return Err(refused("CORSResponse: Bucket not found"));
+        }
+        None => {
+            return Err(refused(
+                "CORSResponse: CORS is not enabled for this bucket.",
+            ));
+        }
+    }
     Ok(answer)
+}
+
+/// Whether the gateway's own setting admits the page. It counts only where no bucket's rules do.
+fn is_allowed_by_default(gateway: &Gateway, asked: &CorsRequest) -> bool {
+    let mut patterns = gateway.config().cors_origins.iter();
+    patterns.any(|pattern| matches_wildcards(pattern, asked.origin()))
 }
 
 /// The bucket that a request addresses, whatever it asks for.
@@ -48,7 +68,7 @@ pub(super) fn named_bucket(
 
 /// A request whose answer may reach a web page or a cache.
 pub(super) struct CorsContext {
-    bucket: BucketName,
+    bucket: Option<BucketName>,
     /// `None`: it is not a cross-origin request.
     asked: Option<CorsRequest>,
 }
@@ -61,37 +81,39 @@ impl CorsContext {
         if parts.method == Method::OPTIONS || asked.is_none() && !may_be_kept {
             return None;
         }
-        let bucket = named_bucket(parts, gateway).ok().flatten()?;
-        Some(Self { bucket, asked })
+        let bucket = named_bucket(parts, gateway).ok().flatten();
+        let has_rules = bucket.is_some() || !gateway.config().cors_origins.is_empty();
+        has_rules.then_some(Self { bucket, asked })
     }
 
-    /// Adds the headers that the bucket's CORS rules call for, to errors too.
+    /// Adds the headers that the bucket's CORS rules call for, or else the gateway's; to errors too.
     pub(super) async fn add_cors_headers(self, gateway: &Gateway, answer: &mut Response) {
         let catalog = gateway.catalog();
-        let status = answer.status();
-        let found = match (&self.asked, status.as_u16()) {
-            (None, _) | (_, 500..) => Ok(catalog.remembered_bucket(&self.bucket)),
+        let found = match (&self.bucket, &self.asked, answer.status().as_u16()) {
+            (None, _, _) => Ok(None),
+            (Some(name), None, _) | (Some(name), _, 500..) => Ok(catalog.remembered_bucket(name)),
             // The request may have been refused before the bucket was checked, so the cached bucket may be stale.
-            (_, 400 | 403) => catalog.bucket_for_anyone(&self.bucket, true).await,
-            _ => catalog.bucket_for_anyone(&self.bucket, false).await,
+            (Some(name), _, 400 | 403) => catalog.bucket_for_anyone(name, true).await,
+            (Some(name), _, _) => catalog.bucket_for_anyone(name, false).await,
         };
         let bucket = match found {
             Ok(bucket) => bucket,
-            Err(CatalogError::Busy) => None,
+            Err(CatalogError::Busy) => return,
             Err(error) => {
-                tracing::warn!(bucket = %self.bucket, %error, "cannot read the CORS rules; answering without CORS headers");
-                None
+                let bucket = self.bucket.as_ref().map(BucketName::as_str);
+                tracing::warn!(bucket, %error, "cannot read the CORS rules; answering without CORS headers");
+                return;
             }
         };
-        let Some(cors) = bucket
-            .as_ref()
-            .and_then(|bucket| bucket.settings.cors.as_ref())
-        else {
-            return;
-        };
-        match &self.asked {
-            Some(asked) => cors.tell(asked, answer.headers_mut()),
-            None => put_vary(answer.headers_mut()),
+        let cors = bucket.as_ref().and_then(|it| it.settings.cors.as_ref());
+        let headers = answer.headers_mut();
+        match (cors, &self.asked) {
+            (Some(cors), Some(asked)) => cors.tell(asked, headers),
+            (None, Some(asked)) if is_allowed_by_default(gateway, asked) => {
+                asked.own_rules(headers).tell(asked, headers);
+            }
+            (None, _) if gateway.config().cors_origins.is_empty() => {}
+            _ => put_vary(headers),
         }
     }
 }

@@ -81,7 +81,7 @@ impl Source {
             .iter()
             .map(|(name, value)| (*name, value.as_str()))
             .collect();
-        let headers: Vec<_> = ["range", "x-amz-checksum-mode"]
+        let headers: Vec<_> = ["range", "user-agent", "x-amz-checksum-mode"]
             .into_iter()
             .filter_map(|name| Some((name, request.headers().get(name)?.to_str().ok()?)))
             .collect();
