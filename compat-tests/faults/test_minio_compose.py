@@ -96,9 +96,9 @@ def test_minios_routes_hide_no_objects(container):
 
 
 def test_mc_admin_learns_the_command(container):
-    status, body = container.get("/minio/admin/v3/list-users", Authorization="AWS4-HMAC-SHA256 Credential=a/20260101//s3/aws4_request")
+    status, body = container.get("/minio/admin/v3/heal/", Authorization="AWS4-HMAC-SHA256 Credential=a/20260101//s3/aws4_request")
     assert status == 501
-    assert "`ringfort user`" in json.loads(body)["Message"]
+    assert "`ringfort repair`" in json.loads(body)["Message"]
 
 
 def test_only_unused_variables_get_a_warning(container):

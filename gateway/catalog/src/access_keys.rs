@@ -3,12 +3,13 @@
 use super::Catalog;
 use super::error::CatalogError;
 use super::identities::{KeyTerms, Principal, iam_arn};
-use super::key_rules::check_id;
+use super::key_rules::{check_id, check_secret};
 use super::rate_limit::RateLimit;
 use super::record::KeyRecord;
 use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue, Update};
 use super::role::Role;
 use super::session::Session;
+use super::shared_limit::SharedLimit;
 use ringfort_kms::KmsError;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
@@ -266,6 +267,55 @@ impl Catalog {
         self.change_key(id, |_, terms| terms.is_inactive = !is_active)
             .await?;
         self.settle_keys().await
+    }
+
+    /// Changes the terms of this very key, and replaces its secret if one is given. The caller finally calls
+    /// [`Catalog::settle_keys`].
+    ///
+    /// `shared`: the requester's rate limit. It passes to a key without one, if the requester now knows its secret or enables it.
+    ///
+    /// # Errors
+    /// `NoSuchKey`, also if another key has taken its id; `Invalid`; or if the register could not be changed.
+    #[boxed]
+    pub async fn edit_key(
+        &self,
+        key: &AccessKey,
+        secret: Option<&str>,
+        shared: Option<SharedLimit>,
+        edit: &(dyn Fn(&mut KeyTerms) + Send + Sync),
+    ) -> Result<(), CatalogError> {
+        self.require(ExtensionTag::KEY_TERMS, "changing a key")?;
+        secret.map(check_secret).transpose()?;
+        let register = register_name(&key.id)?;
+        for _ in 0..ATTEMPTS_MAX {
+            let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
+            let is_same = |it: &KeyRecord| it.owner == key.owner && it.created_ms == key.created_ms;
+            let stored = found.record.clone().filter(is_same);
+            let stored = stored.ok_or(CatalogError::NoSuchKey)?;
+            let before = self.unseal(&register, stored).await?;
+            let (mut record, old) = (before.clone(), to_key(before)?);
+            let mut terms = old.terms.clone();
+            edit(&mut terms);
+            self.check_document_levels(terms.policy.as_deref())?;
+            if let Some(shared) = &shared
+                && old.rate_limit.is_none()
+                && (secret.is_some() || old.terms.is_inactive && !terms.is_inactive)
+            {
+                shared.limit.write(&mut record.extensions);
+                terms.limit_holder = Some(shared.holder.clone());
+            }
+            record.secret = secret.unwrap_or(&old.secret).to_owned();
+            if terms == old.terms && record.secret == old.secret {
+                return Ok(());
+            }
+            record.set_terms(&terms);
+            let sealed = self.seal(&register, record).await?;
+            let swapping = self.registers.swap(&register, &found, Some(&sealed));
+            if swapping.await? == CasOutcome::Done {
+                return Ok(());
+            }
+        }
+        Err(CatalogError::Busy)
     }
 
     /// Changes a key's record and its terms. A caller that changes the key's rights must then call `settle_keys`.

@@ -77,7 +77,7 @@ pub use identities::{
 pub use identities::{
     IdentityRights, LINKS_MAX, POLICIES_MAX, count_max, is_name_char, name_bytes_max,
 };
-pub use identities::{KEYS_MAX, QUOTAS, SessionSeed, iam_arn, read_role_arn};
+pub use identities::{KEYS_MAX, KeyNotes, QUOTAS, SessionSeed, iam_arn, read_role_arn};
 pub use import_jobs::{ImportPages, ImportRecord, StoredImport};
 pub use job_claim::JobClaim;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};

@@ -4,6 +4,7 @@
 //! quota every few seconds.
 
 use super::Catalog;
+use super::bucket_register::raising;
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::key_rules::check_owner;
@@ -16,6 +17,9 @@ use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 const QUOTA: Extension<Quota> = Extension::new(ExtensionTag::QUOTA);
+/// The quota that the bucket's own account has set. Any other is an operator's.
+const OWN_QUOTA: Extension<Quota> = Extension::new(OWN_QUOTA_TAG);
+const OWN_QUOTA_TAG: ExtensionTag = ExtensionTag::optional(54);
 
 const PREFIX: &str = "account/";
 
@@ -47,6 +51,13 @@ pub(super) struct AccountRecord {
 #[cfg(test)]
 ringfort_pins::pin!("catalog-quota", types: [AccountRecord], extensions: [QUOTA]);
 
+#[cfg(test)]
+mod own_pin {
+    use super::OWN_QUOTA;
+
+    ringfort_pins::pin!("catalog-own-quota", extensions: [OWN_QUOTA]);
+}
+
 impl Record for AccountRecord {
     fn extensions(&self) -> &Extensions {
         &self.extensions
@@ -75,7 +86,37 @@ impl Catalog {
         quota: Quota,
     ) -> Result<(), CatalogError> {
         let encoded = (!quota.is_none()).then(|| encode(&quota));
-        self.set_setting(bucket, ExtensionTag::QUOTA, encoded).await
+        let settings = [(ExtensionTag::QUOTA, encoded), (OWN_QUOTA_TAG, None)];
+        self.set_settings(bucket, &settings).await
+    }
+
+    /// Replaces a bucket's quota on behalf of its account, which cannot change one that an operator has set.
+    ///
+    /// # Errors
+    /// `InvalidState` if the quota is an operator's; or as [`Catalog::set_bucket_quota`].
+    #[boxed]
+    pub async fn set_own_bucket_quota(
+        &self,
+        bucket: &Bucket,
+        quota: Quota,
+    ) -> Result<(), CatalogError> {
+        self.change_rules(bucket, |record| {
+            let current = record.extensions.bytes(ExtensionTag::QUOTA);
+            let wanted = (!quota.is_none()).then_some(&quota);
+            if current == wanted.map(encode).as_deref() {
+                return Ok(None);
+            }
+            if current.is_some() && current != record.extensions.bytes(OWN_QUOTA_TAG) {
+                return Err(CatalogError::InvalidState(
+                    "An operator has set this bucket's quota: change it with `ringfort bucket`",
+                ));
+            }
+            let mut next = raising(record);
+            next.extensions.set(QUOTA, wanted);
+            next.extensions.set(OWN_QUOTA, wanted);
+            Ok(Some(next))
+        })
+        .await
     }
 
     /// An account's quota, read fresh from its register.

@@ -85,7 +85,7 @@ impl Catalog {
         self.set_settings(bucket, &[(tag, encoded)]).await
     }
 
-    async fn set_settings(
+    pub(super) async fn set_settings(
         &self,
         bucket: &Bucket,
         settings: &[(ExtensionTag, Option<Vec<u8>>)],

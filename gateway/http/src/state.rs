@@ -6,6 +6,7 @@ use crate::rate_limits::RateLimits;
 use ringfort_access::IdentityService;
 use ringfort_catalog::Catalog;
 use ringfort_coordinator::Coordinator;
+use ringfort_minio::admin::MinioAdmin;
 use ringfort_notify::Notifier;
 use ringfort_objects::Objects;
 use ringfort_objects::damage::DamageLog;
@@ -27,6 +28,7 @@ pub struct Gateway {
     notifier: Notifier,
     rate_limits: Arc<RateLimits>,
     identities: Arc<IdentityService>,
+    pub(crate) minio_admin: Arc<MinioAdmin>,
     config: GatewayConfig,
     pub(crate) verifier: Verifier,
     pub(crate) requests: Arc<Semaphore>,
@@ -76,6 +78,7 @@ impl Gateway {
                 &config.oidc_issuers,
                 &config.oidc_audiences,
             ),
+            minio_admin: MinioAdmin::new(catalog.clone()),
             catalog,
             verifier,
             requests: Arc::new(Semaphore::new(config.requests_max)),
@@ -101,6 +104,7 @@ impl Gateway {
             notifier: self.notifier.clone(),
             rate_limits: Arc::clone(&self.rate_limits),
             identities: Arc::clone(&self.identities),
+            minio_admin: Arc::clone(&self.minio_admin),
             config: GatewayConfig {
                 base_domains: domains,
                 is_website: true,

@@ -2,7 +2,7 @@
 
 mod access;
 mod condition_keys;
-mod element;
+pub(crate) mod element;
 mod lifecycle;
 
 use crate::Omission;
@@ -457,7 +457,11 @@ fn object_lock(
     ))
 }
 
-fn quota(document: &[u8], item: &str, omissions: &mut Vec<Omission>) -> Result<Quota, S3Error> {
+pub(crate) fn quota(
+    document: &[u8],
+    item: &str,
+    omissions: &mut Vec<Omission>,
+) -> Result<Quota, S3Error> {
     #[derive(Default, Deserialize)]
     #[serde(default)]
     struct Written {

@@ -15,11 +15,16 @@ mod plan;
 use crate::{IamExport, Omission};
 pub use boundary::correct_boundaries;
 use existing::Existing;
+pub(crate) use keys::expiry_ms;
 use plan::Plan;
 use ringfort_catalog::{Catalog, CatalogError};
 use std::collections::BTreeSet;
 
-const PATH_PREFIX: &str = "/minio/";
+pub(crate) const PATH_PREFIX: &str = "/minio/";
+/// The inline policy for what MinIO did without a policy.
+pub(crate) const INLINE_POLICY: &str = "minio";
+/// Marks the statement in it that stands for a group's being disabled.
+pub(crate) const DISABLED_GROUP_SID: &str = "DisabledGroup";
 
 /// Where the identities go.
 #[derive(Clone, Copy, Debug)]

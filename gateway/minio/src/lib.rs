@@ -1,10 +1,12 @@
-//! Carries identities and bucket settings over from another store: reads MinIO's exports, and translates its policies.
+//! MinIO's dialect. The import carries identities and bucket settings over with it, and the S3 port answers MinIO's clients.
 //!
 //! Where a rule has no exact translation, the result allows less and deletes less, and an [`Omission`] names it.
 //!
 //! Left out: fetching the documents, and objects.
 
+pub mod admin;
 mod bucket;
+pub mod documents;
 mod export;
 mod identities;
 mod omission;

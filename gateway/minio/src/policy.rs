@@ -5,9 +5,12 @@
 //! `Deny` more.
 
 mod actions;
+mod admin_actions;
+pub(crate) mod built_in;
 mod conditions;
 pub(crate) mod document;
 mod resources;
+mod validation;
 
 use crate::Omission;
 pub(crate) use actions::Listings;
@@ -22,6 +25,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// Ringfort allows these to whoever started an upload. MinIO does not.
 const INITIATOR_ACTIONS: [&str; 2] = ["AbortMultipartUpload", "ListMultipartUploadParts"];
+/// Marks the statements of [`initiator_denials`].
+pub(crate) const INITIATOR_SID: &str = "NotImpliedByPutObject";
 
 /// Whose policy it is.
 #[derive(Clone, Copy)]
@@ -38,6 +43,8 @@ pub(crate) enum Holder {
 pub(crate) struct Translation {
     pub(crate) statements: Vec<Value>,
     pub(crate) listings: Listings,
+    /// Whether MinIO's `admin:` actions grant their counterparts in the account. They always deny them.
+    administers: bool,
     allows_uploads: bool,
     /// Those of [`INITIATOR_ACTIONS`] that some statement does not allow along with uploads.
     withheld: BTreeSet<&'static str>,
@@ -53,7 +60,7 @@ impl Translation {
         item: &str,
         omissions: &mut Vec<Omission>,
     ) -> Self {
-        Self::try_new(policy, holder, item, omissions).unwrap_or_else(|why| {
+        Self::try_new(policy, holder, false, item, omissions).unwrap_or_else(|why| {
             let denies = document::items(&policy["Statement"])
                 .iter()
                 .any(|it| it["Effect"] != "Allow");
@@ -74,9 +81,30 @@ impl Translation {
         })
     }
 
+    /// Translates a policy that an administrator of the account sets now. The error says why it is refused.
+    pub(crate) fn of_request(
+        policy: &Value,
+        holder: Holder,
+        item: &str,
+        omissions: &mut Vec<Omission>,
+    ) -> Result<Self, String> {
+        validation::check(policy)?;
+        Self::try_new(policy, holder, true, item, omissions)
+    }
+
+    /// What a stored policy says about listings and uploads. Only one that came from MinIO withholds [`INITIATOR_ACTIONS`].
+    pub(crate) fn of_stored(policy: &Value, is_from_minio: bool) -> Self {
+        let mut translation = Self::new(policy, Holder::Identity, "", &mut Vec::new());
+        if !is_from_minio {
+            translation.withheld.clear();
+        }
+        translation
+    }
+
     fn try_new(
         policy: &Value,
         holder: Holder,
+        administers: bool,
         item: &str,
         omissions: &mut Vec<Omission>,
     ) -> Result<Self, String> {
@@ -85,7 +113,10 @@ impl Translation {
                 "a policy can have at most {POLICY_BYTES_MAX} bytes"
             ));
         }
-        let mut translation = Self::default();
+        let mut translation = Self {
+            administers,
+            ..Self::default()
+        };
         for (index, written) in document::items(&policy["Statement"]).iter().enumerate() {
             let statement = Statement::deserialize(written).map_err(|error| error.to_string())?;
             translation.add(
@@ -165,6 +196,9 @@ impl Translation {
         for (conditions, group) in &groups {
             self.write(statement, group, &resources, conditions);
         }
+        if !is_of_bucket && (self.administers || !is_allow) {
+            self.statements.extend(admin_actions::translate(statement));
+        }
         if is_allow {
             self.record_grants(statement, &resources);
             for (named, reason) in statement.replica_permissions() {
@@ -172,7 +206,8 @@ impl Translation {
                     omissions.push(Omission::skipped(item, reason));
                 }
             }
-            let foreign = statement.foreign_actions();
+            let mut foreign = statement.foreign_actions();
+            foreign.retain(|it| !self.administers || !admin_actions::grants(statement, it));
             if !foreign.is_empty() {
                 omissions.push(Omission::skipped(
                     item,
@@ -284,7 +319,7 @@ pub(crate) fn initiator_denials(policies: &[&Translation]) -> Vec<Value> {
         } else {
             ("NotResource", arns(&granted))
         };
-        json!({"Sid": "NotImpliedByPutObject", "Effect": "Deny", "Action": format!("s3:{action}"), element: resources})
+        json!({"Sid": INITIATOR_SID, "Effect": "Deny", "Action": format!("s3:{action}"), element: resources})
     };
     INITIATOR_ACTIONS
         .into_iter()

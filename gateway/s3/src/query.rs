@@ -25,6 +25,11 @@ pub struct Query {
 impl Query {
     /// Reads the raw query. In it, `+` is a space, as in S3; a plus is sent as `%2B`.
     pub fn parse(raw: &str) -> Result<Self, S3Error> {
+        Self::parse_with_lists(raw, &[TAG_KEYS, EVENTS])
+    }
+
+    /// Reads the query of an API in which only `lists` may be repeated.
+    pub fn parse_with_lists(raw: &str, lists: &[&str]) -> Result<Self, S3Error> {
         if raw.len() > URI_BYTES_MAX {
             return Err(ErrorCode::URITooLong.into());
         }
@@ -38,8 +43,7 @@ impl Query {
             }
             let (name, value) = piece.split_once('=').unwrap_or((piece, ""));
             let name = decode(name)?;
-            if ![TAG_KEYS, EVENTS].contains(&name.as_str())
-                && parameters.iter().any(|(known, _)| *known == name)
+            if !lists.contains(&name.as_str()) && parameters.iter().any(|(known, _)| *known == name)
             {
                 return Err(S3Error::invalid_argument(
                     "Conflicting query string parameters: a parameter was given more than once",

@@ -9,7 +9,7 @@ const fn actions(service: Service) -> &'static [query_api::Action] {
     match service {
         Service::Iam => iam::ACTIONS,
         Service::Sts => sts::ACTIONS,
-        Service::S3 => &[],
+        Service::S3 | Service::MinioAdmin => &[],
     }
 }
 
@@ -29,7 +29,7 @@ pub async fn dispatch(
     match service {
         Service::Iam => iam::run(action, call).await,
         Service::Sts => sts::run(action, call).await,
-        Service::S3 => Err(QueryError::no_such_action(&call.form)),
+        Service::S3 | Service::MinioAdmin => Err(QueryError::no_such_action(&call.form)),
     }
 }
 

@@ -64,7 +64,9 @@ impl Reply {
 const fn namespace(service: Service) -> &'static str {
     match service {
         Service::Sts => "https://sts.amazonaws.com/doc/2011-06-15/",
-        Service::Iam | Service::S3 => "https://iam.amazonaws.com/doc/2010-05-08/",
+        Service::Iam | Service::S3 | Service::MinioAdmin => {
+            "https://iam.amazonaws.com/doc/2010-05-08/"
+        }
     }
 }
 

@@ -1,9 +1,10 @@
-//! Writes a user or a group together with its rights, for imports. It never exists with only some of its denials.
+//! Writes what is translated from another store. A user or a group gets its rights in one step, so it never has only some of its
+//! denials.
 
 use super::change::IdentityResult;
 use super::error::IdentityError;
-use super::record::{Identity, IdentityKind, IdentityRef};
-use super::rules::{NewIdentity, check_inline};
+use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
+use super::rules::{LINKS_MAX, NewIdentity, check_inline};
 use super::store::{register, taken};
 use crate::Catalog;
 use ringfort_wire::task::boxed;
@@ -61,5 +62,65 @@ impl Catalog {
             }
             inserted => inserted.map(|()| created),
         }
+    }
+
+    /// Changes the rights of a user or a group in one step. The caller finally calls [`Catalog::settle_keys`].
+    ///
+    /// # Errors
+    /// `NoSuchEntity`, `Invalid`, `LimitExceeded`; or if the register could not be changed.
+    #[boxed]
+    pub async fn edit_rights(
+        &self,
+        identity: &Identity,
+        kind: IdentityKind,
+        edit: &(dyn Fn(&mut IdentityRights) + Send + Sync),
+    ) -> IdentityResult<Identity> {
+        let change = |identity: &mut Identity| {
+            let mut rights = IdentityRights {
+                inline: identity.inline.clone(),
+                attached: identity.attached.clone(),
+                groups: identity.groups.clone(),
+            };
+            edit(&mut rights);
+            self.check_document_levels(rights.inline.iter().map(|(_, text)| text.as_str()))?;
+            rights.inline.sort();
+            for links in [&mut rights.attached, &mut rights.groups] {
+                links.sort_by(|a, b| (&a.name, &a.id).cmp(&(&b.name, &b.id)));
+                links.dedup();
+                if links.len() > LINKS_MAX {
+                    let why = format!("The limit of {LINKS_MAX} has been reached");
+                    return Err(IdentityError::LimitExceeded(why));
+                }
+            }
+            identity.inline = rights.inline;
+            identity.attached = rights.attached;
+            identity.groups = rights.groups;
+            check_inline(identity)
+        };
+        let whose = (identity.account.as_str(), kind, identity.name.as_str());
+        let pinned = self.pinned_to(identity, kind);
+        pinned.change_identity(whose, change).await
+    }
+
+    /// Records what a policy's document was translated from, unless that document has been replaced meanwhile.
+    ///
+    /// # Errors
+    /// `NoSuchEntity`; or if the register could not be changed.
+    #[boxed]
+    pub async fn set_policy_source(
+        &self,
+        policy: &ManagedPolicy,
+        source: &str,
+    ) -> IdentityResult<ManagedPolicy> {
+        let change = |stored: &mut ManagedPolicy| {
+            if stored.document() == policy.document() {
+                stored.set_source(source);
+            }
+            Ok(())
+        };
+        let pinned = self.pinned_to_policy(policy);
+        pinned
+            .change_policy(&policy.account, &policy.name, change)
+            .await
     }
 }

@@ -1,5 +1,6 @@
 //! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
 
+use crate::CatalogError;
 use crate::record::{KeyRecord, Record, RecordError, read_extension, records};
 use ringfort_policy::account_id;
 use ringfort_types::extensions::Extension;
@@ -14,6 +15,10 @@ const BUCKET_OWNERS: Extension<BTreeMap<String, String>> =
     Extension::new(ExtensionTag::optional(51));
 /// The key whose rate limit this one shares. A release that skips this gives each key an allowance of its own.
 const LIMIT_HOLDER: Extension<String> = Extension::new(ExtensionTag::optional(80));
+/// What MinIO's clients have said about an access key. No decision depends on it.
+const KEY_NOTES: Extension<KeyNotes> = Extension::new(ExtensionTag::optional(52));
+/// The number and the creation time of a policy's version, and the document that it was translated from.
+const POLICY_SOURCE: Extension<(u32, u64, String)> = Extension::new(ExtensionTag::optional(53));
 
 /// The kinds of identity that can have policies.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -82,6 +87,13 @@ ringfort_pins::pin!(
     extensions: [KEY_TERMS, BUCKET_OWNERS, LIMIT_HOLDER],
 );
 
+#[cfg(test)]
+mod notes_pin {
+    use super::{KEY_NOTES, KeyNotes, POLICY_SOURCE};
+
+    ringfort_pins::pin!("catalog-minio-notes", types: [KeyNotes], extensions: [KEY_NOTES, POLICY_SOURCE]);
+}
+
 impl Identity {
     /// Its ARN.
     #[must_use]
@@ -147,6 +159,29 @@ impl ManagedPolicy {
         let version = self.version(self.default);
         version.map_or("", |version| &version.document)
     }
+
+    /// The document in MinIO's dialect that the default version was translated from, if it was.
+    ///
+    /// # Errors
+    /// If it cannot be decoded.
+    pub fn source(&self) -> Result<Option<String>, CatalogError> {
+        let read = read_extension(&self.extensions, POLICY_SOURCE, "its source");
+        let stored = read.map_err(|source| CatalogError::Record {
+            register: format!("the policy {}", self.name),
+            source,
+        })?;
+        let default = self.version(self.default);
+        let default = default.map(|it| (it.number, it.created_ms));
+        Ok(stored.and_then(|(number, created_ms, text)| {
+            (default == Some((number, created_ms))).then_some(text)
+        }))
+    }
+
+    pub(super) fn set_source(&mut self, text: &str) {
+        let default = self.version(self.default);
+        let source = default.map(|it| (it.number, it.created_ms, text.to_owned()));
+        self.extensions.set(POLICY_SOURCE, source.as_ref());
+    }
 }
 
 fn arn(account: &str, kind: &str, path: &str, name: &str) -> String {
@@ -180,6 +215,22 @@ pub struct KeyTerms {
     /// The id of the key whose [rate limit it shares](crate::SharedLimit). Stored in an extension of its own.
     #[serde(skip)]
     pub limit_holder: Option<String>,
+    /// Set for a service account of MinIO. Stored in an extension of its own.
+    #[serde(skip)]
+    pub notes: Option<Box<KeyNotes>>,
+}
+
+/// What MinIO's clients set on a service account, and expect to read back.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct KeyNotes {
+    /// A short name.
+    pub name: String,
+    /// A free-form description.
+    pub description: String,
+    /// The document that [`KeyTerms::policy`] was translated from.
+    pub source: Option<String>,
+    /// For a key without a user, the id of the key that it was created for.
+    pub parent: Option<String>,
 }
 
 impl KeyTerms {
@@ -207,6 +258,7 @@ impl KeyTerms {
     fn write_to(&self, extensions: &mut Extensions) {
         extensions.set(BUCKET_OWNERS, self.bucket_owners.as_ref());
         extensions.set(LIMIT_HOLDER, self.limit_holder.as_ref());
+        extensions.set(KEY_NOTES, self.notes.as_deref());
         extensions.set(KEY_TERMS, (!self.are_plain()).then_some(self));
     }
 }
@@ -221,6 +273,7 @@ impl KeyRecord {
         Ok(KeyTerms {
             bucket_owners: read_extension(&self.extensions, BUCKET_OWNERS, "its buckets")?,
             limit_holder: read_extension(&self.extensions, LIMIT_HOLDER, "its rate limit")?,
+            notes: read_extension(&self.extensions, KEY_NOTES, "its notes")?.map(Box::new),
             ..terms.unwrap_or_default()
         })
     }

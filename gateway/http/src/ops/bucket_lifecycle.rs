@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::{HeaderMap, StatusCode};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_minio::documents;
 use ringfort_objects::tier_store::TierDefinition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::lifecycle::{Lifecycle, TransitionMinimumSize};
@@ -43,6 +44,8 @@ pub(super) async fn put_bucket_lifecycle(
         made.insert(id.clone());
         id
     };
+    let tidied = documents::tidy_lifecycle(request.headers(), document)?;
+    let document = tidied.as_ref().map_or(&document[..], String::as_bytes);
     let mut lifecycle = read_lifecycle(document, smallest, new_id)?;
     if let Some(before) = &bucket.lifecycle {
         lifecycle.keep_ids(before, &made);

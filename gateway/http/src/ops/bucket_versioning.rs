@@ -8,6 +8,7 @@ use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_import::IMPORTING_HEADER;
+use ringfort_minio::documents;
 use ringfort_replication::{capabilities, incarnation};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::replication::{CAPABILITIES_HEADER, INCARNATION_HEADER, OBJECT_LOCK_HEADER};
@@ -38,6 +39,7 @@ pub(super) async fn put_bucket_versioning(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
+    documents::check_versioning(request.headers(), document)?;
     let asked = read_versioning(document, bucket.versioning)?;
     let catalog = request.gateway.catalog();
     catalog

@@ -1,58 +1,93 @@
-//! Tells `mc admin` which `ringfort` command to use.
+//! Recognises calls of MinIO's admin API, checks their signature, and passes them to [`ringfort_minio::admin`].
 
-use crate::exchange::{Response, ResponseBody};
+use super::audit::RequestLog;
+use super::guard::ConnectionState;
+use super::request::authenticate;
+use crate::exchange::{RequestBody, Response, ResponseBody};
+use crate::state::Gateway;
 use http::StatusCode;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use http::request::Parts;
+use ringfort_minio::admin::{AdminError, AdminRequest, BODY_BYTES_MAX, Reply, Route};
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::sigv4::{self, Service};
+use ringfort_wire::task::boxed;
+use sha2::{Digest as _, Sha256};
 
-/// The first word that a call's name contains decides.
-const COMMANDS: [(&str, &str); 14] = [
-    ("polic", "policy"),
-    ("service-account", "key"),
-    ("access-key", "key"),
-    ("group", "group"),
-    ("user", "user"),
-    ("quota", "bucket"),
-    ("usage", "bucket"),
-    ("heal", "repair"),
-    ("export", "backup"),
-    ("import", "import"),
-    ("kms", "kms"),
-    ("pools", "layout"),
-    ("rebalance", "layout"),
-    ("info", "status"),
-];
-
-/// The answer to a call of MinIO's admin API; `None` for S3 requests, even to a bucket named `minio`.
-pub(super) fn refuse_admin_call(parts: &Parts) -> Option<Response> {
-    let call = parts
+/// The call that a request makes, or why there is no such call; `None` for S3 requests, even to a bucket named `minio`.
+pub(super) fn admin_route(parts: &Parts) -> Option<Result<&'static Route, AdminError>> {
+    let path = parts
         .uri
         .path()
         .strip_prefix("/minio/")
         .filter(|it| it.starts_with("admin/v") || it.starts_with("kms/v"))?;
     let has = |name, part: &str| {
-        parts
-            .headers
-            .get(name)
-            .and_then(|it| it.to_str().ok())
-            .is_some_and(|it| it.contains(part))
+        let value = parts.headers.get(name).and_then(|it| it.to_str().ok());
+        value.is_some_and(|it| it.contains(part))
     };
-    // The admin client signs without a region, which no S3 client may.
-    if !has(AUTHORIZATION, "//s3/aws4_request") && !has(USER_AGENT, "madmin-go/") {
-        return None;
-    }
-    let command = COMMANDS
-        .iter()
-        .find(|(word, _)| call.contains(word))
-        .map_or("help", |(_, command)| command);
-    let message = format!(
-        "This is Ringfort, which does not have MinIO's admin API: use `ringfort {command}`"
-    );
-    let document = format!(r#"{{"Code":"NotImplemented","Message":"{message}"}}"#);
-    let mut answer = Response::new(ResponseBody::Full(document.into()));
-    *answer.status_mut() = StatusCode::NOT_IMPLEMENTED;
+    let route = Route::find(&parts.method, path);
+    // Admin clients sign without a region, which no S3 client may. Python's can be given one, and has its S3 client's name.
+    let is_admin = has(AUTHORIZATION, "//s3/aws4_request")
+        || has(USER_AGENT, "madmin-go/")
+        || has(USER_AGENT, "minio-py/") && route.is_ok();
+    is_admin.then_some(route)
+}
+
+/// Answers such a request.
+#[boxed]
+pub(super) async fn answer(
+    gateway: &Gateway,
+    connection: &ConnectionState,
+    route: Result<&'static Route, AdminError>,
+    parts: Parts,
+    incoming: RequestBody,
+    audit: &mut RequestLog,
+) -> Response {
+    let replied = match route {
+        Ok(route) => run(gateway, connection, route, parts, incoming, audit).await,
+        Err(error) => Err(error),
+    };
+    let Reply { status, body } = replied.unwrap_or_else(|error| {
+        audit.code = error.code;
+        error.reply(&audit.request_id)
+    });
+    let mut answer = Response::new(ResponseBody::Full(body.into()));
+    *answer.status_mut() = StatusCode::from_u16(status).unwrap_or(StatusCode::BAD_REQUEST);
     answer
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-    Some(answer)
+    answer
+}
+
+async fn run(
+    gateway: &Gateway,
+    connection: &ConnectionState,
+    route: &'static Route,
+    parts: Parts,
+    incoming: RequestBody,
+    audit: &mut RequestLog,
+) -> Result<Reply, AdminError> {
+    audit.operation = route.operation;
+    if !parts.headers.contains_key(AUTHORIZATION) {
+        return Err(S3Error::new(ErrorCode::AccessDenied).into());
+    }
+    let body = incoming.whole(BODY_BYTES_MAX).await?;
+    let auth = sigv4::parse_for(Service::MinioAdmin, &parts, Sha256::digest(&body).into())?;
+    // Version 2 would sign neither the query nor the body.
+    if !matches!(auth, sigv4::AuthRequest::Header(_)) {
+        let why = "MinIO's admin API needs Signature Version 4";
+        return Err(S3Error::with_message(ErrorCode::AccessDenied, why).into());
+    }
+    let (_, key) = authenticate(gateway, &auth, &parts, audit).await?;
+    connection.mark_authenticated();
+    gateway.rate_limits().enter_query(&key)?;
+    let request = AdminRequest {
+        key,
+        query: parts.uri.query().unwrap_or_default().to_owned(),
+        body,
+        headers: parts.headers,
+        origin: audit.origin,
+        request_id: audit.request_id.clone(),
+    };
+    gateway.minio_admin.run(route, request).await
 }

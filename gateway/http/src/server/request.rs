@@ -236,9 +236,8 @@ async fn handle(
     if gateway.config().is_website {
         return Ok(Box::pin(website::visit(gateway, permit, parts, audit)).await);
     }
-    if let Some(answer) = minio::refuse_admin_call(&parts) {
-        audit.code = ErrorCode::NotImplemented.as_str();
-        return Ok(answer);
+    if let Some(route) = minio::admin_route(&parts) {
+        return Ok(minio::answer(gateway, connection, route, parts, incoming, audit).await);
     }
     if let Some(service) = query::service_of(&parts, &gateway.config().base_domains) {
         // Boxed: this future holds all the state of a query API call.

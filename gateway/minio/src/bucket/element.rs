@@ -6,12 +6,12 @@ use ringfort_s3::xml::read::walk;
 use ringfort_s3::xml::tree::Element;
 
 /// A setting must be as well-formed as one that a client sends, and the walk says where it is not.
-pub(super) fn parse(document: &[u8], root: &str) -> Result<Element, S3Error> {
+pub(crate) fn parse(document: &[u8], root: &str) -> Result<Element, S3Error> {
     walk(document, LIFECYCLE_BYTES_MAX, root, |_| Ok(()))?;
     Element::parse(document).ok_or_else(|| S3Error::new(ErrorCode::MalformedXML))
 }
 
 /// Whether an element says more than that something is off.
-pub(super) fn is_set(element: &Element) -> bool {
+pub(crate) fn is_set(element: &Element) -> bool {
     !["", "false", "Disabled"].contains(&element.text.trim()) || element.children.iter().any(is_set)
 }

@@ -3,17 +3,13 @@
 
 use super::element;
 use crate::Omission;
+use crate::documents::{OWN_ACTIONS, tidy_actions, with_standard_filter};
 use ringfort_s3::error::S3Error;
 use ringfort_s3::lifecycle::{FilterPlace, Lifecycle, TransitionMinimumSize};
 use ringfort_s3::xml::lifecycle::read_lifecycle;
 use ringfort_s3::xml::tree::Element;
 
 const ROOT: &str = "LifecycleConfiguration";
-const ACTIONS: [&str; 3] = [
-    "Expiration",
-    "NoncurrentVersionExpiration",
-    "AbortIncompleteMultipartUpload",
-];
 
 pub(super) fn translate(
     document: &[u8],
@@ -79,7 +75,7 @@ fn translate_actions(rule: &mut Element, item: &str, omissions: &mut Vec<Omissio
     for name in ["Transition", "NoncurrentVersionTransition"] {
         leave_out(rule, name, "because it names a storage class of the source");
     }
-    for name in ["DelMarkerExpiration", "AllVersionsExpiration"] {
+    for name in OWN_ACTIONS {
         leave_out(rule, name, "which only MinIO has");
     }
     if let Some(expiration) = rule.child_mut("Expiration") {
@@ -96,34 +92,10 @@ fn translate_actions(rule: &mut Element, item: &str, omissions: &mut Vec<Omissio
             );
         }
     }
-    rule.children
-        .retain(|it| !ACTIONS.contains(&it.name.as_str()) || !it.children.is_empty());
-    if let Some(older) = rule.child_mut("NoncurrentVersionExpiration")
-        && older.text_at(&["NoncurrentDays"]).is_empty()
-        && !older.text_at(&["NewerNoncurrentVersions"]).is_empty()
-    {
-        older.children.push(Element {
-            text: "1".to_owned(),
-            ..Element::new("NoncurrentDays", Vec::new())
-        });
+    if tidy_actions(rule) {
         omissions.push(Omission::note(
             item,
             "surplus versions expire after one day instead of at once",
         ));
     }
-}
-
-/// Other stores allow a rule without a filter, an `And` of one condition, and an empty prefix beside other conditions.
-fn with_standard_filter(mut rule: Element) -> Element {
-    let mut conditions = rule.take("Prefix");
-    for mut filter in rule.take("Filter") {
-        conditions.extend(filter.take("And").into_iter().flat_map(|and| and.children));
-        conditions.append(&mut filter.children);
-    }
-    conditions.retain(|it| it.name != "Prefix" || !it.text.is_empty());
-    if conditions.len() > 1 {
-        conditions = vec![Element::new("And", conditions)];
-    }
-    rule.children.push(Element::new("Filter", conditions));
-    rule
 }

@@ -1,9 +1,9 @@
 //! Writes a plan to the catalog. A key is created only after all that restricts it, and removed before.
 
-use super::IamDestination;
 use super::existing::Existing;
 use super::keys::PlannedKey;
 use super::plan::{Plan, PlannedIdentity};
+use super::{INLINE_POLICY, IamDestination};
 use crate::policy::document;
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{
@@ -11,8 +11,6 @@ use ringfort_catalog::{
     NewIdentity, NewKey, Role,
 };
 use std::collections::BTreeMap;
-
-const INLINE_POLICY: &str = "minio";
 
 pub(super) async fn apply(
     catalog: &Catalog,
@@ -62,6 +60,9 @@ impl Writer<'_> {
                         .await?
                 }
             };
+            if let Some(source) = plan.sources.get(name) {
+                catalog.set_policy_source(&policy, source).await?;
+            }
             self.audit("ImportPolicy", name);
             self.policies.insert(
                 name.clone(),

@@ -91,7 +91,7 @@ pub(super) fn uses_user_name(document: &str) -> bool {
 }
 
 /// MinIO writes "never" as the first moment of 1970, or of the year 1.
-fn expiry_ms(written: Option<&str>) -> Result<Option<u64>, String> {
+pub(crate) fn expiry_ms(written: Option<&str>) -> Result<Option<u64>, String> {
     let Some(text) = written.filter(|text| !text.starts_with("0001-01-01")) else {
         return Ok(None);
     };

@@ -7,7 +7,7 @@ use super::bucket_list::{LOSES_BUCKET_LIST, lists_buckets, shows_buckets};
 use super::existing::Existing;
 use super::keys::{Parent, PlannedKey, service_terms, uses_user_name};
 use super::names::Names;
-use super::{IamDestination, IamReport};
+use super::{DISABLED_GROUP_SID, IamDestination, IamReport};
 use crate::export::{Mapping, ServiceAccount};
 use crate::policy::{Holder, Listings, Translation, document, initiator_denials};
 use crate::{IamExport, Omission};
@@ -35,6 +35,8 @@ const EXTERNAL: &str =
 #[derive(Default)]
 pub(super) struct Plan {
     pub(super) policies: BTreeMap<String, String>,
+    /// The policies as MinIO had them, for its clients to read back.
+    pub(super) sources: BTreeMap<String, String>,
     pub(super) groups: BTreeMap<String, PlannedIdentity>,
     pub(super) users: BTreeMap<String, PlannedIdentity>,
     pub(super) report: IamReport,
@@ -378,7 +380,7 @@ impl<'a> Planner<'a> {
         let mut planned = self.with_policies(self.export.group_policies.get(source))?;
         let name = self.group_names.claim(source)?;
         if !self.export.groups[source].status.is_enabled() {
-            planned.inline.push(document::deny_all("DisabledGroup"));
+            planned.inline.push(document::deny_all(DISABLED_GROUP_SID));
             self.note(
                 "group",
                 source,
@@ -426,6 +428,10 @@ impl<'a> Planner<'a> {
             omissions,
         );
         self.plan.report.policies += 1;
+        let written = self.export.policies[source].to_string();
+        if written.len() <= POLICY_BYTES_MAX {
+            self.plan.sources.insert(name.clone(), written);
+        }
         self.plan
             .policies
             .insert(name.clone(), translation.document());

@@ -68,7 +68,31 @@ pub(crate) fn write(statements: &[Value]) -> String {
     json!({"Version": "2012-10-17", "Statement": statements}).to_string()
 }
 
-/// A statement that denies all of S3. Its `Sid` tells why.
+/// A statement that denies everything. Its `Sid` tells why.
 pub(crate) fn deny_all(sid: &str) -> Value {
-    json!({"Sid": sid, "Effect": "Deny", "Action": "s3:*", "Resource": "*"})
+    json!({"Sid": sid, "Effect": "Deny", "Action": "*", "Resource": "*"})
+}
+
+/// A policy as MinIO returns it: with a list wherever one may stand, and without an empty `Sid`.
+pub(crate) fn with_lists(mut policy: Value) -> Value {
+    let listed = |value: &mut Value| *value = Value::from(items(value));
+    let Some(statements) = policy.get_mut("Statement") else {
+        return policy;
+    };
+    listed(statements);
+    let statements = statements.as_array_mut().into_iter().flatten();
+    for statement in statements.filter_map(Value::as_object_mut) {
+        statement.retain(|name, value| name != "Sid" || *value != "");
+        for (name, value) in statement {
+            match (name.as_str(), value) {
+                ("Action" | "NotAction" | "Resource" | "NotResource", value) => listed(value),
+                ("Condition", Value::Object(operators)) => {
+                    let keys = operators.values_mut().filter_map(Value::as_object_mut);
+                    keys.flat_map(|it| it.values_mut()).for_each(listed);
+                }
+                _ => {}
+            }
+        }
+    }
+    policy
 }

@@ -3,6 +3,7 @@
 //! `+` is a space here, as in every form encoding. The parameters are interpreted in `route`.
 
 use super::canonical::{decode, encode};
+use super::scope::Service;
 use crate::error::{ErrorCode, S3Error};
 
 /// The parameters of a request line, decoded, in the order sent.
@@ -72,10 +73,10 @@ impl Query {
         names.windows(2).any(|pair| pair[0] == pair[1])
     }
 
-    /// The query as MinIO's clients sign a list of events, if it has one: they do not sort its values.
-    pub(super) fn with_unsorted_events(&self) -> Option<Self> {
-        self.get(crate::query::EVENTS)?;
-        Some(Self(self.0.clone(), ValueOrder::AsSent))
+    /// The query as MinIO's clients sign it, if it may have one of their lists: they do not sort the values.
+    pub(super) fn with_unsorted_lists(&self, service: Service) -> Option<Self> {
+        let has_lists = service == Service::MinioAdmin || self.get(crate::query::EVENTS).is_some();
+        has_lists.then(|| Self(self.0.clone(), ValueOrder::AsSent))
     }
 
     /// Every parameter, known or not, but the signature itself; sorted by its encoded form.

@@ -9,6 +9,8 @@ pub enum Service {
     Iam,
     /// Temporary credentials.
     Sts,
+    /// MinIO's admin API, whose clients sign for `s3`, mostly without a region.
+    MinioAdmin,
 }
 
 impl Service {
@@ -16,14 +18,15 @@ impl Service {
     #[must_use]
     pub const fn name(self) -> &'static str {
         match self {
-            Self::S3 => "s3",
+            Self::S3 | Self::MinioAdmin => "s3",
             Self::Iam => "iam",
             Self::Sts => "sts",
         }
     }
 }
 
-/// A well-formed credential. Invariants: the service is the expected one, the day has eight digits, nothing is empty.
+/// A well-formed credential. Invariants: the service is the expected one, the day has eight digits, nothing is empty
+/// but the region of [`Service::MinioAdmin`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Credential {
     pub(super) access_key_id: String,
@@ -57,7 +60,7 @@ impl Credential {
         let is_plain = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_graphic());
         if !is_plain(access_key_id)
             || access_key_id.len() > ACCESS_KEY_ID_CHARS_MAX
-            || !is_plain(region)
+            || !(is_plain(region) || region.is_empty() && expected == Service::MinioAdmin)
         {
             return Err(FORM);
         }

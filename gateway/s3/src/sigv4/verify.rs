@@ -337,7 +337,7 @@ impl Verifier {
         };
         let is_signed_unsorted = || {
             let spelt = query
-                .with_unsorted_events()
+                .with_unsorted_lists(claim.credential.service)
                 .and_then(|query| spell(&query, &headers));
             spelt.is_some_and(|(_, text)| is_signed(&text))
         };

@@ -1,0 +1,197 @@
+//! `mc admin policy attach`, `detach`, `entities`, and the older `set`.
+
+use super::call::Call;
+use super::{AdminError, AdminResult, Reply, policies, rights};
+use ringfort_catalog::{Identity, IdentityKind, IdentityRef, IdentityRights, LINKS_MAX};
+use ringfort_s3::time::iso8601;
+use ringfort_wire::task::boxed;
+use serde::Deserialize;
+use serde_json::{Value, json};
+use std::collections::{BTreeMap, BTreeSet};
+
+#[derive(Default, Deserialize)]
+#[serde(default)]
+struct Association {
+    policies: Option<BTreeSet<String>>,
+    user: String,
+    group: String,
+}
+
+pub(super) fn policy_names(holder: &Identity) -> Vec<&str> {
+    holder.attached.iter().map(|it| it.name.as_str()).collect()
+}
+
+const fn action(kind: IdentityKind, attaches: bool) -> &'static str {
+    match (kind, attaches) {
+        (IdentityKind::Group, true) => "iam:AttachGroupPolicy",
+        (IdentityKind::Group, false) => "iam:DetachGroupPolicy",
+        (IdentityKind::User | IdentityKind::Role, true) => "iam:AttachUserPolicy",
+        (IdentityKind::User | IdentityKind::Role, false) => "iam:DetachUserPolicy",
+    }
+}
+
+/// Attaches or detaches policies.
+#[boxed]
+pub(super) async fn change(call: &mut Call, attaches: bool) -> AdminResult {
+    let asked: Association = call.encrypted_body().await?;
+    let mut names = asked.policies.unwrap_or_default();
+    let (kind, name) = match (asked.user.as_str(), asked.group.as_str()) {
+        (user, "") if !user.is_empty() && !names.is_empty() => (IdentityKind::User, user),
+        ("", group) if !group.is_empty() && !names.is_empty() => (IdentityKind::Group, group),
+        _ => {
+            let why = "Name at least one policy, and either a user or a group";
+            return Err(AdminError::invalid(why));
+        }
+    };
+    let holder = holder_of(call, kind, name, &names, attaches).await?;
+    names.retain(|name| policy_names(&holder).contains(&name.as_str()) != attaches);
+    let none = BTreeSet::new();
+    let (added, removed, field) = match attaches {
+        true => (&names, &none, "policiesAttached"),
+        false => (&none, &names, "policiesDetached"),
+    };
+    // Even if nothing is left to do: an earlier attempt may have stopped before every gateway knew.
+    apply(call, &holder, kind, added, removed).await?;
+    if names.is_empty() {
+        let (code, why) = (
+            "XMinioAdminPolicyChangeAlreadyApplied",
+            "This change has already been made",
+        );
+        return Err(AdminError::new(400, code, why));
+    }
+    let done = json!({field: names, "updatedAt": iso8601(call.now_ms())});
+    call.encrypted_reply(&done).await
+}
+
+/// Replaces all managed policies of a user or a group.
+#[boxed]
+pub(super) async fn replace(call: &mut Call) -> AdminResult {
+    let kind = match call.parameter("isGroup").as_str() {
+        "true" => IdentityKind::Group,
+        _ => IdentityKind::User,
+    };
+    let (name, listed) = (call.parameter("userOrGroup"), call.parameter("policyName"));
+    let names = listed.split(',').map(str::trim).filter(|it| !it.is_empty());
+    let wanted: BTreeSet<_> = names.map(str::to_owned).collect();
+    let holder = holder_of(call, kind, &name, &wanted, true).await?;
+    let current: BTreeSet<_> = holder.attached.iter().map(|it| it.name.clone()).collect();
+    let (added, removed) = (&wanted - &current, &current - &wanted);
+    apply(call, &holder, kind, &added, &removed).await?;
+    Ok(Reply::empty(200))
+}
+
+async fn holder_of(
+    call: &mut Call,
+    kind: IdentityKind,
+    name: &str,
+    policies: &BTreeSet<String>,
+    attaches: bool,
+) -> AdminResult<Identity> {
+    let listed = Vec::from_iter(policies.iter().map(String::as_str)).join(",");
+    call.changes(&format!("{}/{name}", kind.name()), &listed);
+    if policies.len() > LINKS_MAX {
+        let why = format!("A user or a group can have at most {LINKS_MAX} policies");
+        return Err(AdminError::invalid(why));
+    }
+    call.subject(kind, name, &[action(kind, attaches)]).await
+}
+
+/// Changes the links in one step, so that the holder never has only some of its denials.
+#[boxed]
+async fn apply(
+    call: &Call,
+    holder: &Identity,
+    kind: IdentityKind,
+    added: &BTreeSet<String>,
+    removed: &BTreeSet<String>,
+) -> AdminResult<()> {
+    let require = |policy: String, attaches: bool| {
+        let context = call.context_of(&holder.tags).with("iam:PolicyARN", policy);
+        call.require(&[action(kind, attaches)], &holder.arn(kind), &context)
+    };
+    let mut gone = holder.attached.clone();
+    gone.retain(|link| removed.contains(&link.name));
+    for link in &gone {
+        if let Some(policy) = policies::linked(call, link).await? {
+            require(policy.arn(), false)?;
+        }
+    }
+    let mut links = Vec::new();
+    for name in added {
+        let policy = policies::attachable(call, name).await?;
+        require(policy.arn(), true)?;
+        links.push(IdentityRef {
+            name: policy.name,
+            id: policy.id,
+        });
+    }
+    let edit = |rights: &mut IdentityRights| {
+        rights.attached.retain(|link| !gone.contains(link));
+        rights.attached.extend_from_slice(&links);
+    };
+    let holder = call.catalog.edit_rights(holder, kind, &edit).await?;
+    let users = match kind {
+        IdentityKind::Group => call.catalog.members(&holder).await?,
+        IdentityKind::User | IdentityKind::Role => vec![holder],
+    };
+    rights::settle(call, &users).await
+}
+
+/// The policies of the named users and groups, and the holders of the named policies. If nothing is named, those of all policies.
+#[boxed]
+pub(super) async fn entities(call: &mut Call) -> AdminResult {
+    let [of_users, of_groups, of_policies] =
+        ["user", "group", "policy"].map(|it| call.parameters(it));
+    let (catalog, account) = (&call.catalog, call.account());
+    let mut users = catalog.identities(account, IdentityKind::User).await?;
+    let mut groups = catalog.identities(account, IdentityKind::Group).await?;
+    users.retain(|it| {
+        call.require_on(&["iam:ListAttachedUserPolicies"], it, IdentityKind::User)
+            .is_ok()
+    });
+    groups.retain(|it| {
+        call.require_on(&["iam:ListAttachedGroupPolicies"], it, IdentityKind::Group)
+            .is_ok()
+    });
+    groups.retain(|it| !it.attached.is_empty());
+    let of_group = |group: &Identity| json!({"group": group.name, "policies": policy_names(group)});
+
+    let mut by_user = Vec::new();
+    for user in users.iter().filter(|it| of_users.contains(&it.name)) {
+        let is_own = |group: &&Identity| user.groups.iter().any(|link| link.id == group.id);
+        let inherited = Vec::from_iter(groups.iter().filter(is_own).map(of_group));
+        if !user.attached.is_empty() || !inherited.is_empty() {
+            let policies = policy_names(user);
+            by_user.push(
+                json!({"user": user.name, "policies": policies, "memberOfMappings": inherited}),
+            );
+        }
+    }
+    let by_group = groups.iter().filter(|it| of_groups.contains(&it.name));
+    let by_group = Vec::from_iter(by_group.map(of_group));
+
+    let wants_all = of_users.is_empty() && of_groups.is_empty() && of_policies.is_empty();
+    let mut holders = BTreeMap::<&str, [Vec<&str>; 2]>::new();
+    for (column, identities) in [&users, &groups].into_iter().enumerate() {
+        for holder in identities {
+            for policy in policy_names(holder) {
+                if wants_all || of_policies.iter().any(|it| it == policy) {
+                    holders.entry(policy).or_default()[column].push(&holder.name);
+                }
+            }
+        }
+    }
+    let by_policy: Value = holders
+        .iter()
+        .map(
+            |(policy, [users, groups])| json!({"policy": policy, "users": users, "groups": groups}),
+        )
+        .collect();
+    let found = json!({
+        "timestamp": iso8601(call.now_ms()),
+        "userMappings": by_user,
+        "groupMappings": by_group,
+        "policyMappings": by_policy,
+    });
+    call.encrypted_reply(&found).await
+}

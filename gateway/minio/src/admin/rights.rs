@@ -1,0 +1,174 @@
+//! The inline policies that stand for what MinIO does without a policy: disabling, and withholding the rights of an upload's
+//! initiator.
+
+use super::AdminResult;
+use super::call::Call;
+use super::policies::{linked, shown};
+use crate::identities::{DISABLED_GROUP_SID, INLINE_POLICY, PATH_PREFIX};
+use crate::policy::{INITIATOR_SID, Listings, Translation, document, initiator_denials};
+use ringfort_catalog::{Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights};
+use ringfort_wire::task::boxed;
+use serde_json::Value;
+use std::collections::BTreeMap;
+
+/// Denies a disabled user or group everything. Unlike switching keys off, this covers future keys, and leaves each service account
+/// its own status.
+const DISABLED_POLICY: &str = "minio-disabled";
+
+pub(super) fn is_enabled(identity: &Identity) -> bool {
+    let inline = &identity.inline;
+    !inline.iter().any(|(name, _)| name == DISABLED_POLICY)
+        && !own_statements(inline).any(|it| it["Sid"] == DISABLED_GROUP_SID)
+}
+
+/// The caller settles the keys.
+pub(super) async fn set_enabled(
+    call: &Call,
+    identity: &Identity,
+    kind: IdentityKind,
+    is_enabled: bool,
+) -> AdminResult<()> {
+    let edit = |rights: &mut IdentityRights| {
+        rights.inline.retain(|(name, _)| name != DISABLED_POLICY);
+        if is_enabled {
+            replace_statements(rights, DISABLED_GROUP_SID, &[]);
+        } else {
+            let text = document::write(&[document::deny_all("Disabled")]);
+            rights.inline.push((DISABLED_POLICY.to_owned(), text));
+        }
+    };
+    call.catalog.edit_rights(identity, kind, &edit).await?;
+    Ok(())
+}
+
+/// Derives these users' [`initiator_denials`] again, and returns once every gateway enforces their rights.
+#[boxed]
+pub(super) async fn settle(call: &Call, users: &[Identity]) -> AdminResult<()> {
+    let mut known = PolicyCache::default();
+    for user in users {
+        let policies = known.of_user(call, user).await?;
+        let denials = initiator_denials(&Vec::from_iter(policies.iter().map(|it| &it.translation)));
+        let stored = own_statements(&user.inline).filter(|it| it["Sid"] == INITIATOR_SID);
+        if Vec::from_iter(stored) == denials {
+            continue;
+        }
+        let edit =
+            |rights: &mut IdentityRights| replace_statements(rights, INITIATOR_SID, &denials);
+        let edited = call.catalog.edit_rights(user, IdentityKind::User, &edit);
+        match edited.await {
+            // A deleted user has no rights left to correct.
+            Ok(_) | Err(IdentityError::NoSuchEntity(_)) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(call.catalog.settle_keys().await?)
+}
+
+/// One of a user's policies.
+pub(super) struct UserPolicy {
+    /// As MinIO's clients see it.
+    pub(super) shown: Value,
+    translation: Translation,
+}
+
+impl UserPolicy {
+    fn new(shown: Value, is_from_minio: bool) -> Self {
+        let translation = Translation::of_stored(&shown, is_from_minio);
+        Self { shown, translation }
+    }
+}
+
+/// What a user's policies say about listings.
+pub(super) fn listings(policies: &[&UserPolicy]) -> Listings {
+    let mut listings = Listings::default();
+    for policy in policies {
+        listings.add(policy.translation.listings);
+    }
+    listings
+}
+
+/// Reads each group and policy once, however many users share it.
+#[derive(Default)]
+pub(super) struct PolicyCache {
+    groups: BTreeMap<String, Option<Identity>>,
+    /// By the name and id of a managed policy, or by the text of an inline one.
+    policies: BTreeMap<(String, String), UserPolicy>,
+}
+
+impl PolicyCache {
+    /// The policies of a user and of its groups, without those that this module writes.
+    pub(super) async fn of_user(
+        &mut self,
+        call: &Call,
+        user: &Identity,
+    ) -> AdminResult<Vec<&UserPolicy>> {
+        let mut holders = vec![user.clone()];
+        for link in &user.groups {
+            if !self.groups.contains_key(&link.id) {
+                let kind = IdentityKind::Group;
+                let group = call.catalog.identity_by(&user.account, kind, link).await?;
+                self.groups.insert(link.id.clone(), group);
+            }
+            holders.extend(self.groups.get(&link.id).cloned().flatten());
+        }
+        let mut keys = Vec::new();
+        for holder in &holders {
+            for link in &holder.attached {
+                let key = (link.name.clone(), link.id.clone());
+                if !self.policies.contains_key(&key)
+                    && let Some(policy) = read_managed(call, link).await?
+                {
+                    self.policies.insert(key.clone(), policy);
+                }
+                keys.push(key);
+            }
+            for (_, text) in &holder.inline {
+                let mut allowing = statements(text);
+                allowing.retain(|it| it["Effect"] == "Allow");
+                let key = (String::new(), text.clone());
+                let policy = serde_json::json!({"Statement": allowing});
+                let entry = self.policies.entry(key.clone());
+                entry.or_insert_with(|| UserPolicy::new(document::with_lists(policy), false));
+                keys.push(key);
+            }
+        }
+        keys.sort();
+        keys.dedup();
+        Ok(keys.iter().filter_map(|it| self.policies.get(it)).collect())
+    }
+}
+
+async fn read_managed(call: &Call, link: &IdentityRef) -> AdminResult<Option<UserPolicy>> {
+    let Some(policy) = linked(call, link).await? else {
+        return Ok(None);
+    };
+    let is_from_minio = policy.source()?.is_some() || policy.path.starts_with(PATH_PREFIX);
+    Ok(Some(UserPolicy::new(shown(&policy)?, is_from_minio)))
+}
+
+/// The catalog stores only valid policies.
+fn statements(text: &str) -> Vec<Value> {
+    let policy: Value = serde_json::from_str(text).unwrap_or_default();
+    document::items(&policy["Statement"]).to_vec()
+}
+
+/// The statements of [`INLINE_POLICY`].
+fn own_statements(inline: &[(String, String)]) -> impl Iterator<Item = Value> {
+    let own = inline.iter().filter(|(name, _)| name == INLINE_POLICY);
+    own.flat_map(|(_, text)| statements(text))
+}
+
+/// Replaces those statements of [`INLINE_POLICY`] that have this `Sid`.
+fn replace_statements(rights: &mut IdentityRights, sid: &str, new: &[Value]) {
+    let (old, mut kept): (Vec<_>, Vec<_>) =
+        own_statements(&rights.inline).partition(|it| it["Sid"] == sid);
+    if old == new {
+        return;
+    }
+    kept.extend_from_slice(new);
+    rights.inline.retain(|(name, _)| name != INLINE_POLICY);
+    if !kept.is_empty() {
+        let text = document::write(&kept);
+        rights.inline.push((INLINE_POLICY.to_owned(), text));
+    }
+}

@@ -1,0 +1,138 @@
+//! The calls, and who may begin each of them.
+
+use super::call::Call;
+use super::{
+    AdminError, AdminResult, attachments, groups, info, policies, quotas, service_accounts, users,
+};
+use http::Method;
+use std::pin::Pin;
+
+type Handler = for<'a> fn(&'a mut Call) -> Pin<Box<dyn Future<Output = AdminResult> + Send + 'a>>;
+
+/// One call of the API.
+pub struct Route {
+    pub(super) method: &'static str,
+    /// Its path after `/minio/admin/v3/`.
+    pub(super) path: &'static str,
+    /// Its name in metrics and in the audit log.
+    pub operation: &'static str,
+    /// The caller needs one of these for its whole account before anything is read or decrypted. The handler then checks all that
+    /// it needs for the user, group or policy at hand.
+    pub(super) actions: &'static [&'static str],
+    /// Whether a user may also call it about itself.
+    pub(super) is_self_service: bool,
+    pub(super) handler: Handler,
+}
+
+const fn route(
+    method: &'static str,
+    path: &'static str,
+    operation: &'static str,
+    actions: &'static [&'static str],
+    handler: Handler,
+) -> Route {
+    Route {
+        method,
+        path,
+        operation,
+        actions,
+        is_self_service: false,
+        handler,
+    }
+}
+
+#[rustfmt::skip]
+pub(super) const ROUTES: &[Route] = &[
+    route("PUT", "add-user", "MinioAddUser", &["iam:CreateUser"], |call| users::add(call)),
+    route("DELETE", "remove-user", "MinioRemoveUser", &["iam:DeleteUser"], |call| users::remove(call)),
+    route("PUT", "set-user-status", "MinioSetUserStatus", &["iam:UpdateAccessKey"], |call| users::set_status(call)),
+    route("GET", "list-users", "MinioListUsers", &["iam:ListUsers"], |call| users::list(call)),
+    route("GET", "user-info", "MinioGetUser", &["iam:GetUser"], |call| users::info(call)).or_self(),
+    route("PUT", "update-group-members", "MinioUpdateGroup", &["iam:AddUserToGroup", "iam:RemoveUserFromGroup"],
+        |call| groups::update(call)),
+    route("PUT", "set-group-status", "MinioSetGroupStatus", &["iam:PutGroupPolicy"], |call| groups::set_status(call)),
+    route("GET", "groups", "MinioListGroups", &["iam:ListGroups"], |call| groups::list(call)),
+    route("GET", "group", "MinioGetGroup", &["iam:GetGroup"], |call| groups::info(call)),
+    route("PUT", "add-canned-policy", "MinioPutPolicy", &["iam:CreatePolicy"], |call| policies::put(call)),
+    route("DELETE", "remove-canned-policy", "MinioRemovePolicy", &["iam:DeletePolicy"], |call| policies::remove(call)),
+    route("GET", "list-canned-policies", "MinioListPolicies", &["iam:ListPolicies"], |call| policies::list(call)),
+    route("GET", "info-canned-policy", "MinioGetPolicy", &["iam:GetPolicy"], |call| policies::info(call)),
+    route("POST", "idp/builtin/policy/attach", "MinioAttachPolicy", &["iam:AttachUserPolicy", "iam:AttachGroupPolicy"],
+        |call| attachments::change(call, true)),
+    route("POST", "idp/builtin/policy/detach", "MinioDetachPolicy", &["iam:DetachUserPolicy", "iam:DetachGroupPolicy"],
+        |call| attachments::change(call, false)),
+    route("PUT", "set-user-or-group-policy", "MinioSetPolicies", &["iam:AttachUserPolicy", "iam:AttachGroupPolicy"],
+        |call| attachments::replace(call)),
+    route("GET", "idp/builtin/policy-entities", "MinioListPolicyEntities", &["iam:ListEntitiesForPolicy"],
+        |call| attachments::entities(call)),
+    route("PUT", "add-service-account", "MinioAddServiceAccount", &["iam:CreateAccessKey"],
+        |call| service_accounts::add(call)).or_self(),
+    route("POST", "update-service-account", "MinioUpdateServiceAccount", &["iam:UpdateAccessKey"],
+        |call| service_accounts::update(call)),
+    route("DELETE", "delete-service-account", "MinioRemoveServiceAccount", &["iam:DeleteAccessKey"],
+        |call| service_accounts::remove(call)).or_self(),
+    route("GET", "info-service-account", "MinioGetServiceAccount", &["iam:ListAccessKeys"],
+        |call| service_accounts::info(call)).or_self(),
+    route("GET", "info-access-key", "MinioGetAccessKey", &["iam:ListAccessKeys"], |call| service_accounts::info(call)).or_self(),
+    route("GET", "list-service-accounts", "MinioListServiceAccounts", &["iam:ListAccessKeys"],
+        |call| service_accounts::list(call)).or_self(),
+    route("GET", "list-access-keys-bulk", "MinioListAccessKeys", &["iam:ListAccessKeys"],
+        |call| service_accounts::list_by_user(call)).or_self(),
+    route("PUT", "set-bucket-quota", "MinioSetBucketQuota", &[quotas::SET, quotas::SET_ANY], |call| quotas::set(call)),
+    route("GET", "get-bucket-quota", "MinioGetBucketQuota", &[quotas::GET, quotas::GET_ANY], |call| quotas::get(call)),
+    route("GET", "info", "MinioServerInfo", &["iam:MinioServerInfo"], |call| info::show(call)),
+];
+
+/// For any other call, the first word that its path contains names the command to use.
+const COMMANDS: [(&str, &str); 18] = [
+    ("idp", "role"),
+    ("polic", "policy"),
+    ("service-account", "key"),
+    ("access-key", "key"),
+    ("group", "group"),
+    ("user", "user"),
+    ("quota", "bucket"),
+    ("usage", "bucket"),
+    ("heal", "repair"),
+    ("export", "backup"),
+    ("import", "import"),
+    ("kms", "kms"),
+    ("tier", "tier"),
+    ("remote-target", "remote"),
+    ("replication", "replication"),
+    ("pools", "layout"),
+    ("rebalance", "layout"),
+    ("info", "status"),
+];
+
+impl Route {
+    const fn or_self(self) -> Self {
+        Self {
+            is_self_service: true,
+            ..self
+        }
+    }
+
+    /// The call at a path after `/minio/`. Versions 3 and 4 of the API agree on these calls.
+    ///
+    /// # Errors
+    /// `NotImplemented`, with the `ringfort` command to use.
+    pub fn find(method: &Method, path: &str) -> Result<&'static Self, AdminError> {
+        let call = path
+            .strip_prefix("admin/v3/")
+            .or_else(|| path.strip_prefix("admin/v4/"));
+        let mut routes = ROUTES.iter();
+        let found = routes.find(|it| it.method == method.as_str() && Some(it.path) == call);
+        found.ok_or_else(|| {
+            let named = COMMANDS.iter().find(|(word, _)| path.contains(word));
+            AdminError::not_implemented(format!(
+                "This is Ringfort, which does not have this call of MinIO's admin API: use `ringfort {}`",
+                named.map_or("help", |(_, command)| command)
+            ))
+        })
+    }
+
+    pub(super) fn is_change(&self) -> bool {
+        self.method != "GET"
+    }
+}

@@ -1,0 +1,227 @@
+//! `mc admin user`. As after an import, a user's name is also the id of its main key.
+
+use super::attachments::policy_names;
+use super::call::{Call, SELF_SERVICE_TAG, read_status, status_name};
+use super::{AdminError, AdminResult, Reply, rights};
+use ringfort_catalog::{
+    AccessKey, Identity, IdentityError, IdentityKind, KeyTerms, NewIdentity, NewKey, Role,
+    check_key_id, check_key_secret,
+};
+use ringfort_s3::time::iso8601;
+use ringfort_wire::task::boxed;
+use serde::Deserialize;
+use serde_json::{Map, Value, json};
+
+const KIND: IdentityKind = IdentityKind::User;
+const ADD: [&str; 3] = [
+    "iam:CreateUser",
+    "iam:CreateAccessKey",
+    "iam:UpdateAccessKey",
+];
+const DESCRIBE: [&str; 2] = ["iam:ListAttachedUserPolicies", "iam:ListGroupsForUser"];
+
+#[derive(Default, Deserialize)]
+#[serde(default, rename_all = "camelCase")]
+struct NewUser {
+    secret_key: String,
+    status: String,
+    policy: String,
+}
+
+/// Creates a user, or gives an existing one this secret and status.
+#[boxed]
+pub(super) async fn add(call: &mut Call) -> AdminResult {
+    let name = call.parameter("accessKey");
+    check_key_id(&name)?;
+    let known = call.find(KIND, &name).await?;
+    match &known {
+        Some(user) => call.require_on(&ADD, user, KIND)?,
+        None => call.require(&ADD, &call.arn(&format!("user/{name}")), &call.context)?,
+    }
+    let wanted: NewUser = call.encrypted_body().await?;
+    let is_enabled = read_status(&wanted.status)?;
+    call.changes(&format!("user/{name}"), status_name(is_enabled));
+    check_key_secret(&wanted.secret_key)?;
+    if !wanted.policy.is_empty() {
+        let why = "A new user has no policy: attach one afterwards";
+        return Err(AdminError::invalid(why));
+    }
+    let key = call.catalog.stored_key(&name).await?;
+    let holder = key.as_ref().map(|key| key.terms.user.as_ref());
+    if holder.is_some_and(|link| !link.zip(known.as_ref()).is_some_and(|(a, b)| a.id == b.id)) {
+        return Err(AdminError::id_taken());
+    }
+    let Some(user) = known else {
+        let user = create(call, &name).await?;
+        if !is_enabled {
+            rights::set_enabled(call, &user, KIND, false).await?;
+        }
+        // No gateway has cached anything about a new user, so there is nothing to wait for.
+        create_key(call, &user, &wanted.secret_key, is_enabled).await?;
+        return Ok(Reply::empty(200));
+    };
+    if key.is_none() {
+        create_key(call, &user, &wanted.secret_key, is_enabled).await?;
+    }
+    switch(call, &user, key, Some(&wanted.secret_key), is_enabled).await
+}
+
+async fn create(call: &Call, name: &str) -> AdminResult<Identity> {
+    let new = NewIdentity {
+        name: name.to_owned(),
+        path: None,
+        tags: vec![(SELF_SERVICE_TAG.to_owned(), "true".to_owned())],
+    };
+    match call
+        .catalog
+        .create_identity(call.account(), KIND, new)
+        .await
+    {
+        // The same script may be running twice.
+        Err(error @ IdentityError::AlreadyExists(_)) => {
+            let user = call.find(KIND, name).await?.ok_or(error)?;
+            call.require_on(&ADD, &user, KIND)?;
+            Ok(user)
+        }
+        created => Ok(created?),
+    }
+}
+
+async fn create_key(
+    call: &Call,
+    user: &Identity,
+    secret: &str,
+    is_enabled: bool,
+) -> AdminResult<()> {
+    let new = NewKey {
+        id: Some(user.name.clone()),
+        secret: Some(secret.to_owned()),
+        ..NewKey::drawn(Role::ByPolicy)
+    };
+    let terms = KeyTerms {
+        is_inactive: !is_enabled,
+        ..KeyTerms::default()
+    };
+    let (catalog, shared) = (
+        call.catalog.pinned_to(user, KIND),
+        call.key().shared_limit(),
+    );
+    catalog
+        .create_limited_user_key(&user.account, &user.name, new, terms, shared)
+        .await?;
+    Ok(())
+}
+
+#[boxed]
+pub(super) async fn set_status(call: &mut Call) -> AdminResult {
+    let (name, status) = (call.parameter("accessKey"), call.parameter("status"));
+    let is_enabled = read_status(&status)?;
+    call.changes(&format!("user/{name}"), status_name(is_enabled));
+    let user = call.subject(KIND, &name, &["iam:UpdateAccessKey"]).await?;
+    refuse_self(call, &user)?;
+    let key = main_key(call, &user).await?;
+    switch(call, &user, key, None, is_enabled).await
+}
+
+/// The main key changes first, so that a user who is enabled with a new secret never works with the old one.
+async fn switch(
+    call: &Call,
+    user: &Identity,
+    key: Option<AccessKey>,
+    secret: Option<&str>,
+    is_enabled: bool,
+) -> AdminResult {
+    if let Some(key) = key {
+        let edit = |terms: &mut KeyTerms| terms.is_inactive = !is_enabled;
+        let shared = call.key().shared_limit();
+        call.catalog.edit_key(&key, secret, shared, &edit).await?;
+    }
+    rights::set_enabled(call, user, KIND, is_enabled).await?;
+    call.catalog.settle_keys().await?;
+    Ok(Reply::empty(200))
+}
+
+/// Deletes a user with its service accounts.
+#[boxed]
+pub(super) async fn remove(call: &mut Call) -> AdminResult {
+    let name = call.parameter("accessKey");
+    call.changes(&format!("user/{name}"), "");
+    let actions = ["iam:DeleteUser", "iam:DeleteAccessKey"];
+    let user = match call.subject(KIND, &name, &actions).await {
+        Err(error) if error == AdminError::no_such(KIND) => {
+            // An earlier attempt may have stopped before every gateway knew.
+            call.catalog.settle_keys().await?;
+            return Err(error);
+        }
+        found => found?,
+    };
+    refuse_self(call, &user)?;
+    let catalog = call.catalog.pinned_to(&user, KIND);
+    catalog.purge_identity(&user.account, KIND, &name).await?;
+    Ok(Reply::empty(200))
+}
+
+fn refuse_self(call: &Call, user: &Identity) -> AdminResult<()> {
+    if call.is_caller(user) {
+        let why = "A user cannot remove itself or change its own status";
+        return Err(AdminError::denied(why));
+    }
+    Ok(())
+}
+
+#[boxed]
+pub(super) async fn info(call: &mut Call) -> AdminResult {
+    let name = call.parameter("accessKey");
+    let user = call.subject(KIND, &name, &["iam:GetUser"]).await?;
+    call.require_on(&DESCRIBE, &user, KIND)?;
+    let mut groups = Vec::new();
+    for link in &user.groups {
+        let kind = IdentityKind::Group;
+        groups.extend(call.catalog.identity_by(&user.account, kind, link).await?);
+    }
+    let key = main_key(call, &user).await?;
+    Ok(Reply::json(&describe(&user, key.as_ref(), &groups)))
+}
+
+#[boxed]
+pub(super) async fn list(call: &mut Call) -> AdminResult {
+    if !call.parameter("bucket").is_empty() {
+        let why = "Ringfort does not list the users of a bucket: use `ringfort policy`";
+        return Err(AdminError::not_implemented(why));
+    }
+    let (catalog, account) = (&call.catalog, call.account());
+    let groups = catalog.identities(account, IdentityKind::Group).await?;
+    let keys = catalog.list_keys().await?;
+    let mut users = Map::new();
+    for user in catalog.identities(account, KIND).await? {
+        if call.require_on(&DESCRIBE, &user, KIND).is_ok() {
+            let at = keys.binary_search_by(|key| key.id.cmp(&user.name)).ok();
+            let key = at.and_then(|at| keys.get(at));
+            let key = key.filter(|key| key.terms.user.as_ref().is_some_and(|it| it.id == user.id));
+            users.insert(user.name.clone(), describe(&user, key, &groups));
+        }
+    }
+    call.encrypted_reply(&Value::Object(users)).await
+}
+
+async fn main_key(call: &Call, user: &Identity) -> AdminResult<Option<AccessKey>> {
+    if !user.keys.contains(&user.name) {
+        return Ok(None);
+    }
+    Ok(call.catalog.key_of(user, &user.name).await?)
+}
+
+fn describe(user: &Identity, key: Option<&AccessKey>, groups: &[Identity]) -> Value {
+    let is_enabled = rights::is_enabled(user) && key.is_none_or(|it| !it.terms.is_inactive);
+    let mut described =
+        json!({"status": status_name(is_enabled), "updatedAt": iso8601(user.created_ms)});
+    if !user.attached.is_empty() {
+        described["policyName"] = json!(policy_names(user).join(","));
+    }
+    let is_own = |group: &&Identity| user.groups.iter().any(|link| link.id == group.id);
+    let names = Vec::from_iter(groups.iter().filter(is_own).map(|it| &it.name));
+    if !names.is_empty() {
+        described["memberOf"] = json!(names);
+    }
+    described
+}

@@ -1,0 +1,123 @@
+//! Brings the bucket settings that MinIO and its clients write into S3's form. Pure.
+//!
+//! The import tidies every document. The S3 API tidies only those of MinIO's clients, so that all others get AWS's errors. A tidied
+//! rule selects the same objects, and deletes none of them sooner.
+
+use crate::bucket::element;
+use http::HeaderMap;
+use http::header::USER_AGENT;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::lifecycle::TransitionMinimumSize;
+use ringfort_s3::xml::lifecycle::read_lifecycle;
+use ringfort_s3::xml::tree::Element;
+
+/// The lifecycle actions that only MinIO has.
+pub(crate) const OWN_ACTIONS: [&str; 2] = ["DelMarkerExpiration", "AllVersionsExpiration"];
+const EXPIRATIONS: [&str; 3] = [
+    "Expiration",
+    "NoncurrentVersionExpiration",
+    "AbortIncompleteMultipartUpload",
+];
+
+/// `mc` and all of MinIO's SDKs begin their name alike.
+fn is_from_minio_client(headers: &HeaderMap) -> bool {
+    let agent = headers.get(USER_AGENT);
+    agent.is_some_and(|it| it.as_bytes().starts_with(b"MinIO ("))
+}
+
+/// The lifecycle rules of a request in S3's form; `None`: read the document as it is.
+///
+/// # Errors
+/// `NotImplemented` for an action that only MinIO has.
+pub fn tidy_lifecycle(headers: &HeaderMap, document: &[u8]) -> Result<Option<String>, S3Error> {
+    // A valid document is read back as it was written, and tools compare the two.
+    let mut ids = 0_u32..;
+    let new_id = || format!("unnamed-{}", ids.next().unwrap_or_default());
+    if !is_from_minio_client(headers)
+        || read_lifecycle(document, TransitionMinimumSize::default(), new_id).is_ok()
+    {
+        return Ok(None);
+    }
+    let Ok(mut root) = element::parse(document, "LifecycleConfiguration") else {
+        return Ok(None);
+    };
+    // MinIO's own note of when the rules were set, which comes along with exported rules.
+    root.take("ExpiryUpdatedAt");
+    for mut rule in root.take("Rule") {
+        for name in OWN_ACTIONS {
+            refuse_if_set(&rule.take(name), name)?;
+        }
+        if let Some(expiration) = rule.child_mut("Expiration") {
+            const ALL_VERSIONS: &str = "ExpiredObjectAllVersions";
+            refuse_if_set(&expiration.take(ALL_VERSIONS), ALL_VERSIONS)?;
+        }
+        tidy_actions(&mut rule);
+        root.children.push(with_standard_filter(rule));
+    }
+    Ok(Some(root.to_xml()))
+}
+
+/// Names the options of versioning that only MinIO has, which S3's reader would call malformed.
+///
+/// # Errors
+/// `NotImplemented`.
+pub fn check_versioning(headers: &HeaderMap, document: &[u8]) -> Result<(), S3Error> {
+    if is_from_minio_client(headers)
+        && let Ok(mut root) = element::parse(document, "VersioningConfiguration")
+    {
+        for name in ["ExcludedPrefixes", "ExcludeFolders"] {
+            refuse_if_set(&root.take(name), name)?;
+        }
+    }
+    Ok(())
+}
+
+fn refuse_if_set(elements: &[Element], name: &str) -> Result<(), S3Error> {
+    if !elements.iter().any(element::is_set) {
+        return Ok(());
+    }
+    let why = format!("{name} is an extension of MinIO, which Ringfort does not have.");
+    Err(S3Error::with_message(ErrorCode::NotImplemented, why))
+}
+
+/// Removes empty actions, and writes out the days that MinIO omits if they are 0. Returns whether surplus versions now expire
+/// after one day, S3's minimum, instead of at once.
+pub(crate) fn tidy_actions(rule: &mut Element) -> bool {
+    rule.children
+        .retain(|it| !EXPIRATIONS.contains(&it.name.as_str()) || !it.children.is_empty());
+    let mut is_delayed = false;
+    for action in &mut rule.children {
+        let lacks = |name: &str| action.text_at(&[name]).is_empty();
+        let is_at_once = ["", "0"].contains(&action.text_at(&["NoncurrentDays"]));
+        let (name, days) = match action.name.as_str() {
+            "Transition" if lacks("Days") && lacks("Date") => ("Days", "0"),
+            "NoncurrentVersionTransition" if is_at_once => ("NoncurrentDays", "0"),
+            "NoncurrentVersionExpiration" if is_at_once && !lacks("NewerNoncurrentVersions") => {
+                is_delayed = true;
+                ("NoncurrentDays", "1")
+            }
+            _ => continue,
+        };
+        action.take(name);
+        action.children.push(Element {
+            text: days.to_owned(),
+            ..Element::new(name, Vec::new())
+        });
+    }
+    is_delayed
+}
+
+/// Other stores allow a rule without a filter, an `And` of one condition, and an empty prefix beside other conditions.
+pub(crate) fn with_standard_filter(mut rule: Element) -> Element {
+    let mut conditions = rule.take("Prefix");
+    for mut filter in rule.take("Filter") {
+        conditions.extend(filter.take("And").into_iter().flat_map(|and| and.children));
+        conditions.append(&mut filter.children);
+    }
+    conditions.retain(|it| it.name != "Prefix" || !it.text.is_empty());
+    if conditions.len() > 1 {
+        conditions = vec![Element::new("And", conditions)];
+    }
+    rule.children.push(Element::new("Filter", conditions));
+    rule
+}
