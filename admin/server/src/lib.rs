@@ -15,6 +15,7 @@ mod caller;
 mod console;
 mod damage;
 mod error;
+mod failover;
 mod feed;
 mod handler;
 mod health;

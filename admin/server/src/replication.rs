@@ -4,7 +4,8 @@ use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use axum::http::StatusCode;
-use futures_util::FutureExt as _;
+use futures_util::future::try_join;
+use ringfort_admin_api::failover::BucketRoleInfo;
 use ringfort_admin_api::message::Deleted;
 use ringfort_admin_api::replication::{
     ChangeLinks, CheckedCopies, ComparePage, DeleteRemote, GetBucketLinks, GetLinks, GetRemotes,
@@ -153,10 +154,15 @@ pub(crate) async fn note_loaded(catalog: &Catalog, bucket: &str) -> Option<Strin
     noted.err().map(|error| error.to_string())
 }
 
-/// The links for the cluster's status, or why they cannot be read now.
-pub(crate) async fn for_status(state: &AdminState) -> Result<Vec<LinkInfo>, String> {
+/// The links and the roles for the cluster's status, or why they cannot be read now.
+pub(crate) async fn for_status(
+    state: &AdminState,
+) -> Result<(Vec<LinkInfo>, Vec<BucketRoleInfo>), String> {
     let replicator = &state.replicator;
-    let links = tokio::time::timeout(STATUS_TIMEOUT, replicator.links().boxed());
+    let links = tokio::time::timeout(
+        STATUS_TIMEOUT,
+        try_join(replicator.links(), replicator.roles()),
+    );
     let links = links.await.map_err(|_| "it took too long")?;
     links.map_err(|error| error.to_string())
 }

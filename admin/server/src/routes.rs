@@ -104,6 +104,15 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::InspectObjects), replication::parked)
         .add(Operator(Right::InspectObjects), replication::compare)
 
+        .add(Operator(Right::ReadCluster), failover::list)
+        .add(Operator(Right::ManageReplication), failover::stand_by)
+        .add(Operator(Right::ManageReplication), failover::hand_over)
+        .add(Operator(Right::ManageReplication), failover::promote)
+        .add(Operator(Right::ManageReplication), failover::clear)
+        .add(Operator(Right::InspectObjects), failover::unsent)
+        .add(Operator(Right::ManageReplication), failover::read)
+        .add(Operator(Right::ManageReplication), failover::keep)
+
         .add(Operator(Right::ReadCluster), tiers::list)
         .add(Operator(Right::ReadCluster), tiers::show)
         .add(Operator(Right::ManageTiers), tiers::add)

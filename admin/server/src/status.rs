@@ -36,10 +36,13 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
         crate::replication::for_status(state),
         crate::tiers::for_status(state)
     );
+    let bucket_replication_error = links.as_ref().err().cloned();
+    let (bucket_replication, bucket_roles) = links.unwrap_or_default();
     let mut status = ClusterStatus {
         damage: Some(damage),
-        bucket_replication_error: links.as_ref().err().cloned(),
-        bucket_replication: links.unwrap_or_default(),
+        bucket_replication_error,
+        bucket_replication,
+        bucket_roles,
         tiers_error: tiers.as_ref().err().cloned(),
         tiers: tiers.unwrap_or_default(),
         ..status

@@ -1,5 +1,8 @@
 //! `ringfort replication`: sets up, follows and compares the copies of buckets at remotes.
 
+mod failover;
+mod unsent;
+
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{moment, print_json, printable};
@@ -58,6 +61,17 @@ pub(crate) enum ReplicationCommand {
     Repair(LinkArgs),
     /// Stop replicating a bucket. The copy stays
     Remove(LinkArgs),
+    /// At the second site: make a copy read-only, name the way back, and let the primary hand over to it
+    Standby(failover::StandbyArgs),
+    /// At the primary: hand over to the other site without losing a write. The same command there switches back
+    #[command(visible_alias = "failback")]
+    Failover(failover::SwitchArgs),
+    /// At the second site: take over from a primary that is lost, and show up to when the copy is complete
+    Promote(failover::SwitchArgs),
+    /// Show which site accepts writes. Exit code 1 if a bucket is deposed, or has two primaries
+    Role(failover::RoleArgs),
+    /// At a deposed site: list, save, keep or discard what it never sent. Exit code 1 if it only lists something, or fails
+    Unsent(unsent::UnsentArgs),
 }
 
 #[derive(Args)]
@@ -128,6 +142,11 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
             admin,
         } => return status(&admin, bucket.as_deref(), wait).await,
         ReplicationCommand::Compare { link, accept } => return compare(&link, accept).await,
+        ReplicationCommand::Standby(args) => return failover::stand_by(args).await,
+        ReplicationCommand::Failover(args) => return failover::fail_over(args).await,
+        ReplicationCommand::Promote(args) => return failover::promote(args).await,
+        ReplicationCommand::Role(args) => return failover::role(args).await,
+        ReplicationCommand::Unsent(args) => return unsent::run(args).await,
         ReplicationCommand::Retry(args) => (args, LinkAction::Retry),
         ReplicationCommand::Resume(args) => (args, LinkAction::Resume),
         ReplicationCommand::Resync(args) => (args, LinkAction::Resync),
@@ -173,7 +192,12 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
             body: request,
         })
         .await;
-    show(&args.admin, &added.map_err(failure)?)
+    let list = added.map_err(failure)?;
+    if list.links.is_empty() && !args.admin.json {
+        anstream::println!("the rule is stored, and rests until this site is the primary");
+        return Ok(ExitCode::SUCCESS);
+    }
+    show(&args.admin, &list)
 }
 
 fn show(admin: &AdminArgs, list: &LinkList) -> Result<ExitCode, Failure> {
@@ -234,11 +258,14 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
         let parked = parked_keys(&client, &link).await?;
         reports.push(LinkReport { link, parked });
     }
+    let roles = failover::roles(&client, bucket).await?;
+    let has_failed = has_failed || failover::needs_operator(&roles);
     if admin.json {
-        print_json(&json!({ "links": reports }))?;
-    } else if reports.is_empty() {
+        print_json(&json!({ "links": reports, "roles": roles }))?;
+    } else if reports.is_empty() && roles.is_empty() {
         anstream::println!("nothing is replicated: `ringfort replication add` sets it up");
     } else {
+        failover::print_roles(&roles);
         for LinkReport { link, parked } in &reports {
             print_link(link);
             for it in parked {

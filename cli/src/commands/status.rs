@@ -167,6 +167,9 @@ fn print_details(status: &ClusterStatus) {
     for link in &status.bucket_replication {
         anstream::println!("remote copy {}", link.sentence());
     }
+    for role in &status.bucket_roles {
+        anstream::println!("site role   {}", role.sentence());
+    }
     if let Some(why) = &status.bucket_replication_error {
         anstream::println!("remote copy unknown: {why}");
     }

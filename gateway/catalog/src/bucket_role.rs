@@ -11,7 +11,6 @@ use ringfort_s3::replication::{ReplicaOperation, ReplicationDestination};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
-use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
@@ -147,7 +146,6 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid` if the feature level is too low; as [`Catalog::set_setting`].
-    #[boxed]
     pub async fn change_role(
         &self,
         bucket: &Bucket,

@@ -17,14 +17,17 @@ const LEVEL: Level = Level(4);
 pub enum Capability {
     /// The receiver orders versions and labels itself, so that a late one never covers a later one.
     Merge,
+    /// Buckets have roles, and tell them.
+    Roles,
 }
 
 impl Capability {
-    const ALL: &[Self] = &[Self::Merge];
+    const ALL: &[Self] = &[Self::Merge, Self::Roles];
 
     const fn name(self) -> &'static str {
         match self {
             Self::Merge => "merge",
+            Self::Roles => "roles",
         }
     }
 

@@ -149,7 +149,7 @@ impl Replicator {
 
     /// Fails only if the result cannot be recorded.
     #[boxed]
-    async fn check_link(&self, surveyed: &SurveyedLink) -> Result<(), ReplicationError> {
+    pub(crate) async fn check_link(&self, surveyed: &SurveyedLink) -> Result<(), ReplicationError> {
         let Err(error) = self.check_destination(surveyed).await else {
             return Ok(());
         };

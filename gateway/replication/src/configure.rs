@@ -241,7 +241,7 @@ impl Replicator {
     }
 
     /// The records come first, because gateways find links by them.
-    async fn store_rules(
+    pub(crate) async fn store_rules(
         &self,
         bucket: &Bucket,
         mut rules: Option<Replication>,
@@ -276,7 +276,8 @@ impl Link {
         if self.bucket.lock.is_some() {
             self.check_lock().await?;
         }
-        if self.is_exact() {
+        // A primary refuses replicas, and the rules to it rest.
+        if self.is_exact() && !self.bucket.follows(&self.destination) {
             // The remote's key may have rights only below a prefix.
             let prefix = rules
                 .rules_to(&self.destination)
@@ -331,7 +332,7 @@ pub(crate) fn deletes_versions(rules: &Replication, destination: &ReplicationDes
 }
 
 /// The bucket's rules with one more, validated like a client's document.
-fn with_rule(
+pub(crate) fn with_rule(
     bucket: &Bucket,
     destination: &ReplicationDestination,
     request: &AddReplication,

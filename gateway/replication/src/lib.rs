@@ -15,6 +15,7 @@ mod compare;
 mod configure;
 mod error;
 mod exact;
+mod failover;
 mod faults;
 mod key;
 mod link;

@@ -2,6 +2,7 @@
 
 use crate::record::{LINKS, LinkName};
 use crate::{ReplicationError, Replicator};
+use ringfort_admin_api::failover::{BucketRoleInfo, BucketRoleKind};
 use ringfort_admin_api::replication::{AddRemote, RemoteDefinition, RemoteInfo};
 use ringfort_catalog::{
     AllowedAccounts, CatalogError, Definition, DefinitionError, DefinitionHead, DefinitionKind,
@@ -85,6 +86,20 @@ impl DefinitionKind for Replicator {
             return Err(DefinitionError::Invalid(format!(
                 "the bucket {0} is replicated to it: first run `ringfort replication remove {0} --to {1}`",
                 link.bucket, head.name
+            )));
+        }
+        let prefix = format!("{}/", head.name);
+        let roles = self.roles().await?;
+        let follows = |it: &&BucketRoleInfo| {
+            matches!(it.role, BucketRoleKind::Secondary | BucketRoleKind::Deposed)
+                && it
+                    .peer
+                    .as_ref()
+                    .is_some_and(|peer| peer.starts_with(&prefix))
+        };
+        if let Some(BucketRoleInfo { bucket, .. }) = roles.iter().find(follows) {
+            return Err(DefinitionError::Invalid(format!(
+                "it is the primary of the bucket {bucket}: first run `ringfort replication role {bucket} --clear`"
             )));
         }
         self.definitions().swap(&head, None).await

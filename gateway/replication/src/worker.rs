@@ -169,7 +169,8 @@ impl Replicator {
             replicator: self.clone(),
             survey: tokio::sync::Mutex::default(),
         };
-        schedule(job, self.catalog.coordinator().environment()).await;
+        let links = schedule(job, self.catalog.coordinator().environment());
+        futures_util::future::join(links, self.watch_roles()).await;
     }
 
     /// Surveys all new links and some known ones, and returns those that have work.

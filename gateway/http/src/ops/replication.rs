@@ -46,6 +46,16 @@ pub(super) async fn receive_replica(
         let message = "A replica carries its own digests, so its payload must be unsigned.";
         return Err(S3Error::with_message(ErrorCode::InvalidRequest, message).into());
     }
+    if operation == ReplicaOperation::Role {
+        let key = request.key.as_ref().ok_or(ErrorCode::AccessDenied)?;
+        let (replicator, asked) = (
+            request.gateway.replicator(),
+            (&*key.secret, &request.routed.query),
+        );
+        let answer = replicator.answer_role(bucket, asked, body).await?;
+        body.next_bytes().await?;
+        return Ok(Response::new(ResponseBody::Full(answer.into())));
+    }
     let stores = (request.gateway.catalog(), request.gateway.objects());
     let asked = (operation, &request.routed.query);
     let answer = receive(stores, request.object(bucket)?, asked, body);

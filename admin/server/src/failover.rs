@@ -1,0 +1,109 @@
+//! Switches buckets between two sites, and shows what a deposed site never sent.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::ApiError;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use ringfort_admin_api::failover::{
+    BucketRoleList, GetBucketRoles, Handover, PostHandover, PostPromotion, PostRoleRemoval,
+    PostStandby, PostUnsentKept, PostUnsentPage, PostUnsentRead, RoleChange, UnsentBytes,
+    UnsentPage,
+};
+use ringfort_admin_api::rights::Right;
+
+pub(crate) async fn list(
+    state: AdminState,
+    _: Caller,
+    _: GetBucketRoles,
+) -> Result<BucketRoleList, ApiError> {
+    let roles = state.replicator.roles().await?;
+    Ok(BucketRoleList { roles })
+}
+
+pub(crate) async fn stand_by(
+    state: AdminState,
+    caller: Caller,
+    PostStandby { body: request }: PostStandby,
+) -> Result<BucketRoleList, ApiError> {
+    let roles = state.replicator.stand_by(&request).await;
+    audit(&caller, "StandBy", &request, roles.is_ok());
+    Ok(BucketRoleList { roles: roles? })
+}
+
+pub(crate) async fn hand_over(
+    state: AdminState,
+    caller: Caller,
+    PostHandover { body: request }: PostHandover,
+) -> Result<Handover, ApiError> {
+    let handover = state.replicator.fail_over(&request).await?;
+    if handover.paused_ms.is_some() {
+        audit(&caller, "FailOver", &request, true);
+    }
+    Ok(handover)
+}
+
+pub(crate) async fn promote(
+    state: AdminState,
+    caller: Caller,
+    PostPromotion { body: request }: PostPromotion,
+) -> Result<BucketRoleList, ApiError> {
+    let roles = state.replicator.promote(&request).await;
+    audit(&caller, "Promote", &request, roles.is_ok());
+    Ok(BucketRoleList { roles: roles? })
+}
+
+pub(crate) async fn clear(
+    state: AdminState,
+    caller: Caller,
+    PostRoleRemoval { body: request }: PostRoleRemoval,
+) -> Result<BucketRoleList, ApiError> {
+    let roles = state.replicator.clear_roles(&request).await;
+    audit(&caller, "ClearRole", &request, roles.is_ok());
+    Ok(BucketRoleList { roles: roles? })
+}
+
+pub(crate) async fn unsent(
+    state: AdminState,
+    caller: Caller,
+    PostUnsentPage { bucket, body }: PostUnsentPage,
+) -> Result<UnsentPage, ApiError> {
+    if body.discard {
+        caller.require(Right::ManageReplication)?;
+        caller.require(Right::Recover)?;
+    }
+    let page = state.replicator.unsent_page(&bucket, &body).await?;
+    if body.discard && !page.changes.is_empty() {
+        let count = page.changes.len().to_string();
+        caller.changed("", "DiscardUnsent", &bucket, &count);
+    }
+    Ok(page)
+}
+
+pub(crate) async fn read(
+    state: AdminState,
+    _: Caller,
+    PostUnsentRead { bucket, body }: PostUnsentRead,
+) -> Result<UnsentBytes, ApiError> {
+    let piece = state.replicator.read_unsent(&bucket, &body).await?;
+    let base64 = STANDARD.encode(piece);
+    Ok(UnsentBytes { base64 })
+}
+
+pub(crate) async fn keep(
+    state: AdminState,
+    caller: Caller,
+    PostUnsentKept { bucket }: PostUnsentKept,
+) -> Result<BucketRoleList, ApiError> {
+    let roles = state.replicator.keep_unsent(&bucket).await?;
+    caller.changed("", "KeepUnsent", &bucket, "");
+    Ok(BucketRoleList { roles })
+}
+
+/// A change to all buckets that has failed may have changed some.
+fn audit(caller: &Caller, action: &str, request: &RoleChange, has_succeeded: bool) {
+    if has_succeeded || request.all {
+        let (bucket, peer) = (request.bucket.as_deref(), request.peer.as_deref());
+        caller.changed("", action, bucket.unwrap_or("*"), peer.unwrap_or(""));
+    }
+}

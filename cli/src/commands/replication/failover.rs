@@ -1,0 +1,193 @@
+//! The commands that switch buckets between two sites.
+
+use super::{PATIENCE, failure};
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{print_json, printable};
+use crate::commands::wait::{self, Progress, Verdict};
+use crate::failure::{FAILED, Failure};
+use clap::Args;
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::failover::{
+    BucketRoleInfo, BucketRoleList, GetBucketRoles, Handover, HandoverOutcome, PostHandover,
+    PostPromotion, PostRoleRemoval, PostStandby, RoleChange,
+};
+use std::process::ExitCode;
+
+const NONE_APPLIES: &str = "this applies to no bucket: see `ringfort replication status`";
+
+#[derive(Args)]
+#[group(required = true, multiple = false)]
+struct Buckets {
+    /// The bucket
+    bucket: Option<String>,
+    /// Every bucket to which this applies
+    #[arg(long)]
+    all: bool,
+}
+
+impl Buckets {
+    fn with_peer(self, peer: Option<String>) -> RoleChange {
+        let Self { bucket, all } = self;
+        RoleChange { bucket, all, peer }
+    }
+}
+
+#[derive(Args)]
+pub(crate) struct StandbyArgs {
+    #[command(flatten)]
+    buckets: Buckets,
+    /// The primary: REMOTE/BUCKET, or REMOTE for a bucket of the same name
+    #[arg(long)]
+    of: String,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct SwitchArgs {
+    #[command(flatten)]
+    buckets: Buckets,
+    /// The other site, to which changes are or will be replicated: REMOTE or REMOTE/BUCKET [default: the known one]
+    #[arg(long)]
+    to: Option<String>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct RoleArgs {
+    /// Only this bucket
+    #[arg(group = "buckets")]
+    bucket: Option<String>,
+    /// With --clear: every bucket
+    #[arg(long, group = "buckets")]
+    all: bool,
+    /// Remove the role, so that the bucket accepts both writes and replicas. Do so at the primary first
+    #[arg(long, requires = "buckets")]
+    clear: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(super) async fn stand_by(args: StandbyArgs) -> Result<ExitCode, Failure> {
+    let body = args.buckets.with_peer(Some(args.of));
+    let list = args.admin.client()?.call(PostStandby { body }).await;
+    show_changed(&args.admin, &list.map_err(failure)?)
+}
+
+pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
+    let body = args.buckets.with_peer(args.to);
+    let list = args.admin.client()?.call(PostPromotion { body }).await;
+    show_changed(&args.admin, &list.map_err(failure)?)
+}
+
+pub(super) async fn fail_over(args: SwitchArgs) -> Result<ExitCode, Failure> {
+    let (client, body) = (args.admin.client()?, args.buckets.with_peer(args.to));
+    let request = || client.call(PostHandover { body: body.clone() });
+    let first = request().await.map_err(failure)?;
+    let handover = wait::until(args.admin.json, Some(first), request, assess).await?;
+    if args.admin.json {
+        print_json(&handover)?;
+    } else {
+        print_roles(&handover.roles);
+    }
+    if let Some(why) = &handover.why {
+        return Err(Failure::failed(printable(why)));
+    }
+    if handover.roles.is_empty() {
+        return Err(Failure::failed(NONE_APPLIES));
+    }
+    if !args.admin.json {
+        let paused = handover.paused_ms.map(|ms| {
+            format!(
+                "writes were stopped for {}.{} s; ",
+                ms / 1_000,
+                ms % 1_000 / 100
+            )
+        });
+        anstream::println!(
+            "{}the other site has taken over: point the clients at it",
+            paused.unwrap_or_default()
+        );
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn assess(handover: Handover) -> Verdict<Handover> {
+    let progress = Progress::new(printable(handover.why.as_deref().unwrap_or_default()));
+    match handover.outcome {
+        HandoverOutcome::Waiting => Verdict::Waiting(progress),
+        // Another try after a fence could stop the writers again.
+        HandoverOutcome::Blocked if handover.paused_ms.is_none() => Verdict::Blocked {
+            progress,
+            patience: PATIENCE,
+            outcome: Ok(handover),
+        },
+        HandoverOutcome::Blocked | HandoverOutcome::Done => Verdict::Done(handover),
+    }
+}
+
+pub(super) async fn role(args: RoleArgs) -> Result<ExitCode, Failure> {
+    let (client, RoleArgs { bucket, all, .. }) = (args.admin.client()?, &args);
+    let mut list = if args.clear {
+        let body = RoleChange {
+            bucket: bucket.clone(),
+            all: *all,
+            peer: None,
+        };
+        client.call(PostRoleRemoval { body }).await
+    } else {
+        client.call(GetBucketRoles {}).await
+    }
+    .map_err(failure)?;
+    list.roles
+        .retain(|it| bucket.as_ref().is_none_or(|name| *name == it.bucket));
+    if args.admin.json {
+        print_json(&list)?;
+    } else if list.roles.is_empty() {
+        anstream::println!("no role: writes and replicas are both accepted");
+    } else {
+        print_roles(&list.roles);
+    }
+    Ok(ExitCode::from(if needs_operator(&list.roles) {
+        FAILED
+    } else {
+        0
+    }))
+}
+
+/// The roles of one bucket, or of all. A server before 0.4.0 has none.
+pub(super) async fn roles(
+    client: &AdminClient,
+    bucket: Option<&str>,
+) -> Result<Vec<BucketRoleInfo>, Failure> {
+    let mut roles = match client.call(GetBucketRoles {}).await {
+        Err(AdminError::Refused { status: 404, .. }) => Vec::new(),
+        list => list.map_err(failure)?.roles,
+    };
+    roles.retain(|it| bucket.is_none_or(|name| name == it.bucket));
+    Ok(roles)
+}
+
+pub(super) fn needs_operator(roles: &[BucketRoleInfo]) -> bool {
+    roles
+        .iter()
+        .any(|it| it.is_contested || it.unsent.is_some())
+}
+
+pub(super) fn print_roles(roles: &[BucketRoleInfo]) {
+    for role in roles {
+        anstream::println!("{}", printable(&role.sentence()));
+    }
+}
+
+fn show_changed(admin: &AdminArgs, list: &BucketRoleList) -> Result<ExitCode, Failure> {
+    if list.roles.is_empty() {
+        return Err(Failure::failed(NONE_APPLIES));
+    }
+    match admin.json {
+        true => print_json(list)?,
+        false => print_roles(&list.roles),
+    }
+    Ok(ExitCode::SUCCESS)
+}

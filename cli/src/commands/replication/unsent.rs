@@ -1,0 +1,201 @@
+//! `ringfort replication unsent`: what a deposed site never sent.
+
+use super::failover::print_roles;
+use super::failure;
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::output::{moment, print_json, printable};
+use crate::failure::{FAILED, Failure};
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
+use clap::Args;
+use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::failover::{
+    PostUnsentKept, PostUnsentPage, PostUnsentRead, UnsentChange, UnsentKind, UnsentRead,
+    UnsentRequest,
+};
+use serde::Serialize;
+use serde_json::json;
+use std::fs::{DirBuilder, File};
+use std::io::Write as _;
+use std::os::unix::fs::DirBuilderExt as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+
+/// How much of a key appears in the name of its file.
+const NAME_CHARS_MAX: usize = 80;
+
+#[derive(Args)]
+pub(crate) struct UnsentArgs {
+    /// The bucket
+    bucket: String,
+    /// Save the objects in this folder, with a list of all changes in unsent.json
+    #[arg(long, value_name = "FOLDER")]
+    fetch: Option<PathBuf>,
+    /// Keep the changes here. The next switch back replicates them, below anything newer
+    #[arg(long, conflicts_with = "discard")]
+    keep: bool,
+    /// Delete the objects and delete markers here for good
+    #[arg(long)]
+    discard: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Serialize)]
+struct Entry {
+    #[serde(flatten)]
+    change: UnsentChange,
+    /// Its name in the folder.
+    file: Option<String>,
+}
+
+pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
+    let (client, bucket) = (args.admin.client()?, &args.bucket);
+    let mut entries = list(&client, bucket, false).await?;
+    if let Some(folder) = &args.fetch {
+        fetch_all(&client, bucket, &mut entries, folder).await?;
+    }
+    // Nothing is given up unless all of it has been saved.
+    let is_clean = |entries: &[Entry]| entries.iter().all(|it| it.change.error.is_none());
+    if args.discard && is_clean(&entries) {
+        let discarded = list(&client, bucket, true).await?;
+        if args.fetch.is_none() || !is_clean(&discarded) {
+            entries = discarded;
+        }
+    }
+    let is_settled = (args.keep || args.discard) && is_clean(&entries);
+    let mut roles = Vec::new();
+    if is_settled {
+        let bucket = bucket.clone();
+        let kept = client.call(PostUnsentKept { bucket }).await;
+        roles = kept.map_err(failure)?.roles;
+    }
+    if args.admin.json {
+        print_json(&json!({ "changes": entries, "roles": roles }))?;
+    } else {
+        entries.iter().for_each(print_entry);
+        anstream::println!("changes that were never sent: {}", entries.len());
+        print_roles(&roles);
+    }
+    let is_handled = is_settled || args.fetch.is_some() || entries.is_empty();
+    Ok(ExitCode::from(if is_handled && is_clean(&entries) {
+        0
+    } else {
+        FAILED
+    }))
+}
+
+async fn list(client: &AdminClient, bucket: &str, discard: bool) -> Result<Vec<Entry>, Failure> {
+    let (mut entries, mut after) = (Vec::new(), None);
+    loop {
+        let (bucket, body) = (bucket.to_owned(), UnsentRequest { after, discard });
+        let page = client.call(PostUnsentPage { bucket, body }).await;
+        let page = page.map_err(failure)?;
+        let changes = page.changes.into_iter();
+        entries.extend(changes.map(|change| Entry { change, file: None }));
+        after = page.next;
+        if after.is_none() {
+            return Ok(entries);
+        }
+    }
+}
+
+/// An object that cannot be read gets an error, and does not stop the others.
+async fn fetch_all(
+    client: &AdminClient,
+    bucket: &str,
+    entries: &mut [Entry],
+    folder: &Path,
+) -> Result<(), Failure> {
+    let created = DirBuilder::new().recursive(true).mode(0o700).create(folder);
+    created.map_err(|error| cannot_write(folder, &error))?;
+    for entry in entries
+        .iter_mut()
+        .filter(|it| it.change.kind == UnsentKind::Object)
+    {
+        let name = file_name(&entry.change);
+        entry.change.error = fetch(client, bucket, &entry.change, &folder.join(&name)).await?;
+        entry.file = entry.change.error.is_none().then_some(name);
+    }
+    let (path, index) = (
+        folder.join("unsent.json"),
+        json!({ "bucket": bucket, "changes": entries }),
+    );
+    // A repeated command finds nothing after `--discard`, and must not replace the list of what was saved.
+    if entries.is_empty() && path.exists() {
+        return Ok(());
+    }
+    let saved = File::create(&path).and_then(|mut file| {
+        writeln!(file, "{index:#}")?;
+        file.sync_all()?;
+        File::open(folder)?.sync_all()
+    });
+    saved.map_err(|error| cannot_write(&path, &error))
+}
+
+/// Returns why the object cannot be read, if so. The file gets its name only once it is complete.
+async fn fetch(
+    client: &AdminClient,
+    bucket: &str,
+    change: &UnsentChange,
+    path: &Path,
+) -> Result<Option<String>, Failure> {
+    let (partial, mut offset) = (path.with_file_name(".partial"), 0);
+    let failed = |error| cannot_write(path, &error);
+    let mut file = File::create(&partial).map_err(failed)?;
+    while offset < change.size {
+        let body = UnsentRead {
+            key: change.key.clone(),
+            version_id: change.version_id.clone(),
+            offset,
+        };
+        let bucket = bucket.to_owned();
+        let piece = match client.call(PostUnsentRead { bucket, body }).await {
+            Ok(piece) => STANDARD
+                .decode(piece.base64)
+                .ok()
+                .filter(|it| !it.is_empty()),
+            Err(error) => return Ok(Some(error.to_string())),
+        };
+        let Some(piece) = piece else {
+            return Ok(Some("the server's answer has no bytes".to_owned()));
+        };
+        file.write_all(&piece).map_err(failed)?;
+        offset += piece.len() as u64;
+    }
+    file.sync_all().map_err(failed)?;
+    std::fs::rename(&partial, path).map_err(failed)?;
+    Ok(None)
+}
+
+/// Keys are no safe paths. So a name is a hash of the key and the version, and the harmless characters at the key's end.
+fn file_name(change: &UnsentChange) -> String {
+    let hash = blake3::hash(format!("{}\n{}", change.version_id, change.key).as_bytes());
+    let last = change.key.rsplit('/').next().unwrap_or_default();
+    let is_harmless = |it: &char| it.is_ascii_alphanumeric() || ".-_".contains(*it);
+    let last: String = last.chars().filter(is_harmless).collect();
+    let last = &last[last.len().saturating_sub(NAME_CHARS_MAX)..];
+    format!("{}-{last}", &hash.to_hex()[..24])
+}
+
+fn cannot_write(path: &Path, error: &std::io::Error) -> Failure {
+    Failure::failed(format!("cannot write {}: {error}", path.display()))
+}
+
+fn print_entry(Entry { change, file }: &Entry) {
+    let what = match change.kind {
+        UnsentKind::Object => format!("object of {} bytes", change.size),
+        UnsentKind::DeleteMarker => "delete marker".to_owned(),
+        UnsentKind::Labels => "tags or lock of an object".to_owned(),
+    };
+    let end = match (&change.error, file) {
+        (Some(error), _) => format!(": FAILED: {error}"),
+        (None, Some(file)) => format!(": saved as {file}"),
+        (None, None) => String::new(),
+    };
+    let (key, id, date) = (&change.key, &change.version_id, moment(change.modified_ms));
+    anstream::println!(
+        "{}",
+        printable(&format!("{key}: {what}, version {id} of {date}{end}"))
+    );
+}

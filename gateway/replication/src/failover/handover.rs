@@ -1,0 +1,339 @@
+//! A planned switch: drain, fence, drain the rest, and hand over.
+//!
+//! Writes stop only once every bucket's copy is nearly up to date, and resume if the rest does not arrive. The handover is one write
+//! to the bucket's record. Before it, the job lifts a fence that nobody attends to; after it, the secondary takes over by itself.
+
+use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
+use super::exchange::sends_everything;
+use super::run_all;
+use crate::record::LinkName;
+use crate::status::{SurveyedLink, to_position};
+use crate::{ReplicationError, Replicator};
+use futures_util::FutureExt as _;
+use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};
+use ringfort_admin_api::replication::{Arrival, CheckedCopies};
+use ringfort_catalog::{Bucket, RoleState};
+use ringfort_s3::replication::ReplicationDestination;
+use ringfort_wire::task::boxed;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
+
+/// A copy that catches up within this time is close enough to stop writes.
+const CATCH_UP_MAX: Duration = Duration::from_secs(5);
+/// How long writes wait for the rest.
+const DRAIN_MAX: Duration = Duration::from_secs(30);
+const POLL_EVERY: Duration = Duration::from_millis(50);
+
+/// Why a try has not ended the switch.
+enum Delay {
+    Waiting(String),
+    Blocked(String),
+}
+
+impl Replicator {
+    /// Tries once to hand buckets over to their copies.
+    #[boxed]
+    pub async fn fail_over(&self, request: &RoleChange) -> Result<Handover, ReplicationError> {
+        let applies = |it: &Bucket| match it.is_demoted() {
+            true => is_meant(it, request),
+            false => Self::select(it, request.peer.as_deref()).is_ok(),
+        };
+        let buckets = self.chosen(request, applies).await?;
+        let (mut fenced_at, mut delay) = (None, None);
+        let leaving: Vec<_> = buckets
+            .iter()
+            .filter(|it| !it.is_demoted())
+            .cloned()
+            .collect();
+        if !leaving.is_empty() {
+            let peers = leaving.iter().map(|it| successor(it, request));
+            let peers = all_of(&leaving, peers.collect())?;
+            delay = self.prepare_all(&leaving, &peers).await?;
+            if delay.is_none() {
+                fenced_at = Some(Instant::now());
+                delay = self.switch_all(&leaving, &peers).await?;
+            }
+        }
+        if delay.is_none() {
+            let confirmations = buckets.iter().map(|it| self.confirm(it).boxed());
+            let confirmations = confirmations.collect();
+            let outcomes = all_of(&buckets, run_all(confirmations).await)?;
+            delay = outcomes.into_iter().flatten().next();
+        }
+        let paused_ms =
+            fenced_at.map(|it: Instant| it.elapsed().as_millis().try_into().unwrap_or(u64::MAX));
+        let (outcome, why) = match delay {
+            None => (HandoverOutcome::Done, None),
+            Some(Delay::Waiting(why)) => (HandoverOutcome::Waiting, Some(why)),
+            Some(Delay::Blocked(why)) => (HandoverOutcome::Blocked, Some(why)),
+        };
+        let names = buckets.iter().map(|it| it.name.clone()).collect();
+        Ok(Handover {
+            outcome,
+            why,
+            paused_ms,
+            roles: self.roles_of(names).await?,
+        })
+    }
+
+    /// Everything that can be done while clients still write.
+    #[boxed]
+    async fn prepare_all(
+        &self,
+        buckets: &[Arc<Bucket>],
+        peers: &[ReplicationDestination],
+    ) -> Result<Option<Delay>, ReplicationError> {
+        let tasks = buckets.iter().zip(peers);
+        let tasks = tasks.map(|(bucket, peer)| self.prepare(bucket, peer).boxed());
+        let tasks = tasks.collect();
+        let outcomes = all_of(buckets, run_all(tasks).await)?;
+        if let Some(delay) = outcomes.into_iter().flatten().next() {
+            return Ok(Some(delay));
+        }
+        // The checks have taken a while.
+        let behind = self.drain_all(buckets, peers, CATCH_UP_MAX).await?;
+        Ok(behind.map(Delay::Waiting))
+    }
+
+    #[boxed]
+    async fn prepare(
+        &self,
+        bucket: &Arc<Bucket>,
+        peer: &ReplicationDestination,
+    ) -> Result<Option<Delay>, ReplicationError> {
+        self.check_successor(bucket, peer).await?;
+        let position = to_position(self.objects.feeds().barrier(bucket).await?);
+        let end = Instant::now() + CATCH_UP_MAX;
+        let mut link = self.survey_link(bucket, peer).await?;
+        while !link.info.has_sent(position) && Instant::now() < end {
+            sleep(POLL_EVERY).await;
+            link = self.survey_link(bucket, peer).await?;
+        }
+        let is_checked = link.info.has_sent(position);
+        if is_checked {
+            self.check_link(&link).await?;
+            link = self.survey_link(bucket, peer).await?;
+        }
+        let copies = CheckedCopies {
+            position,
+            is_checked,
+            links: vec![link.info],
+        };
+        Ok(match copies.arrival() {
+            Arrival::Confirmed => None,
+            Arrival::Waiting(why) => Some(Delay::Waiting(why)),
+            Arrival::Blocked(why) => Some(Delay::Blocked(why)),
+        })
+    }
+
+    /// Fails if another Ringfort would not take over. Writes would then be refused at both sites.
+    #[boxed]
+    async fn check_successor(
+        &self,
+        bucket: &Arc<Bucket>,
+        peer: &ReplicationDestination,
+    ) -> Result<(), ReplicationError> {
+        let Some(standing) = self.exchange(bucket, peer, true).await? else {
+            return match self.open_link(bucket, peer).await?.is_exact() {
+                true => Err(ReplicationError::invalid(NO_ROLES)),
+                false => Ok(()),
+            };
+        };
+        let there = &peer.bucket;
+        Err(ReplicationError::Invalid(match standing.state {
+            Some(RoleState::Secondary) if standing.reached == Some(bucket.reference.id) => {
+                return Ok(());
+            }
+            None => format!(
+                "{peer} does not stand by. At that site, define this one with `ringfort remote add`, and run `ringfort replication standby {there} --of REMOTE`"
+            ),
+            Some(RoleState::Secondary | RoleState::Retired) => format!(
+                "{peer} does not reach this bucket as its primary. At that site, see `ringfort replication role {there}` and `ringfort remote test`"
+            ),
+            Some(RoleState::Deposed) => format!(
+                "{peer} may hold changes that it never sent. At that site, run `ringfort replication unsent {there}`"
+            ),
+            Some(RoleState::Primary | RoleState::HandingOver) => {
+                format!("{peer} is a primary too: see `ringfort replication role` at both sites")
+            }
+        }))
+    }
+
+    /// The part during which writes stop. No bucket stays fenced: each is handed over, or accepts writes again.
+    #[boxed]
+    async fn switch_all(
+        &self,
+        buckets: &[Arc<Bucket>],
+        peers: &[ReplicationDestination],
+    ) -> Result<Option<Delay>, ReplicationError> {
+        let outcome = self.fence_and_hand_over(buckets, peers).await;
+        if !matches!(outcome, Ok(None)) {
+            let lifts = buckets.iter().map(|it| self.lift_fence(it).boxed());
+            let lifts = lifts.collect();
+            all_of(buckets, run_all(lifts).await)?;
+        }
+        Ok(outcome?.map(|why| {
+            Delay::Blocked(format!(
+                "the last changes did not arrive in time, so writes go on here: {why}"
+            ))
+        }))
+    }
+
+    /// Returns what is behind, if the switch has to be given up.
+    #[boxed]
+    async fn fence_and_hand_over(
+        &self,
+        buckets: &[Arc<Bucket>],
+        peers: &[ReplicationDestination],
+    ) -> Result<Option<String>, ReplicationError> {
+        let fences = buckets.iter().zip(peers);
+        let fences = fences.map(|(bucket, peer)| {
+            self.change_role(bucket, move |seat, _| seat.fence(peer))
+                .boxed()
+        });
+        let fences = fences.collect();
+        let fenced = all_of(buckets, run_all(fences).await)?;
+        if let Some(behind) = self.drain_all(&fenced, peers, DRAIN_MAX).await? {
+            return Ok(Some(behind));
+        }
+        let handovers = fenced.iter().zip(peers);
+        let handovers = handovers.map(|(bucket, peer)| self.hand_over(bucket, peer).boxed());
+        let handovers = handovers.collect();
+        all_of(buckets, run_all(handovers).await)?;
+        Ok(None)
+    }
+
+    #[boxed]
+    pub(super) async fn lift_fence(&self, bucket: &Bucket) -> Result<(), ReplicationError> {
+        let lifted = self.change_role(bucket, |seat, _| seat.lift_fence());
+        lifted.await.map(drop)
+    }
+
+    /// Waits until the links have sent everything that is acknowledged by now. Otherwise, describes one that has not.
+    #[boxed]
+    async fn drain_all(
+        &self,
+        buckets: &[Arc<Bucket>],
+        peers: &[ReplicationDestination],
+        patience: Duration,
+    ) -> Result<Option<String>, ReplicationError> {
+        let feeds = self.objects.feeds();
+        let barriers = buckets.iter().map(|bucket| {
+            async move { Ok::<_, ReplicationError>(to_position(feeds.barrier(bucket).await?)) }
+                .boxed()
+        });
+        let barriers = barriers.collect();
+        let positions = all_of(buckets, run_all(barriers).await)?;
+        let end = Instant::now() + patience;
+        let waits = buckets.iter().zip(peers).zip(positions);
+        let waits = waits.map(|((bucket, peer), position)| {
+            async move {
+                loop {
+                    let info = self.survey_link(bucket, peer).await?.info;
+                    if info.has_sent(position) {
+                        return Ok::<_, ReplicationError>(None);
+                    }
+                    if Instant::now() >= end {
+                        return Ok(Some(info.sentence()));
+                    }
+                    sleep(POLL_EVERY).await;
+                }
+            }
+            .boxed()
+        });
+        let waits = waits.collect();
+        let behind = all_of(buckets, run_all(waits).await)?;
+        Ok(behind.into_iter().flatten().next())
+    }
+
+    /// `fenced` is the bucket as it was before its link was drained.
+    #[boxed]
+    async fn hand_over(
+        &self,
+        fenced: &Arc<Bucket>,
+        peer: &ReplicationDestination,
+    ) -> Result<(), ReplicationError> {
+        let link = self.survey_link(fenced, peer).await?;
+        let standing = self.exchange(fenced, peer, false).await?;
+        let incarnation = standing.as_ref().map(|it| &it.incarnation);
+        let is_ready = incarnation == link.record.progress.incarnation.as_ref()
+            && standing
+                .iter()
+                .all(|it| it.state == Some(RoleState::Secondary))
+            && fenced.role_state() == Some(RoleState::HandingOver)
+            && sends_everything(fenced, peer);
+        let successor = standing.map(|it| it.bucket);
+        let changed = self.change_role(fenced, |seat, current| {
+            // Under any other generation, the fence may have been lifted for a while, or the rules changed.
+            match is_ready && current.reference.generation == fenced.reference.generation {
+                true => Some(seat.hand_over(successor)),
+                false => current.role.clone(),
+            }
+        });
+        if !changed.await?.is_demoted() {
+            let why = "the bucket or its copy has changed during the switch: try again";
+            return Err(ReplicationError::invalid(why));
+        }
+        Ok(())
+    }
+
+    /// Tells the successor of a bucket that has been handed over, and checks that it accepts writes.
+    #[boxed]
+    async fn confirm(&self, bucket: &Bucket) -> Result<Option<Delay>, ReplicationError> {
+        let bucket = self.same_bucket(bucket).await?;
+        let name = bucket.name.as_str();
+        let (Some(RoleState::Secondary), Some(peer)) = (bucket.role_state(), peer_of(&bucket))
+        else {
+            if bucket.role_state() != Some(RoleState::Retired) {
+                return Err(ReplicationError::Invalid(format!(
+                    "a promotion has overtaken the switch: see `ringfort replication role {name}`"
+                )));
+            }
+            self.end_retired_link(&bucket).await?;
+            return Ok(None);
+        };
+        let why = match self.exchange(&bucket, peer, false).await {
+            Ok(Some(standing)) if matches!(standing.state, None | Some(RoleState::Primary)) => {
+                return Ok(None);
+            }
+            Ok(_) => "it is not the primary".to_owned(),
+            Err(error) => error.to_string(),
+        };
+        Ok(Some(Delay::Blocked(format!(
+            "{name} is read-only here, and {peer} has not confirmed that it took over: {why}. It does so as soon as it reaches this site; `ringfort replication promote` at either site ends the wait"
+        ))))
+    }
+
+    async fn survey_link(
+        &self,
+        bucket: &Bucket,
+        peer: &ReplicationDestination,
+    ) -> Result<SurveyedLink, ReplicationError> {
+        let link = self.survey(&LinkName::new(bucket, peer)).await?;
+        let why = "the link has ended during the switch: see `ringfort replication role`";
+        link.ok_or_else(|| ReplicationError::invalid(why))
+    }
+}
+
+/// The destination that is to take over.
+fn successor(
+    bucket: &Bucket,
+    request: &RoleChange,
+) -> Result<ReplicationDestination, ReplicationError> {
+    let mut destinations = Replicator::select(bucket, request.peer.as_deref())?;
+    if let Some(peer) = peer_of(bucket).filter(|it| destinations.contains(it)) {
+        destinations = vec![peer.clone()];
+    }
+    let [destination] = &destinations[..] else {
+        let why = "the bucket has several destinations: name one with --to";
+        return Err(ReplicationError::invalid(why));
+    };
+    if !sends_everything(bucket, destination) {
+        return Err(ReplicationError::Invalid(format!(
+            "the rules leave out some objects or delete markers, which a switch would lose: run `ringfort replication remove {0} --to {destination}`, then `ringfort replication add {0} --to {destination}`",
+            bucket.name.as_str()
+        )));
+    }
+    Ok(destination.clone())
+}

@@ -1,0 +1,252 @@
+//! What a deposed bucket never sent: finding it, counting it, reading it, and giving it up.
+//!
+//! A change is unsent only if the primary lacks it, and it does not record its arrival. So what the primary has deleted since is not.
+
+use super::commands::{peer_of, rules_with};
+use super::record::UnsentScan;
+use crate::compare::{summary, to_entry};
+use crate::key::{KeyTask, KeyWork};
+use crate::link::Link;
+use crate::plan::{SyncReason, rename_null};
+use crate::protocol::VersionEntry;
+use crate::run::shorten;
+use crate::{ReplicationError, Replicator};
+use futures_util::TryStreamExt as _;
+use ringfort_admin_api::failover::{
+    BucketRoleInfo, UnsentChange, UnsentKind, UnsentPage, UnsentRead, UnsentRequest,
+};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{Bucket, RoleState};
+use ringfort_objects::history::{HistoryEntry, KeyHistory, ReplicaLabels, ReplicationState};
+use ringfort_objects::{KeyUse, System};
+use ringfort_remote::ListedVersion;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
+use ringfort_wire::task::boxed;
+use std::collections::HashSet;
+use std::sync::Arc;
+use tokio::time::Instant;
+
+const PIECE_BYTES: u64 = 4 << 20;
+const NOT_DEMOTED: &str = "no other Ringfort has taken over from this bucket: `ringfort replication status` says what is on its way";
+
+impl Replicator {
+    /// Compares the next keys with the primary's, and discards what it never got if the request says so.
+    #[boxed]
+    pub async fn unsent_page(
+        &self,
+        bucket: &str,
+        request: &UnsentRequest,
+    ) -> Result<UnsentPage, ReplicationError> {
+        let bucket = self.bucket(bucket).await?;
+        let link = self.link_to_primary(&bucket).await?;
+        let page = link.unsent(request).await?;
+        if request.discard {
+            self.update_role_record(&bucket, |it| it.scan = None)
+                .await?;
+        }
+        Ok(page)
+    }
+
+    /// Makes a deposed bucket a secondary, whatever it still holds.
+    #[boxed]
+    pub async fn keep_unsent(&self, bucket: &str) -> Result<Vec<BucketRoleInfo>, ReplicationError> {
+        let bucket = self.bucket(bucket).await?;
+        if !bucket.is_demoted() {
+            return Err(ReplicationError::invalid(NOT_DEMOTED));
+        }
+        self.change_role(&bucket, |seat, _| seat.settle()).await?;
+        self.roles_of(vec![bucket.name.clone()]).await
+    }
+
+    /// A piece of a version. Whoever may copy the bucket to a remote learns nothing more by this.
+    #[boxed]
+    pub async fn read_unsent(
+        &self,
+        bucket: &str,
+        request: &UnsentRead,
+    ) -> Result<Vec<u8>, ReplicationError> {
+        let bucket = self.bucket(bucket).await?;
+        if !bucket.is_demoted() {
+            return Err(ReplicationError::invalid(NOT_DEMOTED));
+        }
+        let key = ObjectKey::parse(request.key.clone());
+        let key = key.ok_or_else(|| ReplicationError::invalid("that is not a valid key"))?;
+        let id = VersionId::parse(&request.version_id).map_err(OperationError::from)?;
+        let object = self.objects.object(&System, &bucket, &key);
+        let mut version = object.find(Some(&id), true).await?;
+        object.unlock(&mut version, None, KeyUse::Body).await?;
+        let end = request.offset.saturating_add(PIECE_BYTES);
+        let (range, mut piece) = (request.offset..end.min(version.head.size), Vec::new());
+        if !range.is_empty() {
+            let mut body = object.read(&version, range).await?;
+            while let Some(bytes) = body.try_next().await.map_err(OperationError::from)? {
+                piece.extend_from_slice(&bytes);
+            }
+        }
+        Ok(piece)
+    }
+
+    /// Counts at least one more page. A bucket that has sent everything becomes a secondary.
+    #[boxed]
+    pub(super) async fn count_unsent(
+        &self,
+        bucket: &Arc<Bucket>,
+        end: Instant,
+    ) -> Result<(), ReplicationError> {
+        let term = bucket.term();
+        let mut scan = self.role_record(bucket).await?.scan_of(term);
+        while !scan.count.is_complete {
+            let next = self.count_page(bucket, scan.clone()).await;
+            // Another gateway may have counted the same page.
+            self.update_role_record(bucket, |record| {
+                if record.scan_of(term) == scan {
+                    record.scan = Some(next.clone());
+                }
+            })
+            .await?;
+            scan = next;
+            if scan.count.error.is_some() || Instant::now() >= end {
+                break;
+            }
+        }
+        if scan.count.is_complete && scan.count.changes == 0 {
+            let settled = self.change_role(bucket, |seat, current| match current.term() == term {
+                true => seat.settle(),
+                false => current.role.clone(),
+            });
+            settled.await?;
+        }
+        Ok(())
+    }
+
+    #[boxed]
+    async fn count_page(&self, bucket: &Arc<Bucket>, mut scan: UnsentScan) -> UnsentScan {
+        let request = UnsentRequest {
+            after: scan.after.clone(),
+            discard: false,
+        };
+        let page = async { self.link_to_primary(bucket).await?.unsent(&request).await };
+        match page.await {
+            Ok(page) => {
+                let count = &mut scan.count;
+                count.changes += page.changes.len() as u64;
+                count.bytes += page.changes.iter().map(|it| it.size).sum::<u64>();
+                (count.is_complete, count.error) = (page.next.is_none(), None);
+                scan.after = page.next;
+            }
+            Err(error) => scan.count.error = Some(shorten(&error)),
+        }
+        scan
+    }
+
+    /// Fails unless the peer is the bucket that took over. An empty one with its name would lack everything.
+    #[boxed]
+    async fn link_to_primary(&self, bucket: &Arc<Bucket>) -> Result<Link, ReplicationError> {
+        let is_follower = matches!(
+            bucket.role_state(),
+            Some(RoleState::Secondary | RoleState::Deposed)
+        );
+        let peer = peer_of(bucket).filter(|_| is_follower);
+        let peer = peer.ok_or_else(|| ReplicationError::invalid(NOT_DEMOTED))?;
+        let standing = self.exchange(bucket, peer, false).await?;
+        let term = bucket.term();
+        if !standing.is_some_and(|it| term.number == 0 || it.bucket == term.holder) {
+            return Err(ReplicationError::Invalid(format!(
+                "{peer} is not the bucket that took over: `ringfort replication standby` names another"
+            )));
+        }
+        let mut link = self.open_link(bucket, peer).await?;
+        // Removing the rules must not hide what they never sent.
+        link.rules = Arc::new(rules_with(bucket, peer)?);
+        Ok(link)
+    }
+}
+
+impl Link {
+    #[boxed]
+    async fn unsent(&self, request: &UnsentRequest) -> Result<UnsentPage, ReplicationError> {
+        let (paired, mut changes) = (self.pair(request.after.as_deref()).await?, Vec::new());
+        for (history, listed) in &paired.keys {
+            let work = KeyWork::new(history.key.clone(), SyncReason::Check);
+            let task = KeyTask::new(self, &work);
+            for (version, kind) in task.never_sent(history, listed).await? {
+                let mut error = None;
+                if request.discard && kind != UnsentKind::Labels {
+                    error = task.discard(version).await?;
+                }
+                let object = version.object.as_ref();
+                changes.push(UnsentChange {
+                    key: history.key.as_str().to_owned(),
+                    version_id: version.id.as_str().to_owned(),
+                    kind,
+                    modified_ms: version.modified_ms,
+                    size: object
+                        .filter(|_| kind == UnsentKind::Object)
+                        .map_or(0, |it| it.size),
+                    error,
+                });
+            }
+        }
+        Ok(UnsentPage {
+            changes,
+            next: paired.next,
+        })
+    }
+}
+
+impl KeyTask<'_> {
+    async fn never_sent<'h>(
+        &self,
+        history: &'h KeyHistory,
+        listed: &[ListedVersion],
+    ) -> Result<Vec<(&'h HistoryEntry, UnsentKind)>, ReplicationError> {
+        let mut here: Vec<_> = history.versions.iter().map(VersionEntry::from).collect();
+        let there: Vec<_> = listed.iter().map(to_entry).collect();
+        rename_null(&mut here, &there);
+        let present: HashSet<_> = there.iter().map(summary).collect();
+        let mut unsent = Vec::new();
+        // A marker does not record its arrival. But versions go in order, so it has arrived if a later one from here has.
+        let mut has_later_arrived = false;
+        for (version, entry) in history.versions.iter().zip(&here).rev() {
+            let is_there = present.contains(&summary(entry));
+            let kind = if version.object.is_none() {
+                let is_owed =
+                    !version.has_original_id && self.rule(version.position, None).is_some();
+                (is_owed && !is_there && !has_later_arrived).then_some(UnsentKind::DeleteMarker)
+            } else if let Some(head) = self.head(version).await? {
+                let state = ReplicationState::of(&head.extensions);
+                let delivered = state.delivery(self.link.id()).and_then(|it| it.labels);
+                let labels = ReplicaLabels::of(&head.extensions).digest();
+                match delivered.or(state.received) {
+                    Some(known) => (is_there && known != labels).then_some(UnsentKind::Labels),
+                    None if is_there || self.is_skipped(&head) => None,
+                    None => self
+                        .rule(version.position, Some(&head))
+                        .map(|_| UnsentKind::Object),
+                }
+            } else {
+                None
+            };
+            has_later_arrived |= is_there && !version.has_original_id;
+            unsent.extend(kind.map(|kind| (version, kind)));
+        }
+        unsent.reverse();
+        Ok(unsent)
+    }
+
+    /// Returns why the version stays, such as its lock.
+    #[boxed]
+    async fn discard(&self, version: &HistoryEntry) -> Result<Option<String>, ReplicationError> {
+        let object = self.object();
+        match object
+            .delete(Some(&version.id), &WriteCondition::None, false)
+            .await
+        {
+            Ok(_) => Ok(None),
+            Err(OperationError::Refused(error)) => Ok(Some(error.message.into_owned())),
+            Err(error) => Err(error.into()),
+        }
+    }
+}
