@@ -11,12 +11,13 @@ use parking_lot::Mutex;
 use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{
-    Bucket, CatalogError, DefinitionError, DefinitionKind as _, LedgerRecord, LedgerRegister,
+    CatalogError, DefinitionError, DefinitionKind as _, LedgerRecord, LedgerRegister,
 };
 use ringfort_jobs::{
     Backoff, Checkpoint, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
     SteppedJob, report, run_steps,
 };
+use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_rewrite::scan::Position;
 use ringfort_ring::id::Era;
 use ringfort_types::extensions::Extension;
@@ -26,6 +27,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 const PAGE: usize = 500;
+const AT_ONCE: usize = 16;
 /// While a tier is recalled, the next scan begins after this time, unless the queue is still long.
 const DRAINING_EVERY_MS: u64 = 10_000;
 /// A scan that has left something open is repeated after this time, which doubles until the daily scan comes first.

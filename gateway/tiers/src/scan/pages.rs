@@ -1,6 +1,6 @@
 //! What a scan does with one page of a bucket or of the ledger.
 
-use super::{PAGE, Phase, ScanCursor, TierScan};
+use super::{AT_ONCE, PAGE, Phase, ScanCursor, TierScan};
 use crate::TaskKind;
 use crate::abandoned::BusyReason;
 use crate::compare::NeededBody;
@@ -19,8 +19,6 @@ use ringfort_types::id::UploadId;
 use ringfort_types::tier::RemoteName;
 use std::collections::BTreeSet;
 use std::sync::Arc;
-
-const AT_ONCE: usize = 16;
 
 /// What an entry of the ledger stands for.
 enum EntryOutcome {
