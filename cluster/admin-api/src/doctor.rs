@@ -19,6 +19,7 @@ mod nodes;
 mod redundancy;
 mod replication;
 mod roles;
+mod site;
 mod tiers;
 mod verdict;
 
@@ -40,6 +41,7 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (disks::look, ClaimKind::Redundant),
     (redundancy::look, ClaimKind::Redundant),
     (feeds::look, ClaimKind::Events),
+    (site::look, ClaimKind::RemoteCopy),
     (replication::look, ClaimKind::RemoteCopy),
     (roles::look, ClaimKind::RemoteCopy),
     (imports::look, ClaimKind::Import),
@@ -54,6 +56,7 @@ const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
     damage::claims,
     cluster::claims,
     redundancy::claims,
+    site::claims,
     replication::claims,
     feeds::claims,
     imports::claims,

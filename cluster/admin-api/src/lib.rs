@@ -38,6 +38,7 @@ pub mod rights;
 pub mod role;
 pub mod search;
 pub mod setup;
+pub mod site;
 pub mod target;
 pub mod tier;
 pub mod verify;

@@ -311,7 +311,7 @@ impl Catalog {
         pages.try_flatten().boxed()
     }
 
-    fn new_bucket(&self, name: &BucketName, owner: &str) -> BucketRecord {
+    pub(super) fn new_bucket(&self, name: &BucketName, owner: &str) -> BucketRecord {
         let environment = self.coordinator.environment();
         BucketRecord {
             id: BucketId(environment.random_id()),

@@ -6,7 +6,9 @@ use super::error::CatalogError;
 use super::key_cache::{ClockReading, HOLDS_FOR};
 use super::record::{EpochRecord, KeyRecord};
 use super::registers::{RegisterValue, Update};
+use super::site_key::SITE_KEY_ID;
 use ringfort_jobs::report;
+use ringfort_ring::ballot::Ballot;
 use ringfort_wire::link::Pulse;
 use std::sync::Arc;
 use std::time::Duration;
@@ -46,9 +48,10 @@ impl Catalog {
 
     /// Reads an access key after a cache miss.
     async fn read_key(&self, id: &str) -> Result<Option<Arc<AccessKey>>, CatalogError> {
-        let Ok(register) = register_name(id) else {
+        let register = register_name(id).ok();
+        if register.is_none() && id != SITE_KEY_ID {
             return Ok(None);
-        };
+        }
         let _leave = match self.keys.has_met(id) {
             true => None,
             false => Some(self.strangers.turn().await?),
@@ -58,14 +61,9 @@ impl Catalog {
             return Ok(Some(key));
         }
         let turn = self.keys.turn();
-        let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
-        let key = match found.record {
-            // Like the key itself, its policies are read after the turn was taken.
-            Some(record) => {
-                let key = to_key(self.unseal(&register, record).await?)?;
-                self.with_principal(key).await?
-            }
-            None => None,
+        let key = match register {
+            Some(register) => self.key_in(&register).await?,
+            None => self.site_key().await?,
         };
         let key = key.map(Arc::new);
         match &key {
@@ -73,6 +71,21 @@ impl Catalog {
             None => self.keys.forget(id),
         }
         Ok(key)
+    }
+
+    async fn key_in(&self, register: &str) -> Result<Option<AccessKey>, CatalogError> {
+        let found: RegisterValue<KeyRecord> = self.registers.read(register).await?;
+        let Some(record) = found.record else {
+            return Ok(None);
+        };
+        // Like the key itself, its policies are read after the turn was taken.
+        let key = to_key(self.unseal(register, record).await?)?;
+        self.with_principal(key).await
+    }
+
+    /// Identifies the last change of a key, or of what decides its rights.
+    pub(super) async fn keys_epoch(&self) -> Result<Option<Ballot>, CatalogError> {
+        Ok(self.registers.read::<EpochRecord>(EPOCH).await?.version())
     }
 
     /// Checks the keys' epoch every half second, until shutdown.
@@ -95,8 +108,7 @@ impl Catalog {
 
     async fn look_at_keys(&self) -> Result<(), CatalogError> {
         let began = self.moment();
-        let found: RegisterValue<EpochRecord> = self.registers.read(EPOCH).await?;
-        self.keys.looked(began, found.version());
+        self.keys.looked(began, self.keys_epoch().await?);
         Ok(())
     }
 

@@ -32,6 +32,7 @@ mod key_lookup;
 mod key_rules;
 mod kms_registry;
 mod lifecycle_jobs;
+mod mirror;
 mod object_lock;
 #[cfg(test)]
 mod pin_tests;
@@ -48,6 +49,7 @@ mod settings;
 mod shared_limit;
 mod sharing;
 mod sign_outs;
+mod site_key;
 mod strangers;
 mod subscriptions;
 #[allow(clippy::unwrap_used, reason = "test code")]
@@ -83,6 +85,7 @@ pub use job_claim::JobClaim;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
 pub use lifecycle_jobs::{LifecycleJob, Removed};
+pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
 pub use quota::Quota;
 pub use rate_limit::RateLimit;
 pub use replication::ReplicationRecord;
@@ -92,6 +95,7 @@ pub use saved::{BackupEntry, BucketBackup};
 pub use session::{Session, SessionRole};
 pub use shared_limit::SharedLimit;
 pub use sharing::Sharing;
+pub use site_key::{SITE_KEY_ID, site_key_secret};
 pub use tier_ledger::{LedgerRecord, LedgerRegister};
 
 pub use key_cache::CacheGeneration;

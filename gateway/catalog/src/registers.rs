@@ -10,7 +10,8 @@ use bytes::Bytes;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::{
-    BucketRef, Change, Coordinator, InlineBody, ListQuery, Listed, Proposed, WriteError,
+    AfterVersion, BucketRef, Change, Coordinator, InlineBody, ListQuery, Listed, ListedVersion,
+    OperationContext, Proposed, Seen, VersionQuery, WriteError,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::id::{ObjectKey, RowKey};
@@ -23,6 +24,9 @@ use std::sync::Arc;
 const NAMES_A_PAGE: usize = 1000;
 /// How often a change is tried while others change the same register.
 pub(super) const ATTEMPTS_MAX: usize = 16;
+
+/// Whether a write may replace what its proposal finds.
+type Expectation<'a> = dyn Fn(&Seen<'_, KeyState>) -> bool + Sync + 'a;
 
 /// What a register held when it was read.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -68,6 +72,14 @@ pub(super) enum Update<T, R> {
     /// Also if the record is the same, so a holder of the old version loses it.
     Set(T, R),
     Remove(R),
+}
+
+/// A register as it was before a write that comes much later. Unlike a version, this also tells two absences apart.
+pub(super) struct PreparedWrite {
+    pub(super) name: String,
+    accepted: Ballot,
+    /// Once a later tombstone is collected, replicas refuse an operation that was born this early.
+    operation: OperationContext,
 }
 
 /// The registers of one hidden bucket.
@@ -228,23 +240,68 @@ impl Registers {
         Err(CatalogError::Busy)
     }
 
+    /// Reads a register for [`Registers::commit`], and returns its bytes.
+    pub(super) async fn prepare(
+        &self,
+        name: &str,
+    ) -> Result<(PreparedWrite, Option<Bytes>), CatalogError> {
+        let (row, operation) = (self.row(name)?, self.coordinator.operation(None));
+        let read = self.coordinator.read::<KeyState>(self.bucket, &row, true);
+        let read = read.await?;
+        let write = PreparedWrite {
+            name: name.to_owned(),
+            accepted: read.ballot,
+            operation,
+        };
+        let has_record = read.state.is_some_and(|state| state.head.is_some());
+        Ok((write, has_record.then_some(read.body)))
+    }
+
+    /// Writes a record or a tombstone. Fails with `Busy` if anything was written since the register was prepared.
+    pub(super) async fn commit(
+        &self,
+        write: PreparedWrite,
+        body: Option<Bytes>,
+    ) -> Result<(), CatalogError> {
+        let operation = OperationContext {
+            deadline: self.coordinator.operation(None).deadline,
+            ..write.operation
+        };
+        let is_untouched = |seen: &Seen<'_, KeyState>| seen.accepted == write.accepted;
+        let written = self.write_if(&write.name, &operation, &is_untouched, body);
+        written.await?.map(drop).ok_or(CatalogError::Busy)
+    }
+
     /// Returns the new version and its date, or `None` if the register does not hold the expected one.
-    #[boxed]
     async fn write(
         &self,
         name: &str,
         expected: Option<Ballot>,
         body: Option<Bytes>,
     ) -> Result<Option<(Ballot, u64)>, CatalogError> {
-        let row = self.row(name)?;
+        let is_expected = |seen: &Seen<'_, KeyState>| {
+            let current = seen.state.and_then(|state| state.head.as_ref());
+            current.map(|head| head.version) == expected
+        };
         let operation = self.coordinator.operation(None);
+        self.write_if(name, &operation, &is_expected, body).await
+    }
+
+    #[boxed]
+    async fn write_if(
+        &self,
+        name: &str,
+        operation: &OperationContext,
+        is_expected: &Expectation<'_>,
+        body: Option<Bytes>,
+    ) -> Result<Option<(Ballot, u64)>, CatalogError> {
+        let row = self.row(name)?;
         let owner = BodyOwner::Operation(operation.id);
         let now_ms = self.coordinator.environment().now_ms();
         let proposed = self
             .coordinator
-            .propose::<KeyState, (), _>(self.bucket, &row, &operation, |seen| {
-                let current = seen.state.and_then(|state| state.head.as_ref());
-                if current.map(|head| head.version) != expected {
+            .propose::<KeyState, (), _>(self.bucket, &row, operation, |seen| {
+                if !is_expected(&seen) {
                     return Change::Refuse(());
                 }
                 let mut state = seen.state.cloned().unwrap_or_default();
@@ -357,6 +414,33 @@ impl Registers {
             all.extend(names);
             if is_last {
                 return Ok(all);
+            }
+        }
+    }
+
+    /// The names of all registers with this prefix, each with the ballot that wrote its record.
+    pub(super) async fn all_versions(
+        &self,
+        prefix: &str,
+    ) -> Result<Vec<(String, Ballot)>, CatalogError> {
+        let mut query = VersionQuery {
+            prefix: prefix.to_owned(),
+            after: AfterVersion::Key(After::Start),
+            delimiter: None,
+            limit: NAMES_A_PAGE,
+        };
+        let mut all = Vec::new();
+        loop {
+            let page = self.coordinator.list_versions(self.bucket, &query).await?;
+            all.extend(page.entries.into_iter().filter_map(|entry| match entry {
+                ListedVersion::Version { key, version, .. } => Some((key, version.id)),
+                ListedVersion::Prefix(_) => None,
+            }));
+            match page.next {
+                Some((name, _)) => {
+                    query.after = AfterVersion::Key(After::Prefix(format!("{name}\0")))
+                }
+                None => return Ok(all),
             }
         }
     }

@@ -147,6 +147,8 @@ impl Catalog {
         let next = names.last().cloned().filter(|_| is_truncated);
         names.retain(|name| !name.starts_with(crate::sign_outs::PREFIX));
         names.retain(|name| !name.starts_with(crate::replication::PREFIX));
+        // A restored site must not speak for the one that was paired.
+        names.retain(|name| name != crate::site_key::REGISTER);
         names.retain(|name| !crate::import_jobs::is_page(name));
         names.retain(|name| !name.starts_with(ringfort_types::catalog::FEED_PREFIX));
         let read: Vec<Option<RegisterBackup>> = stream::iter(names)

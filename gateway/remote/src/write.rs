@@ -206,6 +206,15 @@ impl RemoteStore {
         self.fetch(&request, Ok).await
     }
 
+    /// A signed POST to a route that a store has beside S3. It is repeated after a failure, so it must be safe to repeat.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn post_document(&self, path: &str, body: Vec<u8>) -> Result<Bytes, RemoteError> {
+        let request = S3Request::path(path).with(Method::POST, Payload::of(body));
+        self.fetch(&request, Ok).await
+    }
+
     /// PutObject, tried once.
     ///
     /// # Errors

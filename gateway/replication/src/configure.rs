@@ -107,7 +107,7 @@ impl Replicator {
         bucket: &Arc<Bucket>,
         destination: &ReplicationDestination,
     ) -> Result<Link, ReplicationError> {
-        let remote = self.remote(&destination.remote, &bucket.owner).await?;
+        let remote = self.remote(bucket, destination).await?;
         let store = &remote.store;
         if self.open_destination(bucket, destination).await?.is_none() {
             let created = store.create_bucket(&destination.bucket, bucket.lock.is_some());

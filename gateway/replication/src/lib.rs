@@ -17,6 +17,7 @@ mod error;
 mod exact;
 mod failover;
 mod faults;
+mod gate;
 mod key;
 mod link;
 pub mod metrics;
@@ -33,6 +34,7 @@ mod writers;
 
 pub use capability::{Capability, capabilities};
 pub use error::ReplicationError;
+pub use gate::{Gate, SITE_REMOTE, site_destination};
 pub use link::incarnation;
 pub use protocol::receive;
 pub use remotes::StoredRemote;
@@ -61,6 +63,7 @@ pub struct Replicator {
     /// All links to a remote share its connections and its limits.
     remotes: Arc<ClientCache<remotes::Remote>>,
     check_every: Duration,
+    gate: Option<Arc<dyn Gate>>,
     /// What checks have found while the feature level allows no register for it, and when that last changed.
     unrecorded: Arc<Mutex<BTreeMap<LinkName, (Instant, CheckRecord)>>>,
 }
@@ -77,6 +80,7 @@ impl Replicator {
             client,
             remotes: Arc::default(),
             check_every: CHECK_EVERY,
+            gate: None,
             unrecorded: Arc::default(),
         }
     }

@@ -1,7 +1,7 @@
 //! A bucket together with one destination.
 
 use crate::remotes::Remote;
-use crate::{ReplicationError, Replicator};
+use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_objects::Objects;
 use ringfort_objects::history::destination_id;
@@ -28,6 +28,7 @@ pub(crate) struct Link {
     pub(crate) rules: Arc<Replication>,
     pub(crate) destination: ReplicationDestination,
     pub(crate) remote: Arc<Remote>,
+    pub(crate) gate: Option<Arc<dyn Gate>>,
     pub(crate) versioning: BucketVersioning,
     /// Whether the last full copy may have missed a write that only a minority of replicas had.
     pub(crate) is_settling: bool,
@@ -41,7 +42,7 @@ impl Replicator {
         bucket: &Arc<Bucket>,
         destination: &ReplicationDestination,
     ) -> Result<Link, ReplicationError> {
-        let remote = self.remote(&destination.remote, &bucket.owner).await?;
+        let remote = self.remote(bucket, destination).await?;
         let versioning = remote.store.bucket_versioning(&destination.bucket);
         let versioning = versioning.await?;
         let link = Link {
@@ -50,6 +51,10 @@ impl Replicator {
             rules: bucket.settings.replication.clone().unwrap_or_default(),
             destination: destination.clone(),
             remote,
+            gate: self
+                .gate
+                .clone()
+                .filter(|_| destination.remote == SITE_REMOTE),
             versioning,
             is_settling: false,
             expiring: OnceCell::new(),

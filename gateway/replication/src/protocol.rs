@@ -136,6 +136,12 @@ impl Link {
         message: Vec<u8>,
         body: Option<Payload>,
     ) -> Result<T, ReplicationError> {
+        if matches!(
+            operation,
+            ReplicaOperation::Object | ReplicaOperation::Marker
+        ) {
+            self.pass_gate().await?;
+        }
         let (encoded, body) = (
             Bytes::from(message),
             body.unwrap_or_else(|| Payload::of("")),

@@ -1,15 +1,16 @@
 //! The stores that operators define, and the clients for them.
 
 use crate::record::{LINKS, LinkName};
-use crate::{ReplicationError, Replicator};
+use crate::{ReplicationError, Replicator, SITE_REMOTE, site_destination};
 use ringfort_admin_api::failover::{BucketRoleInfo, BucketRoleKind};
 use ringfort_admin_api::replication::{AddRemote, RemoteDefinition, RemoteInfo};
 use ringfort_catalog::{
-    AllowedAccounts, CatalogError, Definition, DefinitionError, DefinitionHead, DefinitionKind,
-    Definitions, NewDefinition,
+    AllowedAccounts, Bucket, CatalogError, Definition, DefinitionError, DefinitionHead,
+    DefinitionKind, Definitions, NewDefinition,
 };
 use ringfort_jobs::RateLimiter;
 use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
+use ringfort_s3::replication::ReplicationDestination;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use tokio::sync::Semaphore;
@@ -109,6 +110,10 @@ impl DefinitionKind for Replicator {
 impl Replicator {
     /// Tests a remote, and stores it.
     pub async fn add_remote(&self, name: &str, request: AddRemote) -> Result<(), DefinitionError> {
+        if name == SITE_REMOTE {
+            let why = "this name is reserved for `ringfort site add`: choose another";
+            return Err(DefinitionError::Invalid(why.to_owned()));
+        }
         let accounts = request.accounts.map(AllowedAccounts::from_names);
         let remote = StoredRemote(request.definition);
         let added = self.add_definition(name, remote, accounts, request.replace);
@@ -131,12 +136,14 @@ impl Replicator {
         Ok(remotes)
     }
 
-    /// A remote that is offered to `account`. The error does not tell whether any other exists.
+    /// The destination's remote, if the bucket may use it. The error does not tell whether any other exists.
     pub(crate) async fn remote(
         &self,
-        name: &str,
-        account: &str,
+        bucket: &Bucket,
+        destination: &ReplicationDestination,
     ) -> Result<Arc<Remote>, ReplicationError> {
+        let (name, account) = (destination.remote.as_str(), bucket.owner.as_str());
+        let user = (*destination != site_destination(bucket)).then_some(account);
         let connect = |_, StoredRemote(definition)| {
             Ok(Remote {
                 store: self.connect(&definition)?,
@@ -147,7 +154,7 @@ impl Replicator {
         };
         let remote = self
             .remotes
-            .current(self.definitions(), name, Some(account), connect);
+            .current(self.definitions(), name, user, connect);
         match remote.await {
             Ok(remote) => Ok(remote),
             Err(DefinitionError::Catalog(error)) => Err(error.into()),
@@ -188,7 +195,8 @@ impl Replicator {
         Ok(())
     }
 
-    fn connect(&self, definition: &RemoteDefinition) -> Result<RemoteStore, DefinitionError> {
+    /// A client for a remote. It sends nothing yet.
+    pub fn connect(&self, definition: &RemoteDefinition) -> Result<RemoteStore, DefinitionError> {
         let config = RemoteConfig::new(
             &definition.endpoint,
             definition.region.as_deref(),

@@ -65,7 +65,7 @@ impl Replicator {
         destination: &ReplicationDestination,
     ) -> Result<(), ReplicationError> {
         // First, so that an account learns nothing about a remote that is not offered to it.
-        let remote = self.remote(&destination.remote, &bucket.owner).await?;
+        let remote = self.remote(bucket, destination).await?;
         // The remotes of other accounts' links. Those of earlier releases may have no record yet, but get one before they end.
         let mut foreign = Vec::new();
         for name in self.catalog.replication_records(LINKS).await? {

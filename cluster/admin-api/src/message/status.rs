@@ -56,6 +56,12 @@ pub struct ClusterStatus {
     /// The buckets that have a role in a pair of sites, or that another Ringfort replicates into.
     #[serde(default)]
     pub bucket_roles: Vec<crate::failover::BucketRoleInfo>,
+    /// The pairing with another site.
+    #[serde(default)]
+    pub site: Option<crate::site::SiteInfo>,
+    /// Why that could not be read.
+    #[serde(default)]
+    pub site_error: Option<String>,
     /// The storage classes that live in other stores.
     #[serde(default)]
     pub tiers: Vec<crate::tier::TierInfo>,

@@ -9,6 +9,18 @@ use super::identity::{self, GrantScope, IdentityDecision, StatementPosition};
 use ringfort_catalog::{AccessKey, Bucket, Role};
 use ringfort_policy::{Audience, Grant, Permission, Verdict};
 
+/// What the paired site may do to every bucket, whatever its policy says: a policy that follows must not stop its own bucket's copy.
+const PEER_SITE: [Permission; 8] = [
+    Permission::GetBucketVersioning,
+    Permission::GetBucketObjectLockConfiguration,
+    Permission::GetLifecycleConfiguration,
+    Permission::ListBucketVersions,
+    Permission::ReplicateObject,
+    Permission::ReplicateDelete,
+    Permission::ReplicateTags,
+    Permission::DeleteObjectVersion,
+];
+
 /// What is to be decided.
 pub struct AccessRequest<'a> {
     /// The key that signed the request; `None`: an anonymous request.
@@ -75,6 +87,12 @@ impl Decision {
 /// Whether the requester has the permission.
 pub fn decide(asked: &AccessRequest<'_>) -> Decision {
     let (bucket, owner) = (asked.bucket, asked.access_list.owner);
+    if asked.requester.is_some_and(AccessKey::is_of_peer_site) {
+        return match PEER_SITE.contains(&asked.permission) {
+            true => Decision::AllowedByKey,
+            false => Decision::DeniedByKey,
+        };
+    }
     if asked.requester.is_some_and(|key| undoes_policy(key, asked)) {
         return Decision::AllowedToOwner;
     }

@@ -45,6 +45,16 @@ pub(crate) enum Entity {
 }
 
 impl Entity {
+    /// Its account, and the register that it belongs in.
+    pub(crate) fn place(self) -> (String, String) {
+        let (account, kind, name) = match self {
+            Self::Identity(kind, it) => (it.account, kind.name(), it.name),
+            Self::Policy(it) => (it.account, POLICY, it.name),
+        };
+        let register = register(&account, kind, &name);
+        (account, register)
+    }
+
     /// Decodes a register; `None`: it holds none of these.
     pub(crate) fn read(name: &str, value: &[u8]) -> Option<Result<Self, record::RecordError>> {
         let kind = name.strip_prefix(PREFIX)?.split('/').nth(1)?;

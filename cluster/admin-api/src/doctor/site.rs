@@ -1,0 +1,158 @@
+//! Findings and the claim about a site that follows another. Each bucket's objects have a claim of their own.
+
+use super::{note, problem};
+use crate::claim::{Claim, ClaimKind};
+use crate::figures::span;
+use crate::health::Finding;
+use crate::message::ClusterStatus;
+use crate::site::{DifferenceKind, SiteInfo, SiteRole};
+
+const KIND: ClaimKind = ClaimKind::RemoteCopy;
+const ABOUT: &str = "the site";
+const RISK: &str = "After a switch, clients would meet other keys, rights or settings.";
+const OVERDUE: &str = "site-check-overdue";
+/// How late a comparison may be, beyond twice its period.
+const GRACE_MS: u64 = 60_000;
+const NAMES_MAX: usize = 3;
+
+pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
+    findings.extend(status.site.iter().flat_map(|site| judge(status, site)));
+}
+
+pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
+    let unread = status.site_error.iter().map(|why| {
+        let why = format!("The pairing with another site could not be read: {why}.");
+        Claim::unknown(KIND, ABOUT, why, None, false)
+    });
+    let paired = status.site.iter().filter(|it| it.role != SiteRole::Invited);
+    let paired = paired.map(|site| claim(site, judge(status, site)));
+    unread.chain(paired).collect()
+}
+
+/// A cluster that has just started could not have made the comparison that is late.
+fn judge(status: &ClusterStatus, site: &SiteInfo) -> Vec<Finding> {
+    let uptime_s = status.longest_uptime_s();
+    let has_run = uptime_s.is_none_or(|it| it > site.grace_ms() / 1_000);
+    let mut findings = site.findings();
+    findings.retain(|it| has_run || it.code != OVERDUE);
+    findings
+}
+
+fn claim(site: &SiteInfo, findings: Vec<Finding>) -> Claim {
+    let unknown = |why, is_overdue| Claim::unknown(KIND, ABOUT, why, site.compared_ms, is_overdue);
+    let problem = findings.into_iter().find(|it| it.is_problem);
+    match (problem, site.compared_ms) {
+        (Some(late), _) if late.code == OVERDUE => unknown(late.what, true),
+        (Some(worst), _) => Claim::broken(KIND, ABOUT, worst.what, None),
+        (None, Some(at_ms)) if site.is_confirmed() => {
+            let found = format!(
+                "Both sites have the same {} identities, and the same settings in {} buckets.",
+                site.identities, site.buckets
+            );
+            Claim::confirmed(KIND, ABOUT, found, at_ms)
+        }
+        (None, _) => unknown(
+            "The sites have not been compared in full lately.".to_owned(),
+            false,
+        ),
+    }
+}
+
+impl SiteInfo {
+    /// Whether a recent comparison has found the sites alike, and every bucket has its link.
+    #[must_use]
+    pub fn is_confirmed(&self) -> bool {
+        self.compared_ms.is_some()
+            && self.age_ms.is_some_and(|it| it <= self.grace_ms())
+            && self.buckets_unlinked == 0
+            && !self.findings().iter().any(|it| it.is_problem)
+    }
+
+    /// What is wrong, the worst first.
+    #[must_use]
+    pub fn findings(&self) -> Vec<Finding> {
+        if self.role == SiteRole::Invited {
+            let what = "This site has consented to follow another, which has not called yet.";
+            let remedy = "Run `ringfort site add` there, or withdraw the invitation with `ringfort site remove`.";
+            return vec![note("site-invited", ABOUT, what.to_owned(), remedy)];
+        }
+        if self.is_rolled_back {
+            let what = "This site was recovered or rolled back, so it may have lost revocations. It sends and accepts no identities or settings.";
+            let remedy = "Promote the other site, run `ringfort site remove` here, and pair them again from there with `ringfort site add --existing remove`.";
+            return vec![problem("site-rolled-back", ABOUT, what.to_owned(), remedy).risking(RISK)];
+        }
+        let late = self.age_ms.filter(|it| *it > self.grace_ms());
+        let stuck = match (&self.error, late) {
+            (Some(why), _) => Some(
+                problem(
+                    "site-failing",
+                    ABOUT,
+                    format!("The other site does not follow: {}.", why.trim_end_matches('.')),
+                    "Remove that cause, then run `ringfort site sync`. If the other site was rebuilt, repeat `ringfort site add` with its consent.",
+                )
+                .risking("Revocations do not arrive there, and later objects wait for them.")
+                .passing(),
+            ),
+            (None, Some(age_ms)) => Some(
+                problem(
+                    OVERDUE,
+                    ABOUT,
+                    format!("The sites have not been compared for {}.", span(age_ms / 1_000)),
+                    "Run `ringfort site sync` at the leading site. If that is lost, or none leads, run `ringfort replication promote --all` here.",
+                )
+                .risking(RISK),
+            ),
+            (None, None) => None,
+        };
+        let differences = DIFFERENCES.iter().filter_map(|(kind, code, what, remedy)| {
+            let what = format!("{what}: {}.", self.names_of(*kind)?);
+            Some(match kind.is_problem() {
+                true => problem(code, ABOUT, what, *remedy).risking(RISK),
+                false => note(code, ABOUT, what, *remedy),
+            })
+        });
+        stuck.into_iter().chain(differences).collect()
+    }
+
+    fn grace_ms(&self) -> u64 {
+        self.compare_every_ms.saturating_mul(2) + GRACE_MS
+    }
+
+    fn names_of(&self, kind: DifferenceKind) -> Option<String> {
+        let found = self.differences.iter().filter(|it| it.kind == kind);
+        let mut names: Vec<_> = found.map(|it| it.name.as_str()).collect();
+        if names.len() > NAMES_MAX {
+            names.truncate(NAMES_MAX);
+            names.push("and more");
+        }
+        (!names.is_empty()).then(|| names.join(", "))
+    }
+}
+
+/// The kind, its code, what has happened, and the remedy.
+const DIFFERENCES: [(DifferenceKind, &str, &str, &str); 4] = [
+    (
+        DifferenceKind::Conflict,
+        "site-conflict",
+        "These do not follow, because the follower has something else under their names",
+        "Save what you need from the follower's, and delete it there. Then run `ringfort site sync` at the leading site.",
+    ),
+    (
+        DifferenceKind::Changed,
+        "site-changed",
+        "These were changed at the follower, and the leading site lacks the change",
+        "Repeat the change at the leading site, or undo it from there with `ringfort site sync --overwrite`.",
+    ),
+    (
+        DifferenceKind::Refused,
+        "site-refused",
+        "The follower lacks all or part of these",
+        "`ringfort site status` gives the reasons. Define the missing targets, tiers or KMS keys at the follower, then run `ringfort site sync` at the leading site.",
+    ),
+    (
+        DifferenceKind::Closed,
+        "site-buckets-closed",
+        "The follower keeps these buckets closed, because they no longer follow but still hold objects",
+        "At the follower, delete each one's bucket policy with an admin key. Then save or delete its objects, and delete it.",
+    ),
+];

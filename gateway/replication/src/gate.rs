@@ -1,0 +1,48 @@
+//! Holds a link to the paired site back until that site has every revocation. `ringfort-site` decides when it has.
+
+use crate::link::Link;
+use crate::{ReplicationError, Replicator};
+use futures_util::future::BoxFuture;
+use ringfort_catalog::Bucket;
+use ringfort_s3::replication::ReplicationDestination;
+use std::sync::Arc;
+
+/// The remote that leads to the paired site. It is offered to no account.
+pub const SITE_REMOTE: &str = "peer-site";
+
+/// What a link to the paired site waits for.
+pub trait Gate: Send + Sync {
+    /// Returns once that site enforces every revocation that was acknowledged before the call, and takes this bucket's versions.
+    fn pass<'a>(&'a self, bucket: &'a Bucket) -> BoxFuture<'a, Result<(), String>>;
+}
+
+/// A bucket's copy at the paired site. Its key reaches every bucket there, so no rule may name another.
+#[must_use]
+pub fn site_destination(bucket: &Bucket) -> ReplicationDestination {
+    ReplicationDestination {
+        remote: SITE_REMOTE.to_owned(),
+        bucket: bucket.name.as_str().to_owned(),
+    }
+}
+
+impl Replicator {
+    /// Sets what links to the paired site wait for.
+    #[must_use]
+    pub fn with_gate(self, gate: Arc<dyn Gate>) -> Self {
+        let gate = Some(gate);
+        Self { gate, ..self }
+    }
+}
+
+impl Link {
+    /// Call it after reading a version, and before the request that makes it visible at the destination.
+    pub(crate) async fn pass_gate(&self) -> Result<(), ReplicationError> {
+        match &self.gate {
+            Some(gate) => gate
+                .pass(&self.bucket)
+                .await
+                .map_err(ReplicationError::Invalid),
+            None => Ok(()),
+        }
+    }
+}
