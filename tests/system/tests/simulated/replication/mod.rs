@@ -4,6 +4,7 @@
 
 mod checks;
 mod exact;
+mod failover;
 mod faults;
 mod plain;
 mod rules;
