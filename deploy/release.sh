@@ -6,7 +6,8 @@
 # Without --arch it makes both. --binary packs an existing binary instead of building one; it needs one --arch. The output goes
 # to target/release-VERSION, which is emptied first, or to FOLDER, which must be new or empty. The same commit and the same tools
 # give the same bytes. Needs, as Debian packages: dpkg, rpm, python3, ca-certificates; to build, also gcc and for arm64
-# gcc-aarch64-linux-gnu and libc6-dev-arm64-cross. Node.js, for the web console, is installed if it is missing.
+# gcc-aarch64-linux-gnu and libc6-dev-arm64-cross. Node.js, for the web console, is installed if it is missing, and busybox-static,
+# for the image, is downloaded.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 usage() { sed -n '4p' "$0" | cut -c5-; exit 2; }
@@ -52,31 +53,16 @@ package_version=${version/-/\~}
 work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
-# build ARCH: a static binary, in $built.
-build() {
-  local triple linker
-  case $1 in
-    amd64) triple=x86_64-unknown-linux-gnu linker=x86_64-linux-gnu-gcc ;;
-    arm64) triple=aarch64-unknown-linux-gnu linker=aarch64-linux-gnu-gcc ;;
-  esac
-  command -v $linker >/dev/null || fail "$linker is missing: apt-get install gcc gcc-aarch64-linux-gnu libc6-dev-arm64-cross"
-  # A toolchain from elsewhere than rustup has its targets already, or says which is missing.
-  [ -d "$(cd "$root" && rustc --print sysroot)/lib/rustlib/$triple" ] || (cd "$root" && rustup target add $triple)
-  local upper=${triple//-/_} target=${CARGO_TARGET_DIR:-$root/target}
-  local same="--remap-path-prefix=$root=/ringfort --remap-path-prefix=${CARGO_HOME:-$HOME/.cargo}=/cargo --remap-path-prefix=$target=/target"
-  (
-    cd "$root"
-    # Cargo would take these instead of the flags below.
-    unset RUSTFLAGS CARGO_ENCODED_RUSTFLAGS
-    export "CC_$upper=$linker" "CARGO_TARGET_${upper^^}_LINKER=$linker"
-    export "CARGO_TARGET_${upper^^}_RUSTFLAGS=-C target-feature=+crt-static $same"
-    export "CFLAGS_$upper=-ffile-prefix-map=${CARGO_HOME:-$HOME/.cargo}=/cargo -ffile-prefix-map=$target=/target"
-    export CARGO_PROFILE_RELEASE_STRIP=debuginfo
-    # Saves about a tenth of the CPU time of small requests. It doubles the build time, so `cargo build --release` goes without.
-    export CARGO_PROFILE_RELEASE_LTO=fat CARGO_PROFILE_RELEASE_CODEGEN_UNITS=1
-    cargo rustc --release --locked --target $triple -p ringfort-cli --bin ringfort -- -C link-arg=deploy/packages/resolver.c
-  )
-  built=$target/$triple/release/ringfort
+# busybox ARCH: the shell and tools of the standard image, as Debian's package busybox-static, unpacked in $busybox.
+busybox() {
+  busybox=/
+  [ "$(dpkg-query -W -f '${db:Status-Status} ${Architecture}' busybox-static 2>/dev/null)" != "installed $1" ] || return 0
+  busybox=$work/busybox-$1
+  mkdir -p "$busybox/lists/partial"
+  local apt=(apt-get -qq -o "APT::Architecture=$1" -o "APT::Architectures::=$1" -o "Dir::State::Lists=$busybox/lists" -o "Dir::Cache=$busybox"
+    -o Dir::State::status=/dev/null -o "APT::Sandbox::User=$(id -un)")
+  (cd "$busybox" && "${apt[@]}" update && "${apt[@]}" download busybox-static && dpkg-deb -x busybox-static_*.deb .) >&2 ||
+    fail "cannot download Debian's package busybox-static for $1"
 }
 
 # archive FILE FOLDER NAME: what is in the folder under that name, in the same bytes each time.
@@ -131,7 +117,7 @@ if [ -z "$binary" ]; then
 fi
 for arch in "${arches[@]}"; do
   built=$binary
-  [ -n "$binary" ] || build "$arch"
+  [ -n "$binary" ] || built=$("$root/deploy/packages/build-static.sh" "$arch")
   stage "$built" "$work/$arch"
   name=ringfort-$version-linux-$arch
   mkdir -p "$work/binary-$arch/$name"
@@ -140,8 +126,11 @@ for arch in "${arches[@]}"; do
   archive "$output/$name.tar.gz" "$work/binary-$arch" "$name"
   deb "$arch" "$work/$arch"
   rpm_package "$arch" "$work/$arch"
-  python3 "$root/deploy/packages/image.py" --binary "$built" --arch "$arch" --version "$version" --compression "$compression" \
-    --revision "$(git -C "$root" rev-parse HEAD 2>/dev/null || true)" --output "$output/ringfort-$version-image-$arch.tar" ${binary:+--allow-dynamic}
+  image=(python3 "$root/deploy/packages/image.py" --binary "$built" --arch "$arch" --version "$version" --compression "$compression"
+    --revision "$(git -C "$root" rev-parse HEAD 2>/dev/null || true)" ${binary:+--allow-dynamic})
+  "${image[@]}" --output "$output/ringfort-$version-minimal-$arch.tar"
+  busybox "$arch"
+  "${image[@]}" --output "$output/ringfort-$version-image-$arch.tar" --busybox "$busybox"
 done
 if [ -d "$root/deploy/helm/ringfort" ]; then
   mkdir "$work/chart"

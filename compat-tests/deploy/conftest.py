@@ -6,6 +6,7 @@ import subprocess
 from pathlib import Path
 
 import pytest
+from harness.containers import Engine
 from harness.machine import Machine
 from harness.packages import NEXT_VERSION, VERSION, make_release
 
@@ -35,3 +36,16 @@ def machine(release):
     made = Machine(release)
     yield made
     made.stop()
+
+
+@pytest.fixture(scope="module")
+def shared_engine(release):
+    made = Engine(release)
+    yield made
+    made.stop()
+
+
+@pytest.fixture
+def engine(shared_engine):
+    yield shared_engine
+    shared_engine.clear()

@@ -37,7 +37,7 @@ def test_two_clones_give_the_same_bytes(tmp_path):
         sums.append((made / "SHA256SUMS").read_text())
     assert sums[0] == sums[1]
     listed = dict(reversed(line.split("  ")) for line in sums[0].splitlines())
-    assert set(listed) | {"SHA256SUMS"} == {file.name for file in made.iterdir()} and len(listed) == 6
+    assert set(listed) | {"SHA256SUMS"} == {file.name for file in made.iterdir()} and len(listed) == 7
     for name, digest in listed.items():
         assert hashlib.sha256((made / name).read_bytes()).hexdigest() == digest
 
@@ -85,7 +85,7 @@ def test_static_programs_load_no_resolver_modules(tmp_path):
     (tmp_path / "etc/hosts").write_text("127.0.0.1 n2\n")
     (tmp_path / "etc/nsswitch.conf").write_text("hosts: myhostname\n")
     (tmp_path / "main.c").write_text('#include <netdb.h>\nint main() { struct addrinfo *found; return !!getaddrinfo("n2", 0, 0, &found); }')
-    linked = re.findall(r"link-arg=(\S+)", (ROOT / "deploy/release.sh").read_text())
+    linked = re.findall(r"link-arg=(\S+)", (ROOT / "deploy/packages/build-static.sh").read_text())
     for sources, code in (([], 1), (linked, 0)):
         subprocess.run(["gcc", "-static", tmp_path / "main.c", *sources, "-o", tmp_path / "main"], cwd=ROOT, check=True, capture_output=True)
         assert subprocess.run(["chroot", tmp_path, "/main"]).returncode == code

@@ -1,5 +1,5 @@
-# `ringfort server` in the image of a release (docs/guide/install.md). A new volume belongs to the image's user, 10001. One that root has
-# filled before needs `chown -R 10001:10001` once.
+# `ringfort server` in the image of a release (docs/guide/install.md), confined and never root. A new volume suits any user. One that root
+# has filled before needs `chown -R 10001:10001` once.
 services:
   ringfort:
     image: ringfort:0.4.0

@@ -1,7 +1,9 @@
 """Writes an OCI image, without a container engine: one layer with the binary, CA certificates and an empty /data.
 
+With --busybox it is the standard image, and otherwise the minimal one. The Dockerfile builds the same two with an engine.
+
 The file is an OCI layout and a `docker save` archive in one: `docker load`, `podman load` and `skopeo` read it. Its bytes depend
-only on the arguments, SOURCE_DATE_EPOCH and the version of the package ca-certificates.
+only on the arguments, SOURCE_DATE_EPOCH and the versions of the packages ca-certificates and busybox-static.
 """
 
 import argparse
@@ -12,26 +14,25 @@ import io
 import json
 import os
 import struct
+import subprocess
 import sys
 import tarfile
+import tempfile
 from pathlib import Path
 
 USER = 10001
 EPOCH = int(os.environ["SOURCE_DATE_EPOCH"])
 # How an ELF file names the architectures.
 MACHINES = {"amd64": 62, "arm64": 183}
-PASSWD = f"root:x:0:0::/:/sbin/nologin\nringfort:x:{USER}:{USER}::/data:/sbin/nologin\n"
-GROUP = f"root:x:0:\nringfort:x:{USER}:\n"
-# What MinIO's compose files run: see cli/src/input/stand_in.rs.
-STAND_INS = ["bash", "curl", "docker-entrypoint.sh", "mc", "minio", "sh", "timeout"]
-# Where they mount volumes. A new volume gets the owner of the image's folder, or else root.
-MINIO_FOLDERS = ["export", "minio_data", "mnt/data", *(f"data{number}" for number in range(1, 17))]
+# BusyBox's shell runs its other tools without a link. These are for programs that start them by name, such as hooks and `docker exec`.
+TOOLS = """ash awk basename cat chmod chown cp cut date df dirname du echo env false find grep gzip head hostname id kill ln ls mkdir mktemp
+    mv nc nslookup printf ps pwd rm rmdir sed seq sh sleep sort stat tail tar tee test timeout touch tr true uname vi wc wget which xargs"""
 
 
-def add(archive, name, content=None, mode=0o644, owner=0):
+def add(archive, name, content=None, mode=0o644):
     """A file, or a folder where there is no content."""
     entry = tarfile.TarInfo(name)
-    entry.mtime, entry.mode, entry.uid, entry.gid = EPOCH, mode, owner, owner
+    entry.mtime, entry.mode = EPOCH, mode
     if content is None:
         entry.type = tarfile.DIRTYPE
         archive.addfile(entry)
@@ -61,30 +62,50 @@ def public_authorities():
     return b"".join(file.read_bytes() for file in files)
 
 
-def layer(binary):
+def read_program(path, arch):
+    program = Path(path).read_bytes()
+    if program[:5] != b"\x7fELF\x02" or struct.unpack_from("<H", program, 18) != (MACHINES[arch],):
+        sys.exit(f"release: {path} is not a program for {arch}")
+    return program
+
+
+def add_shared_files(archive, variant):
+    with tempfile.TemporaryDirectory() as root:
+        subprocess.run(["sh", Path(__file__).with_name("image-files.sh"), variant, root], check=True)
+        for path in sorted(Path(root).rglob("*")):
+            name = str(path.relative_to(root))
+            if path.is_symlink():
+                link(archive, name, os.readlink(path))
+            else:
+                # A folder may have inherited the set-group-id bit.
+                add(archive, name, None if path.is_dir() else path.read_bytes(), mode=path.stat().st_mode & 0o1777)
+
+
+def add_busybox(archive, package, arch):
+    path = next((it for it in (package / "bin/busybox", package / "usr/bin/busybox") if it.exists()), None)
+    if path is None:
+        sys.exit(f"release: there is no busybox in {package}")
+    add(archive, "usr/bin/busybox", read_program(path, arch), mode=0o755)
+    for name in TOOLS.split():
+        link(archive, f"usr/bin/{name}", "busybox")
+    notice = package / "usr/share/doc/busybox-static/copyright"
+    add(archive, "etc/busybox-copyright", notice.read_bytes())
+
+
+def layer(binary, busybox, arch):
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as archive:
-        add(archive, "data", mode=0o700, owner=USER)
-        add(archive, "etc", mode=0o755)
-        add(archive, "etc/group", GROUP.encode())
-        add(archive, "etc/passwd", PASSWD.encode())
+        add_shared_files(archive, "standard" if busybox else "minimal")
         add(archive, "etc/ssl", mode=0o755)
         add(archive, "etc/ssl/certs", mode=0o755)
         add(archive, "etc/ssl/certs/ca-certificates.crt", public_authorities())
-        add(archive, "tmp", mode=0o1777)
-        add(archive, "usr", mode=0o755)
-        add(archive, "usr/bin", mode=0o755)
         add(archive, "usr/bin/ringfort", binary, mode=0o755)
-        link(archive, "bin", "usr/bin")
-        for name in STAND_INS:
-            link(archive, f"usr/bin/{name}", "ringfort")
-        add(archive, "mnt", mode=0o755)
-        for name in MINIO_FOLDERS:
-            add(archive, name, mode=0o700, owner=USER)
+        if busybox:
+            add_busybox(archive, busybox, arch)
     return out.getvalue()
 
 
-def image_config(arch, version, revision, diff_id):
+def image_config(arch, version, revision, diff_id, is_minimal):
     created = datetime.datetime.fromtimestamp(EPOCH, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     labels = {
         "org.opencontainers.image.title": "Ringfort",
@@ -94,15 +115,18 @@ def image_config(arch, version, revision, diff_id):
         "org.opencontainers.image.created": created,
         **({"org.opencontainers.image.revision": revision} if revision else {}),
     }
+    if is_minimal:
+        user = {"User": f"{USER}:{USER}", "Env": ["PATH=/usr/bin", "RINGFORT_DATA=/data"]}
+    else:
+        user = {"Env": ["PATH=/usr/local/bin:/usr/bin", "RINGFORT_DATA=/data", f"RINGFORT_RUN_AS={USER}:{USER}"]}
     return {
         "architecture": arch,
         "os": "linux",
         "created": created,
         "config": {
-            "User": f"{USER}:{USER}",
+            **user,
             "Entrypoint": ["/usr/bin/ringfort"],
             "Cmd": ["server", "--listen", ":9000", "--admin-listen", ":9001"],
-            "Env": ["PATH=/usr/bin", "RINGFORT_DATA=/data"],
             "WorkingDir": "/data",
             "ExposedPorts": {"9000/tcp": {}, "9001/tcp": {}},
             "Volumes": {"/data": {}},
@@ -123,11 +147,10 @@ def main():
     parser.add_argument("--revision", default="")
     parser.add_argument("--compression", type=int, default=9)
     parser.add_argument("--allow-dynamic", action="store_true")
+    parser.add_argument("--busybox", type=Path, help="the root under which Debian's package busybox-static is installed or unpacked")
     args = parser.parse_args()
 
-    binary = Path(args.binary).read_bytes()
-    if binary[:5] != b"\x7fELF\x02" or struct.unpack_from("<H", binary, 18) != (MACHINES[args.arch],):
-        sys.exit(f"release: {args.binary} is not a program for {args.arch}")
+    binary = read_program(args.binary, args.arch)
     if is_dynamic(binary):
         told = "the binary is not static, and the image has no libraries: containers will not start"
         if not args.allow_dynamic:
@@ -144,13 +167,14 @@ def main():
     def dump(value):
         return json.dumps(value, sort_keys=True, separators=(",", ":")).encode()
 
-    plain = layer(binary)
+    plain = layer(binary, args.busybox, args.arch)
     packed = blob(gzip.compress(plain, compresslevel=args.compression, mtime=0), "application/vnd.oci.image.layer.v1.tar+gzip")
     diff_id = f"sha256:{hashlib.sha256(plain).hexdigest()}"
-    config = blob(dump(image_config(args.arch, args.version, args.revision, diff_id)), "application/vnd.oci.image.config.v1+json")
+    config = image_config(args.arch, args.version, args.revision, diff_id, not args.busybox)
+    config = blob(dump(config), "application/vnd.oci.image.config.v1+json")
     manifest_type = "application/vnd.oci.image.manifest.v1+json"
     manifest = blob(dump({"schemaVersion": 2, "mediaType": manifest_type, "config": config, "layers": [packed]}), manifest_type)
-    name = f"ringfort:{args.version}"
+    name = f"ringfort:{args.version}" + ("" if args.busybox else "-minimal")
     manifest["platform"] = {"architecture": args.arch, "os": "linux"}
     manifest["annotations"] = {
         "io.containerd.image.name": f"docker.io/library/{name}",

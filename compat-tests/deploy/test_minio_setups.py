@@ -1,0 +1,170 @@
+"""Public projects start MinIO in many ways. Each row is our own equivalent of one, with Ringfort's image in place of MinIO's.
+
+A row keeps the shape of the command, the mounts, the health check and the steps that follow. The real `mc` stands in for the projects'
+init containers and applications. It has only today's verbs, so `alias set`, `anonymous set` and `policy attach` replace older ones.
+"""
+
+import shlex
+from dataclasses import dataclass, field
+
+import pytest
+from harness.peers import program
+
+ROOT, APP = ("the-root", "the-root-password"), ("the-app", "the-app-password")
+WITH_CONSOLE = "server /data --console-address :9001"
+VOLUME, HOST_FOLDER = "-v data:/data", "-v /srv/data:/data"
+MC_READY, CURL = "mc ready local", "curl -f http://localhost:9000/minio/health/live"
+CREATE = "mc mb it/files"
+PUBLISH = f"{CREATE}; mc anonymous set public it/files"
+ADD_USER = f"mc admin user add it {APP[0]} {APP[1]}; mc admin policy attach it readwrite --user {APP[0]}"
+SHOW_USER = f"mc admin user info it {APP[0]}"
+ALIAS = f"mc alias set it http://localhost:9000 {ROOT[0]} {ROOT[1]}"
+
+
+@dataclass
+class SetUp:
+    command: str
+    options: str = ""
+    health: str = ""
+    # What `mc` runs beside the container, with the alias `it`.
+    init: str = CREATE
+    # Runs in the container at once, as a hook of Kubernetes does.
+    hook: str = ""
+    # Runs on the host before the start.
+    host: str = ""
+    env: dict = field(default_factory=dict)
+    has_old_variables: bool = False
+    bucket: str = "files"
+    port: int = 9000
+    key: tuple = ROOT
+    user: int = 10001
+    is_for_browsers: bool = False
+
+
+def shell(script, flags="-c", options=VOLUME, **rest):
+    return SetUp(f"{flags} {shlex.quote(script)}", f"--entrypoint /bin/sh {options}", **{"init": "", **rest})
+
+
+DOMAIN = {"MINIO_DOMAIN": "minio"}
+SET_UPS = {
+    "argo": SetUp(
+        "server --console-address :9001 /data", "--entrypoint minio", init="", hook="mkdir -p /data/files", has_old_variables=True
+    ),
+    "clickhouse": shell(
+        "cd /tmp; mkdir -p ./store; minio --version; minio server --address :11111 ./store",
+        port=11111, init=f"{ADD_USER}; {PUBLISH}", key=APP,
+    ),
+    "docs-compose": SetUp(
+        "minio server --console-address :9001 /data", f"--entrypoint '' --user 1000 {HOST_FOLDER}", MC_READY,
+        f"{CREATE}; mc version enable it/files", host="install -d -o 1000 /srv/data", user=1000,
+    ),
+    "duckdb": SetUp(
+        WITH_CONSOLE, f"{HOST_FOLDER} -v /srv/config:/root/.minio",
+        init=f"{ADD_USER}; mc admin user list it; {SHOW_USER}; {CREATE}; mc anonymous set download it/files; mc anonymous get it/files",
+        env={"MINIO_REGION_NAME": "eu-west-1", "MINIO_ACCESS_KEY": ROOT[0], "MINIO_SECRET_KEY": ROOT[1], **DOMAIN}, key=APP,
+    ),
+    "ente": SetUp("server /data --address :3200 --console-address :3201", VOLUME, port=3200, is_for_browsers=True),
+    "iceberg-rust": shell(
+        "mkdir -p /data/files && /usr/bin/minio server /data", options="",
+        env={"MINIO_ADDRESS": ":9000", "MINIO_CONSOLE_ADDRESS": ":9001"},
+    ),
+    "invenio": SetUp(WITH_CONSOLE, HOST_FOLDER, CURL),
+    "kubeflow": SetUp(
+        "server /data", f"--user 1000:0 --cap-drop ALL {HOST_FOLDER}",
+        host="install -d -m 2775 /srv/data", has_old_variables=True, user=1000,
+    ),
+    "langfuse": shell(
+        'mkdir -p /data/files && minio server --address ":9000" --console-address ":9001" /data', health=MC_READY, is_for_browsers=True
+    ),
+    "laravel-sail": SetUp("minio server /data/minio --console-address :8900", "-v data:/data/minio", CURL),
+    "litestream": SetUp(WITH_CONSOLE),
+    "loki": shell(
+        "mkdir -p /data/files && \\\nmkdir -p /data/rules && \\\nminio server /data\n", "-euc", HOST_FOLDER,
+        health=CURL, env={"MINIO_PROMETHEUS_AUTH_TYPE": "public", "MINIO_UPDATE": "off"}, has_old_variables=True,
+    ),
+    "milvus": SetUp("minio server /minio_data", "-v /srv/data:/minio_data", CURL, has_old_variables=True),
+    "mimir": shell("mkdir -p /data/files && minio server --quiet /data"),
+    "minio-helm": shell(
+        "/usr/bin/docker-entrypoint.sh minio server /export -S /etc/minio/certs/ --address :9000 --console-address :9001",
+        "-ce", "--user 1000:1000 -v /srv/data:/export", host="install -d -g 1000 -m 2775 /srv/data", health=MC_READY, user=1000, key=APP,
+        init=f"if {SHOW_USER}; then exit 1; fi; {ADD_USER.replace('readwrite', 'consoleAdmin')}; {CREATE}",
+    ),
+    "plane": SetUp("server /export --console-address :9090", "-v data:/export"),
+    "pyiceberg": SetUp(WITH_CONSOLE, init=PUBLISH, env=DOMAIN),
+    "restic": shell(
+        "mkdir -m 700 /tmp/config /tmp/root; minio server --address 127.0.0.1:9000 --config-dir /tmp/config /tmp/root",
+        init=CREATE, has_old_variables=True,
+    ),
+    "spark-iceberg": SetUp(WITH_CONSOLE, init=f"mc rm -r --force it/files || true; {PUBLISH}", env=DOMAIN),
+    "stoat": SetUp("server /data", HOST_FOLDER, init=f"mc ready it; {CREATE}", env=DOMAIN),
+    "supabase": SetUp("server --console-address :9001 /data", HOST_FOLDER, MC_READY, "mc mb --ignore-existing it/files"),
+    "supabase-storage": SetUp(
+        "server --console-address :9001 /data", health="timeout 5s bash -c ':> /dev/tcp/127.0.0.1/9000' || exit 1",
+        init=PUBLISH.replace("files", "warehouse--table-s3"), bucket="warehouse--table-s3", env=DOMAIN,
+    ),
+    "tf-provider": SetUp("server --console-address :9001 '/data{0...3}'", health=MC_READY, env={"MINIO_CI_CD": "1"}),
+    "velero": SetUp("server /storage --config-dir=/config", "-v /srv/data:/storage", host="mkdir -m 777 /srv/data", has_old_variables=True),
+}  # fmt: skip
+# These run `mc` in the server's image, so they need more than another image.
+WITH_MC_INSIDE = {
+    "docs-ci": (HOST_FOLDER, f"{CREATE} && mc version enable it/files", ROOT),
+    "lakekeeper": ("", CREATE, ROOT),
+    "lakekeeper-ci": ("", CREATE, ROOT),
+    "wundergraph": ("", f"{ADD_USER} && {SHOW_USER} && {PUBLISH}", APP),
+}
+
+
+def beside(engine, tmp_path, script, port=9000, key=ROOT):
+    alias = f"mc alias set it http://127.0.0.1:{port} {key[0]} {key[1]}"
+    mc = f'mc() {{ {shlex.quote(program("mc"))} --config-dir {shlex.quote(str(tmp_path))} "$@"; }}'
+    return engine.beside(["bash", "-e", "-o", "pipefail", "-c", f"{mc}\n{alias}\n{script}"])
+
+
+def put_and_get(engine, tmp_path, bucket="files", **where):
+    script = f'echo kept | mc pipe it/{bucket}/a; test "$(mc cat it/{bucket}/a)" = kept'
+    done = beside(engine, tmp_path, script, **where)
+    assert done.returncode == 0, f"{done.stdout}{done.stderr}\n{engine.logs()}"
+
+
+def root_key(has_old_variables=False):
+    names = ("MINIO_ACCESS_KEY", "MINIO_SECRET_KEY") if has_old_variables else ("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD")
+    return dict(zip(names, ROOT, strict=True))
+
+
+@pytest.mark.parametrize("name", SET_UPS)
+def test_only_the_image_changes(engine, tmp_path, name):
+    it = SET_UPS[name]
+    engine.run(it.host)
+    engine.start(it.command, it.options, **root_key(it.has_old_variables), **it.env)
+    if it.hook:
+        engine.run(f"docker exec store {it.hook}")
+    engine.wait_for(f"curl -fs http://127.0.0.1:{it.port}/minio/health/ready", "the server")
+    if it.health:
+        engine.wait_for(f"docker exec store /bin/sh -c {shlex.quote(it.health)}", "a healthy container")
+    if it.hook:
+        engine.wait_for_log("created the bucket")
+    assert engine.server_user() == it.user
+    done = beside(engine, tmp_path, it.init, it.port)
+    assert done.returncode == 0, done.stdout + done.stderr
+    put_and_get(engine, tmp_path, it.bucket, port=it.port, key=it.key)
+    if it.is_for_browsers:
+        preflight = "-X OPTIONS -H 'Origin: http://app.test' -H 'Access-Control-Request-Method: PUT'"
+        assert "allow-origin: http://app.test" in engine.run(f"curl -fsi {preflight} http://127.0.0.1:{it.port}/files/b")
+
+
+@pytest.mark.parametrize("name", WITH_MC_INSIDE)
+def test_the_stand_in_names_a_way_out_that_works(engine, tmp_path, name):
+    options, script, key = WITH_MC_INSIDE[name]
+    inside = f"docker exec store sh -ec {shlex.quote(f'{ALIAS}; {script}')}"
+    engine.start(WITH_CONSOLE, options, **root_key())
+    refused = engine.run(inside, check=False)
+    assert refused.returncode == 2 and "/usr/local/bin/mc" in refused.stderr, refused
+    engine.clear()
+
+    with open(program("mc"), "rb") as real, open(engine.folder / "data/srv/mc", "wb") as copy:
+        copy.write(real.read())
+    engine.run("chmod 755 /srv/mc")
+    engine.start(WITH_CONSOLE, f"{options} -v /srv/mc:/usr/local/bin/mc", **root_key())
+    engine.wait_until_ready()
+    engine.run(inside)
+    put_and_get(engine, tmp_path, key=key)
