@@ -6,7 +6,7 @@ import subprocess
 from http.client import HTTPConnection
 
 import pytest
-from harness.clients import s3_client
+from harness.clients import error_of, s3_client
 from harness.cluster import Keys, http_status
 from harness.ports import free_ports
 from harness.process import ManagedProcess, wait_until
@@ -128,3 +128,43 @@ def test_mistakes_are_explained(container, words, variables, code, message):
     unset = {name: "" for name in container.env if name.startswith("MINIO_")}
     done = container.run(f"ringfort server --check {words}", **unset | variables)
     assert (done.returncode, message in done.stdout) == (code, True), done.stdout
+
+
+def preflight(endpoint, path):
+    connection = HTTPConnection(endpoint.removeprefix("http://"), timeout=60)
+    connection.request("OPTIONS", path, headers={"Origin": "http://app.test", "Access-Control-Request-Method": "PUT"})
+    allowed = connection.getresponse().getheader("Access-Control-Allow-Origin")
+    connection.close()
+    return allowed == "http://app.test"
+
+
+def test_every_page_is_admitted_unless_a_bucket_has_rules(container):
+    s3 = s3_client(container.endpoint, ROOT)
+    s3.create_bucket(Bucket="own--table-s3")
+    assert preflight(container.endpoint, "/") and preflight(container.endpoint, "/own--table-s3/key")
+    rule = {"AllowedOrigins": ["http://other.test"], "AllowedMethods": ["PUT"]}
+    s3.put_bucket_cors(Bucket="own--table-s3", CORSConfiguration={"CORSRules": [rule]})
+    assert not preflight(container.endpoint, "/own--table-s3/key")
+    s3.delete_bucket(Bucket="own--table-s3")
+    assert error_of(s3.create_bucket, Bucket="own-s3alias")[1] == "InvalidBucketName"
+
+
+def test_an_existing_store_opens_only_on_request(tmp_path):
+    """Its first start stands for that of an earlier release, which also dropped the quotes."""
+    address, console = (f"127.0.0.1:{port}" for port in free_ports(2))
+    endpoint, data = f"http://{address}", str(tmp_path / "data")
+    quoted = {"MINIO_ROOT_PASSWORD": f"'{ROOT.secret_key}'"}
+    for words, env, is_open in (
+        (["--data", data], {"MINIO_ROOT_PASSWORD": ROOT.secret_key}, False),
+        ([data], quoted, False),
+        ([data], quoted | {"MINIO_API_CORS_ALLOW_ORIGIN": "https://a.test,http://*.test"}, True),
+    ):
+        argv = [os.environ["RINGFORT_BIN"], "server", *words, "--listen", address, "--admin-listen", console, "--partitions", "16"]
+        server = ManagedProcess("server", argv, tmp_path / "log", env={"HOME": str(tmp_path), "MINIO_ROOT_USER": ROOT.access_key} | env)
+        server.start()
+        try:
+            wait_until(lambda: http_status(f"http://{console}/health/ready") == 200, "the server", 60)
+            s3_client(endpoint, ROOT).list_buckets()
+            assert preflight(endpoint, "/") == is_open
+        finally:
+            server.kill()
