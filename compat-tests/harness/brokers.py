@@ -22,6 +22,7 @@ from .ports import free_ports
 from .process import ManagedProcess, wait_until
 
 USER, PASSWORD = "ringfort", "password-of-the-broker"
+LOGINS = "org.apache.kafka.common.security"
 
 
 def installed(pattern: str) -> Path:
@@ -181,45 +182,87 @@ class RabbitMq(Broker):
 
 
 class Kafka(Broker):
-    def __init__(self, folder: Path) -> None:
-        self.java = ["java", "-Xmx512m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{installed('kafka')}/*"]
+    """`count` nodes that each hold every partition. The first one is `process`, and its files give the messages."""
+
+    def __init__(self, folder: Path, count: int = 1) -> None:
+        self.java = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-cp", f"{installed('kafka')}/*"]
         super().__init__(folder)
-        self.url = f"kafka+tls://127.0.0.1:{self.port}"
+        self.ports = [(self.port, self.admin_port, self.cluster_port), *(tuple(free_ports(3)) for _ in range(count - 1))]
+        self.url = "kafka+tls://" + ",".join(f"127.0.0.1:{port}" for port, _, _ in self.ports)
         mechanism = ["--sasl-mechanism", "scram-sha-512"]
         self.destination, self.nowhere = ["--topic", "events", *mechanism], ["--topic", "nowhere", *mechanism]
-        config, keys = folder / "kafka.properties", folder / "keys.pem"
-        keys.write_text(self.certificates.key.read_text() + self.certificates.certificate.read_text())
+        (folder / "keys.pem").write_text(self.certificates.key.read_text() + self.certificates.certificate.read_text())
+        self.nodes = [self.node(number) for number in range(count)]
+        self.process = self.nodes[0]
+
+    def node(self, number: int) -> ManagedProcess:
+        config, (port, admin_port, cluster_port) = self.folder / f"kafka{number}.properties", self.ports[number]
         config.write_text(f"""
             process.roles=broker,controller
-            node.id=1
-            log.dirs={folder}/data
-            listeners=CLIENT://127.0.0.1:{self.port},ADMIN://127.0.0.1:{self.admin_port},CONTROLLER://127.0.0.1:{self.cluster_port}
+            node.id={number}
+            log.dirs={self.folder}/data{number}
+            listeners=CLIENT://127.0.0.1:{port},ADMIN://127.0.0.1:{admin_port},CONTROLLER://127.0.0.1:{cluster_port}
             listener.security.protocol.map=CLIENT:SASL_SSL,ADMIN:PLAINTEXT,CONTROLLER:PLAINTEXT
             inter.broker.listener.name=ADMIN
             controller.listener.names=CONTROLLER
-            controller.quorum.voters=1@127.0.0.1:{self.cluster_port}
-            sasl.enabled.mechanisms=SCRAM-SHA-512
-            listener.name.client.scram-sha-512.sasl.jaas.config=org.apache.kafka.common.security.scram.ScramLoginModule required;
+            controller.quorum.voters={",".join(f"{it}@127.0.0.1:{ports[2]}" for it, ports in enumerate(self.ports))}
+            sasl.enabled.mechanisms=PLAIN,SCRAM-SHA-256,SCRAM-SHA-512
+            listener.name.client.plain.sasl.jaas.config={LOGINS}.plain.PlainLoginModule required user_{USER}="{PASSWORD}";
+            listener.name.client.scram-sha-256.sasl.jaas.config={LOGINS}.scram.ScramLoginModule required;
+            listener.name.client.scram-sha-512.sasl.jaas.config={LOGINS}.scram.ScramLoginModule required;
+            connections.max.reauth.ms=20000
             ssl.keystore.type=PEM
-            ssl.keystore.location={keys}
+            ssl.keystore.location={self.folder}/keys.pem
             auto.create.topics.enable=false
+            min.insync.replicas={len(self.ports) // 2 + 1}
             log.cleaner.dedupe.buffer.size=2097152
             """)
-        user = f"SCRAM-SHA-512=[name={USER},password={PASSWORD}]"
-        self.tool("kafka.tools.StorageTool", "format", "-t", "cmluZ2ZvcnQtdGVzdHMwMA", "-c", str(config), "--add-scram", user)
-        self.process = ManagedProcess("kafka", [*self.java, "kafka.Kafka", config], folder / "kafka.log")
+        users = [word for bits in (256, 512) for word in ("--add-scram", f"SCRAM-SHA-{bits}=[name={USER},password={PASSWORD}]")]
+        self.tool("kafka.tools.StorageTool", "format", "-t", "cmluZ2ZvcnQtdGVzdHMwMA", "-c", str(config), *users)
+        return ManagedProcess(f"kafka{number}", [*self.java, "kafka.Kafka", config], self.folder / f"kafka{number}.log")
 
-    def tool(self, *arguments: str) -> None:
+    def start(self) -> None:
+        """Starts the nodes that do not run. None opens its port before most of them run."""
+        for node in self.nodes:
+            if not node.is_alive:
+                node.start()
+        for node, (port, _, _) in zip(self.nodes, self.ports, strict=True):
+            wait_for_port(node, port)
+
+    def stop(self) -> None:
+        for node in self.nodes:
+            node.kill()
+
+    def tool(self, *arguments: str) -> str:
         done = subprocess.run([*self.java, *arguments], capture_output=True, text=True, timeout=300)
         assert done.returncode == 0, done.stdout + done.stderr
+        return done.stdout
+
+    def admin(self, tool: str, *arguments: str) -> str:
+        return self.tool(tool, "--bootstrap-server", ",".join(f"127.0.0.1:{port}" for _, port, _ in self.ports), *arguments)
+
+    def topic(self, *arguments: str) -> str:
+        return self.admin("org.apache.kafka.tools.TopicCommand", "--topic", "events", *arguments)
+
+    def configure(self, kind: str, name: str, setting: str) -> None:
+        entity = ["--entity-type", kind, "--entity-name", name]
+        self.admin("org.apache.kafka.tools.ConfigCommand", "--alter", *entity, "--add-config", setting)
+
+    def leader(self) -> ManagedProcess:
+        """The leader of the first partition, once all replicas are in sync."""
+
+        def partitions() -> list[tuple[str, str]]:
+            found = re.findall(r"Leader: (\d+).*Isr: ([\d,]+)", self.topic("--describe"))
+            return found if all(len(in_sync.split(",")) == len(self.nodes) for _, in_sync in found) else []
+
+        return self.nodes[int(wait_until(partitions, "the replicas to catch up", 60)[0][0])]
 
     def prepare(self) -> None:
-        server = f"127.0.0.1:{self.admin_port}"
-        self.tool("org.apache.kafka.tools.TopicCommand", "--bootstrap-server", server, "--create", "--topic", "events", "--partitions", "3")
+        self.topic("--create", "--partitions", "3", "--replication-factor", str(len(self.nodes)))
         wait_until(lambda: len(self.segments()) == 3, "the topic's partitions", 60)
 
     def segments(self) -> list[Path]:
-        return sorted(self.folder.glob("data/events-*/*.log"))
+        return sorted(self.folder.glob("data0/events-*/*.log"))
 
     def messages(self) -> list[Json]:
         """From the partitions' files, which hold uncompressed messages as they are."""
