@@ -33,8 +33,8 @@ pub(crate) enum LogFormat {
     Json,
 }
 
-/// The clients of brokers log each retry, and at `trace` their credentials. Their errors reach the target's status anyway.
-const QUIET_LIBRARIES: &str = "async_nats=off,rskafka=off";
+/// The NATS client logs each retry, and at `trace` its credentials. Its errors reach the target's status anyway.
+const QUIET_LIBRARIES: &str = "async_nats=off";
 
 /// Starts logging; once a process.
 pub(crate) fn start(args: &LogArgs) -> Result<(), Failure> {

@@ -1,13 +1,13 @@
 //! AMQP 0-9-1: persistent messages with publisher confirms. A message that reaches no queue counts as undelivered.
 
 use crate::connection::Broker;
-use crate::{CLIENT_NAME, Login, Message, SendError, Server, Undelivered, first_failure};
+use crate::{CLIENT_NAME, Login, Message, Outcome, SendError, Server};
 use amqprs::callbacks::ChannelCallback;
 use amqprs::channel::{BasicPublishArguments, Channel, ConfirmSelectArguments};
 use amqprs::connection::{Connection, OpenConnectionArguments};
 use amqprs::error::Error;
 use amqprs::tls::TlsAdaptor;
-use amqprs::{Ack, BasicProperties, Cancel, CloseChannel, Nack, Return};
+use amqprs::{Ack, BasicProperties, Cancel, CloseChannel, FieldName, FieldTable, Nack, Return};
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ringfort_tls::Trust;
@@ -48,8 +48,6 @@ pub(crate) struct ConfirmedChannel {
     /// Dropping it closes the channel.
     _connection: Connection,
 }
-
-type Outcome = Result<(), SendError>;
 
 #[derive(Default)]
 struct Unconfirmed {
@@ -94,14 +92,9 @@ impl Broker for AmqpConfig {
         })
     }
 
-    async fn publish(
-        &self,
-        channel: &ConfirmedChannel,
-        messages: &[Message],
-        _now_ms: u64,
-    ) -> Result<(), Undelivered> {
+    async fn publish(&self, channel: &ConfirmedChannel, messages: &[Message]) -> Vec<Outcome> {
         let sent = messages.iter().map(|message| self.send(channel, message));
-        first_failure(join_all(sent).await)
+        join_all(sent).await
     }
 
     fn check_replaceable(channel: &ConfirmedChannel) -> Outcome {
@@ -117,11 +110,19 @@ impl Broker for AmqpConfig {
 
 impl AmqpConfig {
     async fn send(&self, to: &ConfirmedChannel, message: &Message) -> Outcome {
-        let properties = BasicProperties::default()
+        let mut properties = BasicProperties::default()
             .with_content_type("application/json")
             .with_message_id(&message.id)
             .with_persistence(true)
             .finish();
+        if !message.headers.is_empty() {
+            let mut table = FieldTable::new();
+            for (name, value) in &message.headers {
+                let name = FieldName::try_from(*name).map_err(SendError::new)?;
+                table.insert(name, value.as_str().into());
+            }
+            properties.with_headers(table);
+        }
         let mut arguments = BasicPublishArguments::new(&self.exchange, &self.routing_key);
         arguments.mandatory = true;
         let mut next_tag = to.next_tag.lock().await;

@@ -1,6 +1,6 @@
-//! One connection to a broker, shared by all senders and replaced after any failure.
+//! One connection to a broker, shared by all senders and replaced after a round in which nothing was acknowledged.
 
-use crate::{Message, Publisher, SendError, Undelivered};
+use crate::{Message, Outcome, Publisher, SendError};
 use futures_util::future::BoxFuture;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -16,8 +16,7 @@ pub(crate) trait Broker: Send + Sync {
         &self,
         connection: &Self::Connection,
         messages: &[Message],
-        now_ms: u64,
-    ) -> impl Future<Output = Result<(), Undelivered>> + Send;
+    ) -> impl Future<Output = Vec<Outcome>> + Send;
 
     /// Fails if the broker is alive but holds this connection back, as it would a new one.
     fn check_replaceable(_connection: &Self::Connection) -> Result<(), SendError> {
@@ -61,20 +60,23 @@ impl<B: Broker> Reconnecting<B> {
 }
 
 impl<B: Broker> Publisher for Reconnecting<B> {
-    fn publish<'a>(
-        &'a self,
-        messages: &'a [Message],
-        now_ms: u64,
-    ) -> BoxFuture<'a, Result<(), Undelivered>> {
+    fn publish<'a>(&'a self, messages: &'a [Message], _: u64) -> BoxFuture<'a, Vec<Outcome>> {
         Box::pin(async move {
-            let shared = self.connection().await?;
+            let shared = match self.connection().await {
+                Ok(shared) => shared,
+                Err(error) => return vec![Err(error); messages.len()],
+            };
             let mut guard = FailureGuard(Some(&shared.has_failed));
-            self.broker
-                .publish(&shared.connection, messages, now_ms)
-                .await?;
-            guard.0.take();
-            Ok(())
+            let outcomes = self.broker.publish(&shared.connection, messages).await;
+            if outcomes.iter().any(Result::is_ok) {
+                guard.0.take();
+            }
+            outcomes
         })
+    }
+
+    fn reach(&self) -> BoxFuture<'_, Outcome> {
+        Box::pin(async { self.broker.connect().await.map(drop) })
     }
 }
 

@@ -1,21 +1,35 @@
 //! Kafka: a hash of the key chooses the partition, and all in-sync replicas acknowledge.
+//!
+//! The producer keeps one connection to each leader, and asks for the leaders again after a failure. It learns a topic's size limit
+//! from refusals, since reading it would need another permission. Left out: idempotence, transactions and compression.
 
-use crate::connection::Broker;
-use crate::{CLIENT_NAME, Login, Message, SendError, Server, Undelivered};
-use futures_util::future::{select_ok, try_join_all};
+mod batches;
+mod scram;
+mod session;
+mod wire;
+
+use crate::target::ACKNOWLEDGE_TIMEOUT;
+use crate::{Login, Message, Outcome, Publisher, SendError, Server};
+use batches::Unsent;
+use futures_util::FutureExt as _;
+use futures_util::future::{BoxFuture, join_all, select_ok};
+use parking_lot::Mutex;
 use ringfort_tls::Trust;
-use rskafka::BackoffConfig;
-use rskafka::chrono::DateTime;
-use rskafka::client::partition::{Compression, PartitionClient, UnknownTopicHandling};
-use rskafka::client::{Client, ClientBuilder, Credentials, SaslConfig};
-use rskafka::record::Record;
+use session::Session;
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::sync::OnceCell;
+use tokio::time::{Instant, sleep, timeout_at};
+use wire::{Leaders, Produced};
 
-/// How long the client retries by itself, which covers a change of leaders. After that, the caller hears the reason.
-const RETRY_FOR: Duration = Duration::from_secs(1);
+/// Below Kafka's default limit of 1 MiB.
+const BATCH_BYTES_MAX: usize = 512 << 10;
+/// It ends before the round does, so that a silent broker does not void the acknowledgements of the others.
+const BROKER_TIMEOUT: Duration = ACKNOWLEDGE_TIMEOUT.saturating_sub(Duration::from_secs(1));
+/// A longer throttle is waited for between rounds, where no time limit runs.
+const THROTTLE_IN_ROUND_MAX: Duration = Duration::from_secs(1);
+const THROTTLE_MAX: Duration = Duration::from_mins(5);
 
 /// A Kafka topic.
 pub struct KafkaConfig {
@@ -41,102 +55,243 @@ pub enum SaslMechanism {
 }
 
 pub(crate) struct Producer {
-    client: Client,
-    /// Not empty. A partition's client is made when it is first needed.
-    partitions: Vec<(i32, OnceCell<PartitionClient>)>,
+    config: KafkaConfig,
+    /// Not empty. Senders that find none wait for one of them to ask.
+    leaders: tokio::sync::Mutex<Option<Arc<Leaders>>>,
+    sessions: Mutex<BTreeMap<Server, Arc<SessionSlot>>>,
+    batch_bytes_max: AtomicUsize,
+    throttled_until: Mutex<Instant>,
 }
 
-impl Broker for KafkaConfig {
-    type Connection = Producer;
+/// A sender takes the session out while it uses it. So one that fails or is cancelled leaves none behind.
+type SessionSlot = tokio::sync::Mutex<Option<Session>>;
 
-    async fn connect(&self) -> Result<Producer, SendError> {
-        // The library would ask one server after the other, and wait for a silent one without a limit.
-        let attempts: Vec<_> = self
-            .servers
-            .iter()
-            .map(|it| Box::pin(self.builder(it).build()))
-            .collect();
-        let (client, _) = select_ok(attempts).await.map_err(SendError::new)?;
-        let topics = client.list_topics().await.map_err(SendError::new)?;
-        let topic = topics
-            .into_iter()
-            .find(|it| it.name == self.topic && !it.partitions.is_empty())
-            .ok_or_else(|| {
-                SendError::new(format!(
-                    "Kafka shows no topic {:?}: create it, and let the user write to it",
-                    self.topic
-                ))
-            })?;
-        let partitions = topic.partitions.into_iter();
-        Ok(Producer {
-            client,
-            partitions: partitions.map(|id| (id, OnceCell::new())).collect(),
+/// Why a message was not acknowledged.
+#[derive(Clone)]
+struct Failure {
+    error: SendError,
+    /// Whether a new connection, or another leader, may take it.
+    is_stale: bool,
+}
+
+/// What has become of the messages at these places in the round.
+type Settled = Vec<(Vec<usize>, Result<(), Failure>)>;
+
+impl Failure {
+    fn stale(error: SendError) -> Self {
+        Self {
+            error,
+            is_stale: true,
+        }
+    }
+}
+
+impl Publisher for Producer {
+    fn publish<'a>(&'a self, messages: &'a [Message], now_ms: u64) -> BoxFuture<'a, Vec<Outcome>> {
+        Box::pin(async move {
+            let round = Round {
+                producer: self,
+                messages,
+                now_ms,
+                deadline: Instant::now() + BROKER_TIMEOUT,
+            };
+            round.run().await
         })
     }
 
-    async fn publish(
-        &self,
-        producer: &Producer,
-        messages: &[Message],
-        now_ms: u64,
-    ) -> Result<(), Undelivered> {
-        let timestamp = DateTime::from_timestamp_millis(now_ms.cast_signed()).unwrap_or_default();
-        let mut batches = BTreeMap::<usize, Vec<Record>>::new();
-        for message in messages {
-            let index = crc32c::crc32c(message.key.as_bytes()) as usize % producer.partitions.len();
-            batches.entry(index).or_default().push(Record {
-                key: Some(message.key.clone().into()),
-                value: Some(message.body.to_vec()),
-                headers: [("id".to_owned(), message.id.clone().into())].into(),
-                timestamp,
-            });
-        }
-        let produce = |(index, records)| producer.produce(&self.topic, index, records);
-        try_join_all(batches.into_iter().map(produce)).await?;
-        Ok(())
+    fn reach(&self) -> BoxFuture<'_, Outcome> {
+        Box::pin(async { self.ask_for_leaders().await.map(drop) })
     }
-}
 
-impl KafkaConfig {
-    fn builder(&self, server: &Server) -> ClientBuilder {
-        let backoff = BackoffConfig {
-            deadline: Some(RETRY_FOR),
-            ..BackoffConfig::default()
-        };
-        let mut builder = ClientBuilder::new(vec![server.to_string()])
-            .client_id(CLIENT_NAME)
-            .backoff_config(backoff);
-        if let Some(trust) = &self.trust {
-            builder = builder.tls_config(Arc::new(trust.client_config()));
-        }
-        if let Some((mechanism, login)) = &self.login {
-            let credentials = Credentials::new(login.user.clone(), login.password.clone());
-            builder = builder.sasl_config(match mechanism {
-                SaslMechanism::Plain => SaslConfig::Plain(credentials),
-                SaslMechanism::ScramSha256 => SaslConfig::ScramSha256(credentials),
-                SaslMechanism::ScramSha512 => SaslConfig::ScramSha512(credentials),
-            });
-        }
-        builder
+    fn throttle(&self) -> Duration {
+        let until = *self.throttled_until.lock();
+        until.saturating_duration_since(Instant::now())
     }
 }
 
 impl Producer {
-    async fn produce(
-        &self,
-        topic: &str,
-        index: usize,
-        records: Vec<Record>,
-    ) -> Result<(), SendError> {
-        let (id, known) = &self.partitions[index];
-        let connect = || {
-            let unknown = UnknownTopicHandling::Error;
-            Box::pin(self.client.partition_client(topic.to_owned(), *id, unknown))
+    pub(crate) fn new(config: KafkaConfig) -> Self {
+        Self {
+            config,
+            leaders: tokio::sync::Mutex::default(),
+            sessions: Mutex::default(),
+            batch_bytes_max: BATCH_BYTES_MAX.into(),
+            throttled_until: Mutex::new(Instant::now()),
+        }
+    }
+
+    async fn leaders(&self) -> Result<Arc<Leaders>, SendError> {
+        let mut known = self.leaders.lock().await;
+        if let Some(leaders) = &*known {
+            return Ok(Arc::clone(leaders));
+        }
+        let leaders = self.ask_for_leaders().await?;
+        let leads = |server: &Server| leaders.iter().any(|it| it.1.as_ref() == Some(server));
+        self.sessions.lock().retain(|server, _| leads(server));
+        Ok(Arc::clone(known.insert(Arc::new(leaders))))
+    }
+
+    /// A sender that holds the lock is asking for them already.
+    fn forget_leaders(&self) {
+        if let Ok(mut known) = self.leaders.try_lock() {
+            *known = None;
+        }
+    }
+
+    /// Asks all servers at once, so that a silent one costs nothing.
+    async fn ask_for_leaders(&self) -> Result<Leaders, SendError> {
+        let servers = self.config.servers.iter();
+        let attempts: Vec<_> = servers.map(|it| self.ask(it).boxed()).collect();
+        Ok(select_ok(attempts).await?.0)
+    }
+
+    async fn ask(&self, server: &Server) -> Result<Leaders, SendError> {
+        let topic = &self.config.topic;
+        let mut session = Session::open(&self.config, server).await?;
+        let leaders = wire::read_metadata(session.call(&wire::metadata_request(topic)).await?)?;
+        if leaders.is_empty() {
+            return Err(SendError::new(format!(
+                "Kafka shows no topic {topic:?}: create it, and let the user write to it"
+            )));
+        }
+        Ok(leaders)
+    }
+
+    async fn produce(&self, leader: &Server, request: &[u8]) -> Result<Produced, Failure> {
+        let slot = Arc::clone(self.sessions.lock().entry(leader.clone()).or_default());
+        let mut slot = slot.lock().await;
+        // The broker would read the request only after its sender has given up, and so store it twice.
+        let throttle = self.throttle();
+        if throttle > THROTTLE_IN_ROUND_MAX {
+            return Err(Failure {
+                error: SendError::new("the user has used up its produce quota at Kafka"),
+                is_stale: false,
+            });
+        } else if !throttle.is_zero() {
+            sleep(throttle).await;
+        }
+        let mut session = match slot.take() {
+            Some(session) => session,
+            None => (Session::open(&self.config, leader).await).map_err(Failure::stale)?,
         };
-        let partition = known.get_or_try_init(connect).await;
-        let produced = partition
-            .map_err(SendError::new)?
-            .produce(records, Compression::NoCompression);
-        produced.await.map(drop).map_err(SendError::new)
+        let answer = session.call(request).await;
+        let produced = answer.and_then(wire::read_produced);
+        let produced = produced.map_err(Failure::stale)?;
+        *slot = Some(session);
+        let mut until = self.throttled_until.lock();
+        *until = (*until).max(Instant::now() + produced.throttle.min(THROTTLE_MAX));
+        Ok(produced)
+    }
+}
+
+/// One call of [`Publisher::publish`].
+struct Round<'a> {
+    producer: &'a Producer,
+    messages: &'a [Message],
+    now_ms: u64,
+    deadline: Instant,
+}
+
+impl Round<'_> {
+    /// A second pass covers a leader that has moved, and a connection that the broker has closed since its last use.
+    async fn run(&self) -> Vec<Outcome> {
+        let mut outcomes = vec![Ok(()); self.messages.len()];
+        let mut unsent: Vec<usize> = (0..self.messages.len()).collect();
+        for _ in 0..2 {
+            for (places, result) in self.pass(std::mem::take(&mut unsent)).await {
+                if result.as_ref().is_err_and(|it| it.is_stale) {
+                    self.producer.forget_leaders();
+                    unsent.extend(&places);
+                }
+                for place in places {
+                    outcomes[place] = result.clone().map_err(|it| it.error);
+                }
+            }
+            if unsent.is_empty() || Instant::now() >= self.deadline {
+                break;
+            }
+        }
+        outcomes
+    }
+
+    /// Settles each of these messages.
+    async fn pass(&self, places: Vec<usize>) -> Settled {
+        let leaders = timeout_at(self.deadline, self.producer.leaders()).await;
+        let leaders = match leaders.unwrap_or_else(|_| Err(SendError::new("no broker answers"))) {
+            Ok(leaders) => leaders,
+            Err(error) => {
+                let is_stale = false;
+                return vec![(places, Err(Failure { error, is_stale }))];
+            }
+        };
+        let mut by_leader = BTreeMap::<Option<&Server>, Unsent>::new();
+        for place in places {
+            let hash = crc32c::crc32c(self.messages[place].key.as_bytes());
+            let (partition, leader) = &leaders[hash as usize % leaders.len()];
+            let unsent = by_leader.entry(leader.as_ref()).or_default();
+            unsent.add(*partition, place);
+        }
+        let mut sending = Vec::new();
+        for (leader, unsent) in by_leader {
+            sending.push(self.send_to(leader, unsent));
+        }
+        join_all(sending).await.concat()
+    }
+
+    async fn send_to(&self, leader: Option<&Server>, mut unsent: Unsent) -> Settled {
+        let mut settled = Settled::new();
+        let stale = |why: String| Err(Failure::stale(SendError::new(why)));
+        let rest = match leader {
+            Some(leader) => {
+                let draining = self.drain(leader, &mut unsent, &mut settled);
+                let drained = timeout_at(self.deadline, draining).await;
+                drained.unwrap_or_else(|_| stale(format!("{leader} did not answer in time")))
+            }
+            None => stale("the partition has no leader".to_owned()),
+        };
+        settled.push((unsent.places(), rest));
+        settled
+    }
+
+    /// Cancelling it is safe: between two waits, each message is in `unsent` or in `settled`.
+    async fn drain(
+        &self,
+        leader: &Server,
+        unsent: &mut Unsent,
+        settled: &mut Settled,
+    ) -> Result<(), Failure> {
+        let limit = &self.producer.batch_bytes_max;
+        loop {
+            let batches = unsent.batches(self.messages, limit.load(Ordering::Relaxed));
+            if batches.is_empty() {
+                return Ok(());
+            }
+            let request = self.request(&batches);
+            let produced = self.producer.produce(leader, &request).await?;
+            for (partition, batch) in batches {
+                let code = produced.codes.get(&partition);
+                let code = code.ok_or_else(|| Failure::stale(wire::malformed()))?;
+                if code.is_too_large() && batch.len() > 1 {
+                    let sizes = batch.iter().map(|it| batches::size(&self.messages[*it]));
+                    limit.fetch_min(sizes.sum::<usize>() / 2, Ordering::Relaxed);
+                    continue;
+                }
+                unsent.settle(partition, &batch);
+                let failure = (!code.is_ok()).then(|| Failure {
+                    error: code.explain(),
+                    is_stale: code.is_stale(),
+                });
+                settled.push((batch, failure.map_or(Ok(()), Err)));
+            }
+        }
+    }
+
+    fn request(&self, batches: &[(i32, Vec<usize>)]) -> Vec<u8> {
+        let resolve = |(partition, places): &(i32, Vec<usize>)| {
+            let messages = places.iter().map(|it| &self.messages[*it]);
+            (*partition, Vec::from_iter(messages))
+        };
+        let batches: Vec<_> = batches.iter().map(resolve).collect();
+        wire::produce_request(&self.producer.config.topic, &batches, self.now_ms)
     }
 }

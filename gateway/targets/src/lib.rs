@@ -1,7 +1,7 @@
 //! Delivers messages to webhooks, Kafka, NATS JetStream and AMQP brokers.
 //!
-//! A message counts as delivered once the target has acknowledged it, and messages with the same key are never in flight together.
-//! Errors never contain a secret. Left out: retries, and what the messages mean.
+//! A message counts as delivered once the target has acknowledged it.
+//! Errors never contain a secret. Left out: order, retries, and what the messages mean.
 
 mod amqp;
 mod connection;
@@ -15,23 +15,26 @@ mod webhook;
 pub use amqp::AmqpConfig;
 pub use kafka::{KafkaConfig, SaslMechanism};
 pub use nats::{NatsConfig, NatsLogin};
-pub use target::Target;
+pub use target::{Share, Target};
 pub use webhook::{SigningKey, WebhookConfig};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use std::fmt;
+use std::time::Duration;
 
 /// How brokers list this client.
 const CLIENT_NAME: &str = "ringfort";
 
 /// One JSON document for a target.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Message {
     /// At most 255 visible ASCII characters. It is the same in each delivery, so that receivers can drop duplicates.
     pub id: String,
-    /// Messages with the same key arrive in order.
+    /// Kafka's key, which chooses the partition.
     pub key: String,
+    /// AMQP's headers, by which an exchange may route it.
+    pub headers: Vec<(&'static str, String)>,
     /// The document.
     pub body: Bytes,
 }
@@ -58,7 +61,7 @@ pub struct Login {
 }
 
 /// A broker's address.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Server {
     /// Its name or IP address; IPv6 in brackets.
     pub host: String,
@@ -83,43 +86,19 @@ impl SendError {
     }
 }
 
-/// A delivery that stopped early.
-#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{error}")]
-pub struct Undelivered {
-    /// How many messages, from the first one on, were acknowledged.
-    pub delivered: usize,
-    /// Why the next one was not.
-    pub error: SendError,
-}
-
-impl From<SendError> for Undelivered {
-    fn from(error: SendError) -> Self {
-        Self {
-            delivered: 0,
-            error,
-        }
-    }
-}
+/// Whether a message was acknowledged.
+pub type Outcome = Result<(), SendError>;
 
 /// One protocol's client.
 trait Publisher: Send + Sync {
-    /// Sends messages in any order, and waits for their acknowledgements.
-    fn publish<'a>(
-        &'a self,
-        messages: &'a [Message],
-        now_ms: u64,
-    ) -> BoxFuture<'a, Result<(), Undelivered>>;
-}
+    /// Sends messages in any order, and returns the outcome of each.
+    fn publish<'a>(&'a self, messages: &'a [Message], now_ms: u64) -> BoxFuture<'a, Vec<Outcome>>;
 
-/// Finds the first failure among the outcomes of consecutive messages.
-fn first_failure(
-    outcomes: impl IntoIterator<Item = Result<(), SendError>>,
-) -> Result<(), Undelivered> {
-    outcomes
-        .into_iter()
-        .enumerate()
-        .try_for_each(|(delivered, outcome)| {
-            outcome.map_err(|error| Undelivered { delivered, error })
-        })
+    /// Connects, and logs in to a broker, without sending a message.
+    fn reach(&self) -> BoxFuture<'_, Outcome>;
+
+    /// For how much longer the target has asked for a pause.
+    fn throttle(&self) -> Duration {
+        Duration::ZERO
+    }
 }

@@ -2,7 +2,7 @@
 
 use crate::connection::Broker;
 use crate::target::ACKNOWLEDGE_TIMEOUT;
-use crate::{CLIENT_NAME, Login, Message, SendError, Server, Undelivered, first_failure};
+use crate::{CLIENT_NAME, Login, Message, Outcome, SendError, Server};
 use async_nats::header::NATS_MESSAGE_ID;
 use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::{self, Context};
@@ -65,14 +65,9 @@ impl Broker for NatsConfig {
         Ok(context)
     }
 
-    async fn publish(
-        &self,
-        context: &Context,
-        messages: &[Message],
-        _now_ms: u64,
-    ) -> Result<(), Undelivered> {
+    async fn publish(&self, context: &Context, messages: &[Message]) -> Vec<Outcome> {
         let sent = messages.iter().map(|message| self.send(context, message));
-        first_failure(join_all(sent).await)
+        join_all(sent).await
     }
 }
 

@@ -1,9 +1,10 @@
 //! Webhooks: one POST per message, signed as in <https://www.standardwebhooks.com>. Any 2xx status acknowledges it.
 
 use crate::target::ACKNOWLEDGE_TIMEOUT;
-use crate::{Message, Publisher, SendError, Undelivered, first_failure};
+use crate::{Message, Outcome, Publisher, SendError};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
 use futures_util::future::{BoxFuture, join_all};
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use http::header::{AUTHORIZATION, CONTENT_TYPE};
@@ -71,13 +72,19 @@ pub(crate) struct Webhook {
 }
 
 impl Publisher for Webhook {
-    fn publish<'a>(
-        &'a self,
-        messages: &'a [Message],
-        now_ms: u64,
-    ) -> BoxFuture<'a, Result<(), Undelivered>> {
+    fn publish<'a>(&'a self, messages: &'a [Message], now_ms: u64) -> BoxFuture<'a, Vec<Outcome>> {
         let posts = join_all(messages.iter().map(|it| self.post(it, now_ms / 1000)));
-        Box::pin(async { first_failure(posts.await) })
+        Box::pin(posts)
+    }
+
+    /// Any status will do: most receivers know only POST.
+    fn reach(&self) -> BoxFuture<'_, Outcome> {
+        Box::pin(async {
+            let request = Request::head(&self.config.url).body(Bytes::new());
+            let request = request.map_err(SendError::new)?;
+            let response = self.http.open(request, ACKNOWLEDGE_TIMEOUT).await;
+            response.map(drop).map_err(SendError::new)
+        })
     }
 }
 
