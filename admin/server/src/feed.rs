@@ -182,6 +182,7 @@ fn subscription_info(status: SubscriptionStatus) -> SubscriptionInfo {
         delivered_before_ms: status.delivered_before_ms,
         lag_ms: status.lag_ms,
         last_error: status.last_error,
+        stuck_event: status.stuck_event.map(ringfort_notify::stuck_event_info),
         gaps: status.gaps,
         last_gap_ms: status.last_gap_ms,
     }

@@ -122,6 +122,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), targets::list)
         .add(Operator(Right::ManageTargets), targets::add)
         .add(Operator(Right::ManageTargets), targets::test)
+        .add(Operator(Right::ManageTargets), targets::skip)
         .add(Operator(Right::ManageTargets), targets::remove)
 
         .add(Operator(Right::SetLimits), quotas::set_of_account)

@@ -6,9 +6,12 @@ use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_admin_api::target::{
-    AddedTarget, DeleteTarget, GetTargets, PostTargetTest, PutTarget, TargetList, TargetName,
+    AddedTarget, DeleteTarget, GetTargets, PostTargetSkip, PostTargetTest, PutTarget, SkippedEvent,
+    TargetList, TargetName, TestedTarget,
 };
-use ringfort_catalog::{DefinitionError, DefinitionKind as _};
+use ringfort_catalog::DefinitionError;
+use ringfort_notify::stuck_event_info;
+use ringfort_s3::notification::subscription_name;
 
 pub(crate) async fn list(
     state: AdminState,
@@ -36,13 +39,30 @@ pub(crate) async fn test(
     state: AdminState,
     _: Caller,
     PostTargetTest { name }: PostTargetTest,
-) -> Result<TargetName, ApiError> {
-    state
-        .notifier
-        .test_definition(&name)
-        .await
-        .map_err(refusal)?;
-    Ok(TargetName { name })
+) -> Result<TestedTarget, ApiError> {
+    let check = state.notifier.test(&name).await.map_err(refusal)?;
+    Ok(TestedTarget { name, check })
+}
+
+pub(crate) async fn skip(
+    state: AdminState,
+    caller: Caller,
+    PostTargetSkip { name, body }: PostTargetSkip,
+) -> Result<SkippedEvent, ApiError> {
+    let Some((bucket, event)) = state
+        .feeds
+        .skip(&subscription_name(&name), &body.id)
+        .await?
+    else {
+        let why = format!(
+            "the target {name:?} is not stuck at an event with this id: `ringfort target list` shows where it is stuck now"
+        );
+        return Err(ApiError::new(StatusCode::NOT_FOUND, "NoSuchEvent", why));
+    };
+    let what = format!("{} {} of {bucket}/{}", event.id, event.name, event.key);
+    caller.changed(OPERATORS_ACCOUNT, "SkipEvent", &name, &what);
+    let event = stuck_event_info(event);
+    Ok(SkippedEvent { bucket, event })
 }
 
 pub(crate) async fn remove(

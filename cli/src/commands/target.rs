@@ -2,14 +2,15 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::definition::{AccountArgs, print_removed};
+use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{print_json, print_table, printable, span};
 use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin_api::target::{
-    AddTarget, DeleteTarget, GetTargets, PostTargetTest, PutTarget, RemoveQuery, SaslMechanism,
-    TargetDefinition, TargetInfo,
+    AddTarget, DeleteTarget, GetTargets, MessageFormat, PostTargetSkip, PostTargetTest, PutTarget,
+    RemoveQuery, SaslMechanism, SkipEvent, TargetCheck, TargetDefinition, TargetInfo,
 };
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -17,14 +18,23 @@ use std::process::ExitCode;
 /// What to do with targets.
 #[derive(Subcommand)]
 pub(crate) enum TargetCommand {
-    /// Define a target. It must acknowledge a test event first
+    /// Define a target. It must acknowledge a test event first, unless it has --skip-test or --format minio
     Add(Box<AddArgs>),
     /// List targets, with their lag and errors
     List(AdminArgs),
-    /// Send a test event to a target
+    /// Send a test event to a target, or only connect to one that gets none
     Test {
         /// The target's name
         name: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Give up an event that a target always refuses, so that later ones follow
+    Skip {
+        /// The target's name
+        name: String,
+        /// The event's id, from `target list` or `doctor`
+        event: String,
         #[command(flatten)]
         admin: AdminArgs,
     },
@@ -77,6 +87,12 @@ pub(crate) struct AddArgs {
     /// Further certificate authorities to trust for the target, in PEM
     #[arg(long)]
     target_ca_file: Option<PathBuf>,
+    /// Whose event names, filters and messages its rules get [default: its old format, or auto for a new target]
+    #[arg(long, value_enum, ignore_case = true)]
+    format: Option<Format>,
+    /// Store it without trying it, and never send it a test event
+    #[arg(long)]
+    skip_test: bool,
     #[command(flatten)]
     accounts: AccountArgs,
     /// Replace the definition of an existing target. Waiting events go to the new address
@@ -95,6 +111,16 @@ enum Mechanism {
     ScramSha512,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum Format {
+    /// MinIO's for a rule with an arn:minio: ARN, and AWS's for the others
+    Auto,
+    /// AWS's
+    Aws,
+    /// MinIO's, and no test event
+    Minio,
+}
+
 /// Runs `ringfort target`.
 pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
     match command {
@@ -108,9 +134,13 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
             let tested = tested.map_err(Failure::failed)?;
             match admin.json {
                 true => print_json(&tested)?,
-                false => anstream::println!("{name} acknowledged the test event"),
+                false if tested.check == TargetCheck::Event => {
+                    anstream::println!("{name} acknowledged the test event");
+                }
+                false => anstream::println!("{name} {}", checked(tested.check)),
             }
         }
+        TargetCommand::Skip { name, event, admin } => skip(name, event, &admin).await?,
         TargetCommand::Remove { name, force, admin } => {
             let query = RemoveQuery { force: Some(force) };
             let removed = admin
@@ -147,12 +177,34 @@ async fn add(args: AddArgs) -> Result<(), Failure> {
     if args.admin.json {
         return print_json(&added);
     }
-    anstream::println!("{} acknowledged a test event", printable(&added.address));
+    anstream::println!("{} {}", printable(&added.address), checked(added.check));
     anstream::println!("ARN:            {}", added.arn);
+    anstream::println!("format:         {}", added.format.as_str());
     if let Some(secret) = added.signing_secret {
         anstream::println!("signing secret: {secret}");
         anstream::println!("Give the secret to the receiver now: it is not shown again.");
     }
+    Ok(())
+}
+
+fn checked(check: TargetCheck) -> &'static str {
+    match check {
+        TargetCheck::Event => "acknowledged a test event",
+        TargetCheck::Connection => "can be reached; it gets no test events",
+        TargetCheck::Skipped => "was not tested",
+    }
+}
+
+async fn skip(name: String, id: String, admin: &AdminArgs) -> Result<(), Failure> {
+    let body = SkipEvent { id };
+    let skipped = admin.client()?.call(PostTargetSkip { name, body }).await;
+    let skipped = skipped.map_err(needs_upgrade)?;
+    if admin.json {
+        return print_json(&skipped);
+    }
+    let (event, bucket) = (skipped.event, skipped.bucket);
+    let what = format!("{} of {bucket}/{}", event.name, event.key);
+    anstream::println!("skipped {}", printable(&what));
     Ok(())
 }
 
@@ -187,6 +239,12 @@ impl AddArgs {
                 None => secret(None, "RINGFORT_TARGET_SIGNING_SECRET")?,
             },
             ca_pem: ca_pem.transpose()?,
+            format: self.format.map(|format| match format {
+                Format::Auto => MessageFormat::Auto,
+                Format::Aws => MessageFormat::Aws,
+                Format::Minio => MessageFormat::Minio,
+            }),
+            skip_test: self.skip_test,
         })
     }
 }
@@ -212,10 +270,24 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
         return Ok(());
     }
     let header = [
-        "NAME", "ARN", "ADDRESS", "ACCOUNTS", "BUCKETS", "LAG", "ERROR",
+        "NAME", "ARN", "ADDRESS", "ACCOUNTS", "BUCKETS", "LAG", "FORMAT", "ERROR",
     ];
+    let stuck: Vec<String> = list.targets.iter().flat_map(stuck_lines).collect();
     print_table(&header, list.targets.into_iter().map(row).collect());
+    for line in stuck {
+        anstream::println!("{}", printable(&line));
+    }
     Ok(())
+}
+
+fn stuck_lines(target: &TargetInfo) -> impl Iterator<Item = String> {
+    target.buckets.iter().filter_map(|it| {
+        let (event, name) = (it.stuck_event.as_ref()?, &target.name);
+        Some(format!(
+            "{name} is stuck at {} of {}/{}. To give that event up: ringfort target skip {name} {}",
+            event.name, it.bucket, event.key, event.id
+        ))
+    })
 }
 
 fn row(target: TargetInfo) -> Vec<String> {
@@ -236,6 +308,7 @@ fn row(target: TargetInfo) -> Vec<String> {
         accounts,
         buckets,
         span(target.lag_ms / 1000),
+        target.format.unwrap_or_default().as_str().to_owned(),
         target.last_error.or(gap).unwrap_or_default(),
     ]
 }

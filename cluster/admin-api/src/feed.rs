@@ -87,10 +87,24 @@ pub struct SubscriptionInfo {
     pub lag_ms: u64,
     /// Why the last try failed.
     pub last_error: Option<String>,
+    /// The event at which it failed.
+    #[serde(default)]
+    pub stuck_event: Option<StuckEventInfo>,
     /// How often it went on although events may have been missing.
     pub gaps: u64,
     /// When it did so last; `None` once an operator has accepted that.
     pub last_gap_ms: Option<u64>,
+}
+
+/// The first event that a target has not acknowledged. Later ones wait for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct StuckEventInfo {
+    /// The id of its message, which `ringfort target skip` takes.
+    pub id: String,
+    /// Its name, such as `s3:ObjectCreated:Put`.
+    pub name: String,
+    /// Its key.
+    pub key: String,
 }
 
 /// The next events of a feed.

@@ -1,6 +1,7 @@
 //! The targets of event notifications.
 
 use crate::endpoints;
+use crate::feed::StuckEventInfo;
 use serde::{Deserialize, Serialize};
 use utoipa::{IntoParams, ToSchema};
 
@@ -15,7 +16,11 @@ endpoints! {
 
     /// Sends a test event to a target.
     pub PostTargetTest(name): POST "/admin/v1/targets/{name}/test",
-        response: TargetName;
+        response: TestedTarget;
+
+    /// Gives up the event at which a bucket's delivery to a target is stuck.
+    pub PostTargetSkip(name): POST "/admin/v1/targets/{name}/skip",
+        body: SkipEvent, response: SkippedEvent;
 
     /// Removes a target.
     pub DeleteTarget(name): DELETE "/admin/v1/targets/{name}",
@@ -48,6 +53,51 @@ pub struct TargetDefinition {
     pub signing_secret: Option<String>,
     /// Further certificate authorities to trust, in PEM.
     pub ca_pem: Option<String>,
+    /// The dialect of its rules and messages. In a request, absent keeps a target's format, and gives a new one `auto` if the feature
+    /// level allows it. In a stored definition, absent means `aws`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub format: Option<MessageFormat>,
+    /// Never sends it a test event, and stores it without trying to reach it.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub skip_test: bool,
+}
+
+/// Whose names, filters and messages the rules for a target have.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum MessageFormat {
+    /// MinIO's for a rule with an `arn:minio:` ARN, and AWS's for the others.
+    Auto,
+    /// AWS's.
+    #[default]
+    Aws,
+    /// MinIO's.
+    Minio,
+}
+
+impl MessageFormat {
+    /// As it is written in JSON and on the command line.
+    #[must_use]
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::Auto => "auto",
+            Self::Aws => "aws",
+            Self::Minio => "minio",
+        }
+    }
+}
+
+/// How a target was checked.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum TargetCheck {
+    /// It has acknowledged a test event.
+    #[default]
+    Event,
+    /// It was reached, and got no message.
+    Connection,
+    /// It was not checked.
+    Skipped,
 }
 
 /// How Kafka checks a password.
@@ -101,6 +151,12 @@ pub struct AddedTarget {
     pub address: String,
     /// The key of a webhook's signatures, if it was generated. It is never shown again.
     pub signing_secret: Option<String>,
+    /// The dialect of its rules and messages.
+    #[serde(default)]
+    pub format: MessageFormat,
+    /// How it was checked.
+    #[serde(default)]
+    pub check: TargetCheck,
 }
 
 /// A target, without its secrets.
@@ -114,6 +170,9 @@ pub struct TargetInfo {
     pub kind: Option<TargetKind>,
     /// Where messages go, likewise. A webhook's path is left out.
     pub address: Option<String>,
+    /// The dialect of its rules and messages, likewise.
+    #[serde(default)]
+    pub format: Option<MessageFormat>,
     /// Whether every account may use it.
     pub all_accounts: bool,
     /// Otherwise, those that may.
@@ -139,6 +198,9 @@ pub struct TargetUse {
     pub gaps: u64,
     /// Why delivery is failing.
     pub last_error: Option<String>,
+    /// The event at which it fails.
+    #[serde(default)]
+    pub stuck_event: Option<StuckEventInfo>,
     /// When events were last lost, unless an operator has accepted that.
     #[serde(default)]
     pub last_gap_ms: Option<u64>,
@@ -154,7 +216,34 @@ pub struct TargetList {
     pub targets: Vec<TargetInfo>,
 }
 
-/// A target that was tested or removed.
+/// A target that has passed its test.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct TestedTarget {
+    /// Its name.
+    pub name: String,
+    /// How it was checked.
+    #[serde(default)]
+    pub check: TargetCheck,
+}
+
+/// Which event to give up.
+#[derive(Clone, Debug, Default, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct SkipEvent {
+    /// The id of a `stuck_event` in the list of targets.
+    pub id: String,
+}
+
+/// An event that its target will not get.
+#[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
+pub struct SkippedEvent {
+    /// Its bucket.
+    pub bucket: String,
+    /// The event.
+    pub event: StuckEventInfo,
+}
+
+/// A target that was removed.
 #[derive(Clone, Debug, Serialize, Deserialize, ToSchema)]
 pub struct TargetName {
     /// Its name.

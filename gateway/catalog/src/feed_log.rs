@@ -18,6 +18,8 @@ use ringfort_coordinator::BucketRef;
 use ringfort_jobs::{Interrupted, Lease, LeaseHolder};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_types::event::KeyEvent;
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_types::manifest::Extensions;
 use ringfort_wire::task::boxed;
@@ -73,6 +75,44 @@ pub struct Progress {
     pub last_gap_ms: Option<u64>,
     /// Fields added by later releases.
     pub extensions: Extensions,
+}
+
+/// The first event that a subscription could not deliver. Those before it have arrived.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct StuckEvent {
+    /// Where the cursor stood. Once that has moved, the rest means nothing.
+    pub cursor: LogPosition,
+    /// How many of the subscription's events lie between the cursor and this one.
+    pub offset: u32,
+    /// The consumer's id for it.
+    pub id: String,
+    /// The consumer's name for its kind.
+    pub name: String,
+    /// Its key.
+    pub key: String,
+    /// Whether an operator has given it up.
+    pub is_skipped: bool,
+}
+
+/// A release that does not know it only sends some events again.
+const STUCK_EVENT: Extension<StuckEvent> = Extension::new(ExtensionTag::optional(1));
+
+#[cfg(test)]
+ringfort_pins::pin!("feed-stuck-event", extensions: [STUCK_EVENT]);
+
+impl Progress {
+    /// The event at which the last delivery from the cursor has failed.
+    #[must_use]
+    pub fn stuck_event(&self) -> Option<StuckEvent> {
+        // Without it, delivery begins at the cursor and finds the event again.
+        let event = self.extensions.get(STUCK_EVENT).ok().flatten();
+        event.filter(|it| it.cursor == self.next)
+    }
+
+    /// Replaces it.
+    pub fn set_stuck_event(&mut self, event: Option<&StuckEvent>) {
+        self.extensions.set(STUCK_EVENT, event);
+    }
 }
 
 /// A subscription's register, as it was last read or written.

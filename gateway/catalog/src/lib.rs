@@ -69,7 +69,7 @@ pub use definitions::{
     DefinitionError, DefinitionHead, DefinitionKind, Definitions, NewDefinition,
 };
 pub use error::CatalogError;
-pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StoredProgress};
+pub use feed_log::{Batch, FeedLog, LogPosition, Progress, StoredProgress, StuckEvent};
 pub use feed_state::{FeedOwner, FeedState, Subscription};
 pub use identities::{DeclaredRole, PrincipalResolver, rules as identity_rules};
 pub use identities::{

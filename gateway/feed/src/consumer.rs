@@ -2,6 +2,7 @@
 
 use crate::Gap;
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use ringfort_catalog::Bucket;
 use ringfort_types::event::KeyEvent;
 use std::sync::Arc;
@@ -41,11 +42,19 @@ pub struct Delivery<'a> {
     /// 1 to about 1,000 events, in the order of the log.
     pub events: &'a [KeyEvent],
     pub(crate) has_advanced: &'a AtomicBool,
+    /// The arguments of [`Delivery::note_stuck`].
+    pub(crate) stuck: &'a Mutex<Option<(usize, String, String)>>,
 }
 
 impl Delivery<'_> {
     /// Says that some events have arrived and will not be sent again. If the delivery then fails, its backoff starts over.
     pub fn note_progress(&self) {
         self.has_advanced.store(true, Ordering::Relaxed);
+    }
+
+    /// Says that the delivery fails at `events[index]`, and that all before it have arrived. The next one begins there. The status
+    /// shows the event with this id and name, and an operator may [skip](crate::Feeds::skip) it by the id.
+    pub fn note_stuck(&self, index: usize, id: &str, name: &str) {
+        *self.stuck.lock() = Some((index, id.to_owned(), name.to_owned()));
     }
 }

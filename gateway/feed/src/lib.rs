@@ -9,18 +9,20 @@ mod inbox;
 mod job;
 mod json;
 pub mod metrics;
+mod predecessor;
 mod publisher;
 mod reader;
 mod recent;
 mod recorder;
 mod search;
+mod skip;
 mod status;
 mod subscription;
 mod upkeep;
 mod watch;
 
 pub use consumer::{Consumer, Delivery};
-pub use json::s3_record;
+pub use json::{minio_record, s3_record};
 pub use reader::Gap;
 pub use recorder::{OUTBOX_MAX, OutboxFull, Recorder};
 pub use search::FoundSubscriptions;
@@ -33,6 +35,7 @@ use publisher::Publisher;
 use ringfort_catalog::{Bucket, Catalog};
 use ringfort_coordinator::FeedSurvey;
 use ringfort_jobs::LeaseTerms;
+use ringfort_s3::names::BucketName;
 use ringfort_types::id::BucketId;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -74,6 +77,8 @@ struct Shared {
     with_gaps: Mutex<BTreeSet<BucketId>>,
     /// The subscriptions that were behind when they were last looked at.
     behind: Mutex<BTreeMap<SubscriptionKey, SubscriptionStatus>>,
+    /// The name of each log's bucket, once it has been read.
+    bucket_names: Mutex<BTreeMap<BucketId, Option<BucketName>>>,
 }
 
 impl Feeds {
@@ -91,6 +96,7 @@ impl Feeds {
                 in_use: Notify::new(),
                 with_gaps: Mutex::default(),
                 behind: Mutex::default(),
+                bucket_names: Mutex::default(),
             }),
             publishers: Arc::default(),
         }

@@ -15,8 +15,8 @@ use tokio::time::{Instant, timeout_at};
 const SEARCHED_AT_ONCE: usize = 32;
 /// An event that is older than this should have left its outbox.
 const PUBLISHING_MS: u64 = 30_000;
-/// How often an acceptance may lose the race against a delivery.
-const CONFLICTS_MAX: usize = 16;
+/// How often an operator's change may lose the race against a delivery.
+pub(crate) const CONFLICTS_MAX: usize = 16;
 
 /// The subscriptions that were read in time.
 #[derive(Debug, Default)]
@@ -28,7 +28,7 @@ pub struct FoundSubscriptions {
 }
 
 /// Replication answers for its own lag, and a copy makes up for its gaps.
-fn is_reported(name: &str) -> bool {
+pub(crate) fn is_reported(name: &str) -> bool {
     name.split('/').next() != Some(ReplicationDestination::SUBSCRIPTION_KIND)
 }
 

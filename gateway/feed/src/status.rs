@@ -1,7 +1,9 @@
 //! How far a feed and its subscriptions have got.
 
 use crate::Feeds;
-use ringfort_catalog::{Bucket, CatalogError, FeedLog, LogPosition, Progress, Subscription};
+use ringfort_catalog::{
+    Bucket, CatalogError, FeedLog, LogPosition, Progress, StuckEvent, Subscription,
+};
 use ringfort_coordinator::{FeedSurvey, ReadError};
 use ringfort_jobs::Lease;
 use ringfort_types::manifest::Extensions;
@@ -47,6 +49,8 @@ pub struct SubscriptionStatus {
     pub backlog_batches: u64,
     /// Why the last try failed. The next success clears it.
     pub last_error: Option<String>,
+    /// The event at which it failed.
+    pub stuck_event: Option<StuckEvent>,
     /// How often it went on although events may have been missing.
     pub gaps: u64,
     /// When it did so last, unless an operator has accepted that.
@@ -179,6 +183,7 @@ impl Feeds {
             lag_ms: self.lag_ms(delivered_before_ms),
             backlog_batches: 1,
             last_error: progress.last_error.clone(),
+            stuck_event: progress.stuck_event().filter(|it| !it.is_skipped),
             gaps: progress.gaps,
             last_gap_ms: progress.last_gap_ms,
             next: progress.next,

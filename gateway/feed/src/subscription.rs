@@ -8,9 +8,11 @@ use crate::status::progress_of;
 use crate::{Consumer, Delivery, Feeds, Gap, LEASE, SubscriptionKey, metrics};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
-use ringfort_catalog::{Batch, FeedOwner, LogPosition, Progress, StoredProgress};
+use parking_lot::Mutex;
+use ringfort_catalog::{Batch, FeedOwner, LogPosition, Progress, StoredProgress, StuckEvent};
 use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, Renew, Schedule, SharedJob, Step};
 use ringfort_ring::id::Era;
+use ringfort_types::event::KeyEvent;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -29,6 +31,7 @@ const FAILURES_BEFORE_HANDOVER: u32 = 2;
 /// The holder of the lease during the pause after later failures.
 const NOBODY: [u8; 16] = [0; 16];
 const ERROR_MAX_CHARS: usize = 400;
+const AFTER_PREDECESSOR: &str = "the events of a removed bucket with the same name must go first";
 
 /// The consumer's answer: an error is its sentence.
 type ConsumerAnswer<T> = Result<T, String>;
@@ -224,9 +227,15 @@ impl HeldSubscription<'_> {
     }
 
     async fn deliver(&mut self, batches: Vec<Batch>) -> Result<ConsumerAnswer<()>, Interrupted> {
+        if self.is_behind_predecessor().await? {
+            return Ok(Err(AFTER_PREDECESSOR.to_owned()));
+        }
         let published_before_ms = batches.iter().map(|it| it.published_before_ms).max();
         let mut events: Vec<_> = batches.into_iter().flat_map(|it| it.events).collect();
         events.retain(|it| it.event.generation >= self.progress.since);
+        let stuck = self.progress.stuck_event();
+        let done = stuck.map_or(0, |it| it.offset as usize + usize::from(it.is_skipped));
+        events.drain(..done.min(events.len()));
         if events
             .iter()
             .any(|it| it.event.generation > self.owner.bucket.reference.generation)
@@ -235,26 +244,62 @@ impl HeldSubscription<'_> {
         }
         if !events.is_empty() {
             let (consumer, owner, name) = (self.consumer, self.owner.clone(), &self.key.1);
-            let has_advanced = &AtomicBool::new(false);
+            let (has_advanced, stuck) = (&AtomicBool::new(false), &Mutex::default());
             let delivering = consumer.deliver(Delivery {
                 bucket: &owner.bucket,
                 name,
                 events: &events,
                 has_advanced,
+                stuck,
             });
             if let Err(why) = self.await_consumer(delivering).await? {
                 if has_advanced.load(Ordering::Relaxed) {
                     self.note_progress();
                 }
+                self.record_stuck(&events, done, stuck.lock().take());
                 return Ok(Err(why));
             }
             metrics::delivered(name, events.len());
         }
+        self.progress.set_stuck_event(None);
         let before_ms = &mut self.progress.delivered_before_ms;
         *before_ms = self
             .feeds
             .later_past(*before_ms, published_before_ms.unwrap_or(0));
         Ok(Ok(()))
+    }
+
+    /// Only the first delivery asks: after it, no earlier bucket has events left.
+    async fn is_behind_predecessor(&mut self) -> Result<bool, Interrupted> {
+        let (feeds, owner, name) = (self.feeds, self.owner.clone(), &self.key.1);
+        let start = owner.bucket.feed.subscription(name).map(|it| it.start);
+        if start != Some(self.progress.next) || self.progress.stuck_event().is_some() {
+            return Ok(false);
+        }
+        let (holder, asking) = (self.holder, feeds.has_predecessor_behind(&owner, name));
+        Ok(holder.hold(self, asking).await??)
+    }
+
+    /// `done` events lie between the cursor and `events`.
+    fn record_stuck(
+        &mut self,
+        events: &[KeyEvent],
+        done: usize,
+        noted: Option<(usize, String, String)>,
+    ) {
+        if let Some((index, id, name)) = noted
+            && let (Some(event), Ok(offset)) = (events.get(index), u32::try_from(done + index))
+        {
+            let stuck = StuckEvent {
+                cursor: self.progress.next,
+                offset,
+                id,
+                name,
+                key: event.key.as_str().to_owned(),
+                is_skipped: false,
+            };
+            self.progress.set_stuck_event(Some(&stuck));
+        }
     }
 
     async fn accept(&mut self, gap: Gap) -> Result<ConsumerAnswer<()>, Interrupted> {

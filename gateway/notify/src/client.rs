@@ -2,9 +2,11 @@
 
 use crate::Notifier;
 use crate::definition::{StoredTarget, to_config, trust};
-use ringfort_admin_api::target::TargetDefinition;
+use ringfort_admin_api::target::{MessageFormat, TargetDefinition};
 use ringfort_catalog::{DefinitionError, DefinitionKind as _};
 use ringfort_http_client::{HttpClient, PooledClient, Proxies};
+use ringfort_s3::event::Dialect;
+use ringfort_s3::notification::NotificationRule;
 use ringfort_targets::Target;
 use std::fmt;
 use std::sync::Arc;
@@ -19,13 +21,38 @@ impl fmt::Debug for WebhookClient {
     }
 }
 
+/// A target's connection, and what it expects.
+pub struct TargetClient {
+    pub(crate) target: Target,
+    format: MessageFormat,
+    skips_test: bool,
+}
+
+impl TargetClient {
+    /// The dialect of a rule for this target.
+    #[must_use]
+    pub fn dialect_of(&self, rule: &NotificationRule) -> Dialect {
+        match self.format {
+            MessageFormat::Auto => rule.dialect(),
+            MessageFormat::Aws => Dialect::Aws,
+            MessageFormat::Minio => Dialect::Minio,
+        }
+    }
+
+    /// Whether it gets a test event when this rule is set. Receivers that were written for MinIO know none.
+    #[must_use]
+    pub fn is_tested_for(&self, rule: &NotificationRule) -> bool {
+        !self.skips_test && self.dialect_of(rule) == Dialect::Aws
+    }
+}
+
 impl Notifier {
     /// The client for a target as it is defined now, if `account` may use it.
     pub async fn client_for(
         &self,
         account: &str,
         name: &str,
-    ) -> Result<Arc<Target>, DefinitionError> {
+    ) -> Result<Arc<TargetClient>, DefinitionError> {
         let connect = |_, target: StoredTarget| self.connect(&target.0);
         let client = self
             .clients
@@ -34,7 +61,10 @@ impl Notifier {
     }
 
     /// A client that shares nothing with the others.
-    pub(crate) fn connect(&self, definition: &TargetDefinition) -> Result<Target, DefinitionError> {
+    pub(crate) fn connect(
+        &self,
+        definition: &TargetDefinition,
+    ) -> Result<TargetClient, DefinitionError> {
         let config = to_config(definition).map_err(DefinitionError::Invalid)?;
         // Without a `Trust` of its own, the pool follows changes to the machine's authorities.
         let trust = definition.ca_pem.as_ref().map(|_| trust(definition));
@@ -42,6 +72,10 @@ impl Notifier {
         let http = self.webhook_client.0.clone();
         let http =
             http.unwrap_or_else(|| Arc::new(PooledClient::new(trust, Proxies::FromEnvironment)));
-        Ok(Target::new(config, http))
+        Ok(TargetClient {
+            target: Target::new(config, http),
+            format: definition.format.unwrap_or_default(),
+            skips_test: definition.skip_test,
+        })
     }
 }

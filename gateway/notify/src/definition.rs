@@ -92,9 +92,6 @@ impl<'a> Address<'a> {
         if !is_cluster && servers.len() > 1 {
             return Err(format!("a {scheme}:// URL names only one server"));
         }
-        if scheme == "kafka+tls" && servers.iter().any(|it| it.host.starts_with('[')) {
-            return Err("Kafka with TLS needs host names or IPv4 addresses".into());
-        }
         Ok(Self {
             kind,
             scheme,

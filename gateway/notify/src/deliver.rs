@@ -1,25 +1,30 @@
-//! Consumes the feed: selects events by the bucket's rules, and sends each as one message.
+//! Consumes the feed: sends the selected events of a delivery to their target, and says which one holds up the rest.
 
 use crate::Notifier;
-use futures_util::future::BoxFuture;
+use crate::message::{SelectedEvent, select};
+use crate::queue::{Round, SendQueue};
+use futures_util::StreamExt as _;
+use futures_util::future::{BoxFuture, join_all};
+use futures_util::stream::FuturesUnordered;
 use quick_cache::sync::Cache;
 use ringfort_catalog::Bucket;
-use ringfort_feed::{Consumer, Delivery, s3_record};
-use ringfort_s3::event::event_name;
+use ringfort_feed::{Consumer, Delivery};
+use ringfort_s3::event::Dialect;
 use ringfort_s3::notification::SUBSCRIPTION_KIND;
-use ringfort_targets::{Message, Target, Undelivered};
-use ringfort_types::event::KeyEvent;
-use ringfort_types::extensions::encode;
+use ringfort_targets::Target;
 use ringfort_types::id::BucketId;
+use ringfort_wire::task::boxed;
 use std::collections::BTreeSet;
+use std::time::Duration;
+use tokio::time::{Instant, sleep};
 
 /// For how many failing subscriptions a process remembers what has arrived. Forgetting only causes duplicates.
 const FAILURES_REMEMBERED: usize = 256;
 
 /// The ids of the messages that a target acknowledged during a delivery that failed.
 ///
-/// The feed repeats the whole delivery. Without this, a target that refuses one message in a hundred would never get through a
-/// thousand, and one that always refuses a message would get those before it again and again.
+/// The feed repeats the delivery. Without this, a target that always refuses a message would get those that have passed it again
+/// and again.
 pub(crate) struct Progress(Cache<(BucketId, String), BTreeSet<String>>);
 
 impl Default for Progress {
@@ -42,75 +47,90 @@ impl Consumer for Notifier {
 impl Notifier {
     async fn notify(&self, delivery: Delivery<'_>, target: &str) -> Result<(), String> {
         let Delivery { bucket, events, .. } = delivery;
-        let messages = messages(bucket, target, events);
-        if messages.is_empty() {
+        // The target's definition decides the dialect, and is not read for events that no rule could select.
+        let is_idle = |dialect| select(bucket, target, events, |_| dialect).is_empty();
+        if is_idle(Dialect::Aws) && is_idle(Dialect::Minio) {
             return Ok(());
         }
         let client = self.client_for(&bucket.owner, target).await;
         let client = client.map_err(|error| error.to_string())?;
+        let selected = select(bucket, target, events, |rule| client.dialect_of(rule));
         let subscription = (bucket.reference.id, target.to_owned());
         let earlier = self.progress.0.remove(&subscription).map(|(_, ids)| ids);
-        let has_arrived = |it: &Message| earlier.as_ref().is_some_and(|ids| ids.contains(&it.id));
-        let (arrived, pending): (Vec<_>, Vec<_>) = messages.into_iter().partition(has_arrived);
-        let sent = self.send(&client, &pending, earlier.is_some()).await;
-        sent.map_err(|Undelivered { delivered, error }| {
-            if delivered > 0 {
+        let (mut arrived, pending): (Vec<_>, Vec<_>) = selected
+            .into_iter()
+            .partition(|it| earlier.as_ref().is_some_and(|ids| ids.contains(&it.id)));
+        let queue = (self.send(&client.target, bucket, &pending, earlier.is_some())).await;
+        let Some((place, why)) = queue.first_failure() else {
+            return Ok(());
+        };
+        let failed = &pending[place];
+        let key = failed.event.key.as_str();
+        let why = format!("{why} (event {}: {} of {key:?})", failed.id, failed.name);
+        if (0..place).all(|it| queue.has_arrived(it)) {
+            delivery.note_stuck(failed.index, &failed.id, failed.name);
+        }
+        for (place, event) in pending.into_iter().enumerate() {
+            if queue.has_arrived(place) {
                 delivery.note_progress();
+                arrived.push(event);
             }
-            let acknowledged = arrived
-                .into_iter()
-                .chain(pending.into_iter().take(delivered));
-            let ids = acknowledged.map(|message| message.id).collect();
-            self.progress.0.insert(subscription, ids);
-            error.to_string()
-        })
+        }
+        let ids = arrived.into_iter().map(|it| it.id).collect();
+        self.progress.0.insert(subscription, ids);
+        Err(why)
     }
 
-    /// After a failure the first message goes alone: if it fails again, no others are repeated with it.
+    /// Returns the queue when it has nothing more to send.
     async fn send(
         &self,
         to: &Target,
-        messages: &[Message],
+        bucket: &Bucket,
+        events: &[SelectedEvent<'_>],
         has_failed: bool,
-    ) -> Result<(), Undelivered> {
-        let mut sent = 0;
-        while sent < messages.len() {
-            let end = if has_failed && sent == 0 {
-                1
-            } else {
-                messages.len()
+    ) -> SendQueue {
+        let keys: Vec<&str> = events.iter().map(|it| it.event.key.as_str()).collect();
+        let mut queue = SendQueue::new(&keys, to.share(), has_failed);
+        let mut in_flight = FuturesUnordered::new();
+        loop {
+            while let Some(round) = queue.poll_round() {
+                in_flight.push(self.send_round(to, bucket, events, round));
+            }
+            let Some((outcomes, took)) = in_flight.next().await else {
+                return queue;
             };
-            let round = to.send_round(&messages[sent..end], self.now_ms()).await;
-            sent += round.map_err(|failure| Undelivered {
-                delivered: sent + failure.delivered,
-                ..failure
-            })?;
+            queue.handle_outcomes(outcomes, took);
         }
-        Ok(())
     }
-}
 
-/// The messages for one target, in the order of the events.
-fn messages(bucket: &Bucket, target: &str, events: &[KeyEvent]) -> Vec<Message> {
-    let all_rules = bucket.notifications.rules.iter();
-    let rules: Vec<_> = all_rules.filter(|rule| rule.target() == target).collect();
-    let message = |event: &KeyEvent| {
-        let name = event_name(&event.event);
-        let rule = rules
-            .iter()
-            .find(|it| it.selects(name, event.key.as_str()))?;
-        let body = serde_json::json!({ "Records": [s3_record(bucket, &rule.id, event)] });
-        Some(Message {
-            id: message_id(bucket.reference.id, target, event),
-            key: format!("{}/{}", bucket.name.as_str(), event.key.as_str()),
-            body: body.to_string().into(),
-        })
-    };
-    events.iter().filter_map(message).collect()
-}
-
-/// It includes the target, because two targets may lead to one stream, which drops messages with the same id.
-fn message_id(bucket: BucketId, target: &str, event: &KeyEvent) -> String {
-    let hash = blake3::hash(&encode(&(bucket, target, &event.key, event.event.id)));
-    hex::encode(&hash.as_bytes()[..16])
+    #[boxed]
+    async fn send_round(
+        &self,
+        to: &Target,
+        bucket: &Bucket,
+        events: &[SelectedEvent<'_>],
+        round: Round,
+    ) -> (Vec<(usize, Result<(), String>)>, Duration) {
+        let Round { places, pause } = round;
+        if !pause.is_zero() {
+            sleep(pause).await;
+        }
+        let began = Instant::now();
+        let writing = Vec::from_iter(places.iter().map(|it| self.message(bucket, &events[*it])));
+        let written = join_all(writing).await;
+        let (mut outcomes, mut sent, mut messages) = (Vec::new(), Vec::new(), Vec::new());
+        for (place, message) in places.into_iter().zip(written) {
+            match message {
+                Ok(message) => {
+                    sent.push(place);
+                    messages.push(message);
+                }
+                Err(why) => outcomes.push((place, Err(format!("cannot read the object: {why}")))),
+            }
+        }
+        let answers = to.send_round(&messages, self.now_ms()).await.into_iter();
+        let answers = answers.map(|it| it.map_err(|error| error.to_string()));
+        outcomes.extend(sent.into_iter().zip(answers));
+        (outcomes, began.elapsed())
+    }
 }

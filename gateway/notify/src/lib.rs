@@ -7,14 +7,17 @@ mod client;
 mod definition;
 mod deliver;
 mod manage;
+mod message;
+mod queue;
 
-pub use client::WebhookClient;
+pub use client::{TargetClient, WebhookClient};
 pub use definition::StoredTarget;
+pub use manage::stuck_event_info;
 
 use deliver::Progress;
 use ringfort_catalog::{Catalog, ClientCache, DefinitionError};
 use ringfort_s3::time::iso8601;
-use ringfort_targets::{Message, Target};
+use ringfort_targets::Message;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -26,7 +29,7 @@ const IDLE_MAX: Duration = Duration::from_secs(60);
 pub struct Notifier {
     catalog: Catalog,
     webhook_client: WebhookClient,
-    clients: Arc<ClientCache<Target>>,
+    clients: Arc<ClientCache<TargetClient>>,
     progress: Arc<Progress>,
 }
 
@@ -56,7 +59,7 @@ impl Notifier {
     /// Sends an `s3:TestEvent`, and waits for the acknowledgement.
     pub async fn send_test(
         &self,
-        to: &Target,
+        to: &TargetClient,
         event: TestEvent<'_>,
     ) -> Result<(), DefinitionError> {
         let environment = self.catalog.coordinator().environment();
@@ -71,11 +74,15 @@ impl Notifier {
         let message = Message {
             id: hex::encode(environment.random_id()),
             key: event.bucket.to_owned(),
+            headers: Vec::new(),
             body: body.to_string().into(),
         };
-        let sent = to.send_now(message, self.now_ms()).await;
+        let sent = to.target.send_now(message, self.now_ms()).await;
         sent.map_err(|error| {
-            DefinitionError::ProbeFailed(format!("the test event was not acknowledged: {error}"))
+            DefinitionError::ProbeFailed(format!(
+                "the test event was not acknowledged: {error}. A receiver that takes only real events needs --skip-test, or \
+                 --format minio if it was written for MinIO"
+            ))
         })
     }
 

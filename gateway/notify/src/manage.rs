@@ -1,14 +1,18 @@
 //! What operators do with targets: add, list, test and remove them.
 
 use crate::definition::{Address, StoredTarget};
-use crate::{Notifier, TestEvent};
+use crate::{Notifier, TargetClient, TestEvent};
+use ringfort_admin_api::feed::StuckEventInfo;
 use ringfort_admin_api::target::{
-    AddTarget, AddedTarget, TargetDefinition, TargetInfo, TargetKind, TargetUse,
+    AddTarget, AddedTarget, MessageFormat, TargetCheck, TargetDefinition, TargetInfo, TargetKind,
+    TargetUse,
 };
 use ringfort_catalog::{
     AllowedAccounts, CatalogError, DefinitionError, DefinitionHead, DefinitionKind, Definitions,
+    StuckEvent,
 };
 use ringfort_feed::Feeds;
+use ringfort_ring::level::{self, Level};
 use ringfort_s3::notification::{SUBSCRIPTION_KIND, target_arn};
 use ringfort_targets::SigningKey;
 use std::collections::BTreeMap;
@@ -16,6 +20,8 @@ use std::time::Duration;
 
 /// Shorter than a command waits for an answer.
 const SEARCH_MAX: Duration = Duration::from_secs(20);
+/// Earlier releases refuse a definition with a format, or without a test.
+const DIALECTS: Level = Level(4);
 const SIGNING_KEY_BYTES: usize = 32;
 
 impl DefinitionKind for Notifier {
@@ -27,7 +33,11 @@ impl DefinitionKind for Notifier {
 
     async fn probe(&self, target: &StoredTarget) -> Result<Option<String>, DefinitionError> {
         let client = self.connect(&target.0)?;
-        self.send_test(&client, TestEvent::default()).await?;
+        match check_of(&target.0) {
+            TargetCheck::Event => self.send_test(&client, TestEvent::default()).await?,
+            TargetCheck::Connection => reach(&client).await?,
+            TargetCheck::Skipped => {}
+        }
         Ok(None)
     }
 
@@ -48,7 +58,7 @@ impl DefinitionKind for Notifier {
 }
 
 impl Notifier {
-    /// Defines a target, if it acknowledges a test event.
+    /// Defines a target, if it passes its check.
     pub async fn add(
         &self,
         name: &str,
@@ -58,13 +68,27 @@ impl Notifier {
         let mut definition = request.definition;
         let signing_secret = self.fill_signing_secret(name, &mut definition).await?;
         let (_, address) = describe(&definition)?;
+        let format = self.settle_format(name, &mut definition).await?;
+        let check = check_of(&definition);
         self.add_definition(name, StoredTarget(definition), accounts, request.replace)
             .await?;
         Ok(AddedTarget {
             arn: target_arn(name),
             address,
             signing_secret,
+            format,
+            check,
         })
+    }
+
+    /// Checks a stored target. One that gets no test events is only reached.
+    pub async fn test(&self, name: &str) -> Result<TargetCheck, DefinitionError> {
+        let (_, target) = self.definitions().open(name).await?;
+        if check_of(&target.0) == TargetCheck::Event {
+            return self.probe(&target).await.map(|_| TargetCheck::Event);
+        }
+        reach(&self.connect(&target.0)?).await?;
+        Ok(TargetCheck::Connection)
     }
 
     /// Removes a target. With `force`, buckets may still use it; their events then wait for a new one of the same name.
@@ -89,6 +113,29 @@ impl Notifier {
             infos.push(self.info(target, buckets).await);
         }
         Ok(infos)
+    }
+
+    /// Turns the format of a request into the stored one. A target keeps its format unless the request names another.
+    async fn settle_format(
+        &self,
+        name: &str,
+        definition: &mut TargetDefinition,
+    ) -> Result<MessageFormat, DefinitionError> {
+        let current = self.catalog.level();
+        let format = match (definition.format, self.definitions().inspect(name).await?) {
+            (Some(named), _) => named,
+            (None, Some((_, Ok(old)))) => old.0.format.unwrap_or_default(),
+            // Its old definition is lost, so only the operator knows.
+            (None, Some((_, Err(_)))) => MessageFormat::Aws,
+            (None, None) if current >= Some(DIALECTS) => MessageFormat::Auto,
+            (None, None) => MessageFormat::Aws,
+        };
+        definition.format = Some(format).filter(|it| *it != MessageFormat::Aws);
+        if definition.format.is_some() || definition.skip_test {
+            let feature = "a target with --format minio, --format auto or --skip-test";
+            level::require(feature, DIALECTS, current).map_err(CatalogError::from)?;
+        }
+        Ok(format)
     }
 
     /// A webhook without a signing secret keeps the one that it had, or gets a new one, which is returned.
@@ -128,6 +175,7 @@ impl Notifier {
                     lag_ms: status.lag_ms,
                     gaps: status.gaps,
                     last_error: status.last_error,
+                    stuck_event: status.stuck_event.map(stuck_event_info),
                     last_gap_ms: status.last_gap_ms,
                     is_removed: status.is_removed,
                 });
@@ -139,20 +187,23 @@ impl Notifier {
     /// A definition that cannot be opened is shown as the target's error, so that the others are still listed.
     async fn info(&self, target: DefinitionHead, buckets: Vec<TargetUse>) -> TargetInfo {
         let described = match self.definitions().inspect(&target.name).await {
-            Ok(Some((_, stored))) => {
-                stored.and_then(|it| describe(&it.0).map_err(|error| error.to_string()))
-            }
+            Ok(Some((_, stored))) => stored.and_then(|it| {
+                let described = describe(&it.0).map_err(|error| error.to_string())?;
+                Ok((described, it.0.format.unwrap_or_default()))
+            }),
             Ok(None) => Err("it has just been removed".to_owned()),
             Err(error) => Err(error.to_string()),
         };
         let unreadable = described.as_ref().err().cloned();
-        let (kind, address) = described.ok().unzip();
+        let (described, format) = described.ok().unzip();
+        let (kind, address) = described.unzip();
         let accounts = target.accounts.into_names();
         TargetInfo {
             arn: target_arn(&target.name),
             name: target.name,
             kind,
             address,
+            format,
             all_accounts: accounts.is_none(),
             accounts: accounts.unwrap_or_default(),
             defined_ms: target.defined_ms,
@@ -161,6 +212,26 @@ impl Notifier {
             buckets,
         }
     }
+}
+
+/// A stuck event as the admin API shows it.
+#[must_use]
+pub fn stuck_event_info(StuckEvent { id, name, key, .. }: StuckEvent) -> StuckEventInfo {
+    StuckEventInfo { id, name, key }
+}
+
+/// How a definition is checked before it is stored. MinIO has no test event, so its receivers may fail on one.
+fn check_of(definition: &TargetDefinition) -> TargetCheck {
+    match definition.format {
+        _ if definition.skip_test => TargetCheck::Skipped,
+        Some(MessageFormat::Minio) => TargetCheck::Connection,
+        _ => TargetCheck::Event,
+    }
+}
+
+async fn reach(client: &TargetClient) -> Result<(), DefinitionError> {
+    let reached = client.target.reach().await;
+    reached.map_err(|why| DefinitionError::ProbeFailed(format!("cannot reach the target: {why}")))
 }
 
 fn named_accounts(request: &AddTarget) -> Result<Option<AllowedAccounts>, DefinitionError> {

@@ -4,6 +4,15 @@
 use ringfort_types::event::{Cause, Event, EventKind};
 use serde::{Deserialize, Serialize};
 
+/// Whose names, filters and messages a rule has.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Dialect {
+    /// Amazon S3's.
+    Aws,
+    /// MinIO's.
+    Minio,
+}
+
 /// The names that [`event_name`] returns.
 const SENT: [&str; 17] = [
     "s3:ObjectCreated:Put",
@@ -25,8 +34,20 @@ const SENT: [&str; 17] = [
     "s3:ObjectRestore:Delete",
 ];
 
+/// The names that MinIO has in place of AWS's.
+#[rustfmt::skip]
+const MINIO_NAMES: [(&str, &str); 7] = [
+    ("s3:LifecycleExpiration:Delete", "s3:ObjectRemoved:Delete"),
+    ("s3:LifecycleExpiration:DeleteMarkerCreated", "s3:ObjectRemoved:DeleteMarkerCreated"),
+    ("s3:LifecycleTransition", "s3:ObjectTransition:Complete"),
+    ("s3:ObjectTagging:Put", "s3:ObjectCreated:PutTagging"),
+    ("s3:ObjectTagging:Delete", "s3:ObjectCreated:DeleteTagging"),
+    ("s3:ObjectRetention:Put", "s3:ObjectCreated:PutRetention"),
+    ("s3:ObjectLegalHold:Put", "s3:ObjectCreated:PutLegalHold"),
+];
+
 /// Names that S3 or MinIO knows, and that no event here has.
-const NEVER_SENT: [&str; 23] = [
+const NEVER_SENT: [&str; 21] = [
     "s3:ReducedRedundancyLostObject",
     "s3:IntelligentTiering",
     "s3:Replication:OperationFailedReplication",
@@ -39,15 +60,13 @@ const NEVER_SENT: [&str; 23] = [
     "s3:ObjectAccessed:GetRetention",
     "s3:ObjectAccessed:GetLegalHold",
     "s3:ObjectAccessed:Attributes",
-    "s3:ObjectCreated:PutTagging",
-    "s3:ObjectCreated:DeleteTagging",
-    "s3:ObjectCreated:PutRetention",
-    "s3:ObjectCreated:PutLegalHold",
     "s3:ObjectRemoved:NoOP",
     "s3:ObjectTransition:Failed",
-    "s3:ObjectTransition:Complete",
     "s3:Scanner:ManyVersions",
     "s3:Scanner:BigPrefix",
+    "s3:Scanner:LargeVersions",
+    "s3:ObjectRemoved:DeleteAllVersions",
+    "s3:LifecycleDelMarkerExpiration:Delete",
     "s3:BucketCreated:*",
     "s3:BucketRemoved:*",
 ];
@@ -56,6 +75,16 @@ const NEVER_SENT: [&str; 23] = [
 #[must_use]
 pub fn event_name(event: &Event) -> &'static str {
     name_of(event.kind, event.source.cause)
+}
+
+/// The names of an event in a dialect, the preferred one first. MinIO's dialect also knows AWS's names.
+pub(crate) fn names_in(
+    dialect: Dialect,
+    aws_name: &'static str,
+) -> impl Iterator<Item = &'static str> {
+    let renamed = MINIO_NAMES.iter().find(|it| it.0 == aws_name);
+    let renamed = renamed.filter(|_| dialect == Dialect::Minio);
+    renamed.map(|it| it.1).into_iter().chain([aws_name])
 }
 
 fn name_of(kind: EventKind, cause: Cause) -> &'static str {
@@ -91,8 +120,9 @@ impl EventPattern {
     #[must_use]
     pub fn parse(text: &str) -> Option<Self> {
         let pattern = Self(text.to_owned());
-        let mut names = SENT.iter().chain(&NEVER_SENT);
-        (text != "s3:*" && names.any(|name| pattern.matches(name))).then_some(pattern)
+        let is_known =
+            pattern.is_ever_sent(Dialect::Minio) || NEVER_SENT.iter().any(|it| pattern.matches(it));
+        (text != "s3:*" && is_known).then_some(pattern)
     }
 
     /// The text that was parsed.
@@ -112,8 +142,9 @@ impl EventPattern {
 
     /// Whether it selects any event that Ringfort sends. Reads, for example, have none.
     #[must_use]
-    pub fn is_ever_sent(&self) -> bool {
-        self.overlaps(self)
+    pub fn is_ever_sent(&self, dialect: Dialect) -> bool {
+        let mut names = SENT.iter().flat_map(|name| names_in(dialect, name));
+        names.any(|name| self.matches(name))
     }
 
     /// Whether Ringfort sends an event that both select.
@@ -151,7 +182,11 @@ mod tests {
         ] {
             assert_eq!(EventPattern::parse(wrong), None, "{wrong}");
         }
-        let is_sent = |text| EventPattern::parse(text).unwrap().is_ever_sent();
+        let is_sent = |text| {
+            EventPattern::parse(text)
+                .unwrap()
+                .is_ever_sent(Dialect::Aws)
+        };
         assert!(is_sent("s3:LifecycleTransition"));
         assert!(!is_sent("s3:ObjectAccessed:*"));
     }

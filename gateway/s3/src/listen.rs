@@ -2,6 +2,7 @@
 
 use crate::error::S3Error;
 use crate::event::{EventPattern, event_name};
+use crate::notification::passes_wildcards;
 use crate::query::{EVENTS, Query};
 use ringfort_types::event::KeyEvent;
 use std::time::Duration;
@@ -52,8 +53,9 @@ impl Listen {
     /// Whether the listener wants this event.
     #[must_use]
     pub fn selects(&self, KeyEvent { key, event }: &KeyEvent) -> bool {
+        // The prefix was authorized as a listing's, so it has no wildcards.
         key.as_str().starts_with(&self.prefix)
-            && key.as_str().ends_with(&self.suffix)
+            && passes_wildcards("", &self.suffix, key.as_str())
             && self.patterns.iter().any(|it| it.matches(event_name(event)))
     }
 }

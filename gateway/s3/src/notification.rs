@@ -1,8 +1,10 @@
 //! A bucket's event notifications: which events go to which target
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/EventNotifications.html>).
 
-use crate::event::EventPattern;
+use crate::event::{Dialect, EventPattern, event_name, names_in};
 use crate::names::decode_text;
+use ringfort_policy::matches_wildcards;
+use ringfort_types::event::KeyEvent;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -11,7 +13,7 @@ pub const SUBSCRIPTION_KIND: &str = "notify";
 
 /// All rules of a bucket. Stored in the bucket's record, so adding a field requires a new extension.
 ///
-/// No two rules for the same target select the same event.
+/// Two rules for the same target select the same event only if both have MinIO's ARNs, or are read in its dialect.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Notifications {
     /// In the order in which they were set.
@@ -64,12 +66,59 @@ impl NotificationRule {
         target_name(&self.arn).unwrap_or_default()
     }
 
-    /// Whether it selects an event, by the event's name and key.
+    /// The dialect that its ARN is written in. Its target may set another.
     #[must_use]
-    pub fn selects(&self, event_name: &str, key: &str) -> bool {
-        self.passes("prefix", |it| key.starts_with(it))
-            && self.passes("suffix", |it| key.ends_with(it))
-            && self.events.iter().any(|it| it.matches(event_name))
+    pub fn dialect(&self) -> Dialect {
+        match self.arn.starts_with("arn:minio:") {
+            true => Dialect::Minio,
+            false => Dialect::Aws,
+        }
+    }
+
+    /// The name by which it selects an event, if it does.
+    #[must_use]
+    pub fn select(&self, event: &KeyEvent, dialect: Dialect) -> Option<&'static str> {
+        self.select_by(event_name(&event.event), event.key.as_str(), dialect)
+    }
+
+    pub(crate) fn select_by(
+        &self,
+        aws_name: &'static str,
+        key: &str,
+        dialect: Dialect,
+    ) -> Option<&'static str> {
+        let is_wanted = |name: &&str| self.events.iter().any(|it| it.matches(name));
+        let name = names_in(dialect, aws_name).find(is_wanted)?;
+        let passes = match dialect {
+            Dialect::Aws => {
+                self.passes("prefix", |it| key.starts_with(it))
+                    && self.passes("suffix", |it| key.ends_with(it))
+            }
+            Dialect::Minio => passes_wildcards(self.filter("prefix"), self.filter("suffix"), key),
+        };
+        passes.then_some(name)
+    }
+
+    /// What it has of MinIO's dialect that would select nothing in AWS's.
+    #[must_use]
+    pub fn needs_minio_for(&self) -> Option<&str> {
+        let mut events = self.events.iter();
+        let event =
+            events.find(|it| !it.is_ever_sent(Dialect::Aws) && it.is_ever_sent(Dialect::Minio));
+        let mut values = self.filters.iter().map(|(_, value)| value.as_str());
+        let wildcard =
+            values.find(|it| self.dialect() == Dialect::Minio && it.contains(['*', '?']));
+        event.map(EventPattern::as_str).or(wildcard)
+    }
+
+    /// Whether they differ only in their ids.
+    #[must_use]
+    pub fn repeats(&self, other: &Self) -> bool {
+        self.arn == other.arn
+            && self.events == other.events
+            && ["prefix", "suffix"]
+                .iter()
+                .all(|name| self.filter(name) == other.filter(name))
     }
 
     /// Whether both could send the same event to the same target.
@@ -99,6 +148,11 @@ impl NotificationRule {
             .find(|it| it.0.eq_ignore_ascii_case(name));
         found.map_or("", |(_, value)| value)
     }
+}
+
+/// MinIO joins a prefix and a suffix into one pattern, in which `*` and `?` are wildcards.
+pub(crate) fn passes_wildcards(prefix: &str, suffix: &str, key: &str) -> bool {
+    matches_wildcards(&format!("{prefix}*{suffix}"), key)
 }
 
 /// The name of a bucket's subscription for a target.
@@ -135,6 +189,17 @@ const TARGET_NAME_BYTES_MAX: usize = 128;
 mod tests {
     use super::*;
 
+    fn rule(pattern: &str, prefix: &str, suffix: &str) -> NotificationRule {
+        let filters = [("Prefix", prefix), ("suffix", suffix)];
+        NotificationRule {
+            id: String::new(),
+            form: RuleForm::Queue,
+            arn: target_arn("orders"),
+            events: Vec::from_iter(EventPattern::parse(pattern)),
+            filters: filters.map(|(name, it)| (name.into(), it.into())).into(),
+        }
+    }
+
     #[test]
     fn a_filter_may_be_url_encoded_or_not() {
         for (prefix, key, is_selected) in [
@@ -143,17 +208,47 @@ mod tests {
             ("100%/", "100%/a", true),
             ("a%2Bb", "a b", false),
         ] {
-            let rule = NotificationRule {
-                id: String::new(),
-                form: RuleForm::Queue,
-                arn: target_arn("orders"),
-                events: Vec::from_iter(EventPattern::parse("s3:ObjectCreated:*")),
-                filters: vec![("Prefix".to_owned(), prefix.to_owned())],
+            let rule = rule("s3:ObjectCreated:*", prefix, "");
+            let name = rule.select_by("s3:ObjectCreated:Put", key, Dialect::Aws);
+            assert_eq!(name.is_some(), is_selected, "{prefix}");
+        }
+    }
+
+    #[test]
+    fn only_minios_dialect_has_wildcards() {
+        for (prefix, suffix, key, in_aws, in_minio) in [
+            ("a/", "*.png", "a/b/c.png", false, true),
+            ("a/*/up/", "", "a/b/up/c", false, true),
+            ("a?", "", "ab", false, true),
+            ("a*", "", "a*b", true, true),
+            ("a/", "*.png", "a/c.jpg", false, false),
+            ("ab", "b", "ab", true, false),
+        ] {
+            let rule = rule("s3:ObjectCreated:*", prefix, suffix);
+            let selects = |dialect| {
+                rule.select_by("s3:ObjectCreated:Put", key, dialect)
+                    .is_some()
             };
+            let both = (selects(Dialect::Aws), selects(Dialect::Minio));
+            assert_eq!(both, (in_aws, in_minio), "{prefix} {suffix}");
+        }
+    }
+
+    #[test]
+    fn an_event_has_the_name_by_which_its_rule_knows_it() {
+        let tagging = "s3:ObjectTagging:Put";
+        for (pattern, dialect, expected) in [
+            ("s3:ObjectCreated:*", Dialect::Aws, None),
+            (
+                "s3:ObjectCreated:*",
+                Dialect::Minio,
+                Some("s3:ObjectCreated:PutTagging"),
+            ),
+            ("s3:ObjectTagging:*", Dialect::Minio, Some(tagging)),
+        ] {
             assert_eq!(
-                rule.selects("s3:ObjectCreated:Put", key),
-                is_selected,
-                "{prefix}"
+                rule(pattern, "", "").select_by(tagging, "key", dialect),
+                expected
             );
         }
     }

@@ -66,10 +66,16 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
     let delay = match &subscription.last_error {
         Some(why) => {
             let target = quoted(name.split_once('/').map_or(name.as_str(), |it| it.1));
-            let remedy = format!(
+            let mut remedy = format!(
                 "Repair the receiver, until `ringfort target test {target}` passes. If its address or password has changed, repeat its \
                  definition: `ringfort target add {target} URL --replace`, with its other flags. The waiting events then follow."
             );
+            remedy.extend(subscription.stuck_event.as_ref().map(|event| {
+                format!(
+                    " If the receiver refuses only the {} of {:?}, give that event up: `ringfort target skip {target} {}`.",
+                    event.name, event.key, event.id
+                )
+            }));
             Some(Finding {
                 may_pass: *lag_ms < LAG_SHOWN_MS,
                 ..problem("feed-failing", &about, format!("{what}: {why}."), remedy)

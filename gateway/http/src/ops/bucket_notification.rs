@@ -10,7 +10,8 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, DefinitionError};
 use ringfort_notify::TestEvent;
 use ringfort_s3::error::S3Error;
-use ringfort_s3::notification::Notifications;
+use ringfort_s3::event::Dialect;
+use ringfort_s3::notification::{NotificationRule, Notifications};
 use ringfort_s3::xml::notification::{read_notifications, write_notifications};
 use ringfort_types::extensions::encode;
 use ringfort_types::form::ExtensionTag;
@@ -51,16 +52,24 @@ async fn check_targets(
     bucket: &Bucket,
     notifications: &Notifications,
 ) -> Result<(), OperationError> {
-    let new_rules = notifications.rules.iter();
-    let arns: BTreeMap<&str, &str> = new_rules
-        .filter(|rule| !bucket.notifications.rules.contains(rule))
-        .map(|rule| (rule.target(), rule.arn.as_str()))
-        .collect();
+    let mut new_rules = BTreeMap::<&str, Vec<&NotificationRule>>::new();
+    for rule in &notifications.rules {
+        if !bucket.notifications.rules.contains(rule) {
+            new_rules.entry(rule.target()).or_default().push(rule);
+        }
+    }
     let notifier = request.gateway.notifier();
-    let mut clients = Vec::new();
-    for (name, arn) in &arns {
+    let mut to_test = Vec::new();
+    for (name, rules) in new_rules {
+        let arn = rules[0].arn.as_str();
         let client = notifier.client_for(&bucket.owner, name).await;
-        clients.push(client.map_err(|error| refusal(arn, error))?);
+        let client = client.map_err(|error| refusal(arn, error))?;
+        for rule in &rules {
+            check_dialect(rule, client.dialect_of(rule))?;
+        }
+        if rules.iter().any(|rule| client.is_tested_for(rule)) {
+            to_test.push((arn, client));
+        }
     }
     if skips_validation(request)? {
         return Ok(());
@@ -70,13 +79,27 @@ async fn check_targets(
         request_id: &request.request_id,
         host_id: request.gateway.host_id(),
     };
-    let tests = clients
+    let tests = to_test
         .iter()
-        .map(|it| notifier.send_test(it, event).boxed());
-    for (arn, outcome) in arns.values().zip(join_all(tests).await) {
+        .map(|(_, client)| notifier.send_test(client, event).boxed());
+    let outcomes = join_all(tests).await;
+    for ((arn, _), outcome) in to_test.iter().zip(outcomes) {
         outcome.map_err(|error| refusal(arn, error))?;
     }
     Ok(())
+}
+
+/// A rule must not be accepted and then select nothing.
+fn check_dialect(rule: &NotificationRule, dialect: Dialect) -> Result<(), S3Error> {
+    let Some(part) = rule.needs_minio_for().filter(|_| dialect == Dialect::Aws) else {
+        return Ok(());
+    };
+    let why = format!(
+        "{part} needs MinIO's dialect, and this rule would get AWS's. An operator can change that with \
+         `ringfort target add {} URL --replace --format minio`",
+        rule.target()
+    );
+    Err(S3Error::invalid_argument(why, "Id", &rule.id))
 }
 
 fn skips_validation(request: &RequestContext) -> Result<bool, S3Error> {

@@ -10,7 +10,7 @@ use http::header::{CACHE_CONTROL, CONTENT_TYPE, HeaderValue};
 use ringfort_access::sts;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_feed::{Start, Watch, WatchError, s3_record};
+use ringfort_feed::{Start, Watch, WatchError, minio_record};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::event::event_name;
 use ringfort_s3::listen::Listen;
@@ -119,11 +119,9 @@ impl Listener {
     }
 }
 
-/// MinIO's record differs from AWS's: the name keeps its prefix, the key is not encoded, and the client is named in `source`.
+/// MinIO does not encode the key for a listener.
 fn line(bucket: &Bucket, found: &KeyEvent) -> String {
-    let mut record = s3_record(bucket, "Config", found);
-    record["eventName"] = event_name(&found.event).into();
+    let mut record = minio_record(bucket, event_name(&found.event), found, None);
     record["s3"]["object"]["key"] = found.key.as_str().into();
-    record["source"] = json!({"host": found.event.source.address, "port": "", "userAgent": ""});
     format!("{}\n", json!({"Records": [record]}))
 }

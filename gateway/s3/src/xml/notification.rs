@@ -6,7 +6,7 @@ use super::read::{ElementEvent, set_once, walk};
 use super::write::Document;
 use super::{SETTING_BYTES_MAX, check_written};
 use crate::error::{ErrorCode, S3Error};
-use crate::event::EventPattern;
+use crate::event::{Dialect, EventPattern};
 use crate::notification::{NotificationRule, Notifications, RuleForm, target_name};
 use crate::operation::not_implemented;
 use crate::sha256::Sha256;
@@ -15,6 +15,10 @@ const ROOT: &str = "NotificationConfiguration";
 const RULES_MAX: usize = 100;
 const ID_CHARS_MAX: usize = 255;
 const FILTER_BYTES_MAX: usize = 1024;
+const UNSUPPORTED: &str = "The event is not supported for notifications";
+/// `mc event add --ignore-existing` sends a rule twice, and recognises the refusal by exactly these words.
+const REPEATED: &str = "An object key name filtering rule defined with overlapping prefixes, overlapping suffixes, or overlapping \
+    combinations of prefixes and suffixes for the same event types.";
 const FORMS: [RuleForm; 3] = [RuleForm::Topic, RuleForm::Queue, RuleForm::CloudFunction];
 
 /// The element of a rule, and the one inside it that holds the ARN.
@@ -130,6 +134,7 @@ impl Draft {
             events: self.events,
             filters: self.filters,
         };
+        check_events(&rule)?;
         if rule.id.chars().count() > ID_CHARS_MAX {
             let why = format!("ID length should not exceed allowed limit of {ID_CHARS_MAX}");
             return Err(S3Error::invalid_argument(why, "Id", rule.id));
@@ -144,18 +149,35 @@ impl Draft {
 }
 
 fn read_event(text: &str) -> Result<EventPattern, S3Error> {
-    let why = match EventPattern::parse(text) {
-        Some(pattern) if pattern.is_ever_sent() => return Ok(pattern),
-        Some(_) => format!(
-            "The event is not supported for notifications: Ringfort never sends {text}. With mc, use --event put,delete"
-        ),
-        None => "The event is not supported for notifications".to_owned(),
+    EventPattern::parse(text).ok_or_else(|| S3Error::invalid_argument(UNSUPPORTED, "Event", text))
+}
+
+/// `mc event add` asks for reads unless it is told otherwise, and its options name whole families. So its rules may name events that
+/// are never sent, if they name others too.
+fn check_events(rule: &NotificationRule) -> Result<(), S3Error> {
+    let is_sent = |it: &EventPattern| it.is_ever_sent(Dialect::Minio);
+    let is_of_mc = |it: &EventPattern| {
+        rule.dialect() == Dialect::Minio || it.as_str() == "s3:ObjectAccessed:*"
     };
-    Err(S3Error::invalid_argument(why, "Event", text))
+    let has_effect = rule.events.iter().any(is_sent);
+    let is_accepted = |it: &EventPattern| is_sent(it) || (has_effect && is_of_mc(it));
+    let Some(refused) = rule.events.iter().find(|it| !is_accepted(it)) else {
+        return Ok(());
+    };
+    let why = format!("{UNSUPPORTED}: Ringfort never sends {}", refused.as_str());
+    Err(S3Error::invalid_argument(why, "Event", refused.as_str()))
 }
 
 fn check_among(earlier: &[NotificationRule], rule: &NotificationRule) -> Result<(), S3Error> {
-    let overlapping = earlier.iter().find(|it| it.overlaps(rule));
+    if earlier.iter().any(|it| it.repeats(rule)) {
+        return Err(S3Error::invalid_argument(REPEATED, "Id", &rule.id));
+    }
+    // MinIO lets rules overlap, and sends one message.
+    let are_minios =
+        |other: &NotificationRule| [other.dialect(), rule.dialect()] == [Dialect::Minio; 2];
+    let overlapping = earlier
+        .iter()
+        .find(|it| it.overlaps(rule) && !are_minios(it));
     let why = match overlapping {
         Some(other) if other.filters.is_empty() && rule.filters.is_empty() => {
             "Configurations overlap. Configurations on the same bucket cannot share a common event type."
@@ -238,7 +260,7 @@ mod tests {
         ))
         .unwrap();
         assert_eq!(Vec::from_iter(all.targets()), ["f", "q", "t"]);
-        let selects = |name, key| all.rules[1].selects(name, key);
+        let selects = |name, key| all.rules[1].select_by(name, key, Dialect::Aws).is_some();
         assert!(selects("s3:ObjectCreated:Copy", "a<b.jpg"));
         assert!(!selects("s3:ObjectCreated:Copy", "a<b.png"));
         assert!(!selects("s3:ObjectCreated:Copy", "b.jpg"));
@@ -262,6 +284,18 @@ mod tests {
             let expected = overlaps.then_some(ErrorCode::InvalidArgument);
             assert_eq!(both.err(), expected, "{target} {event} {filters}");
         }
+    }
+
+    #[test]
+    fn the_rules_of_mc_may_overlap_and_name_reads_but_not_repeat() {
+        let minio = |event, filters| {
+            queue("q", event, filters).replace("arn:aws:sqs:::q", "arn:minio:sqs::q:webhook")
+        };
+        let all = minio("ObjectCreated:*</Event><Event>s3:ObjectAccessed:*", "");
+        assert!(read(&(all.clone() + &minio("ObjectCreated:*", "prefix=a/"))).is_ok());
+        assert!(read(&minio("ObjectAccessed:*", "")).is_err());
+        let twice = read_notifications(format!("<{ROOT}>{all}{all}</{ROOT}>").as_bytes());
+        assert_eq!(twice.unwrap_err().message, REPEATED);
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use super::client::{Client, Request, as_root, element, elements, request};
 use bytes::Bytes;
 use parking_lot::Mutex;
-use ringfort_admin_api::target::{AddTarget, TargetDefinition, TargetInfo};
+use ringfort_admin_api::target::{AddTarget, MessageFormat, TargetDefinition, TargetInfo};
 use ringfort_catalog::DefinitionError;
 use ringfort_catalog::Role;
 use ringfort_http_client::{HttpClient, Limits, ResponseFuture};
@@ -107,9 +107,19 @@ fn with_webhooks(test: impl AsyncFnOnce(Client, Arc<Webhooks>) + Send + 'static)
 }
 
 async fn offer(root: &Client, name: &str, account: &str) -> Result<(), DefinitionError> {
+    offer_in(root, name, account, None).await
+}
+
+async fn offer_in(
+    root: &Client,
+    name: &str,
+    account: &str,
+    format: Option<MessageFormat>,
+) -> Result<(), DefinitionError> {
     let request = AddTarget {
         definition: TargetDefinition {
             url: format!("http://{name}/"),
+            format,
             ..TargetDefinition::default()
         },
         accounts: vec![account.to_owned()],
@@ -128,12 +138,15 @@ async fn targets(root: &Client) -> Vec<TargetInfo> {
         .unwrap()
 }
 
-/// Each rule is a target and the rest of its element.
+/// Each rule is a target's name or ARN, and the rest of its element.
 fn set_rules(bucket: &str, rules: &[(&str, &str)]) -> Request {
     let rules = rules.iter().map(|(target, rest)| {
-        format!(
-            "<QueueConfiguration><Queue>arn:aws:sqs:::{target}</Queue>{rest}</QueueConfiguration>"
-        )
+        let partition = if target.starts_with("arn:") {
+            ""
+        } else {
+            "arn:aws:sqs:::"
+        };
+        format!("<QueueConfiguration><Queue>{partition}{target}</Queue>{rest}</QueueConfiguration>")
     });
     let rules: String = rules.collect();
     request(&format!("PUT /{bucket}?notification")).body(&format!(
@@ -340,5 +353,102 @@ fn the_events_of_a_removed_bucket_still_arrive() {
         root.must(request("DELETE /bucket")).await;
         webhooks.behave("hook", Behaviour::Accepts);
         webhooks.wait_for("hook", 1).await;
+    });
+}
+
+#[test]
+fn a_refusal_costs_one_more_request() {
+    with_webhooks(async |root, webhooks| {
+        root.must(set_rules("bucket", &[("hook", CREATED)])).await;
+        webhooks.behave("hook", Behaviour::Refuses);
+        for key in 0..40 {
+            put(&root, &key.to_string(), 1).await;
+        }
+        webhooks.behave("hook", Behaviour::RefusesEvery(4));
+        webhooks.wait_for("hook", 40).await;
+        assert_eq!(webhooks.events("hook").len(), 40);
+    });
+}
+
+#[test]
+fn only_the_named_event_is_skipped() {
+    with_webhooks(async |root, webhooks| {
+        root.must(set_rules("bucket", &[("hook", CREATED)])).await;
+        webhooks.behave("hook", Behaviour::RefusesKey("bad"));
+        for (key, size) in [("a", 1), ("bad", 1), ("bad", 2), ("z", 1)] {
+            put(&root, key, size).await;
+        }
+        let feeds = root.gateway().objects().feeds().clone();
+        let stuck = async || {
+            pass_seconds(30).await;
+            targets(&root).await.remove(0).buckets.remove(0).stuck_event
+        };
+        let first = stuck().await.unwrap();
+        assert_eq!(first.key, "bad");
+        assert_eq!(feeds.skip("notify/hook", "other").await, Ok(None));
+        assert!(
+            feeds
+                .skip("notify/hook", &first.id)
+                .await
+                .unwrap()
+                .is_some()
+        );
+        assert_ne!(stuck().await.unwrap().id, first.id);
+        assert_eq!(feeds.skip("notify/hook", &first.id).await, Ok(None));
+
+        root.reconfigure(|_| {}).await;
+        webhooks.behave("hook", Behaviour::Accepts);
+        assert_eq!(stuck().await, None);
+        let expected = [("a", 1), ("bad", 2), ("z", 1)].map(|(key, size)| (key.to_owned(), size));
+        assert_eq!(
+            BTreeSet::from_iter(webhooks.events("hook")),
+            expected.into()
+        );
+    });
+}
+
+#[test]
+fn a_new_bucket_waits_for_the_events_of_its_predecessor() {
+    with_webhooks(async |root, webhooks| {
+        let rules = set_rules("bucket", &[("hook", CREATED)]);
+        root.must(rules.clone()).await;
+        webhooks.behave("hook", Behaviour::RefusesKey("bad"));
+        put(&root, "bad", 1).await;
+        root.must(request("DELETE /bucket/bad")).await;
+        root.must(request("DELETE /bucket")).await;
+        root.must(request("PUT /bucket")).await;
+        root.must(rules).await;
+        put(&root, "new", 2).await;
+        pass_seconds(30).await;
+        webhooks.behave("hook", Behaviour::Accepts);
+        let events = webhooks.wait_for("hook", 2).await;
+        assert_eq!(Vec::from_iter(events.iter().map(|it| it.1)), [1, 2]);
+    });
+}
+
+#[test]
+fn a_target_keeps_its_format_until_an_operator_names_another() {
+    with_webhooks(async |root, webhooks| {
+        let arn = "arn:minio:sqs::hook:webhook";
+        let filter = "<Filter><S3Key><FilterRule><Name>suffix</Name><Value>*y</Value></FilterRule></S3Key></Filter>";
+        let wildcard = set_rules("bucket", &[(arn, &format!("{CREATED}{filter}"))]);
+        root.must(set_rules("bucket", &[(arn, CREATED)])).await;
+        assert_eq!(
+            webhooks.accepted("hook").len(),
+            1,
+            "only the operator's test"
+        );
+        for (size, format, name, status) in [
+            (1, Some(MessageFormat::Aws), "ObjectCreated:Put", 400),
+            (2, None, "ObjectCreated:Put", 400),
+            (3, Some(MessageFormat::Auto), "s3:ObjectCreated:Put", 200),
+        ] {
+            offer_in(&root, "hook", "root", format).await.unwrap();
+            assert_eq!(root.status(wildcard.clone()).await, status);
+            put(&root, "key", size).await;
+            webhooks.wait_for("hook", size).await;
+            let message = webhooks.accepted("hook").pop().unwrap();
+            assert_eq!(message["Records"][0]["eventName"], name);
+        }
     });
 }
