@@ -1,13 +1,10 @@
 """Replication between real stores, checked through boto3. With `-s`, the long test prints its figures."""
 
 import itertools
-import select
-import socket
-import socketserver
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager, suppress
+from contextlib import contextmanager
 
 import pytest
 from harness import import_data, peers
@@ -15,6 +12,7 @@ from harness.clients import error_of
 from harness.import_data import AWKWARD_KEYS, PATH_LIKE_KEYS, numbered_key
 from harness.imports import describe, histories, in_parallel, running_target, unequal, version_differences
 from harness.process import wait_until
+from harness.sites import add_remote, line_to
 
 # MinIO has its own dates, checksums and storage classes.
 NOT_AT_MINIO = [
@@ -34,44 +32,6 @@ def first(tmp_path):
 def second(tmp_path):
     with running_target(tmp_path / "second") as store:
         yield store
-
-
-class Line(socketserver.ThreadingTCPServer):
-    """Forwards connections on loopback. While it is cut, nothing moves, and afterwards those connections are closed."""
-
-    daemon_threads, request_queue_size = True, 256
-
-    def __init__(self, port):
-        super().__init__(("127.0.0.1", 0), None)
-        self.port, self.address, self.is_cut = port, f"127.0.0.1:{self.server_address[1]}", False
-
-    def finish_request(self, client, _):
-        with suppress(OSError), socket.create_connection(("127.0.0.1", self.port)) as store:
-            while not self.is_cut:
-                for side in select.select([client, store], [], [], 0.1)[0]:
-                    if not (data := side.recv(1 << 16)):
-                        return
-                    (store if side is client else client).sendall(data)
-            wait_until(lambda: not self.is_cut, "the end of the cut", 600)
-
-
-@contextmanager
-def line_to(address):
-    with Line(int(address.rpartition(":")[2])) as line:
-        threading.Thread(target=line.serve_forever).start()
-        try:
-            yield line
-        finally:
-            line.is_cut = False
-            line.shutdown()
-
-
-def add_remote(store, name, address, keys, *more):
-    secret = store.folder / f"{name}.secret"
-    secret.write_text(keys.secret_key)
-    return store.ringfort(
-        "remote", "add", name, f"http://{address}", "--remote-access-key", keys.access_key, "--remote-secret-key-file", secret, *more
-    )
 
 
 def links(store, *words):

@@ -181,6 +181,8 @@ pub struct Handover {
     pub why: Option<String>,
     /// For how long this try has stopped writes.
     pub paused_ms: Option<u64>,
+    /// In a switch of all buckets, those that are not replicated there, and still accept writes here.
+    pub staying: Vec<String>,
     /// The buckets that have a role by now.
     pub roles: Vec<BucketRoleInfo>,
 }

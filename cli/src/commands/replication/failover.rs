@@ -88,29 +88,36 @@ pub(super) async fn fail_over(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let handover = wait::until(args.admin.json, Some(first), request, assess).await?;
     if args.admin.json {
         print_json(&handover)?;
+    } else if handover.outcome == HandoverOutcome::Done {
+        print_switch(&handover);
     } else {
         print_roles(&handover.roles);
     }
-    if let Some(why) = &handover.why {
-        return Err(Failure::failed(printable(why)));
+    match &handover.why {
+        Some(why) => Err(Failure::failed(printable(why))),
+        None if handover.roles.is_empty() => Err(Failure::failed(NONE_APPLIES)),
+        None => Ok(ExitCode::SUCCESS),
     }
-    if handover.roles.is_empty() {
-        return Err(Failure::failed(NONE_APPLIES));
-    }
-    if !args.admin.json {
-        let paused = handover.paused_ms.map(|ms| {
-            format!(
-                "writes were stopped for {}.{} s; ",
-                ms / 1_000,
-                ms % 1_000 / 100
-            )
-        });
+}
+
+fn print_switch(handover: &Handover) {
+    for role in &handover.roles {
+        let peer = printable(role.peer.as_deref().unwrap_or_default());
         anstream::println!(
-            "{}the other site has taken over: point the clients at it",
-            paused.unwrap_or_default()
+            "{}: read-only here; point its clients at {peer}",
+            role.bucket
         );
     }
-    Ok(ExitCode::SUCCESS)
+    for bucket in &handover.staying {
+        anstream::println!("{bucket}: NOT SWITCHED, because it is not replicated there");
+    }
+    if let Some(ms) = handover.paused_ms {
+        anstream::println!(
+            "writes were stopped for {}.{} s",
+            ms / 1_000,
+            ms % 1_000 / 100
+        );
+    }
 }
 
 fn assess(handover: Handover) -> Verdict<Handover> {

@@ -13,7 +13,11 @@ use ringfort_s3::replication::{Replication, ReplicationDestination};
 use ringfort_s3::versioning::Versioning;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::timeout;
 
+/// How long a promotion tries to tell the other site.
+const HINT_MAX: Duration = Duration::from_secs(1);
 /// How many failed buckets an error names.
 const FAILURES_SHOWN: usize = 10;
 const NO_COPY: &str =
@@ -113,7 +117,18 @@ impl Replicator {
             .iter()
             .map(|it| self.promote_one(it, request).boxed());
         let changes = changes.collect();
-        self.finish(&buckets, changes).await
+        let roles = self.finish(&buckets, changes).await?;
+        // If the old primary is alive, it should stop at once. Otherwise the job goes on trying.
+        let hints = buckets.iter().map(|bucket| {
+            async move {
+                self.ask_partners(&self.same_bucket(bucket).await.ok()?)
+                    .await
+            }
+            .boxed()
+        });
+        let hints = hints.collect();
+        drop(timeout(HINT_MAX, run_all(hints)).await);
+        Ok(roles)
     }
 
     /// Removes the roles of buckets.

@@ -39,7 +39,12 @@ impl Replicator {
             true => is_meant(it, request),
             false => Self::select(it, request.peer.as_deref()).is_ok(),
         };
-        let buckets = self.chosen(request, applies).await?;
+        let chosen = self.chosen(request, |_| true).await?;
+        let (buckets, others): (Vec<_>, Vec<_>) = chosen
+            .into_iter()
+            .partition(|it| !request.all || applies(it));
+        let staying = others.iter().filter(|it| it.accepts_writes());
+        let staying = staying.map(|it| it.name.as_str().to_owned()).collect();
         let (mut fenced_at, mut delay) = (None, None);
         let leaving: Vec<_> = buckets
             .iter()
@@ -73,6 +78,7 @@ impl Replicator {
             outcome,
             why,
             paused_ms,
+            staying,
             roles: self.roles_of(names).await?,
         })
     }
