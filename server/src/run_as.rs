@@ -64,9 +64,12 @@ pub fn start_in(folders: &[PathBuf], changes: &[(String, Option<String>)]) -> Re
     if let Err(error) = try_user(user) {
         return stay_root(user, of_store.is_some(), &error);
     }
-    // A hung disk is the store's to deal with.
+    // A store deals with its hung and its missing disks itself.
     let answers = probe::each(folders, Path::exists);
-    for (folder, _) in folders.iter().zip(answers).filter(|it| it.1.is_some()) {
+    for (folder, exists) in folders.iter().zip(answers) {
+        if exists.is_none() || exists == Some(false) && of_store.is_some() {
+            continue;
+        }
         match take_over(folder, user) {
             Ok(()) => {}
             Err(error) if of_store.is_none() => return stay_root(user, false, &error),

@@ -1,7 +1,7 @@
 //! What a listing shows on request, at the cost of a read for each object: restored copies, and MinIO's `metadata=true`.
 
 use super::RequestContext;
-use super::object_headers::write_object;
+use super::object_headers::{TAGGING_COUNT, write_object};
 use super::restore_object::restore_status;
 use http::HeaderMap;
 use http::header::{ACCEPT_RANGES, ETAG, LAST_MODIFIED, USER_AGENT};
@@ -94,7 +94,7 @@ impl RequestContext {
         self.hide_restricted_of(bucket, (key, version), head, &mut headers)
             .await?;
         self.put_encryption(encryption.as_ref(), &mut headers);
-        for listed_anyway in [ACCEPT_RANGES, ETAG, LAST_MODIFIED] {
+        for listed_anyway in [ACCEPT_RANGES, ETAG, LAST_MODIFIED, TAGGING_COUNT] {
             headers.remove(listed_anyway);
         }
         let headers = headers.iter().map(|(name, value)| {

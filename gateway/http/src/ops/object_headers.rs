@@ -19,7 +19,7 @@ use ringfort_types::manifest::{ObjectHead, StoredChecksum};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 const CHECKSUM_MODE: HeaderName = HeaderName::from_static("x-amz-checksum-mode");
-const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count");
+pub(super) const TAGGING_COUNT: HeaderName = HeaderName::from_static("x-amz-tagging-count");
 
 /// Headers that S3 shows only to those who may call the operation that reads them
 /// (<https://docs.aws.amazon.com/AmazonS3/latest/API/API_HeadObject.html>).
