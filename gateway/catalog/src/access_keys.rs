@@ -309,8 +309,8 @@ impl Catalog {
                 return Ok(());
             }
             record.set_terms(&terms);
-            let sealed = self.seal(&register, record).await?;
-            let swapping = self.registers.swap(&register, &found, Some(&sealed));
+            let record = self.seal(&register, record).await?;
+            let swapping = self.registers.swap(&register, &found, Some(&record));
             if swapping.await? == CasOutcome::Done {
                 return Ok(());
             }

@@ -121,3 +121,34 @@ pub(crate) fn with_standard_filter(mut rule: Element) -> Element {
     rule.children.push(Element::new("Filter", conditions));
     rule
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn tidied(agent: &str, actions: &str) -> Result<Option<String>, ErrorCode> {
+        let headers = HeaderMap::from_iter([(USER_AGENT, agent.parse().unwrap())]);
+        let rule = format!("<Rule><Status>Enabled</Status><Filter/>{actions}</Rule>");
+        let document = format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>");
+        tidy_lifecycle(&headers, document.as_bytes()).map_err(|error| error.code)
+    }
+
+    #[test]
+    fn only_what_minios_clients_leave_out_is_filled_in() {
+        const MC: &str = "MinIO (linux; amd64) minio-go/v7.0.90 mc/1";
+        let at_once = "<Transition><StorageClass>GLACIER</StorageClass></Transition>";
+        assert!(
+            tidied(MC, at_once)
+                .unwrap()
+                .unwrap()
+                .contains("<Days>0</Days>")
+        );
+        assert_eq!(tidied("Boto3/1.45", at_once), Ok(None));
+        assert_eq!(
+            tidied(MC, "<Expiration><Days>1</Days></Expiration>"),
+            Ok(None)
+        );
+        let own = "<DelMarkerExpiration><Days>1</Days></DelMarkerExpiration>";
+        assert_eq!(tidied(MC, own), Err(ErrorCode::NotImplemented));
+    }
+}

@@ -157,3 +157,40 @@ impl Stream {
         Some((nonce.ok()?, Aad::from(data)))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Python's cryptographic libraries have computed these fragments.
+    #[test]
+    fn each_algorithm_of_the_clients_is_read() {
+        for (algorithm, fragment) in [
+            (
+                0,
+                *b"\x15\xa9\x22\xf0\x27\x1d\xd8\x78\x4f\x51\x2b\xee\x9f\x9f\x31\x01\xd7\x3a",
+            ),
+            (
+                1,
+                *b"\x58\x29\x19\x55\x0f\x4a\x30\x90\xa2\x52\xbf\xdf\x33\x19\x76\xb6\x17\x20",
+            ),
+            (
+                2,
+                *b"\x82\xbb\xb2\xd1\x68\x10\xac\xdb\x4b\x89\xc1\xbe\xb6\xfc\x7e\x20\xdf\x22",
+            ),
+        ] {
+            let body = [&[1; 32][..], &[algorithm], &[2; 8], &fragment].concat();
+            assert_eq!(decrypt("secret", &body).unwrap(), b"{}");
+        }
+    }
+
+    #[test]
+    fn a_body_cannot_be_cut_off_between_fragments() {
+        let plain = vec![7; 2 * FRAGMENT_BYTES];
+        let body = encrypt("secret", [3; HEADER_BYTES], &plain).unwrap();
+        assert_eq!(decrypt("secret", &body), Some(plain));
+        for length in [0, HEADER_BYTES, HEADER_BYTES + FRAGMENT_BYTES + TAG_BYTES] {
+            assert_eq!(decrypt("secret", &body[..length]), None);
+        }
+    }
+}

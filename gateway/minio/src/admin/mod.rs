@@ -16,6 +16,9 @@ mod quotas;
 mod rights;
 mod routes;
 mod service_accounts;
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests;
 mod users;
 
 pub use error::AdminError;

@@ -1,0 +1,224 @@
+//! Who may call what. `compat-tests/faults/test_mc.py` compares the calls' effects with a real MinIO's.
+
+use super::routes::ROUTES;
+use super::{AdminRequest, MinioAdmin, Route, cipher};
+use http::HeaderMap;
+use ringfort_access::authorization::identity::{IdentityDecision, ask};
+use ringfort_catalog::testing::{OneNode, key, with_policies};
+use ringfort_catalog::{
+    AccessKey, Catalog, IdentityKind, KeyTerms, NewIdentity, NewKey, Quota, Role, Sharing,
+};
+use ringfort_policy::{Context, Request};
+use ringfort_s3::names::BucketName;
+use ringfort_s3::origin::Origin;
+use serde_json::{Value, json};
+use std::sync::Arc;
+
+struct Store {
+    catalog: Catalog,
+    admin: Arc<MinioAdmin>,
+    root: AccessKey,
+}
+
+impl Store {
+    /// With the user `ann`, who has a main key and the service account `app`.
+    async fn new() -> Self {
+        let catalog = OneNode::default().catalog();
+        let ann = NewIdentity {
+            name: "ann".to_owned(),
+            ..NewIdentity::default()
+        };
+        let created = catalog.create_identity("root", IdentityKind::User, ann);
+        created.await.unwrap();
+        for id in ["ann", "app"] {
+            let new = NewKey {
+                id: Some(id.to_owned()),
+                ..NewKey::drawn(Role::ByPolicy)
+            };
+            let created = catalog.create_user_key("root", "ann", new, KeyTerms::default());
+            created.await.unwrap();
+        }
+        Self {
+            admin: MinioAdmin::new(catalog.clone()),
+            root: key("root", Role::Admin, None),
+            catalog,
+        }
+    }
+
+    /// The status of a call, written as `PATH?QUERY`.
+    async fn call(&self, key: &AccessKey, call: &str, body: Vec<u8>) -> u16 {
+        let (path, query) = call.split_once('?').unwrap_or((call, ""));
+        let route: &Route = ROUTES.iter().find(|it| it.path == path).unwrap();
+        let request = AdminRequest {
+            key: Arc::new(key.clone()),
+            query: query.to_owned(),
+            body: body.into(),
+            headers: HeaderMap::new(),
+            origin: Origin::default(),
+            request_id: String::new(),
+        };
+        let replied = self.admin.run(route, request).await;
+        replied.unwrap_or_else(|error| error.reply("")).status
+    }
+
+    async fn change(&self, call: &str) {
+        assert_eq!(self.call(&self.root, call, Vec::new()).await, 200, "{call}");
+    }
+
+    async fn give_ann(&self, policies: &str) {
+        let call = format!("set-user-or-group-policy?userOrGroup=ann&policyName={policies}");
+        self.change(&call).await;
+    }
+
+    async fn put_policy(&self, name: &str, statement: Value) -> u16 {
+        let policy = json!({"Version": "2012-10-17", "Statement": statement});
+        let call = format!("add-canned-policy?name={name}");
+        self.call(&self.root, &call, policy.to_string().into_bytes())
+            .await
+    }
+
+    async fn decision(&self, id: &str, action: &str) -> IdentityDecision {
+        let key = self.catalog.access_key(id).await.unwrap().unwrap();
+        let request = Request {
+            caller: None,
+            action,
+            resource: "arn:aws:s3:::docs/file",
+            context: &Context::default(),
+        };
+        ask(&key, &request)
+    }
+
+    async fn allows(&self, id: &str, action: &str) -> bool {
+        matches!(
+            self.decision(id, action).await,
+            IdentityDecision::Allowed(_)
+        )
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn no_route_answers_without_its_right() {
+    let store = Store::new().await;
+    store.give_ann("readwrite").await;
+    let ann = store.catalog.access_key("ann").await.unwrap().unwrap();
+    let not_iam = r#"{"Effect": "Allow", "NotAction": "iam:*", "Resource": "*"}"#;
+    let strangers = [
+        AccessKey::clone(&ann),
+        key("root", Role::ReadWrite, None),
+        key("root", Role::Admin, Some(&["docs"])),
+        with_policies("root", &[not_iam], &[]),
+    ];
+    let mut expiring = store.root.clone();
+    expiring.terms.expires_ms = Some(u64::MAX);
+    for route in ROUTES {
+        let limited = route.is_change().then_some(&expiring);
+        for key in strangers.iter().chain(limited) {
+            let status = store.call(key, route.path, Vec::new()).await;
+            assert_eq!(status, 403, "{}", route.path);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_denial_for_one_user_holds() {
+    let store = Store::new().await;
+    let all = r#"{"Effect": "Allow", "Action": "iam:*", "Resource": "*"}"#;
+    let not_ann = r#"{"Effect": "Deny", "Action": "iam:*", "Resource": "arn:aws:iam::*:user/ann"}"#;
+    let delegate = with_policies("root", &[all, not_ann], &[]);
+    for call in [
+        "add-user?accessKey=ann",
+        "remove-user?accessKey=ann",
+        "set-user-status?accessKey=ann&status=disabled",
+        "set-user-or-group-policy?userOrGroup=ann&policyName=readonly",
+        "update-service-account?accessKey=app",
+        "delete-service-account?accessKey=app",
+    ] {
+        assert_eq!(store.call(&delegate, call, Vec::new()).await, 403, "{call}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn another_accounts_keys_stay_as_they_are() {
+    let store = Store::new().await;
+    let tenant = key("tenant", Role::Admin, None);
+    let body = json!({"secretKey": "stolen-secret", "status": "enabled"}).to_string();
+    let body = cipher::encrypt(&tenant.secret, [0; cipher::HEADER_BYTES], body.as_bytes()).unwrap();
+    assert_eq!(
+        store.call(&tenant, "add-user?accessKey=ann", body).await,
+        403
+    );
+    let call = "delete-service-account?accessKey=app";
+    assert_eq!(store.call(&tenant, call, Vec::new()).await, 404);
+    assert!(store.catalog.access_key("app").await.unwrap().is_some());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_disabled_users_service_accounts_are_denied() {
+    let store = Store::new().await;
+    store.give_ann("readonly").await;
+    store
+        .change("set-user-status?accessKey=ann&status=disabled")
+        .await;
+    assert!(!store.allows("app", "s3:GetObject").await);
+    store
+        .change("set-user-status?accessKey=ann&status=enabled")
+        .await;
+    assert!(store.allows("app", "s3:GetObject").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn admin_actions_govern_only_the_account() {
+    let store = Store::new().await;
+    store.give_ann("consoleAdmin").await;
+    assert!(store.allows("ann", "iam:CreateUser").await);
+    assert!(!store.allows("ann", "admin:ManageAccounts").await);
+    let denial = json!({"Effect": "Deny", "Action": "admin:DeleteUser"});
+    assert_eq!(store.put_policy("keep", denial).await, 200);
+    store.give_ann("consoleAdmin,keep").await;
+    assert!(!store.allows("ann", "iam:DeleteUser").await);
+    let star = json!({"Effect": "Allow", "Action": "*", "Resource": "arn:aws:s3:::docs/*"});
+    assert_eq!(store.put_policy("star", star).await, 200);
+    store.give_ann("star").await;
+    assert!(!store.allows("ann", "iam:CreateUser").await);
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_initiators_rights_follow_a_changed_policy() {
+    let store = Store::new().await;
+    let abort = "s3:AbortMultipartUpload";
+    for (action, is_denied) in [
+        ("s3:PutObject", true),
+        ("s3:*", false),
+        ("s3:PutObject", true),
+    ] {
+        let statement = json!({"Effect": "Allow", "Action": action, "Resource": "arn:aws:s3:::*"});
+        assert_eq!(store.put_policy("upload", statement).await, 200);
+        store.give_ann("upload").await;
+        let decision = store.decision("ann", abort).await;
+        assert_eq!(matches!(decision, IdentityDecision::Denied(_)), is_denied);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_account_cannot_lift_an_operators_quota() {
+    let store = Store::new().await;
+    let (catalog, name) = (&store.catalog, BucketName::parse("docs").unwrap());
+    let sharing = Sharing::new(Default::default(), "root");
+    let created = catalog.create_bucket_with_policy(&name, "root", &sharing, None);
+    created.await.unwrap();
+    let set = |size: u64| {
+        let body = json!({"size": size}).to_string().into_bytes();
+        store.call(&store.root, "set-bucket-quota?bucket=docs", body)
+    };
+    assert_eq!((set(10).await, set(20).await), (200, 200));
+    let quota = Quota {
+        objects: None,
+        bytes: Some(20),
+    };
+    let bucket = catalog.require_bucket("docs").await.unwrap();
+    catalog.set_bucket_quota(&bucket, quota).await.unwrap();
+    assert_eq!(
+        (set(20).await, set(30).await, set(0).await),
+        (200, 403, 403)
+    );
+}
