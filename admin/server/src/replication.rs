@@ -176,7 +176,9 @@ impl From<ReplicationError> for ApiError {
             }
             ReplicationError::NotFound(_) => (StatusCode::NOT_FOUND, "NotFound"),
             ReplicationError::Remote(_) => (StatusCode::FAILED_DEPENDENCY, "RemoteFailed"),
-            ReplicationError::Local(_) => (StatusCode::SERVICE_UNAVAILABLE, "Unavailable"),
+            ReplicationError::Local(_) | ReplicationError::Deferred => {
+                (StatusCode::SERVICE_UNAVAILABLE, "Unavailable")
+            }
         };
         Self::new(status, code, error.to_string())
     }

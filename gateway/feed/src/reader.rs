@@ -7,7 +7,7 @@ use std::time::Duration;
 pub(crate) const POLL_EVERY: Duration = Duration::from_millis(100);
 /// One read takes no more batches once it has this many events, or batches.
 const EVENTS_MAX: usize = 1_000;
-const BATCHES_MAX: usize = 64;
+const BATCHES_MAX: usize = 256;
 
 /// Why events may be missing.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

@@ -87,6 +87,7 @@ impl ObjectHandle<'_> {
             upload,
             number,
             part: None,
+            is_hidden: false,
         };
         let operation = self.coordinator().operation(None);
         let cleared = self.commit(

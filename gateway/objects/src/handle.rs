@@ -23,6 +23,7 @@ use std::time::Duration;
 pub struct Objects {
     pub(crate) catalog: Catalog,
     pub(crate) damage: Arc<crate::damage::LocalState>,
+    pub(crate) verifications: Arc<crate::history::Verifications>,
     quotas: Arc<Quotas>,
     feeds: Feeds,
     tier_stores: TierStores,
@@ -38,6 +39,7 @@ impl Objects {
         Self {
             quotas: Quotas::new(catalog.clone()),
             damage: Arc::default(),
+            verifications: Arc::default(),
             feeds: Feeds::new(catalog.clone()),
             tier_stores: TierStores::new(catalog.clone(), None),
             catalog,

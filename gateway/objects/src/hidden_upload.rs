@@ -33,10 +33,12 @@ impl ObjectHandle<'_> {
         if let Some(BodyOwner::Operation(id)) = owner {
             operation.id = id;
         }
+        // Pieces that earlier requests have stored can serve the sender's next try.
+        let is_resumable = chunks.body.is_none() && chunks.list.is_some();
         let committed = self.commit(&operation, &WriteCondition::None, mutation, chunks);
         let outcome = committed.await.map(|it| it.outcome);
         if let Some(owner @ BodyOwner::Upload(_)) = owner
-            && matches!(outcome, Ok(Proposed::Refused(_)) | Err(_))
+            && (matches!(outcome, Ok(Proposed::Refused(_))) || (outcome.is_err() && !is_resumable))
         {
             self.abort(owner).await;
         }

@@ -19,15 +19,18 @@ pub enum Capability {
     Merge,
     /// Buckets have roles, and tell them.
     Roles,
+    /// The receiver takes a large body in pieces, and keeps them across a break.
+    Pieces,
 }
 
 impl Capability {
-    const ALL: &[Self] = &[Self::Merge, Self::Roles];
+    const ALL: &[Self] = &[Self::Merge, Self::Roles, Self::Pieces];
 
     const fn name(self) -> &'static str {
         match self {
             Self::Merge => "merge",
             Self::Roles => "roles",
+            Self::Pieces => "pieces",
         }
     }
 

@@ -21,11 +21,19 @@ pub enum ReplicationError {
     /// This cluster has failed or refused.
     #[error("{}", .0.describe())]
     Local(OperationError),
+    /// A link's run leaves the key to the background, because it is large or slow.
+    #[error("it is sent in the background")]
+    Deferred,
 }
 
 impl ReplicationError {
     pub(crate) fn invalid(why: impl Into<String>) -> Self {
         Self::Invalid(why.into())
+    }
+
+    /// Whether the remote has not answered, or has failed in a way that may pass.
+    pub(crate) const fn is_unavailable(&self) -> bool {
+        matches!(self, Self::Remote(RemoteError::Unavailable(_)))
     }
 }
 

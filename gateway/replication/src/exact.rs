@@ -103,23 +103,18 @@ impl KeyTask<'_> {
         let object = self.object();
         let mut replica = Box::new(object.describe_replica(&mut version).await?);
         replica.storage_class = rule.storage_class.clone().or(replica.storage_class.take());
-        let version = Arc::new(version);
-        let body = match &mut replica.body {
-            ReplicaBody::Sealed { .. } => {
-                let (length, _) = object.read_sealed(&version).await?;
-                self.payload(&version, None, length)
+        if let ReplicaBody::Plain { encryption, .. } = &mut replica.body {
+            let kms = encryption.as_mut();
+            if let Some(kms) = kms.filter(|it| it.algorithm == SseAlgorithm::Kms) {
+                kms.key_id = rule.kms_key.clone().or(kms.key_id.take());
             }
-            ReplicaBody::Plain { encryption, .. } => {
-                let kms = encryption.as_mut();
-                if let Some(kms) = kms.filter(|it| it.algorithm == SseAlgorithm::Kms) {
-                    kms.key_id = rule.kms_key.clone().or(kms.key_id.take());
-                }
-                self.payload(&version, Some(0..replica.size), replica.size)
-            }
-        };
+        }
+        let (version, named) = (Arc::new(version), (place.id.as_str(), place.modified_ms));
+        let body = self.prepare_body(&version, named, &replica).await?;
         let labels = replica.labels.digest();
         let message = Message::Object(place, replica);
-        let appended = link.call(key, message, Some(body)).await?;
+        let append = |body| link.call(key, message, body);
+        let appended = self.send_append(body, append).await?;
         self.record(position, |it| it.labels = Some(labels)).await?;
         self.sending = None;
         Ok(Some(appended))

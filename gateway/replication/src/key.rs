@@ -1,21 +1,15 @@
-//! The work on one key, whichever store is the destination: its versions, their bytes, and what they record.
+//! The work on one key, whichever store is the destination: its versions, and what they record.
 
+use crate::ReplicationError;
+use crate::body::Mode;
 use crate::link::Link;
 use crate::plan::SyncReason;
 use crate::protocol::VERSIONS_MAX;
-use crate::remotes::Remote;
-use crate::{ReplicationError, metrics};
-use ::metrics::counter;
-use bytes::Bytes;
-use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
-use ringfort_http_client::{BodyStream, HttpError};
 use ringfort_objects::history::{
     Candidate, HistoryEntry, ReplicaDelivery, ReplicationState, destination_id,
 };
 use ringfort_objects::{ObjectHandle, ObjectVersion, System};
-use ringfort_remote::Payload;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::replication::ReplicationRule;
@@ -25,8 +19,6 @@ use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::ObjectHead;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
-use std::sync::Arc;
 
 /// How many versions are listed at first, besides those that events name.
 const WINDOW_MIN: usize = 16;
@@ -116,6 +108,7 @@ pub(crate) struct KeyTask<'a> {
     pub(crate) work: &'a KeyWork,
     /// The object that is being sent.
     pub(crate) sending: Option<Ballot>,
+    pub(crate) mode: Mode<'a>,
 }
 
 impl<'a> KeyTask<'a> {
@@ -124,6 +117,7 @@ impl<'a> KeyTask<'a> {
             link,
             work,
             sending: None,
+            mode: Mode::Blocking,
         }
     }
 
@@ -266,63 +260,4 @@ impl<'a> KeyTask<'a> {
             .delivery(self.link.id())
             .is_some_and(|it| it.is_skipped)
     }
-
-    /// A range of an unlocked version, or else the stored bytes of an SSE-C object, at the remote's pace.
-    pub(crate) fn payload(
-        &self,
-        version: &Arc<ObjectVersion>,
-        range: Option<Range<u64>>,
-        length: u64,
-    ) -> Payload {
-        let (link, key, version) = (self.link, self.work.key.clone(), Arc::clone(version));
-        let source = Arc::new((link.objects.clone(), Arc::clone(&link.bucket), key));
-        let remote = Arc::clone(&link.remote);
-        let open = move || {
-            let (source, version, range) =
-                (Arc::clone(&source), Arc::clone(&version), range.clone());
-            let body = async move {
-                let object = source.0.object(&System, &source.1, &source.2);
-                let body = match range {
-                    Some(range) if range.is_empty() => return Ok(stream::empty().boxed()),
-                    Some(range) => object.read(&version, range).await?,
-                    None => object.read_sealed(&version).await?.1,
-                };
-                Ok::<_, OperationError>(body.err_into::<OperationError>().boxed())
-            };
-            let body = stream::once(body.boxed()).try_flatten().map_err(|error| {
-                HttpError::Unreachable(format!("cannot read it here: {}", error.describe()))
-            });
-            paced(body.boxed(), Arc::clone(&remote))
-        };
-        Payload {
-            length,
-            md5: None,
-            open: Arc::new(open),
-        }
-    }
-}
-
-/// Under a limit, bytes go out in small pieces, so that no transfer falls silent for long.
-fn paced(body: BodyStream, remote: Arc<Remote>) -> BodyStream {
-    let piece_bytes = remote.definition.bandwidth.map_or(1 << 20, |it| it / 64);
-    let piece_bytes = usize::try_from(piece_bytes.clamp(1, 1 << 20)).unwrap_or(1);
-    let pieces = body.map_ok(move |mut bytes| {
-        stream::iter(std::iter::from_fn(move || {
-            let piece = bytes.split_to(piece_bytes.min(bytes.len()));
-            (!piece.is_empty()).then_some(Ok::<_, HttpError>(piece))
-        }))
-    });
-    let heartbeat = ringfort_jobs::Heartbeat::current();
-    let paced = pieces.try_flatten().and_then(move |piece: Bytes| {
-        heartbeat.beat();
-        let remote = Arc::clone(&remote);
-        async move {
-            if let Some(limiter) = &remote.limiter {
-                limiter.take(piece.len()).await;
-            }
-            counter!(metrics::SENT_BYTES).increment(piece.len() as u64);
-            Ok(piece)
-        }
-    });
-    paced.boxed()
 }

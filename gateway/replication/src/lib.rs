@@ -4,10 +4,15 @@
 //! queue only say which keys to look at. One gateway at a time does that, in a `run`. What it sends follows from the key's history in
 //! both stores, so every step is safe to repeat: `exact` speaks to another Ringfort, and `plain` to any other store.
 //!
+//! A run leaves large and slow keys to `transfers`, which sends them in the background. Their bodies resume after a break: `pieces`
+//! to a Ringfort, and `upload` to any other store.
+//!
 //! A `check` confirms on a schedule that the destination still has what was sent.
 //!
 //! Nothing is removed at a destination because it is absent here.
 
+mod backlog;
+mod body;
 mod capability;
 mod check;
 mod check_record;
@@ -19,8 +24,10 @@ mod failover;
 mod faults;
 mod gate;
 mod key;
+mod line;
 mod link;
 pub mod metrics;
+mod pieces;
 mod plain;
 mod plan;
 mod protocol;
@@ -28,7 +35,13 @@ mod record;
 mod remotes;
 mod retry_queue;
 mod run;
+mod settle;
 mod status;
+mod transfer_queue;
+mod transfers;
+mod upload;
+mod upload_record;
+mod window;
 mod worker;
 mod writers;
 
@@ -66,6 +79,9 @@ pub struct Replicator {
     gate: Option<Arc<dyn Gate>>,
     /// What checks have found while the feature level allows no register for it, and when that last changed.
     unrecorded: Arc<Mutex<BTreeMap<LinkName, (Instant, CheckRecord)>>>,
+    wakeups: Arc<worker::Wakeups>,
+    /// What this process has read of the events that each link has yet to send.
+    tallies: Arc<Mutex<BTreeMap<LinkName, backlog::LogTally>>>,
 }
 
 impl Replicator {
@@ -82,6 +98,8 @@ impl Replicator {
             check_every: CHECK_EVERY,
             gate: None,
             unrecorded: Arc::default(),
+            wakeups: Arc::default(),
+            tallies: Arc::default(),
         }
     }
 

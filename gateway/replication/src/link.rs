@@ -1,5 +1,6 @@
 //! A bucket together with one destination.
 
+use crate::line::promptly;
 use crate::remotes::Remote;
 use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
 use ringfort_catalog::{Bucket, Catalog};
@@ -10,8 +11,11 @@ use ringfort_s3::replication::{
     INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
 use ringfort_s3::xml::lifecycle::read_lifecycle;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
+use std::time::Duration;
 use tokio::sync::OnceCell;
+use tokio::time::Instant;
 
 /// Identifies a bucket to those who replicate into it. It changes if the bucket is created again, or the cluster is recovered.
 #[must_use]
@@ -42,9 +46,36 @@ impl Replicator {
         bucket: &Arc<Bucket>,
         destination: &ReplicationDestination,
     ) -> Result<Link, ReplicationError> {
+        self.open_link_within(bucket, destination, Duration::ZERO)
+            .await
+    }
+
+    /// Takes an answer of a Ringfort that is younger than `age`, which saves a round trip. Any other store is always asked, because
+    /// it would not refuse a write after losing its versioning.
+    #[boxed]
+    pub(crate) async fn open_link_within(
+        &self,
+        bucket: &Arc<Bucket>,
+        destination: &ReplicationDestination,
+        age: Duration,
+    ) -> Result<Link, ReplicationError> {
         let remote = self.remote(bucket, destination).await?;
-        let versioning = remote.store.bucket_versioning(&destination.bucket);
-        let versioning = versioning.await?;
+        let known = remote.answers.lock().get(&destination.bucket).cloned();
+        let versioning = if let Some((_, known)) = known.filter(|it| it.0.elapsed() < age) {
+            known
+        } else {
+            remote.answers.lock().remove(&destination.bucket);
+            let asked = async { Ok(remote.store.bucket_versioning(&destination.bucket).await?) };
+            let answer = promptly(asked).await?;
+            if answer.headers.contains_key(INCARNATION_HEADER) {
+                let known = (Instant::now(), answer.clone());
+                remote
+                    .answers
+                    .lock()
+                    .insert(destination.bucket.clone(), known);
+            }
+            answer
+        };
         let link = Link {
             objects: self.objects.clone(),
             bucket: Arc::clone(bucket),

@@ -7,15 +7,12 @@ use crate::key::KeyTask;
 use crate::plan::SyncReason;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
-use futures_util::TryStreamExt as _;
 use http::{HeaderMap, HeaderValue};
 use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
-use ringfort_catalog::failure::OperationError;
-use ringfort_objects::ObjectVersion;
 use ringfort_objects::history::{
     HistoryEntry, ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState,
 };
-use ringfort_remote::{ObjectHead as RemoteHead, Payload, RemoteError, StoredObject};
+use ringfort_remote::{ObjectHead as RemoteHead, RemoteError, StoredObject};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::encryption::{KMS_KEY_ID, SSE_HEADER, SseAlgorithm};
@@ -27,13 +24,8 @@ use ringfort_s3::tags::TAGGING;
 use ringfort_s3::xml::object_lock::{write_legal_hold, write_retention};
 use ringfort_s3::xml::tagging::write_tagging;
 use ringfort_types::manifest::ObjectHead;
-use std::ops::Range;
 use std::sync::Arc;
 
-const PART_BYTES_MIN: u64 = 5 << 20;
-const PART_BYTES_MAX: u64 = 5 << 30;
-/// For an object whose own parts S3 would refuse. The largest then has 5,120.
-const PART_BYTES: u64 = 1 << 30;
 const RENAMED: &str = "the destination would store it under another key: copy it to a key without empty, `.` or `..` segments, and delete its versions";
 
 /// Whether an object at the destination is the copy that was recorded.
@@ -165,7 +157,8 @@ impl KeyTask<'_> {
         let Some(head) = self.head(pending[index]).await? else {
             return Ok(0);
         };
-        let is_same = (current.length, &current.etag) == (head.size, &head.etag)
+        let is_same = ((current.length, &current.etag) == (head.size, &head.etag)
+            || self.is_cut_copy(pending[index], current).await?)
             && (head.body.envelope().is_none() || current.headers.contains_key(SSE_HEADER))
             && ObjectHeaders::from_request(&current.headers)
                 .is_ok_and(|it| it.headers == head.headers && it.metadata == head.metadata);
@@ -211,20 +204,7 @@ impl KeyTask<'_> {
         let replica = self.object().describe_replica(&mut version).await?;
         let now_ms = self.link.objects.coordinator().environment().now_ms();
         let (headers, version) = (headers_of(&replica, rule, now_ms)?, Arc::new(version));
-        let (store, there) = (self.link.store(), self.link.at(self.key(), None));
-        let stored = if let Some(parts) = parts_of(&replica) {
-            let upload = store.create_upload(there, &headers).await?;
-            let sent = self.send_parts(&version, &upload, parts).await;
-            if sent.is_err()
-                && let Err(error) = store.abort_upload(there, &upload).await
-            {
-                tracing::debug!(%error, "cannot abort an upload at a remote");
-            }
-            sent?
-        } else {
-            let body = self.verified(&version, 0..replica.size).await?;
-            store.put_object(there, &headers, body).await?
-        };
+        let stored = self.send_plain(&version, &replica, &headers).await?;
         if self.is_renamed_there().await? {
             return self.delete_wrong_copy(&stored, RENAMED).await;
         }
@@ -280,45 +260,6 @@ impl KeyTask<'_> {
         let mut listing = store.list_histories(&self.link.destination.bucket, key, None);
         let page = listing.next_page().await?.unwrap_or_default();
         Ok(page.iter().any(|it| it.key == key))
-    }
-
-    async fn send_parts(
-        &self,
-        version: &Arc<ObjectVersion>,
-        upload: &str,
-        parts: Vec<Range<u64>>,
-    ) -> Result<StoredObject, ReplicationError> {
-        let (store, there) = (self.link.store(), self.link.at(self.key(), None));
-        let mut etags = Vec::new();
-        for range in parts {
-            let body = self.verified(version, range).await?;
-            let sent = store.upload_part(there, upload, etags.len() + 1, body);
-            etags.push(sent.await?);
-        }
-        Ok(store.complete_upload(there, upload, &etags).await?)
-    }
-
-    /// Reads the range once beforehand: every store checks `Content-MD5`, and object lock demands it.
-    async fn verified(
-        &self,
-        version: &Arc<ObjectVersion>,
-        range: Range<u64>,
-    ) -> Result<Payload, OperationError> {
-        let (mut md5, length) = (fast_md5::Md5::new(), range.end - range.start);
-        if length > 0 {
-            let mut body = self.object().read(version, range.clone()).await?;
-            while let Some(bytes) = body.try_next().await? {
-                for piece in bytes.chunks(256 << 10) {
-                    md5.update(piece);
-                    // Clients share this thread.
-                    tokio::task::yield_now().await;
-                }
-            }
-        }
-        Ok(Payload {
-            md5: Some(md5.finalize()),
-            ..self.payload(version, Some(range), length)
-        })
     }
 
     async fn update_labels(&mut self, entry: &HistoryEntry) -> Result<(), ReplicationError> {
@@ -470,27 +411,4 @@ fn headers_of(
         }
     }
     Ok(headers)
-}
-
-/// `None`: it is sent in one piece. With its own parts, the copy gets the same ETag.
-fn parts_of(replica: &ReplicaObject) -> Option<Vec<Range<u64>>> {
-    let mut sizes: Vec<u64> = replica.parts.iter().map(|part| part.size).collect();
-    let are_allowed = sizes.split_last().is_some_and(|(last, others)| {
-        let is_allowed = |size| (PART_BYTES_MIN..=PART_BYTES_MAX).contains(size);
-        *last <= PART_BYTES_MAX && others.iter().all(is_allowed)
-    });
-    if !are_allowed {
-        if replica.size <= PART_BYTES_MAX {
-            return None;
-        }
-        sizes = (0..replica.size.div_ceil(PART_BYTES))
-            .map(|_| PART_BYTES)
-            .collect();
-    }
-    let ranges = sizes.into_iter().scan(0, |start, size| {
-        let range = *start..replica.size.min(*start + size);
-        *start = range.end;
-        Some(range)
-    });
-    Some(ranges.collect())
 }

@@ -107,7 +107,7 @@ impl Message {
 }
 
 impl VersionPosition {
-    fn parse(&self) -> Result<ForeignVersion, S3Error> {
+    pub(crate) fn parse(&self) -> Result<ForeignVersion, S3Error> {
         Ok(ForeignVersion {
             id: VersionId::parse(&self.id)?,
             modified_ms: self.modified_ms,
@@ -187,6 +187,9 @@ pub async fn receive(
     if !object.bucket.has_replicas {
         catalog.admit_replicas(object.bucket).await?;
         return Err(OperationError::BucketChanged);
+    }
+    if operation == ReplicaOperation::Piece {
+        return crate::pieces::receive_piece(catalog, object, query, body).await;
     }
     let (message, rest) = read_message::<Message>(query, body).await?;
     if message.operation() != operation {

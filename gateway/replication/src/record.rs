@@ -85,7 +85,7 @@ pub(crate) struct LinkRecord {
     /// Requests for the next run.
     pub(crate) wants_copy: bool,
     pub(crate) wants_retry: bool,
-    /// Only the holder of the lease changes it.
+    /// Only the holder of the lease changes it, except that a transfer may note a doubt.
     pub(crate) progress: Progress,
 }
 

@@ -1,7 +1,9 @@
 //! The stores that operators define, and the clients for them.
 
+use crate::line::Line;
 use crate::record::{LINKS, LinkName};
 use crate::{ReplicationError, Replicator, SITE_REMOTE, site_destination};
+use parking_lot::Mutex;
 use ringfort_admin_api::failover::{BucketRoleInfo, BucketRoleKind};
 use ringfort_admin_api::replication::{AddRemote, RemoteDefinition, RemoteInfo};
 use ringfort_catalog::{
@@ -9,16 +11,19 @@ use ringfort_catalog::{
     DefinitionKind, Definitions, NewDefinition,
 };
 use ringfort_jobs::RateLimiter;
-use ringfort_remote::{RemoteConfig, RemoteError, RemoteStore};
+use ringfort_remote::{BucketVersioning, RemoteConfig, RemoteError, RemoteStore};
 use ringfort_s3::replication::ReplicationDestination;
 use serde::{Deserialize, Serialize};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::sync::Semaphore;
+use tokio::time::Instant;
 
-/// How many keys a gateway sends to one remote at once.
-pub(crate) const KEYS_AT_ONCE: usize = 16;
-/// With less for so many transfers, their receiver would take them for stalled.
-const BANDWIDTH_MIN: u64 = 64 << 10;
+/// How many keys a gateway sends to one remote at once. A small object takes a round trip or two, so this is its pace on a long line.
+pub(crate) const KEYS_AT_ONCE: usize = 256;
+/// With less for each key, its receiver would take it for stalled.
+const KEY_BANDWIDTH_MIN: u64 = 4 << 10;
+const BANDWIDTH_MIN: u64 = 16 * KEY_BANDWIDTH_MIN;
 
 /// A remote in the catalog.
 #[derive(Serialize, Deserialize)]
@@ -45,6 +50,9 @@ pub(crate) struct Remote {
     pub(crate) definition: RemoteDefinition,
     pub(crate) limiter: Option<RateLimiter>,
     pub(crate) slots: Semaphore,
+    pub(crate) line: Line,
+    /// When each destination that is a Ringfort last answered GetBucketVersioning, and how.
+    pub(crate) answers: Mutex<BTreeMap<String, (Instant, BucketVersioning)>>,
 }
 
 impl DefinitionKind for Replicator {
@@ -103,6 +111,15 @@ impl DefinitionKind for Replicator {
                 "it is the primary of the bucket {bucket}: first run `ringfort replication role {bucket} --clear`"
             )));
         }
+        for link in self.catalog.replication_records(LINKS).await? {
+            let link = LinkName::parse(&link).filter(|it| it.destination.remote == head.name);
+            if let Some(link) = link
+                && let Err(error) = crate::line::promptly(self.abort_uploads(&link)).await
+            {
+                tracing::warn!(%link, %error, "uploads stay open at a remote that is removed");
+                break;
+            }
+        }
         self.definitions().swap(&head, None).await
     }
 }
@@ -142,13 +159,29 @@ impl Replicator {
         bucket: &Bucket,
         destination: &ReplicationDestination,
     ) -> Result<Arc<Remote>, ReplicationError> {
-        let (name, account) = (destination.remote.as_str(), bucket.owner.as_str());
+        let account = bucket.owner.as_str();
         let user = (*destination != site_destination(bucket)).then_some(account);
+        self.remote_for(&destination.remote, user).await
+    }
+
+    /// A remote that is offered to `user`, or without one any remote.
+    pub(crate) async fn remote_for(
+        &self,
+        name: &str,
+        user: Option<&str>,
+    ) -> Result<Arc<Remote>, ReplicationError> {
+        let account = user.unwrap_or("root");
         let connect = |_, StoredRemote(definition)| {
+            let keys = definition
+                .bandwidth
+                .map(|it| it.max(BANDWIDTH_MIN) / KEY_BANDWIDTH_MIN);
+            let keys = keys.and_then(|it| usize::try_from(it).ok());
             Ok(Remote {
                 store: self.connect(&definition)?,
                 limiter: definition.bandwidth.map(RateLimiter::new),
-                slots: Semaphore::new(KEYS_AT_ONCE),
+                slots: Semaphore::new(keys.map_or(KEYS_AT_ONCE, |it| it.min(KEYS_AT_ONCE))),
+                line: Line::new(definition.bandwidth),
+                answers: Mutex::default(),
                 definition,
             })
         };

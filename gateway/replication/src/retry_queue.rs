@@ -1,7 +1,7 @@
 //! A link's retry queue: the keys that keep failing. Each has a register, so that the link can go on without forgetting it.
 //!
 //! A register's name holds the hash of its key, and the time before which the key has held nothing up. So one listing tells all
-//! that a run needs.
+//! that a run needs. Deletions that do not fit into a key's register go into further ones, its *overflow*.
 
 use crate::key::KeyWork;
 use crate::record::{LinkIncarnation, LinkName};
@@ -16,7 +16,9 @@ use std::collections::BTreeMap;
 /// With more, the link waits.
 const KEYS_MAX: usize = 10_000;
 /// What fits into a register.
-const RECORD_BYTES_MAX: usize = 15 << 10;
+pub(crate) const RECORD_BYTES_MAX: usize = 15 << 10;
+/// What a key's work may take of that. The rest is for an error.
+const WORK_BYTES_MAX: usize = 12 << 10;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct RetryEntry {
@@ -35,6 +37,8 @@ impl ReplicationRecord for RetryEntry {}
 pub(crate) struct RetryQueue<'a> {
     catalog: &'a Catalog,
     folder: String,
+    /// `None` while the feature level allows no overflow.
+    overflow_folder: Option<String>,
     /// The time, by the key's hash.
     index: Mutex<BTreeMap<String, u64>>,
 }
@@ -45,6 +49,7 @@ impl Replicator {
         RetryQueue {
             catalog: &self.catalog,
             folder: format!("parked/{link}/"),
+            overflow_folder: self.has_background().then(|| format!("overflow/{link}/")),
             index: Mutex::default(),
         }
     }
@@ -52,6 +57,27 @@ impl Replicator {
 
 pub(crate) fn hash_of(key: &ObjectKey) -> String {
     blake3::hash(key.as_bytes()).to_hex()[..32].to_owned()
+}
+
+/// Cuts work into pieces that each fit a register. All but the first hold only deletions, and all but the last are more than half full.
+pub(crate) fn split(mut work: KeyWork) -> Vec<KeyWork> {
+    let removed = std::mem::take(&mut work.removed);
+    if encode(&work).len() > WORK_BYTES_MAX / 2 {
+        work.changed = None;
+    }
+    let (mut pieces, mut bytes) = (Vec::new(), encode(&work).len());
+    for removal in removed {
+        let more = encode(&removal).len();
+        if bytes + more > WORK_BYTES_MAX {
+            let next = KeyWork::new(work.key.clone(), work.reason);
+            bytes = encode(&next).len();
+            pieces.push(std::mem::replace(&mut work, next));
+        }
+        bytes += more;
+        work.removed.insert(removal.0, removal.1);
+    }
+    pieces.push(work);
+    pieces
 }
 
 impl RetryQueue<'_> {
@@ -86,10 +112,57 @@ impl RetryQueue<'_> {
         }
     }
 
+    /// All the work of a queued key.
+    pub(crate) async fn work_of(&self, key: &RetryEntry) -> Result<KeyWork, CatalogError> {
+        let mut work = key.work.clone();
+        for register in self.overflow_of(key).await? {
+            let more = self.catalog.replication_record::<RetryEntry>(&register);
+            work.removed
+                .extend(more.await?.into_iter().flat_map(|it| it.work.removed));
+        }
+        Ok(work)
+    }
+
+    async fn overflow_of(&self, key: &RetryEntry) -> Result<Vec<String>, CatalogError> {
+        let folder = self.overflow_folder.as_ref();
+        let Some(folder) = folder.filter(|_| encode(&key.work).len() > WORK_BYTES_MAX / 2) else {
+            return Ok(Vec::new());
+        };
+        let folder = format!("{folder}{}/", hash_of(&key.work.key));
+        let names = self.catalog.replication_records(&folder).await?;
+        Ok(names.iter().map(|it| format!("{folder}{it}")).collect())
+    }
+
+    /// Stores what does not fit into the key's own register, and returns the registers that this makes needless. They are named
+    /// after their contents, so no deletion is ever overwritten.
+    async fn write_overflow(&self, key: &mut RetryEntry) -> Result<Vec<String>, CatalogError> {
+        let Some(folder) = &self.overflow_folder else {
+            return Ok(Vec::new());
+        };
+        let (mut needless, hash) = (self.overflow_of(key).await?, hash_of(&key.work.key));
+        let mut pieces = split(key.work.clone()).into_iter();
+        if let Some(first) = pieces.next() {
+            key.work = first;
+        }
+        for work in pieces {
+            let register = format!("{folder}{hash}/{}", blake3::hash(&encode(&work)));
+            if needless.contains(&register) {
+                needless.retain(|it| *it != register);
+            } else {
+                let more = RetryEntry {
+                    work,
+                    ..key.clone()
+                };
+                self.write(&register, Some(&more)).await?;
+            }
+        }
+        Ok(needless)
+    }
+
     /// A key that is queued already keeps its time. It is the earlier one, unless a copy has found older versions.
     pub(crate) async fn enqueue(
         &self,
-        key: RetryEntry,
+        mut key: RetryEntry,
         since_ms: u64,
     ) -> Result<(), ReplicationError> {
         let hash = hash_of(&key.work.key);
@@ -97,17 +170,27 @@ impl RetryQueue<'_> {
             let index = self.index.lock();
             (index.get(&hash).copied(), index.len())
         };
-        if (before.is_none() && count >= KEYS_MAX) || encode(&key).len() > RECORD_BYTES_MAX {
-            return Err(ReplicationError::Invalid(format!(
-                "too much has failed to go on past a key: {}",
-                key.error
-            )));
+        let too_much = |remedy: &str, why: &str| {
+            ReplicationError::Invalid(format!(
+                "too much has failed to go on past a key{remedy}: {why}"
+            ))
+        };
+        if before.is_none() && count >= KEYS_MAX {
+            return Err(too_much("", &key.error));
+        }
+        let needless = self.write_overflow(&mut key).await?;
+        if encode(&key).len() > RECORD_BYTES_MAX {
+            let remedy = " (`ringfort layout apply --level 4` lifts that limit)";
+            return Err(too_much(remedy, &key.error));
         }
         let since_ms = before.map_or(since_ms, |it| it.min(since_ms));
         self.write(&self.name(&hash, since_ms), Some(&key)).await?;
         self.index.lock().insert(hash.clone(), since_ms);
         if let Some(before) = before.filter(|it| *it != since_ms) {
             self.write(&self.name(&hash, before), None).await?;
+        }
+        for register in needless {
+            self.write(&register, None).await?;
         }
         Ok(())
     }
@@ -119,10 +202,13 @@ impl RetryQueue<'_> {
         read: Option<&RetryEntry>,
     ) -> Result<(), CatalogError> {
         if let Some(register) = self.register(hash) {
-            let remove =
-                |slot: &mut Option<RetryEntry>| drop(slot.take_if(|it| Some(&*it) == read));
+            let remove = |slot: &mut Option<RetryEntry>| slot.take_if(|it| Some(&*it) == read);
             let removed = self.catalog.update_replication_record(&register, remove);
-            removed.await?;
+            if let Some(removed) = removed.await? {
+                for register in self.overflow_of(&removed).await? {
+                    self.write(&register, None).await?;
+                }
+            }
             self.index.lock().remove(hash);
         }
         Ok(())
@@ -163,6 +249,7 @@ mod tests {
         let [deposed, current] = [(); 2].map(|()| RetryQueue {
             catalog: &catalog,
             folder: "parked/link/".to_owned(),
+            overflow_folder: None,
             index: Mutex::default(),
         });
         let failure = |failed_ms| RetryEntry {

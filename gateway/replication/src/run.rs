@@ -1,34 +1,33 @@
 //! One run at a link, under its lease: a delivery of events, and a step of the retries and of the pass.
 //!
-//! A run ends well only if each of its keys is up to date or in the retry queue, and the link's record says so. Only then does
+//! A run ends well only if each of its keys is up to date or queued, and the link's record says so. Only then does
 //! the feed's cursor move, which is why the time in the status is never too late.
 
 use crate::check::REPLACED;
 use crate::check_record::CheckRecord;
-use crate::key::{KeyTask, KeyWork};
+use crate::key::KeyWork;
 use crate::link::Link;
 use crate::plan::SyncReason;
 use crate::record::{LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, Progress, rules_digest};
 use crate::remotes::KEYS_AT_ONCE;
-use crate::retry_queue::{RetryEntry, RetryQueue, hash_of};
+use crate::retry_queue::RetryQueue;
+use crate::settle::{LinkRun, Origin};
+use crate::transfer_queue::TransferQueue;
 use crate::{ReplicationError, Replicator, metrics};
 use ::metrics::counter;
 use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
-use ringfort_catalog::failure::OperationError;
 use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Step};
 use ringfort_objects::history::KeyHistory;
-use ringfort_remote::RemoteError;
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
 use ringfort_wire::message::ClusterHealthRequest;
 use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
-use tokio::sync::OnceCell;
 use tokio::time::Instant;
 
 pub(crate) const LEASE: LeaseTerms = LeaseTerms {
@@ -37,7 +36,8 @@ pub(crate) const LEASE: LeaseTerms = LeaseTerms {
 };
 /// A step begins no more keys after this long. A run with events makes one only if there was none for as long.
 const STEP_MS: u64 = 2_000;
-const ATTEMPTS_MAX: usize = 3;
+/// How old the destination's last answer may be when events are sent.
+pub(crate) const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 /// The pauses between rounds over the retry queue.
 const RETRY_BACKOFF: Backoff = Backoff::seconds(5, 600);
 const ERROR_CHARS_MAX: usize = 500;
@@ -83,15 +83,17 @@ impl Replicator {
         };
         let (mut progress, was_cut) = self.claim(name, link_incarnation, holder).await?;
         let retry_queue = self.retry_queue(name);
-        let pass_before = progress.pass.clone();
+        let transfers = self.transfer_queue(name);
+        let (pass_before, doubt_before_ms) = (progress.pass.clone(), progress.doubt_ms);
         let work = async {
             if was_cut || progress.failing_keys > 0 || progress.rules.is_none() {
                 retry_queue.load().await?;
             }
+            transfers.load().await?;
             let outcome = self.work(
                 bucket,
                 (name, link_incarnation),
-                &retry_queue,
+                (&retry_queue, &transfers),
                 events,
                 &mut progress,
             );
@@ -116,10 +118,16 @@ impl Replicator {
         let release = |record: &mut LinkRecord| {
             record.lease = Lease::default();
             if record.link_incarnation == Some(link_incarnation) {
+                // A transfer in the background may have noted a doubt meanwhile.
+                let has_doubt = record.progress.doubt_ms != doubt_before_ms;
                 record.progress = progress.clone();
+                if has_doubt {
+                    record.progress.doubt(self.now_ms());
+                }
             }
         };
         record.change(release).await?;
+        transfers.remove_parked().await?;
         let has_ended_pass = outcome.inspect_err(|_| counter!(metrics::FAILED).increment(1))?;
         if has_ended_pass {
             self.note_check(
@@ -129,7 +137,8 @@ impl Replicator {
             )
             .await?;
         }
-        let has_more = progress.pass.is_some() || progress.retry_after.is_some();
+        let has_more =
+            (progress.pass.is_some() && !transfers.is_crowded()) || progress.retry_after.is_some();
         Ok(if has_more { Step::More } else { Step::Done })
     }
 
@@ -185,28 +194,47 @@ impl Replicator {
         noted.await
     }
 
+    /// Opens a link, unless something forbids sending. Every run and every transfer in the background begins with this.
+    #[boxed]
+    pub(crate) async fn open_for_sending(
+        &self,
+        bucket: &Arc<Bucket>,
+        (name, link_incarnation): (&LinkName, LinkIncarnation),
+        answer_age: Duration,
+    ) -> Result<Link, ReplicationError> {
+        let link = self
+            .open_link_within(bucket, &name.destination, answer_age)
+            .await?;
+        if !link.versioning.is_enabled {
+            let check = self.check_record(name, link_incarnation).await?;
+            link.check_versioning(check.was_versioned)?;
+        }
+        // A closed gate fails the link, and not each of its keys.
+        link.pass_gate().await?;
+        Ok(link)
+    }
+
     /// Returns whether a pass has ended.
     #[boxed]
     async fn work(
         &self,
         bucket: &Arc<Bucket>,
         (name, link_incarnation): (&LinkName, LinkIncarnation),
-        retry_queue: &RetryQueue<'_>,
+        (retry_queue, transfers): (&RetryQueue<'_>, &TransferQueue<'_>),
         events: &[KeyEvent],
         progress: &mut Progress,
     ) -> Result<bool, ReplicationError> {
-        let mut run = LinkRun {
-            replicator: self,
-            link: self.open_link(bucket, &name.destination).await?,
-            link_incarnation,
-            retry_queue,
-            delivered_before_ms: OnceCell::new(),
-            has_doubt: AtomicBool::new(false),
+        let is_plain_sailing =
+            !events.is_empty() && progress.error.is_none() && progress.pass.is_none();
+        let age = if is_plain_sailing {
+            ANSWER_AGE_MAX
+        } else {
+            Duration::ZERO
         };
-        if !run.link.versioning.is_enabled {
-            let check = self.check_record(name, link_incarnation).await?;
-            run.link.check_versioning(check.was_versioned)?;
-        }
+        let link = self
+            .open_for_sending(bucket, (name, link_incarnation), age)
+            .await?;
+        let mut run = LinkRun::new(self, (link, link_incarnation), (retry_queue, transfers));
         if progress.incarnation.is_some()
             && progress.incarnation.as_deref() != run.link.incarnation()
         {
@@ -232,13 +260,16 @@ impl Replicator {
             progress.retry_after = None;
         }
         let had_pass = progress.pass.is_some();
+        run.park_failed_transfers().await?;
         run.deliver(events, progress).await?;
         let is_step_due = events.is_empty() || now_ms.abs_diff(progress.stepped_ms) >= STEP_MS;
         if is_step_due && (progress.pass.is_some() || progress.is_retry_due(now_ms)) {
             if progress.is_retry_due(now_ms) {
                 run.retry_step(progress).await?;
             }
-            run.pass_step(progress).await?;
+            if !transfers.is_crowded() {
+                run.pass_step(progress).await?;
+            }
             progress.stepped_ms = self.now_ms();
         }
         if run.has_doubt.load(Ordering::Relaxed) {
@@ -266,16 +297,6 @@ impl Replicator {
         }
         false
     }
-}
-
-struct LinkRun<'a> {
-    replicator: &'a Replicator,
-    link: Link,
-    link_incarnation: LinkIncarnation,
-    retry_queue: &'a RetryQueue<'a>,
-    delivered_before_ms: OnceCell<u64>,
-    /// Whether a write had an unknown outcome.
-    has_doubt: AtomicBool,
 }
 
 type StepOutcome<'a> = BoxFuture<'a, Result<(), ReplicationError>>;
@@ -312,7 +333,9 @@ impl LinkRun<'_> {
                 .or_insert_with(|| KeyWork::new(key.clone(), reason))
                 .add_event(event, replicates_deletes && link.is_exact());
         }
-        let tasks = keys.into_values().map(|it| self.settle(it, None).boxed());
+        let tasks = keys
+            .into_values()
+            .map(|it| self.settle(it, Origin::Events).boxed());
         let tasks: Vec<StepOutcome<'_>> = tasks.collect();
         let done = stream::iter(tasks).buffer_unordered(KEYS_AT_ONCE);
         done.try_collect::<()>().await
@@ -331,7 +354,7 @@ impl LinkRun<'_> {
                         if pass.will_copy(key.work.key.as_str()) {
                             key.work.reason = SyncReason::Copy;
                         }
-                        self.settle(key.work, Some(since_ms)).await
+                        self.settle(key.work, Origin::Retry(since_ms)).await
                     }
                     stale => Ok(self.retry_queue.remove(&hash, stale.as_ref()).await?),
                 }
@@ -352,8 +375,8 @@ impl LinkRun<'_> {
         let (link, Some(pass)) = (&self.link, &mut progress.pass) else {
             return Ok(());
         };
-        let after = pass.after.as_deref();
-        let (reason, (keys, next)) = if pass.is_copy {
+        let (after, is_copy) = (pass.after.as_deref(), pass.is_copy);
+        let (reason, (keys, next)) = if is_copy {
             (SyncReason::Copy, link.page(after).await?)
         } else {
             (SyncReason::Check, self.behind(after).await?)
@@ -378,7 +401,11 @@ impl LinkRun<'_> {
                 reason
             };
             let work = KeyWork::new(history.key, reason);
-            (name, self.settle(work, Some(since_ms)).boxed())
+            (
+                name,
+                self.settle(work, Origin::Pass { since_ms, is_copy })
+                    .boxed(),
+            )
         });
         let tasks = tasks.collect();
         if step(tasks, &mut pass.after, &mut pass.keys).await? {
@@ -412,98 +439,6 @@ impl LinkRun<'_> {
         }
         let (_, behind) = link.compare(&page).await?;
         Ok((behind, page.next))
-    }
-
-    /// Brings a key up to date, or puts it in the retry queue. `since_ms` is the time of the oldest change in question, unless
-    /// those are events.
-    async fn settle(
-        &self,
-        mut work: KeyWork,
-        since_ms: Option<u64>,
-    ) -> Result<(), ReplicationError> {
-        let hash = hash_of(&work.key);
-        let earlier = self.retry_queue.get(&hash).await?;
-        if let Some(earlier) = earlier
-            .as_ref()
-            .filter(|it| it.link_incarnation.bucket == self.link_incarnation.bucket)
-        {
-            work.add_queued(earlier.work.clone());
-        }
-        let Some(error) = self.attempt(&work).await? else {
-            return Ok(self.retry_queue.remove(&hash, earlier.as_ref()).await?);
-        };
-        counter!(metrics::FAILED).increment(1);
-        let since_ms = match since_ms {
-            Some(since_ms) => since_ms,
-            None => self.delivered_before_ms().await?,
-        };
-        work.changed = None;
-        let key = RetryEntry {
-            link_incarnation: self.link_incarnation,
-            work,
-            error: shorten(&error),
-            failed_ms: self.replicator.now_ms(),
-        };
-        self.retry_queue.enqueue(key, since_ms).await
-    }
-
-    /// Returns why the key has failed, if it has. An error means that the whole link has.
-    async fn attempt(&self, work: &KeyWork) -> Result<Option<ReplicationError>, ReplicationError> {
-        let link = &self.link;
-        if link.rules_of(work.key.as_str()).next().is_none() {
-            return Ok(None);
-        }
-        let _slot = link.remote.slots.acquire().await;
-        let (mut task, mut attempts) = (KeyTask::new(link, work), 0);
-        let error = loop {
-            let outcome = if link.is_exact() {
-                task.sync_exact(attempts > 0).await
-            } else {
-                task.sync_plain().await
-            };
-            let Err(error) = outcome else {
-                return Ok(None);
-            };
-            match &error {
-                ReplicationError::Local(OperationError::BucketChanged) => return Err(error),
-                ReplicationError::Remote(RemoteError::Refused { status: 412, .. })
-                | ReplicationError::Local(_) => {}
-                ReplicationError::Remote(remote) => {
-                    // Only if the bucket still answers is the key to blame.
-                    let probe = link.store().bucket_versioning(&link.destination.bucket);
-                    probe.await?;
-                    if matches!(remote, RemoteError::Refused { .. }) {
-                        break error;
-                    }
-                    self.has_doubt.store(true, Ordering::Relaxed);
-                }
-                ReplicationError::Invalid(_) | ReplicationError::NotFound(_) => break error,
-            }
-            attempts += 1;
-            if attempts == ATTEMPTS_MAX {
-                break error;
-            }
-        };
-        if let Some(position) = task.sending
-            && let Err(error) = task.record(position, |it| it.has_failed = true).await
-        {
-            tracing::debug!(%error, "cannot mark a version as failed; its key is queued for a retry all the same");
-        }
-        Ok(Some(error))
-    }
-
-    /// The feed's time before this run's events. Unlike their own dates, it does not depend on the writers' clocks.
-    async fn delivered_before_ms(&self) -> Result<u64, ReplicationError> {
-        let read = || async {
-            let status = self
-                .replicator
-                .feed_status(&self.link.bucket, &self.link.destination);
-            Ok::<_, ReplicationError>(status.await?.0.delivered_before_ms)
-        };
-        self.delivered_before_ms
-            .get_or_try_init(read)
-            .await
-            .copied()
     }
 }
 

@@ -4,6 +4,7 @@ use crate::check_record::CheckRecord;
 use crate::configure::deletes_versions;
 use crate::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest};
 use crate::run::PAUSED;
+use crate::transfer_queue::Tickets;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
@@ -27,6 +28,7 @@ pub(crate) struct SurveyedLink {
     pub(crate) incarnation: LinkIncarnation,
     pub(crate) record: LinkRecord,
     pub(crate) check: CheckRecord,
+    pub(crate) tickets: Tickets,
     /// Whether the destination should have everything but the latest changes.
     pub(crate) is_copied: bool,
     /// The time by the nodes' clocks.
@@ -123,17 +125,17 @@ impl Replicator {
         };
         // In this order: a run records its queued keys before the feed's time passes them.
         let (feed, clock_ms) = self.feed_status(&bucket, &name.destination).await?;
-        let (delivered_ms, feed_error) = (feed.delivered_before_ms, feed.last_error);
-        let register = name.register();
-        let record = self.catalog.replication_record::<LinkRecord>(&register);
-        let mut record = record.await?.unwrap_or_default();
-        record.enter(link_incarnation, self.era());
+        let (record, tickets) = self.read_progress(name, link_incarnation).await?;
+        let transfers = self.transfer_record(name, &tickets).await?;
+        let delivered_ms = feed.delivered_before_ms.min(tickets.since_ms());
+        let other_error = feed.last_error.clone().or(transfers.error.clone());
         let check = self.check_record(name, link_incarnation).await?;
         let progress = &record.progress;
         let is_paused = record.is_paused(self.era());
-        let is_copied = record.is_copied(rules_digest(&bucket, &name.destination));
+        let is_copied =
+            record.is_copied(rules_digest(&bucket, &name.destination)) && !tickets.is_copying();
         let others_ms = Some(delivered_ms).filter(|_| is_copied && !is_paused);
-        let (state, error) = match progress.error.clone().or(feed_error) {
+        let (state, error) = match progress.error.clone().or(other_error) {
             _ if is_paused => (LinkState::Paused, Some(PAUSED.to_owned())),
             Some(error) => (LinkState::Failing, Some(error)),
             None if is_copied => (LinkState::Following, None),
@@ -146,7 +148,7 @@ impl Replicator {
             // Without a register, another process may have made the check.
             unchecked_ms: if is_recorded { found.unchecked_ms } else { 0 },
             withholds_deletes: self.withholds_deletes(&bucket, &name.destination).await?,
-            idle_ms: if state == LinkState::Copying {
+            idle_ms: if state == LinkState::Copying && !transfers.is_running(clock_ms) {
                 record.idle_ms(clock_ms)
             } else {
                 0
@@ -156,6 +158,14 @@ impl Replicator {
         // The feed knows no time after a clock has gone back.
         let others_ms = others_ms.filter(|it| *it > 0);
         let arrived_ms = others_ms.map(|it| it.min(progress.failing_since_ms.unwrap_or(it)));
+        let mut backlog = self
+            .backlog(&bucket, name, (&feed, clock_ms), (&tickets, &transfers))
+            .await?;
+        backlog.is_partial |= !is_copied || progress.failing_keys > 0;
+        if backlog.is_partial || state != LinkState::Following {
+            backlog.estimate_ms = None;
+        }
+        let next_event = (feed.backlog_batches > 0).then_some(to_position(feed.next));
         let info = LinkInfo {
             bucket: bucket.name.as_str().to_owned(),
             remote: name.destination.remote.clone(),
@@ -167,8 +177,8 @@ impl Replicator {
             copied_keys: copy.map(|it| it.keys),
             parked_keys: progress.failing_keys,
             error,
-            next_unsent: (feed.backlog_batches > 0).then_some(to_position(feed.next)),
-            backlog: None,
+            next_unsent: next_event.into_iter().chain(tickets.position()).min(),
+            backlog: Some(backlog),
             evidence: Some(evidence),
         };
         Ok(Some(SurveyedLink {
@@ -177,10 +187,43 @@ impl Replicator {
             incarnation: link_incarnation,
             record,
             check,
+            tickets,
             is_copied: is_copied && !is_paused,
             clock_ms,
             info,
         }))
+    }
+
+    /// A link's record, and its keys in the background. A pass queues a key before the record shows its end, and a failed transfer
+    /// leaves its queue only once the record counts it. So the record is read both before and after the queue.
+    #[boxed]
+    async fn read_progress(
+        &self,
+        name: &LinkName,
+        link_incarnation: LinkIncarnation,
+    ) -> Result<(LinkRecord, Tickets), ReplicationError> {
+        let mut record = self.link_record(name, link_incarnation).await?;
+        let tickets = self.transfer_queue(name).list().await?;
+        if self.has_background() {
+            let later = self.link_record(name, link_incarnation).await?.progress;
+            let progress = &mut record.progress;
+            progress.failing_keys = progress.failing_keys.max(later.failing_keys);
+            let times = [progress.failing_since_ms, later.failing_since_ms];
+            progress.failing_since_ms = times.into_iter().flatten().min();
+        }
+        Ok((record, tickets))
+    }
+
+    pub(crate) async fn link_record(
+        &self,
+        name: &LinkName,
+        link_incarnation: LinkIncarnation,
+    ) -> Result<LinkRecord, ReplicationError> {
+        let register = name.register();
+        let record = self.catalog.replication_record::<LinkRecord>(&register);
+        let mut record = record.await?.unwrap_or_default();
+        record.enter(link_incarnation, self.era());
+        Ok(record)
     }
 
     /// Whether a rule asks for deletions that its remote does not allow.

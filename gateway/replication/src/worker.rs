@@ -1,4 +1,4 @@
-//! What runs links: the feed, for events, and a shared job, for passes, retries and checks.
+//! What runs links: the feed, for events, and a shared job, for passes, retries, transfers and checks.
 
 use crate::check_record::CheckRecord;
 use crate::configure::deletes_versions;
@@ -6,6 +6,7 @@ use crate::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, rul
 use crate::run::{LEASE, PAUSED};
 use crate::{ReplicationError, Replicator, metrics};
 use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
 use ringfort_admin_api::replication::LinkInfo;
 use ringfort_catalog::Bucket;
 use ringfort_feed::{Consumer, Delivery, Gap};
@@ -15,13 +16,15 @@ use ringfort_jobs::{
 use ringfort_s3::replication::ReplicationDestination;
 use ringfort_types::event::KeyEvent;
 use ringfort_wire::task::boxed;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::sleep;
+use tokio::sync::Notify;
+use tokio::time::{Instant, sleep};
 
 /// How many known links a round surveys. So idle links cost the same, however many there are.
 const SURVEYS_MAX: usize = 32;
+const SURVEY_EVERY: Duration = Duration::from_secs(5);
 /// How often events ask for a link that is busy. The job leaves a longer gap between its runs.
 const POLL_EVERY: Duration = Duration::from_millis(40);
 const RUN_GAP: Duration = Duration::from_millis(100);
@@ -101,13 +104,30 @@ struct Survey {
     links: BTreeMap<String, Option<LinkInfo>>,
     /// Where the next round begins.
     offset: usize,
+    /// When the last round began.
+    began: Option<Instant>,
 }
 
 /// A check is an item of its own, so that a long transfer does not delay it.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum Task {
+pub(crate) enum Task {
     Send,
+    Transfer,
     Check,
+}
+
+/// Work that this process has just made, and that need not wait for the next survey.
+#[derive(Default)]
+pub(crate) struct Wakeups {
+    items: Mutex<BTreeSet<(LinkName, Task)>>,
+    added: Notify,
+}
+
+impl Wakeups {
+    pub(crate) fn add(&self, name: &LinkName, task: Task) {
+        self.items.lock().insert((name.clone(), task));
+        self.added.notify_one();
+    }
 }
 
 struct LinkJob {
@@ -120,7 +140,7 @@ impl SharedJob for LinkJob {
 
     fn schedule(&self) -> Schedule {
         Schedule {
-            list_every: Some(Duration::from_secs(5)),
+            list_every: Some(SURVEY_EVERY),
             at_once: usize::MAX,
             lease: LEASE,
             recheck_after: LEASE.renew_every,
@@ -131,13 +151,23 @@ impl SharedJob for LinkJob {
     fn describe(&self, (name, task): &Self::Item) -> String {
         match task {
             Task::Send => format!("link {name}"),
+            Task::Transfer => format!("transfers of {name}"),
             Task::Check => format!("check of {name}"),
         }
     }
 
+    async fn changed(&self) {
+        self.replicator.wakeups.added.notified().await;
+    }
+
     async fn list(&self) -> Result<Vec<Self::Item>, Interrupted> {
         let mut survey = self.survey.lock().await;
-        Ok(self.replicator.survey_round(&mut survey).await?)
+        let mut items = Vec::from_iter(std::mem::take(&mut *self.replicator.wakeups.items.lock()));
+        if items.is_empty() || survey.began.is_none_or(|it| it.elapsed() >= SURVEY_EVERY) {
+            survey.began = Some(Instant::now());
+            items.extend(self.replicator.survey_round(&mut survey).await?);
+        }
+        Ok(items)
     }
 
     async fn run(
@@ -147,6 +177,7 @@ impl SharedJob for LinkJob {
     ) -> Result<Step, Interrupted> {
         let outcome = match task {
             Task::Send => self.replicator.run_current(name, None, &[], holder).await,
+            Task::Transfer => self.replicator.run_transfers(name, holder).await,
             Task::Check => Ok(self.replicator.check_if_due(name).await?),
         };
         match outcome {
@@ -207,6 +238,10 @@ impl Replicator {
         is_new: bool,
     ) -> Result<(Option<LinkInfo>, Vec<Task>), ReplicationError> {
         let Some(found) = self.survey(name).await? else {
+            self.tallies.lock().remove(name);
+            if self.has_leftovers(name).await? {
+                return Ok((None, vec![Task::Transfer]));
+            }
             self.forget(name).await?;
             return Ok((None, Vec::new()));
         };
@@ -216,10 +251,11 @@ impl Replicator {
             noted.await?;
         }
         let rules = rules_digest(&found.bucket, &name.destination);
-        let has_work =
-            !found.record.is_paused(self.era()) && found.record.has_work(rules, self.now_ms());
+        let is_active = !found.record.is_paused(self.era());
+        let has_work = found.record.has_work(rules, self.now_ms()) || found.tickets.has_failed();
         let tasks = [
-            has_work.then_some(Task::Send),
+            (is_active && has_work).then_some(Task::Send),
+            (is_active && !found.tickets.is_empty()).then_some(Task::Transfer),
             found.is_check_due().then_some(Task::Check),
         ];
         Ok((Some(found.info), tasks.into_iter().flatten().collect()))

@@ -7,6 +7,7 @@ mod append;
 mod foreign;
 mod handle;
 mod list;
+mod pieces;
 mod receive;
 mod replica;
 mod selection;
@@ -14,11 +15,14 @@ mod send;
 #[cfg(test)]
 mod tests;
 mod transfer;
+mod verification;
 
 pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion};
 pub use handle::HistoryHandle;
 pub use list::{HistoryEntry, HistoryPage, KeyHistory};
+pub use pieces::{PieceStatus, UNITS_MAX, WHOLE_BYTES};
 pub use replica::{
     ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState, short_digest,
 };
 pub use selection::{Candidate, awaits_replication, destination_id, replication_status};
+pub(crate) use verification::Verifications;

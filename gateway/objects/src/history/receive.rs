@@ -3,6 +3,7 @@
 //! Locks bind replicas as they bind clients. Nothing here removes or replaces a version, or weakens a retention.
 
 use super::append::Append;
+use super::pieces::is_customers;
 use super::{
     AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, ReplicaBody,
     ReplicaLabels, ReplicaObject, ReplicationState,
@@ -12,8 +13,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, BoxStream};
 use futures_util::{FutureExt as _, StreamExt as _};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::IncomingChunk;
-use ringfort_kms::{Envelope, Scheme};
+use ringfort_coordinator::{BodyWriter, IncomingChunk};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::condition::WriteCondition;
@@ -57,29 +57,14 @@ impl ObjectHandle<'_> {
         source: &mut impl BodySource,
     ) -> Result<Ballot, OperationError> {
         self.check_null_is_free(version).await?;
-        let mut object = ForeignObject {
-            size: replica.size,
-            etag: replica.etag.clone(),
-            part_count: replica.parts.len().try_into().unwrap_or(u16::MAX),
-            headers: ObjectHeaders {
-                headers: replica.headers.clone(),
-                metadata: replica.metadata.clone(),
-            },
-            labels: self.labels_of_replica(version, replica)?,
-            ..ForeignObject::default()
-        };
-        let (encryption, is_etag_opaque) = match &replica.body {
-            ReplicaBody::Sealed { envelope } => {
-                let receiving = self.receive_sealed(version, (replica, object), envelope, source);
-                return receiving.await;
-            }
-            ReplicaBody::Plain {
-                encryption,
-                is_etag_opaque,
-            } => (encryption.clone(), *is_etag_opaque),
-        };
-        (object.encryption, object.is_etag_opaque) = (encryption, is_etag_opaque);
-        object.checksum = replica.checksums.first().cloned();
+        let object = self.foreign_object(version, replica)?;
+        if let Some(position) = self.append_pieces(version, (replica, &object)).await? {
+            return Ok(position);
+        }
+        if let ReplicaBody::Sealed { envelope } = &replica.body {
+            let receiving = self.receive_sealed(version, (replica, object), envelope, source);
+            return receiving.await;
+        }
         let mut sizes: Vec<u64> = replica.parts.iter().map(|part| part.size).collect();
         if sizes.is_empty() {
             sizes.push(replica.size);
@@ -181,6 +166,33 @@ impl ObjectHandle<'_> {
         Ok(())
     }
 
+    pub(super) fn foreign_object(
+        &self,
+        version: &ForeignVersion,
+        replica: &ReplicaObject,
+    ) -> Result<ForeignObject, S3Error> {
+        let mut object = ForeignObject {
+            size: replica.size,
+            etag: replica.etag.clone(),
+            part_count: replica.parts.len().try_into().unwrap_or(u16::MAX),
+            headers: ObjectHeaders {
+                headers: replica.headers.clone(),
+                metadata: replica.metadata.clone(),
+            },
+            labels: self.labels_of_replica(version, replica)?,
+            ..ForeignObject::default()
+        };
+        if let ReplicaBody::Plain {
+            encryption,
+            is_etag_opaque,
+        } = &replica.body
+        {
+            (object.encryption, object.is_etag_opaque) = (encryption.clone(), *is_etag_opaque);
+            object.checksum = replica.checksums.first().cloned();
+        }
+        Ok(object)
+    }
+
     fn labels_of_replica(
         &self,
         version: &ForeignVersion,
@@ -235,12 +247,9 @@ impl ObjectHandle<'_> {
         let history = HistoryHandle(*self);
         history.check::<OperationError>(version, Some(&object))?;
         self.check_customer_keys_allowed()?;
-        // Any other envelope would name a key of this cluster, and have it opened for a body that it does not belong to.
-        let is_customers =
-            Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer);
         let mut sizes = replica.parts.iter().map(|part| part.size);
         let total = sizes.try_fold(0, u64::checked_add);
-        if !is_customers || (!replica.parts.is_empty() && total != Some(replica.size)) {
+        if !is_customers(envelope) || (!replica.parts.is_empty() && total != Some(replica.size)) {
             let why = "its key or its parts are not those of an SSE-C object";
             return Err(AppendError::Invalid(why.to_owned()).into());
         }
@@ -277,19 +286,9 @@ impl ObjectHandle<'_> {
         key: StoredKey,
         source: &mut impl BodySource,
     ) -> Result<(BodyPlace, PendingChunks), OperationError> {
+        let importing = self.import_chunks((owner, extensions), replica.size, source);
+        let writer = importing.await?;
         let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
-        let mut writer = coordinator
-            .body_writer(owner.clone(), 0, None)
-            .in_class(labels::storage_class(extensions));
-        let (mut received, mut left) = (IncomingChunk::default(), replica.size);
-        while let Some(bytes) = source.next_bytes().await? {
-            let stored = writer.import_sealed(&mut received, &bytes).await?;
-            let rest = stored.and_then(|stored| left.checked_sub(stored));
-            left = rest.ok_or_else(|| AppendError::mismatch("chunks"))?;
-        }
-        if left > 0 || !received.is_empty() {
-            return Err(AppendError::mismatch("length").into());
-        }
         if replica.size == 0 && replica.parts.is_empty() {
             return Ok((BodyPlace::sealed_inline(key), PendingChunks::default()));
         }
@@ -305,6 +304,29 @@ impl ObjectHandle<'_> {
             list: Some(placed),
         };
         Ok((place, chunks))
+    }
+
+    /// Stores sealed chunks that hold `size` bytes, in the storage class that the labels name.
+    pub(super) async fn import_chunks(
+        &self,
+        (owner, extensions): (BodyOwner, &Extensions),
+        size: u64,
+        source: &mut impl BodySource,
+    ) -> Result<BodyWriter, OperationError> {
+        let mut writer = self
+            .coordinator()
+            .body_writer(self.chunk_owner(owner)?, 0, None)
+            .in_class(labels::storage_class(extensions));
+        let (mut received, mut left) = (IncomingChunk::default(), size);
+        while let Some(bytes) = source.next_bytes().await? {
+            let stored = writer.import_sealed(&mut received, &bytes).await?;
+            let rest = stored.and_then(|stored| left.checked_sub(stored));
+            left = rest.ok_or_else(|| AppendError::mismatch("chunks"))?;
+        }
+        if left > 0 || !received.is_empty() {
+            return Err(AppendError::mismatch("length").into());
+        }
+        Ok(writer)
     }
 }
 

@@ -1,14 +1,15 @@
 //! Reads a version for replication, and records what became of it.
 
+use super::pieces::is_customers;
 use super::{ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState};
 use crate::{KeyUse, ObjectHandle, ObjectVersion, object_encryption, stored_chunks};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyStream, export_chunks};
-use ringfort_kms::{Envelope, Scheme};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_types::labels;
 use ringfort_wire::task::boxed;
+use std::ops::Range;
 
 impl ObjectHandle<'_> {
     /// Describes a version that was found with its body, and unlocks it unless only the customer can.
@@ -17,10 +18,7 @@ impl ObjectHandle<'_> {
         &self,
         version: &mut ObjectVersion,
     ) -> Result<ReplicaObject, OperationError> {
-        let is_customers = |envelope: &&[u8]| {
-            Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer)
-        };
-        let envelope = version.head.body.envelope().filter(is_customers);
+        let envelope = version.head.body.envelope().filter(|it| is_customers(it));
         let (body, parts) = if let Some(envelope) = envelope.map(<[u8]>::to_vec) {
             let list = self.body_list(&version.head).await?;
             (ReplicaBody::Sealed { envelope }, list.parts)
@@ -50,15 +48,37 @@ impl ObjectHandle<'_> {
     }
 
     /// The bytes of a [`ReplicaBody::Sealed`], and how many there are.
-    #[boxed]
     pub async fn read_sealed(
         &self,
         version: &ObjectVersion,
     ) -> Result<(u64, BodyStream), OperationError> {
+        self.read_sealed_chunks(version, 0..usize::MAX).await
+    }
+
+    /// How many bytes of the object each chunk of a [`ReplicaBody::Sealed`] holds.
+    #[boxed]
+    pub async fn sealed_chunk_sizes(
+        &self,
+        version: &ObjectVersion,
+    ) -> Result<Vec<u64>, OperationError> {
+        let chunks = self.body_list(&version.head).await?.chunks.into_iter();
+        let sizes = chunks.map(|it| it.seal().map_or(it.len, |seal| seal.plain_len));
+        Ok(sizes.map(u64::from).collect())
+    }
+
+    /// As [`Self::read_sealed`], for those of these chunks that it has.
+    #[boxed]
+    pub async fn read_sealed_chunks(
+        &self,
+        version: &ObjectVersion,
+        wanted: Range<usize>,
+    ) -> Result<(u64, BodyStream), OperationError> {
         let coordinator = self.coordinator();
+        let within = |count: usize| wanted.start.min(count)..wanted.end.min(count);
         if let Some(remote) = self.remote_body(&version.head).await? {
-            let chunks = remote.list.chunks.clone();
-            let stored = remote.chunks(coordinator, 0..chunks.len());
+            let indexes = within(remote.list.chunks.len());
+            let chunks = remote.list.chunks[indexes.clone()].to_vec();
+            let stored = remote.chunks(coordinator, indexes);
             return Ok(export_chunks(chunks, self.watched(&version.head, stored)));
         }
         if version.head.body.is_inline() && version.head.size > 0 {
@@ -66,7 +86,8 @@ impl ObjectHandle<'_> {
             return Ok(export_chunks(chunks, stored));
         }
         let list = coordinator.body_list(&version.head.body).await?;
-        let (length, stored) = stored_chunks::export(coordinator, list.chunks);
+        let chunks = list.chunks[within(list.chunks.len())].to_vec();
+        let (length, stored) = stored_chunks::export(coordinator, chunks);
         Ok((length, self.watched(&version.head, stored)))
     }
 

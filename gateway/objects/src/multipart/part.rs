@@ -39,6 +39,8 @@ pub(crate) struct PartMutation<'a> {
     pub(crate) upload: UploadId,
     pub(crate) number: u16,
     pub(crate) part: Option<&'a PartHead>,
+    /// The parts of a hidden upload count towards no quota, until their object does.
+    pub(crate) is_hidden: bool,
 }
 
 impl Mutation for PartMutation<'_> {
@@ -54,7 +56,7 @@ impl Mutation for PartMutation<'_> {
     }
 
     fn needs_quota(&self) -> bool {
-        self.part.is_some()
+        self.part.is_some() && !self.is_hidden
     }
 
     fn apply<R>(
@@ -253,6 +255,7 @@ impl ObjectHandle<'_> {
             upload: upload.id,
             number,
             part: Some(&part),
+            is_hidden: false,
         };
         let chunks = PendingChunks {
             body: Some(body),

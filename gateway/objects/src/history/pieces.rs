@@ -1,0 +1,461 @@
+//! Receives the body of a large replica piece by piece, so that its transfer can resume (DESIGN 4.26).
+//!
+//! The pieces are the parts of a hidden upload, which expires if the sender gives up. The upload is named after the object's
+//! description, so any gateway finds it again, and the sender remembers nothing. The sender cuts the body into *units*, and a piece is
+//! a run of them. Once all are there, [`verification`](super::verification) reads them back. Only then does an append take them.
+//!
+//! ```text
+//! part 1      the header: the data key, the labels of the chunks, the number of units, and the digest of the verified chunks
+//! part 2 + N  the piece that begins with unit N
+//! ```
+
+use super::append::Append;
+use super::{
+    AppendError, ForeignObject, ForeignVersion, HistoryHandle, ReplicaBody, ReplicaObject,
+};
+use crate::body::BodyOptions;
+use crate::encryption::BodyCipher;
+use crate::limits::check_put_size;
+use crate::multipart::part::PartMutation;
+use crate::quota::UsageDelta;
+use crate::{BodySource, KeyUse, NewObject, ObjectHandle, PendingChunks};
+use bytes::Bytes;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Body, ListedPart};
+use ringfort_kms::{Envelope, Scheme};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::encryption::EncryptionRequest;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::not_found::no_such_upload;
+use ringfort_s3::payload::PayloadReader;
+use ringfort_types::alias::Alias;
+use ringfort_types::data_key::StoredKey;
+use ringfort_types::extensions::{Extension, encode};
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::id::{RowKey, UploadId};
+use ringfort_types::labels;
+use ringfort_types::manifest::{
+    BodyList, BodyOwner, BodyPlace, ChunkRef, Extensions, ObjectHead, PartHead, PartState,
+};
+use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
+use std::ops::Range;
+
+/// The most units of a body.
+pub const UNITS_MAX: u16 = 65_000;
+/// A body up to this size never comes in pieces.
+pub const WHOLE_BYTES: u64 = 1 << 20;
+
+const HEADER: u16 = 1;
+const FIRST_PIECE: u16 = 2;
+/// How many units a piece has or, in the header, the body.
+const UNITS: Extension<u16> = Extension::new(ExtensionTag::optional(1));
+const KEY: Extension<StoredKey> = Extension::new(ExtensionTag::UPLOAD_KEY);
+const RENEW_EVERY_MS: u64 = 5_000;
+
+/// How far a body has come. Its layout is sent between clusters.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum PieceStatus {
+    /// The upload lacks these units.
+    Missing(UploadId, Vec<Range<u16>>),
+    /// All are there, and are being read back. Ask again.
+    Verifying,
+    /// An append of this object needs no bytes.
+    Verified,
+}
+
+/// A hidden upload that takes pieces.
+#[derive(Clone)]
+pub(super) struct PieceUpload {
+    pub(super) id: UploadId,
+    header: PartHead,
+}
+
+impl PieceUpload {
+    fn units(&self) -> u16 {
+        units_of(&self.header)
+    }
+
+    pub(super) fn key(&self) -> Option<StoredKey> {
+        self.header.extensions.get(KEY).ok().flatten()
+    }
+
+    pub(super) fn is_sealed_by_customer(&self) -> bool {
+        let key = self.key();
+        key.as_ref()
+            .and_then(StoredKey::envelope)
+            .is_some_and(is_customers)
+    }
+
+    /// The object that these chunks make, without its labels and checksums.
+    pub(super) fn head(&self, object: &ForeignObject, body: BodyPlace) -> ObjectHead {
+        ObjectHead {
+            version: Ballot::ZERO,
+            owner: BodyOwner::Upload(self.id),
+            modified_ms: 0,
+            size: object.size,
+            etag: object.etag.clone(),
+            headers: object.headers.headers.clone(),
+            metadata: object.headers.metadata.clone(),
+            checksums: Vec::new(),
+            part_count: object.part_count,
+            body,
+            extensions: Extensions::new(),
+        }
+    }
+}
+
+impl ObjectHandle<'_> {
+    /// Begins or continues the transfer of a body of so many units, and tells how far it has come.
+    ///
+    /// # Errors
+    /// Whatever would refuse the append. `BadDigest` if the pieces are not the object described; they are then gone.
+    #[boxed]
+    pub async fn offer_pieces(
+        &self,
+        version: &ForeignVersion,
+        replica: &ReplicaObject,
+        units: u16,
+    ) -> Result<PieceStatus, OperationError> {
+        let object = self.foreign_object(version, replica)?;
+        HistoryHandle(*self).check::<OperationError>(version, Some(&object))?;
+        let mut sizes = replica.parts.iter().map(|part| part.size);
+        let total = sizes.try_fold(0, u64::checked_add);
+        if !(1..=UNITS_MAX).contains(&units)
+            || replica.size <= WHOLE_BYTES
+            || (!replica.parts.is_empty() && total != Some(replica.size))
+        {
+            let why = "its size does not fit its parts or its pieces";
+            return Err(AppendError::Invalid(why.to_owned()).into());
+        }
+        let usage = UsageDelta::of_object(replica.size);
+        self.precheck_quota(usage, async { Some(usage) }).await?;
+        let name = self.upload_name(version, replica);
+        let upload = match self.find_pieces(name).await? {
+            Some(found) if found.units() == units && self.is_usable(&found).await? => found,
+            _ => self.open_pieces(name, (replica, &object), units).await?,
+        };
+        match join(self.all_parts(upload.id).await?, units) {
+            Err(missing) => Ok(PieceStatus::Missing(upload.id, missing)),
+            Ok(chunks) if upload.header.md5 == digest_of(&chunks) => Ok(PieceStatus::Verified),
+            Ok(chunks) => {
+                let verifying = self.await_verification(upload, chunks, object, &replica.parts);
+                verifying.await
+            }
+        }
+    }
+
+    /// Stores the piece with these units, which hold `size` bytes of the object. Safe to repeat and to cancel.
+    ///
+    /// # Errors
+    /// `NoSuchUpload` if the upload has ended.
+    pub async fn receive_piece(
+        &self,
+        id: UploadId,
+        units: Range<u16>,
+        size: u64,
+        source: &mut impl BodySource,
+    ) -> Result<(), OperationError> {
+        check_put_size(size)?;
+        let open = self.state().await?.rewrites().open;
+        let open = open.into_iter().find(|it| it.id == id);
+        let Some((open, upload)) = open.zip(self.read_header(id).await?) else {
+            return Err(no_such_upload(&id.to_string()).into());
+        };
+        if units.is_empty() || units.end > upload.units() || size == 0 {
+            let why = "a piece is empty, or lies outside its body";
+            return Err(AppendError::Invalid(why.to_owned()).into());
+        }
+        let owner = BodyOwner::Upload(id);
+        if open.is_expired(self.now_ms(), RENEW_EVERY_MS) {
+            let (coordinator, row) = (self.coordinator(), self.row());
+            let renewed = coordinator.renew_rewrite(self.bucket.reference, &row, owner);
+            renewed.await?;
+        }
+        let labels = &upload.header.extensions;
+        let body = if upload.is_sealed_by_customer() {
+            let writer = self.import_chunks((owner, labels), size, source).await?;
+            writer.finish().await?
+        } else {
+            let key = self.cipher_of(&upload).await?.key;
+            let decoder = Box::new(PayloadReader::plain(size, ChecksumAlgorithm::DEFAULT));
+            let options = BodyOptions { owner, labels, key };
+            self.write_body(options, source, decoder).await?.body
+        };
+        let piece = part_head(size, body.chunks().to_vec(), units.end - units.start);
+        self.write_piece((id, FIRST_PIECE + units.start), &piece, Some(body))
+            .await
+    }
+
+    /// Appends the object if its pieces are here and verified, and returns its position.
+    #[boxed]
+    pub(super) async fn append_pieces(
+        &self,
+        version: &ForeignVersion,
+        (replica, object): (&ReplicaObject, &ForeignObject),
+    ) -> Result<Option<Ballot>, OperationError> {
+        if replica.size <= WHOLE_BYTES {
+            return Ok(None);
+        }
+        let Some(upload) = self.find_pieces(self.upload_name(version, replica)).await? else {
+            return Ok(None);
+        };
+        let chunks = join(self.all_parts(upload.id).await?, upload.units()).ok();
+        let Some(chunks) = chunks.filter(|it| upload.header.md5 == digest_of(it)) else {
+            return Ok(None);
+        };
+        let history = HistoryHandle(*self);
+        history.check::<OperationError>(version, Some(object))?;
+        let (mut parts, mut checksums) = (replica.parts.clone(), replica.checksums.clone());
+        if upload.is_sealed_by_customer() {
+            self.check_customer_keys_allowed()?;
+        } else {
+            // Only the checksums of the object's own algorithm were verified.
+            checksums.truncate(1);
+            let (cipher, environment) = (
+                self.cipher_of(&upload).await?,
+                self.coordinator().environment(),
+            );
+            let algorithm = checksums.first().map(|it| it.algorithm);
+            for (number, part) in (1..).zip(&mut parts) {
+                part.number = number;
+                part.checksums.retain(|it| Some(it.algorithm) == algorithm);
+                cipher.seal_checksums(&mut part.checksums, environment);
+            }
+            cipher.seal_checksums(&mut checksums, environment);
+        }
+        let used = chunks.iter().map(|it| it.id).collect();
+        let owner = self.chunk_owner(BodyOwner::Upload(upload.id))?;
+        let list = BodyList { chunks, parts };
+        let placed = self.coordinator().body_place(&owner, list, upload.key());
+        let placed = placed.await?;
+        let mut head = upload.head(object, placed.place().clone());
+        (head.checksums, head.extensions) = (checksums, object.labels.clone());
+        let label = upload.header.extensions.bytes(ExtensionTag::KMS_LABEL);
+        head.extensions
+            .set_bytes(ExtensionTag::KMS_LABEL, label.map(<[u8]>::to_vec));
+        let inline = Bytes::new();
+        let append = Append {
+            version,
+            object: Some(NewObject { head, inline }),
+            keeps_id: true,
+        };
+        let chunks = PendingChunks {
+            body: None,
+            list: Some(placed),
+        };
+        let position = history.commit::<OperationError>(append, chunks).await?;
+        self.free_parts(upload.id, used);
+        Ok(Some(position))
+    }
+
+    /// Covers all that the verification vouches for, and all that decides how chunks are stored.
+    fn upload_name(&self, version: &ForeignVersion, replica: &ReplicaObject) -> Ballot {
+        let default = self.default_encryption();
+        let content = (
+            replica.size,
+            &replica.etag,
+            &replica.checksums,
+            &replica.parts,
+        );
+        let storage = (&replica.body, &replica.storage_class, default);
+        let digest = blake3::hash(&encode(&(version.id.as_str(), content, storage)));
+        // No version id has a space.
+        Alias::row_for(&format!("pieces {digest}"))
+    }
+
+    async fn find_pieces(&self, name: Ballot) -> Result<Option<PieceUpload>, OperationError> {
+        let open = self.state().await?.rewrites().open;
+        match open.into_iter().find(|it| it.version == name) {
+            Some(open) => self.read_header(open.id).await,
+            None => Ok(None),
+        }
+    }
+
+    async fn read_header(&self, id: UploadId) -> Result<Option<PieceUpload>, OperationError> {
+        let bucket = self.bucket.reference;
+        let row = RowKey::part(bucket.id, self.key.clone(), id, HEADER);
+        let read = self.coordinator().read::<PartState>(bucket, &row, false);
+        let header = read.await?.state.and_then(|state| state.part);
+        Ok(header.map(|header| PieceUpload { id, header }))
+    }
+
+    /// The key that wrapped its data key may have been destroyed since.
+    async fn is_usable(&self, upload: &PieceUpload) -> Result<bool, OperationError> {
+        if upload.is_sealed_by_customer() {
+            return Ok(true);
+        }
+        match self.cipher_of(upload).await {
+            Err(OperationError::Refused(error)) if error.status() < 500 => Ok(false),
+            opened => opened.map(|_| true),
+        }
+    }
+
+    pub(super) async fn cipher_of(
+        &self,
+        upload: &PieceUpload,
+    ) -> Result<BodyCipher, OperationError> {
+        let key = upload.key();
+        self.open_cipher(key.as_ref(), None, KeyUse::Body).await
+    }
+
+    #[boxed]
+    async fn open_pieces(
+        &self,
+        name: Ballot,
+        (replica, object): (&ReplicaObject, &ForeignObject),
+        units: u16,
+    ) -> Result<PieceUpload, OperationError> {
+        let mut header = part_head(0, Vec::new(), units);
+        if let Some(class) = labels::storage_class(&object.labels) {
+            labels::set_storage_class(&mut header.extensions, class);
+        }
+        let key = match &replica.body {
+            ReplicaBody::Sealed { envelope } if is_customers(envelope) => {
+                self.check_customer_keys_allowed()?;
+                Some(StoredKey::Wrapped(envelope.clone()))
+            }
+            ReplicaBody::Sealed { .. } => {
+                let why = "its key is not that of an SSE-C object";
+                return Err(AppendError::Invalid(why.to_owned()).into());
+            }
+            ReplicaBody::Plain { encryption, .. } => {
+                let request = EncryptionRequest {
+                    managed: encryption.clone(),
+                    ..EncryptionRequest::default()
+                };
+                let cipher = self.new_cipher(&request, None).await?;
+                cipher.set_label(&mut header.extensions);
+                cipher.key.map(|key| key.stored().clone())
+            }
+        };
+        header.extensions.set(KEY, key.as_ref());
+        let (coordinator, row) = (self.coordinator(), self.row());
+        let opened = coordinator.open_rewrite(self.bucket.reference, &row, name, true);
+        let Some(BodyOwner::Upload(id)) = opened.await? else {
+            return Err(S3Error::new(ErrorCode::SlowDown).into());
+        };
+        self.write_piece((id, HEADER), &header, None).await?;
+        Ok(PieceUpload { id, header })
+    }
+
+    /// Vouches for exactly these chunks. A delayed piece that replaces one of them makes the upload unverified again.
+    pub(super) async fn mark_verified(
+        &self,
+        upload: &PieceUpload,
+        chunks: &[ChunkRef],
+    ) -> Result<(), OperationError> {
+        let header = PartHead {
+            md5: digest_of(chunks),
+            ..upload.header.clone()
+        };
+        self.write_piece((upload.id, HEADER), &header, None).await
+    }
+
+    #[boxed]
+    async fn write_piece(
+        &self,
+        (upload, number): (UploadId, u16),
+        part: &PartHead,
+        body: Option<Body>,
+    ) -> Result<(), OperationError> {
+        let mut mutation = PartMutation {
+            upload,
+            number,
+            part: Some(part),
+            is_hidden: true,
+        };
+        let (operation, chunks) = (
+            self.coordinator().operation(None),
+            PendingChunks { body, list: None },
+        );
+        let committed = self.commit(&operation, &WriteCondition::None, &mut mutation, chunks);
+        committed.await.map(drop)
+    }
+}
+
+/// Any other envelope would name a key of this cluster, and have it opened for a body that it does not belong to.
+pub(super) fn is_customers(envelope: &[u8]) -> bool {
+    Envelope::decode(envelope).is_ok_and(|it| it.scheme() == Scheme::Customer)
+}
+
+fn part_head(size: u64, chunks: Vec<ChunkRef>, units: u16) -> PartHead {
+    let mut extensions = Extensions::new();
+    extensions.set(UNITS, Some(&units));
+    PartHead {
+        modified_ms: 0,
+        size,
+        md5: [0; 16],
+        checksums: Vec::new(),
+        chunks,
+        extensions,
+    }
+}
+
+fn units_of(part: &PartHead) -> u16 {
+    part.extensions.get(UNITS).ok().flatten().unwrap_or(0)
+}
+
+fn digest_of(chunks: &[ChunkRef]) -> [u8; 16] {
+    let (mut hasher, mut digest) = (blake3::Hasher::new(), [0; 16]);
+    hasher
+        .update(&encode(&chunks))
+        .finalize_xof()
+        .fill(&mut digest);
+    digest
+}
+
+/// The chunks of the whole body, or else the units that are missing. A piece that begins inside another is passed over.
+fn join(parts: Vec<ListedPart>, units: u16) -> Result<Vec<ChunkRef>, Vec<Range<u16>>> {
+    let (mut chunks, mut missing, mut next) = (Vec::new(), Vec::new(), 0);
+    for ListedPart { number, part, .. } in parts {
+        let Some(first) = number.checked_sub(FIRST_PIECE).filter(|it| *it >= next) else {
+            continue;
+        };
+        missing.extend((next < first).then_some(next..first));
+        next = first.saturating_add(units_of(&part));
+        chunks.extend(part.chunks);
+    }
+    missing.extend((next < units).then_some(next..units));
+    if missing.is_empty() {
+        Ok(chunks)
+    } else {
+        Err(missing)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_types::id::ChunkId;
+
+    /// Each piece has one chunk, whose length is the piece's first unit.
+    fn joined(pieces: &[(u16, u16)]) -> Result<Vec<u32>, Vec<(u16, u16)>> {
+        let parts = pieces.iter().map(|&(first, end)| {
+            let chunk = ChunkRef {
+                id: ChunkId::default(),
+                len: first.into(),
+                digest: [0; 32],
+            };
+            ListedPart {
+                number: FIRST_PIECE + first,
+                part: part_head(1, vec![chunk], end - first),
+                replaced: Vec::new(),
+            }
+        });
+        match join(parts.collect(), 8) {
+            Ok(chunks) => Ok(chunks.iter().map(|it| it.len).collect()),
+            Err(missing) => Err(missing.iter().map(|it| (it.start, it.end)).collect()),
+        }
+    }
+
+    #[test]
+    fn each_unit_comes_from_exactly_one_piece() {
+        assert_eq!(joined(&[]), Err(vec![(0, 8)]));
+        assert_eq!(joined(&[(2, 4)]), Err(vec![(0, 2), (4, 8)]));
+        assert_eq!(joined(&[(0, 4), (2, 8)]), Err(vec![(4, 8)]));
+        assert_eq!(joined(&[(0, 4), (2, 8), (4, 8)]), Ok(vec![0, 4]));
+    }
+}

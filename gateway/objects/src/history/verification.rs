@@ -1,0 +1,167 @@
+//! Reads the pieces of a replica back, and checks them against its ETag and checksums.
+//!
+//! That can take hours, and the line may break meanwhile. So it runs in a task of its own, and the sender's requests only wait for it.
+
+use super::pieces::{PieceStatus, PieceUpload};
+use super::{AppendError, ForeignObject};
+use crate::body::plain_checksums;
+use crate::{ObjectHandle, System};
+use bytes::Bytes;
+use futures_util::future::{BoxFuture, Shared};
+use futures_util::{FutureExt as _, TryStreamExt as _};
+use parking_lot::Mutex;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{BodyStream, ReadError};
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::payload::{BodyDigests, PayloadReader};
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, ChunkRef, PartSummary};
+use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::task::{boxed, spawn_boxed};
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::timeout;
+
+/// How long a request waits; far less than its sender does.
+const WAIT_MAX: Duration = Duration::from_secs(10);
+/// How much another thread hashes in one call.
+const HASHED_BYTES: usize = 1 << 20;
+
+type Outcome = Shared<BoxFuture<'static, Result<(), OperationError>>>;
+
+/// The verifications that run in this process.
+#[derive(Default)]
+pub(crate) struct Verifications(Mutex<BTreeMap<UploadId, Outcome>>);
+
+impl ObjectHandle<'_> {
+    /// Starts the verification unless it runs, and waits for a while.
+    #[boxed]
+    pub(super) async fn await_verification(
+        &self,
+        upload: PieceUpload,
+        chunks: Vec<ChunkRef>,
+        object: ForeignObject,
+        parts: &[PartSummary],
+    ) -> Result<PieceStatus, OperationError> {
+        let id = upload.id;
+        let start = || {
+            let (objects, bucket, key) =
+                (self.objects.clone(), self.bucket.clone(), self.key.clone());
+            let parts = parts.to_vec();
+            let task = spawn_boxed(async move {
+                let handle = objects.object(&System, &bucket, &key);
+                let outcome = handle.verify_pieces(&upload, chunks, (&object, &parts));
+                let outcome = outcome.await;
+                objects.verifications.0.lock().remove(&id);
+                outcome
+            });
+            let outcome =
+                task.map(|it| it.unwrap_or_else(|_| Err(ErrorCode::InternalError.into())));
+            outcome.boxed().shared()
+        };
+        let running = &self.objects.verifications.0;
+        let outcome = running.lock().entry(id).or_insert_with(start).clone();
+        match timeout(WAIT_MAX, outcome).await {
+            Ok(outcome) => outcome.map(|()| PieceStatus::Verified),
+            Err(_) => Ok(PieceStatus::Verifying),
+        }
+    }
+
+    /// Pieces that are wrong or unreadable end the upload. Any other failure leaves them for the next try.
+    #[boxed]
+    async fn verify_pieces(
+        &self,
+        upload: &PieceUpload,
+        chunks: Vec<ChunkRef>,
+        expected: (&ForeignObject, &[PartSummary]),
+    ) -> Result<(), OperationError> {
+        let reading = async {
+            match self.read_pieces_back(upload, &chunks, expected).await {
+                Err(error) if is_final(&error) => Err(error),
+                outcome => Ok(outcome),
+            }
+        };
+        let read = self.while_open(BodyOwner::Upload(upload.id), reading.boxed());
+        read.await??;
+        let bucket = self.current_bucket().await?;
+        let handle = self.in_bucket(Some(&bucket));
+        handle.mark_verified(upload, &chunks).await
+    }
+
+    #[boxed]
+    async fn read_pieces_back(
+        &self,
+        upload: &PieceUpload,
+        chunks: &[ChunkRef],
+        (object, parts): (&ForeignObject, &[PartSummary]),
+    ) -> Result<(), OperationError> {
+        let list = BodyList {
+            chunks: chunks.to_vec(),
+            parts: Vec::new(),
+        };
+        let head = upload.head(object, BodyPlace::chunks(list, upload.key()));
+        if head.body.plain_size(chunks) != Some(object.size) {
+            return Err(AppendError::mismatch("length").into());
+        }
+        if upload.is_sealed_by_customer() {
+            // Only the customer can read it. Each chunk has matched its digest.
+            return Ok(());
+        }
+        let key = self.cipher_of(upload).await?.data_key().cloned();
+        let mut body = self.plaintext(&head, Bytes::new(), 0..object.size, key);
+        let mut sizes: Vec<u64> = parts.iter().map(|part| part.size).collect();
+        if sizes.is_empty() {
+            sizes.push(object.size);
+        }
+        let (mut digests, mut rest) = (Vec::new(), Bytes::new());
+        for size in sizes {
+            let decoder = Box::new(PayloadReader::plain(size, object.algorithm()));
+            digests.push(hash_part(&mut body, &mut rest, (size, decoder)).await?);
+        }
+        object.verify::<OperationError>(&digests)?;
+        let is_wrong = |(part, digests): (&PartSummary, &BodyDigests)| {
+            plain_checksums(digests).iter().any(|found| {
+                let mut named = part.checksums.iter();
+                named.any(|it| it.algorithm == found.algorithm && it.value != found.value)
+            })
+        };
+        if parts.iter().zip(&digests).any(is_wrong) {
+            return Err(AppendError::mismatch("checksums of parts").into());
+        }
+        Ok(())
+    }
+}
+
+fn is_final(error: &OperationError) -> bool {
+    match error {
+        OperationError::Refused(error) => error.code == ErrorCode::BadDigest,
+        OperationError::Read(error) => matches!(error, ReadError::Corrupt(_)),
+        _ => false,
+    }
+}
+
+/// Hashes the next `left` bytes. `rest` is what has been read beyond the last part.
+async fn hash_part(
+    body: &mut BodyStream,
+    rest: &mut Bytes,
+    (mut left, mut decoder): (u64, Box<PayloadReader>),
+) -> Result<BodyDigests, OperationError> {
+    while left > 0 {
+        let (mut pieces, mut length) = (Vec::new(), 0);
+        while left > 0 && length < HASHED_BYTES {
+            if rest.is_empty() {
+                *rest = body.try_next().await?.ok_or(ErrorCode::IncompleteBody)?;
+            }
+            let piece = rest.split_to(rest.len().min(left.try_into().unwrap_or(usize::MAX)));
+            (left, length) = (left - piece.len() as u64, length + piece.len());
+            pieces.push(piece);
+        }
+        let hashing = spawn_blocking(move || {
+            let mut pieces = pieces.into_iter();
+            let pushed = pieces.try_for_each(|bytes| decoder.push(bytes, &mut Vec::new()));
+            pushed.map(|()| decoder)
+        });
+        decoder = hashing.await.map_err(|_| ErrorCode::InternalError)??;
+    }
+    Ok(decoder.finish()?)
+}
