@@ -67,7 +67,8 @@ pub use suspicions::SuspicionBatch;
 pub use tiered::SuspectBody;
 pub use types::*;
 pub use versions::{
-    Edited, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows, is_untidy,
+    Edited, Missing, OlderVersion, REMOVALS_MAX, VersionChange, VersionEdit, behind_rows,
+    inserted_rows, is_untidy,
 };
 pub use window::WindowPermit;
 

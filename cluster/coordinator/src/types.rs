@@ -166,17 +166,22 @@ impl RegisterState for KeyState {
 }
 
 /// Whether full disks refuse this change to a version, because it must not use up the reserve that deletions need.
-/// The extension `exempt` may grow.
+/// The extension `exempt` may grow. So may the records of label changes, or a full disk would refuse to release a legal hold.
 pub(crate) fn change_needs_room(
     old: &ObjectHead,
     new: &ObjectHead,
     exempt: Option<ExtensionTag>,
 ) -> bool {
+    let records = [
+        ExtensionTag::TAG_STAMP,
+        ExtensionTag::HOLD_STAMP,
+        ExtensionTag::EARLIER_TAGS,
+    ];
     let labels = |head: &ObjectHead| -> usize {
         let counted = head
             .extensions
             .iter()
-            .filter(|(tag, _)| exempt.is_none_or(|it| it.tag() != *tag));
+            .filter(|(tag, _)| records.iter().chain(&exempt).all(|it| it.tag() != *tag));
         counted.map(|(_, bytes)| bytes.len()).sum()
     };
     // Such a body has found its room elsewhere, and frees the old one.

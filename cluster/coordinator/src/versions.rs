@@ -59,6 +59,21 @@ pub fn behind_rows<R>(
     }
 }
 
+/// The rows of a version that is inserted below the newest: first its own, then its alias. `version` is a state that holds only it.
+#[must_use]
+pub fn inserted_rows(
+    key: &RowKey,
+    (id, version): (Ballot, &KeyState),
+    body: InlineBody,
+) -> Vec<RowWrite> {
+    let row = RowWrite {
+        body,
+        ..bare_row(key, id, version)
+    };
+    let alias = version.alias().map(|it| bare_row(key, it.row, &it.state()));
+    [row].into_iter().chain(alias).collect()
+}
+
 /// Copies the newest version of the value seen to its row.
 fn row_of_newest(key: &RowKey, state: &KeyState, newest: Version) -> RowWrite {
     let mut kept = KeyState {
@@ -71,6 +86,7 @@ fn row_of_newest(key: &RowKey, state: &KeyState, newest: Version) -> RowWrite {
     });
     kept.set_predecessor(state.predecessor());
     kept.set_original_id(state.original_id());
+    kept.set_origin(state.origin().as_ref());
     RowWrite {
         row: row_key(key, newest.id),
         state: kept.encode(),

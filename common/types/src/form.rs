@@ -97,6 +97,18 @@ extension_tags! {
     BUCKET_ROLE = 4 / 210;
     /// Whether an object is a replica, and which destinations have it.
     REPLICATION_STATE = 3 / 202;
+    /// The sites that a replica came through.
+    VERSION_ORIGIN = 4 / 200;
+    /// The replicas that were inserted into a key's history, or withdrawn from it.
+    MERGES = 4 / 201;
+    /// What orders the changes of an object's tags between sites.
+    TAG_STAMP = 4 / 202;
+    /// The same for its legal hold.
+    HOLD_STAMP = 4 / 203;
+    /// The tags that an object's copies may still have.
+    EARLIER_TAGS = 4 / 204;
+    /// What was last written under a key in stores that are no Ringforts.
+    COPY_CURSORS = 4 / 205;
     /// How a client named the KMS key of an object or an upload.
     KMS_LABEL = 3 / 70;
     /// The default encryption of a bucket.

@@ -15,6 +15,7 @@ pub mod id;
 pub mod labels;
 pub mod locks;
 pub mod manifest;
+pub mod merge;
 mod overrides;
 #[cfg(test)]
 mod pin_tests;

@@ -317,6 +317,7 @@ impl HasExtensions for KeyState {
         }
         self.extensions.get(crate::rewrites::REWRITES)?;
         self.read_outbox()?;
+        self.read_merges()?;
         self.noted_versions().map(drop)
     }
 }

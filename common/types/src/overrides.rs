@@ -32,10 +32,10 @@ impl KeyState {
         self.extensions.set(OVERRIDES, stored);
     }
 
-    /// Whether the row of a version counts: it is older than the newest, and was not removed.
+    /// Whether the row of a version counts: it is older than the newest, was not removed, and is not still being inserted.
     #[must_use]
     pub fn counts_row(&self, id: Ballot) -> bool {
-        self.overrides().counts_row(&self.versions(), id)
+        self.overrides().counts_row(&self.versions(), id) && self.merges().reserved != Some(id)
     }
 
     /// The removed versions whose rows may still exist.

@@ -25,7 +25,8 @@ const PREDECESSOR: Extension<(Ballot, Predecessor)> = Extension::new(ExtensionTa
 #[cfg(test)]
 ringfort_pins::pin!("register-versions", extensions: [VERSIONS, PREDECESSOR]);
 
-/// What a version knows about the versions before it. Ids only grow, so this stays true whatever is written or removed later.
+/// What a version knows about the versions before it. It stays true whatever is written or removed later, except for
+/// [insertions](crate::merge).
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub struct Predecessor {
     /// No version lies between this id and the version itself; it may have been removed since. `None`: there is no older version.
@@ -55,6 +56,11 @@ impl KeyState {
             // Any extension would keep the tombstone from being collected.
             self.set_predecessor(None);
         }
+    }
+
+    /// Records the versions even if the state implies them, because a row is inserted below its only one.
+    pub fn note_versions(&mut self, versions: Versions) {
+        self.extensions.set(VERSIONS, Some(&versions));
     }
 
     /// The predecessor of the version that this state holds, if it was recorded.

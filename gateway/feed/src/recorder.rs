@@ -87,6 +87,25 @@ impl Recorder<'_> {
         Ok(())
     }
 
+    /// Adds the event for a version that is inserted below the newest. `version` is the value of its row.
+    ///
+    /// # Errors
+    /// If the outbox is full.
+    pub fn record_insertion(
+        &self,
+        seen: &Seen<'_, KeyState>,
+        next: &mut KeyState,
+        version: &KeyState,
+    ) -> Result<(), OutboxFull> {
+        let kind = match version.head {
+            Some(_) => self.creation(),
+            None => EventKind::DeleteMarkerCreated,
+        };
+        let outbox = self.outbox_with(seen, [(kind, version)])?;
+        next.set_outbox(&outbox);
+        Ok(())
+    }
+
     /// Adds the events for what an edit has done.
     ///
     /// # Errors
@@ -143,15 +162,22 @@ impl Recorder<'_> {
             Operation::DeleteObjectTagging => EventKind::TaggingDelete,
             _ => EventKind::TaggingPut,
         };
-        let labels = [
-            (ExtensionTag::TAGS, tagging),
-            (ExtensionTag::RETENTION, EventKind::RetentionPut),
-            (ExtensionTag::LEGAL_HOLD, EventKind::LegalHoldPut),
-            (ExtensionTag::ACCESS_LIST, EventKind::AclPut),
-            (ExtensionTag::STORAGE_CLASS, EventKind::Transition),
-        ];
         let differs = |tag| before.extensions.bytes(tag) != after.extensions.bytes(tag);
-        let changed = labels.into_iter().filter(|(tag, _)| differs(*tag));
+        // A new stamp has to reach the other sites, even if the label is the same.
+        let labels = [
+            (
+                differs(ExtensionTag::TAGS) || differs(ExtensionTag::TAG_STAMP),
+                tagging,
+            ),
+            (differs(ExtensionTag::RETENTION), EventKind::RetentionPut),
+            (
+                differs(ExtensionTag::LEGAL_HOLD) || differs(ExtensionTag::HOLD_STAMP),
+                EventKind::LegalHoldPut,
+            ),
+            (differs(ExtensionTag::ACCESS_LIST), EventKind::AclPut),
+            (differs(ExtensionTag::STORAGE_CLASS), EventKind::Transition),
+        ];
+        let changed = labels.into_iter().filter(|(is_changed, _)| *is_changed);
         let kinds = changed.map(|(_, kind)| kind);
         kinds.chain(restore_kinds(before, after)).collect()
     }

@@ -255,6 +255,7 @@ impl HistoryEditor<'_> {
             id: VersionId::parse(id).map_err(OperationError::from)?,
             modified_ms: listed.modified_ms,
             after: self.positions.last().copied(),
+            merge: None,
         };
         let position = if let Some(local) = local.filter(|_| !listed.is_delete_marker) {
             self.history.append_copy(local, &version).await?

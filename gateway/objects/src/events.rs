@@ -3,13 +3,15 @@
 use crate::ObjectHandle;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{BodySwap, Change, Seen, SwapOutcome, VersionEdit, WriteError};
+use ringfort_coordinator::{
+    BodySwap, Change, RowWrite, Seen, SwapOutcome, VersionEdit, WriteError,
+};
 use ringfort_feed::{OutboxFull, Recorder};
 use ringfort_types::manifest::{KeyState, ObjectHead, PartState};
 
 /// A register's value, which may have an outbox.
 pub(crate) trait EventHolder: Sized {
-    /// Adds the events of a write to the new value.
+    /// Adds the events of a write to the new value. `rows` are written before it.
     ///
     /// # Errors
     /// If the outbox is full.
@@ -17,6 +19,7 @@ pub(crate) trait EventHolder: Sized {
         &mut self,
         _recorder: &Recorder<'_>,
         _seen: &Seen<'_, Self>,
+        _rows: &[RowWrite],
     ) -> Result<(), OutboxFull> {
         Ok(())
     }
@@ -33,8 +36,18 @@ pub(crate) trait EventHolder: Sized {
 impl EventHolder for PartState {}
 
 impl EventHolder for KeyState {
-    fn record(&mut self, recorder: &Recorder<'_>, seen: &Seen<'_, Self>) -> Result<(), OutboxFull> {
-        recorder.record_write(seen, self)
+    fn record(
+        &mut self,
+        recorder: &Recorder<'_>,
+        seen: &Seen<'_, Self>,
+        rows: &[RowWrite],
+    ) -> Result<(), OutboxFull> {
+        let has_inserted = self.merges().inserted != seen.state.and_then(|it| it.merges().inserted);
+        let row = rows.first().filter(|_| has_inserted);
+        match row.and_then(|it| Self::decode(&it.state).ok()) {
+            Some(version) => recorder.record_insertion(seen, self, &version),
+            None => recorder.record_write(seen, self),
+        }
     }
 
     fn publish(&self, recorder: &Recorder<'_>) {
@@ -52,10 +65,13 @@ pub(crate) fn record<S: EventHolder, R>(
     seen: &Seen<'_, S>,
     change: &mut Change<S, R>,
 ) -> Result<(), OutboxFull> {
-    match change {
-        Change::Write { state, .. } => state.record(recorder, seen),
-        Change::WriteBehind { then, .. } => record(recorder, seen, then),
-        Change::Refuse(_) | Change::ReadRows(_) => Ok(()),
+    let (rows, write) = match change {
+        Change::WriteBehind { rows, then, .. } => (rows.as_slice(), &mut **then),
+        write => (&[][..], write),
+    };
+    match write {
+        Change::Write { state, .. } => state.record(recorder, seen, rows),
+        Change::WriteBehind { .. } | Change::Refuse(_) | Change::ReadRows(_) => Ok(()),
     }
 }
 

@@ -19,6 +19,7 @@ use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{ObjectKey, UploadId};
 use ringfort_types::locks::{lock, set_lock};
 use ringfort_types::manifest::{EndedUpload, KeyState, ObjectHead, OpenUpload, UploadEnd};
+use ringfort_types::merge::Origin;
 use std::collections::HashSet;
 
 /// A date that is further ahead comes from a wrong clock. Signed requests have the same limit.
@@ -80,7 +81,7 @@ impl Mutation for KeyMutation<'_> {
             Self::Complete(completion) => round.complete(state, completion),
             Self::Delete => round.delete(state),
             Self::DeleteIf(selects) => match &state.head {
-                Some(head) if selects(head, round.seen) => round.delete(state),
+                Some(head) if selects(head, round.seen) => round.expire(state),
                 _ => Ok(None),
             },
             Self::OpenUpload(upload) => round.open_upload(state, upload).map(Some),
@@ -162,7 +163,7 @@ impl Round<'_, KeyState> {
         }
         let answer = WriteReceipt::of(&head).encode();
         state.head = Some(head);
-        Ok(self.push_version(state, (version, None), object.inline_body(), answer))
+        Ok(self.push_version(state, (version, None, None), object.inline_body(), answer))
     }
 
     fn complete<R>(
@@ -192,7 +193,25 @@ impl Round<'_, KeyState> {
 
     pub(crate) fn delete<R>(
         &self,
+        state: KeyState,
+    ) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        self.mark_deleted(state, None)
+    }
+
+    /// This site's rules are no reason to hide a replica where it came from, so the marker is not sent there.
+    fn expire<R>(&self, state: KeyState) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        let origin = state.origin().map(|replica| Origin {
+            sites: replica.sites,
+            is_contested: false,
+            is_expiry: true,
+        });
+        self.mark_deleted(state, origin.as_ref())
+    }
+
+    fn mark_deleted<R>(
+        &self,
         mut state: KeyState,
+        origin: Option<&Origin>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         check_condition(self.condition, Some(&state), &self.row.key)?;
         let exists = state.head.take().is_some();
@@ -201,7 +220,7 @@ impl Round<'_, KeyState> {
         }
         Ok(Some(self.push_version(
             state,
-            (self.new_version(), None),
+            (self.new_version(), None, origin),
             InlineBody::None,
             Vec::new(),
         )))
@@ -274,7 +293,7 @@ impl Round<'_, KeyState> {
     pub(crate) fn push_version<R>(
         &self,
         mut state: KeyState,
-        (version, original_id): (Version, Option<&str>),
+        (version, original_id, origin): (Version, Option<&str>, Option<&Origin>),
         body: InlineBody,
         answer: Vec<u8>,
     ) -> Change<KeyState, R> {
@@ -293,6 +312,7 @@ impl Round<'_, KeyState> {
         state.set_predecessor(Some(before.predecessor_for(version)));
         state.record_write(before, version);
         state.set_original_id(original_id);
+        state.set_origin(origin);
         behind_rows(
             self.row,
             self.seen,

@@ -28,14 +28,11 @@ impl ObjectHandle<'_> {
             let object = VersionId::of_state(&found).zip(found.head.as_deref());
             let (name, before) = object.ok_or_else(|| self.missing(Some(&found), named))?;
             let mut head = before.clone();
-            Ok::<_, S3Error>((
-                name,
-                if change(&mut head)? {
-                    head
-                } else {
-                    before.clone()
-                },
-            ))
+            if !change(&mut head)? {
+                head = before.clone();
+            }
+            self.stamp_labels(&before.extensions, &mut head.extensions);
+            Ok::<_, S3Error>((name, head))
         };
         let operation = self.coordinator().operation(invocation);
         let edited = self.commit_edit(operation, condition, |edit| {

@@ -48,9 +48,9 @@ mod writers;
 pub use capability::{Capability, capabilities};
 pub use error::ReplicationError;
 pub use gate::{Gate, SITE_REMOTE, site_destination};
-pub use link::incarnation;
 pub use protocol::receive;
 pub use remotes::StoredRemote;
+pub use ringfort_objects::history::incarnation;
 
 use check_record::CheckRecord;
 use parking_lot::Mutex;

@@ -3,9 +3,9 @@
 use crate::line::promptly;
 use crate::remotes::Remote;
 use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
-use ringfort_catalog::{Bucket, Catalog};
+use ringfort_catalog::Bucket;
 use ringfort_objects::Objects;
-use ringfort_objects::history::destination_id;
+use ringfort_objects::history::{destination_id, incarnation};
 use ringfort_remote::{BucketVersioning, ObjectRef, RemoteError, RemoteStore};
 use ringfort_s3::replication::{
     INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
@@ -16,14 +16,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
-
-/// Identifies a bucket to those who replicate into it. It changes if the bucket is created again, or the cluster is recovered.
-#[must_use]
-pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
-    let layout = catalog.coordinator().layout();
-    let era = layout.map(|layout| layout.era).unwrap_or_default();
-    format!("{}.{}", bucket.reference.id, era.0)
-}
 
 /// A link whose destination has just answered.
 pub(crate) struct Link {

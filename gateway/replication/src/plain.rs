@@ -304,7 +304,9 @@ impl KeyTask<'_> {
         let held = object_lock::from_headers(&there.headers, 0).unwrap_or_default();
         let now_ms = self.link.objects.coordinator().environment().now_ms();
         let lock = running(
-            labels.keeping_hold(held, may_release).lock_after(held),
+            labels
+                .keeping_hold(held, may_release)
+                .lock_after(held, now_ms),
             now_ms,
         );
         let retention = lock.retention.filter(|it| Some(*it) != held.retention);
@@ -387,7 +389,7 @@ fn headers_of(
             "it has metadata that is not UTF-8, which only another Ringfort can receive",
         ));
     }
-    let lock = running(replica.labels.lock_after(Lock::default()), now_ms);
+    let lock = running(replica.labels.lock_after(Lock::default(), now_ms), now_ms);
     object_lock::write_headers(&lock, &mut headers);
     let escape = |text: &String| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
     let tags = replica.labels.tags.iter();

@@ -112,6 +112,7 @@ impl VersionPosition {
             id: VersionId::parse(&self.id)?,
             modified_ms: self.modified_ms,
             after: self.after,
+            merge: None,
         })
     }
 }

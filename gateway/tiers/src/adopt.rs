@@ -125,6 +125,7 @@ impl TierHandle<'_> {
             id,
             modified_ms,
             after: state.versions().newest.map(|it| it.id),
+            merge: None,
         };
         let ObjectHandle { bucket, key, .. } = self.object;
         let silent = self.tiers.objects.object(&FromBackup, bucket, key);

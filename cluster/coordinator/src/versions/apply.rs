@@ -35,8 +35,11 @@ pub enum Edited<R> {
 /// Why a proposal wrote nothing.
 enum NoWriteReason<R> {
     Unchanged(R),
-    NeedsIdsBelow(Ballot),
+    NeedsIdsBelow(Search),
 }
+
+/// The id below which an edit needs a listing, and the last insertion that it has seen.
+type Search = (Ballot, Option<Ballot>);
 
 /// An edit that was proposed. A later attempt may find that it was chosen.
 struct Attempt<R> {
@@ -135,7 +138,7 @@ impl Coordinator {
         });
     }
 
-    /// The inner error is the id below which the edit needs a listing.
+    /// The inner error is the listing that the edit needs.
     async fn propose_edit<R: Send>(
         &self,
         bucket: BucketRef,
@@ -143,7 +146,7 @@ impl Coordinator {
         operation: &OperationContext,
         listed: Option<&IdsBelow>,
         decide: &(impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Sync),
-    ) -> Result<Result<Edited<R>, Ballot>, WriteError> {
+    ) -> Result<Result<Edited<R>, Search>, WriteError> {
         let (mut attempts, mut was_in_place) = (BTreeMap::new(), false);
         let change = |seen: Seen<'_, KeyState>| {
             let (ballot, may_override) = (seen.ballot, self.may_override(seen.state));
@@ -160,7 +163,8 @@ impl Coordinator {
                 Ok(result) => result,
                 Err(Missing::Rows(rows)) => return Change::ReadRows(rows),
                 Err(Missing::IdsBelow(id)) => {
-                    return Change::Refuse(NoWriteReason::NeedsIdsBelow(id));
+                    let search = (id, edit.state().merges().inserted);
+                    return Change::Refuse(NoWriteReason::NeedsIdsBelow(search));
                 }
             };
             was_in_place |= edit.is_in_place;
@@ -265,11 +269,12 @@ impl Coordinator {
         &self,
         bucket: BucketRef,
         key: &RowKey,
-        from: Ballot,
+        (from, inserted): Search,
         limit: usize,
     ) -> Result<IdsBelow, ReadError> {
         let page = self.older_versions(bucket, &key.key, from, limit).await?;
         Ok(IdsBelow {
+            inserted,
             from,
             ids: page.iter().map(|(version, _)| version.id).collect(),
             is_complete: page.len() < limit,

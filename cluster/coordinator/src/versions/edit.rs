@@ -31,8 +31,10 @@ pub enum Missing {
     IdsBelow(Ballot),
 }
 
-/// The first ids that a listing found below `from`, newest first. Ids only grow, so no version can appear among them later.
+/// The first ids that a listing found below `from`, newest first. Only an insertion can add a version among them later.
 pub(super) struct IdsBelow {
+    /// The key's last insertion before the listing.
+    pub(super) inserted: Option<Ballot>,
     pub(super) from: Ballot,
     pub(super) ids: Vec<Ballot>,
     pub(super) is_complete: bool,
@@ -239,12 +241,17 @@ impl<'a> VersionEdit<'a> {
         };
         self.state.record_removal(&version, self.context.now_ms);
         let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
+        let mut merges = self.state.merges();
         let (promoted, predecessor) = if self.is_newest(id) {
             let next = self.second_newest()?.unwrap_or_default();
+            if let (Some(_), Some(replica)) = (version.origin(), version.original_id()) {
+                merges.withdraw(replica);
+            }
             let (promoted, predecessor) = (next.versions().newest, next.predecessor());
             let body = promoted.map(|it| self.body_of(it.id, &next)).transpose()?;
             self.body = body.map_or(InlineBody::None, InlineBody::New);
             self.state.set_original_id(next.original_id());
+            self.state.set_origin(next.origin().as_ref());
             self.state.head = next.head;
             (promoted, predecessor)
         } else {
@@ -254,6 +261,15 @@ impl<'a> VersionEdit<'a> {
         if let Some(earlier) = change.drops {
             overrides.remove(earlier);
         }
+        if change.next.newest.is_none() {
+            // Any extension would keep the tombstone from being collected.
+            if let Some(reserved) = std::mem::take(&mut merges).reserved {
+                overrides.remove(reserved);
+            }
+            let extensions = &mut self.state.extensions;
+            extensions.set_bytes(ExtensionTag::COPY_CURSORS, None);
+        }
+        self.state.set_merges(&merges);
         self.state.set_versions(change.next);
         self.state.set_overrides(overrides);
         self.state.set_predecessor(predecessor);
@@ -268,13 +284,37 @@ impl<'a> VersionEdit<'a> {
         Ok(Ok(()))
     }
 
+    /// Hides the row `id` until a version is inserted there. That ends an earlier reservation, whose row is then removed.
+    pub fn reserve(&mut self, id: Ballot) {
+        let (mut merges, mut overrides) = (self.state.merges(), self.state.overrides());
+        if let Some(abandoned) = merges.reserved.replace(id).filter(|it| *it != id) {
+            overrides.remove(abandoned);
+        }
+        self.state.set_merges(&merges);
+        self.state.set_overrides(overrides);
+        self.is_changed = true;
+    }
+
+    /// Replaces what the key records about its copies in other stores, unless it has no versions.
+    pub fn set_copy_cursors(&mut self, encoded: Vec<u8>) {
+        let (tag, has_versions) = (
+            ExtensionTag::COPY_CURSORS,
+            self.state.versions().newest.is_some(),
+        );
+        if has_versions && self.state.extensions.bytes(tag) != Some(encoded.as_slice()) {
+            self.state.extensions.set_bytes(tag, Some(encoded));
+            self.is_changed = true;
+        }
+    }
+
     /// The version that becomes current if the newest one is removed.
     ///
     /// # Errors
     /// What has not been read.
     pub fn second_newest(&mut self) -> Result<Option<KeyState>, Missing> {
         // Starting at the predecessor skips the tombstones of all versions that were removed in between.
-        let start = match self.state.predecessor() {
+        let inserted = self.state.merges().inserted;
+        let start = match self.state.predecessor().filter(|_| inserted.is_none()) {
             Some(predecessor) => predecessor.id,
             None => self.state.versions().newest.map(|newest| newest.id),
         };
@@ -287,7 +327,10 @@ impl<'a> VersionEdit<'a> {
         {
             return Ok(Some(version));
         }
-        let listed = self.context.listed.filter(|listed| start <= listed.from);
+        let listed = self
+            .context
+            .listed
+            .filter(|listed| start <= listed.from && listed.inserted == inserted);
         let listed = listed.ok_or(Missing::IdsBelow(start))?;
         let candidates = listed.ids.iter().copied().filter(|id| *id < start);
         self.prefetch(candidates.clone())?;

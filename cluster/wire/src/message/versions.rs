@@ -46,13 +46,18 @@ impl VersionsSummary {
 
 impl From<&KeyState> for VersionsSummary {
     fn from(state: &KeyState) -> Self {
+        let mut overrides = state.overrides().map(|head| AmendedSummary {
+            object: Some(head.into()),
+            owner: head.owner,
+        });
+        // To a listing, a row that does not count yet is like one that no longer does.
+        if let Some(reserved) = state.merges().reserved {
+            overrides.remove(reserved);
+        }
         Self {
             versions: state.versions(),
             original_id: state.original_id().map(str::to_owned),
-            overrides: state.overrides().map(|head| AmendedSummary {
-                object: Some(head.into()),
-                owner: head.owner,
-            }),
+            overrides,
         }
     }
 }

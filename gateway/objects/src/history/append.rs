@@ -13,6 +13,7 @@ use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::alias::Alias;
 use ringfort_types::manifest::{KeyState, ObjectHead};
+use ringfort_types::merge::Origin;
 
 /// The refusal if the history is not what the caller has read.
 pub(super) const OUTDATED: ErrorCode = ErrorCode::PreconditionFailed;
@@ -85,7 +86,7 @@ impl Mutation for Append<'_> {
                 Err(OUTDATED.into())
             };
         }
-        match self.is_duplicate(&state, round) {
+        match self.is_unwanted(&state, round) {
             Ok(false) => self.write(state, round).map(Some),
             Ok(true) => Err(OUTDATED.into()),
             Err(alias) => Ok(Some(Change::ReadRows(vec![alias]))),
@@ -105,11 +106,15 @@ impl Mutation for Append<'_> {
 }
 
 impl Append<'_> {
-    fn original_id(&self) -> Option<&str> {
+    pub(super) fn original_id(&self) -> Option<&str> {
         match &self.version.id {
             VersionId::Id(id) if self.keeps_id => Some(id),
             VersionId::Id(_) | VersionId::Null => None,
         }
+    }
+
+    pub(super) fn origin(&self) -> Option<&Origin> {
+        self.version.merge.as_ref().map(|it| &it.origin)
     }
 
     /// Whether an earlier try or a rival has appended this very version.
@@ -123,25 +128,38 @@ impl Append<'_> {
                 == self.object.as_ref().map(|it| &it.head.etag)
     }
 
-    /// Whether a version of the key has this id. The error is the row that tells.
-    fn is_duplicate(&self, state: &KeyState, round: &Round<'_, KeyState>) -> Result<bool, RowRead> {
+    /// Whether a version of the key has this id, or a client has withdrawn it. The error is the row that tells.
+    pub(super) fn is_unwanted(
+        &self,
+        state: &KeyState,
+        round: &Round<'_, KeyState>,
+    ) -> Result<bool, RowRead> {
         let Some(original_id) = self.original_id() else {
             return Ok(false);
         };
-        if state.original_id() == Some(original_id) {
+        let merges = state.merges();
+        let may_return = self.version.merge.as_ref().is_none_or(|it| it.may_return);
+        if state.original_id() == Some(original_id)
+            || (!may_return && merges.has_withdrawn(original_id))
+        {
             return Ok(true);
         }
-        if state.predecessor().is_none_or(|older| older.id.is_none()) {
+        if merges.inserted.is_none() && state.predecessor().is_none_or(|older| older.id.is_none()) {
             return Ok(false);
         }
-        let id = Alias::row_for(original_id);
-        let alias = round.seen.rows.iter().find(|row| row.id == id);
-        let alias = alias.ok_or(RowRead {
-            id,
-            body: BodyNeed::None,
-        })?;
-        let aliased = alias.state.as_ref().and_then(KeyState::aliased_version);
-        Ok(aliased.is_some_and(|version| state.counts_row(version)))
+        let read = |id| {
+            let row = round.seen.rows.iter().find(|row| row.id == id);
+            let body = BodyNeed::None;
+            row.map(|it| it.state.as_ref()).ok_or(RowRead { id, body })
+        };
+        let aliased = read(Alias::row_for(original_id))?.and_then(KeyState::aliased_version);
+        // An abandoned insertion leaves an alias that leads nowhere.
+        match aliased.filter(|version| state.counts_row(*version)) {
+            Some(version) => {
+                Ok(read(version)?.and_then(KeyState::original_id) == Some(original_id))
+            }
+            None => Ok(false),
+        }
     }
 
     fn write<R>(
@@ -170,6 +188,11 @@ impl Append<'_> {
             (head.version, head.modified_ms) = (version.id, version.made_ms);
             body = object.inline_body();
         }
-        Ok(round.push_version(state, (version, self.original_id()), body, Vec::new()))
+        Ok(round.push_version(
+            state,
+            (version, self.original_id(), self.origin()),
+            body,
+            Vec::new(),
+        ))
     }
 }

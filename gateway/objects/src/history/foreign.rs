@@ -1,5 +1,6 @@
 //! A version as another store describes it, and whether a body matches that description. Pure.
 
+use super::LabelStamps;
 use crate::limits::OBJECT_BYTES_MAX;
 use bytes::Bytes;
 use futures_util::stream::BoxStream;
@@ -13,6 +14,8 @@ use ringfort_s3::names::VersionId;
 use ringfort_s3::payload::BodyDigests;
 use ringfort_s3::stored_checksums::{to_algorithm, to_type};
 use ringfort_types::manifest::{Extensions, StoredChecksum};
+use ringfort_types::merge::Origin;
+use serde::{Deserialize, Serialize};
 
 const PARTS_MAX: u16 = 10_000;
 const ETAG_BYTES_MAX: usize = 128;
@@ -28,7 +31,36 @@ pub struct ForeignVersion {
     pub modified_ms: u64,
     /// The position of the version that must still be the newest; `None`: the key must have no versions.
     pub after: Option<Ballot>,
+    /// Set by a Ringfort that merges histories.
+    pub merge: Option<Box<Merge>>,
 }
+
+/// What a Ringfort that merges histories adds to a version's place. Its layout is sent between clusters.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub struct Merge {
+    /// Where the version comes from. The sender is the last site.
+    pub origin: Origin,
+    /// Those of its labels.
+    pub stamps: LabelStamps,
+    /// Set if it goes below other versions. The newest version is then no condition.
+    pub insertion: Option<Insertion>,
+    /// Whether an operator has asked for it, so that it returns even if it was deleted for good.
+    pub may_return: bool,
+}
+
+/// A place below the newest version.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct Insertion {
+    /// The position of the version before it.
+    pub below: Option<Ballot>,
+    /// That of the version after it.
+    pub above: Ballot,
+    /// The position that must still be the key's last insertion. So a delayed request changes nothing.
+    pub after: Option<Ballot>,
+}
+
+#[cfg(test)]
+ringfort_pins::pin!("replication-merge", types: [Merge]);
 
 /// Everything about an object except its bytes.
 #[derive(Clone, Default)]

@@ -250,6 +250,9 @@ impl HistoryHandle<'_> {
         mut append: Append<'_>,
         chunks: PendingChunks,
     ) -> Result<Ballot, AppendError<E>> {
+        if let Some(place) = append.version.merge.as_ref().and_then(|it| it.insertion) {
+            return Ok(self.0.insert(append, place, chunks).await?);
+        }
         let owner = append.object.as_ref().map(|object| object.head.owner);
         match self.0.commit_owned(owner, &mut append, chunks).await {
             Ok(Proposed::Written { ballot, .. }) => Ok(ballot),

@@ -1,28 +1,37 @@
 //! A key's versions as a history that can be made equal to another store's (DESIGN 4.24).
 //!
-//! A history grows only at its newest end. An importer never reloads a bucket that has changed, so raising its generation stops
-//! every importer that began before.
+//! An imported history grows only at its newest end. An importer never reloads a bucket that has changed, so raising its generation
+//! stops every importer that began before.
 
 mod append;
+mod cursor;
 mod foreign;
 mod handle;
+mod insert;
 mod list;
+mod order;
 mod pieces;
 mod receive;
 mod replica;
 mod selection;
 mod send;
+mod stamps;
 #[cfg(test)]
 mod tests;
 mod transfer;
 mod verification;
 
-pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion};
+pub use cursor::{CopyCursor, CopyTop, DoubtfulWrite};
+pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion, Insertion, Merge};
 pub use handle::HistoryHandle;
 pub use list::{HistoryEntry, HistoryPage, KeyHistory};
+pub use order::{Clocks, Dated};
 pub use pieces::{PieceStatus, UNITS_MAX, WHOLE_BYTES};
 pub use replica::{
     ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState, short_digest,
 };
-pub use selection::{Candidate, awaits_replication, destination_id, replication_status};
+pub use selection::{
+    Candidate, awaits_replication, destination_id, incarnation, replication_status, site_id,
+};
+pub use stamps::{LabelMerge, LabelStamps, Stamp, TagsThere};
 pub(crate) use verification::Verifications;

@@ -5,8 +5,8 @@
 use super::append::Append;
 use super::pieces::is_customers;
 use super::{
-    AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, ReplicaBody,
-    ReplicaLabels, ReplicaObject, ReplicationState,
+    AppendError, ForeignObject, ForeignPart, ForeignVersion, HistoryHandle, LabelMerge,
+    ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState,
 };
 use crate::{BodySource, NewObject, ObjectHandle, PendingChunks};
 use bytes::Bytes;
@@ -105,7 +105,7 @@ impl ObjectHandle<'_> {
             state.revision = revision.wrapping_add(1);
             state.store(&mut head.extensions);
             let labels = labels.keeping_hold(lock(&head.extensions), may_release);
-            labels.apply(&mut head.extensions);
+            labels.apply(&mut head.extensions, self.now_ms());
             Ok(true)
         });
         match changed.await {
@@ -113,6 +113,40 @@ impl ObjectHandle<'_> {
             Err(OperationError::Refused(error)) if error.status() == 404 => Ok(None),
             Err(error) => Err(error),
         }
+    }
+
+    /// Merges another site's labels into a version's. Safe to repeat and to delay. Returns whether the version exists.
+    ///
+    /// # Errors
+    /// As [`Self::receive_labels`].
+    #[boxed]
+    pub async fn merge_labels(
+        &self,
+        id: &VersionId,
+        merge: &LabelMerge,
+    ) -> Result<bool, OperationError> {
+        self.check_labels(&merge.labels, encode(&merge.stamps).len())?;
+        let (now_ms, is_two_way) = (self.now_ms(), self.is_replicated());
+        let changed = self.relabel(Some(id), &WriteCondition::None, None, |head| {
+            Ok(merge.apply(&mut head.extensions, now_ms, is_two_way))
+        });
+        match changed.await {
+            Ok(_) => Ok(true),
+            Err(OperationError::Refused(error)) if error.status() == 404 => Ok(false),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Whether a rule sends this key to another store, which may be the one that sends it here.
+    #[must_use]
+    pub fn is_replicated(&self) -> bool {
+        let mut rules = self
+            .bucket
+            .settings
+            .replication
+            .iter()
+            .flat_map(|it| &it.rules);
+        rules.any(|it| it.is_enabled && it.covers(self.key.as_str()))
     }
 
     /// Appends a copy of a version that was written here, and that an older replica at `after` has hidden. The copy has its date
@@ -143,6 +177,7 @@ impl ObjectHandle<'_> {
             id,
             modified_ms: found.made_ms,
             after: Some(after),
+            merge: None,
         };
         let append = Append {
             version: &version,
@@ -154,9 +189,13 @@ impl ObjectHandle<'_> {
     }
 
     /// A null version would replace the one that the key has, whatever its lock. None can appear later: versioning is enabled, and
-    /// the append names the newest version.
+    /// the append names the newest version. An insertion checks this itself.
     async fn check_null_is_free(&self, version: &ForeignVersion) -> Result<(), OperationError> {
-        if version.id == VersionId::Null {
+        let is_inserted = version
+            .merge
+            .as_ref()
+            .is_some_and(|it| it.insertion.is_some());
+        if version.id == VersionId::Null && !is_inserted {
             let versions = self.state().await?.versions();
             if versions.null_version().is_some() || versions.newest.map(|it| it.id) != version.after
             {
@@ -205,7 +244,10 @@ impl ObjectHandle<'_> {
         if let Some(class) = class.transpose()?.flatten() {
             labels::set_storage_class(&mut extensions, class);
         }
-        replica.labels.apply(&mut extensions);
+        replica.labels.apply(&mut extensions, self.now_ms());
+        if let Some(merge) = &version.merge {
+            merge.stamps.store(&mut extensions);
+        }
         let locked = self.with_default_retention(lock(&extensions), version.modified_ms);
         set_lock(&mut extensions, &locked);
         let state = ReplicationState {
@@ -230,7 +272,7 @@ impl ObjectHandle<'_> {
         if encode(labels).len() + other_bytes > LABEL_BYTES_MAX {
             return Err(ErrorCode::MetadataTooLarge.into());
         }
-        if self.bucket.lock.is_none() && labels.lock_after(Lock::default()) != Lock::default() {
+        if self.bucket.lock.is_none() && labels.lock_after(Lock::default(), 0) != Lock::default() {
             return Err(object_lock::refuse_unlocked_bucket());
         }
         Ok(())

@@ -1,5 +1,6 @@
 //! Versions as they travel between two Ringforts, and what an object records about its replication (DESIGN 4.26). Pure.
 
+use super::LabelStamps;
 use ringfort_ring::register::lock::{Lock, Mode, Retention};
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_types::extensions::{Extension, encode};
@@ -63,6 +64,9 @@ pub struct ReplicaLabels {
     pub retention: Option<Retention>,
     /// Its legal hold.
     pub legal_hold: Option<bool>,
+    /// Sent apart from the rest, and only to a Ringfort that merges labels.
+    #[serde(skip)]
+    pub stamps: LabelStamps,
 }
 
 impl ReplicaLabels {
@@ -77,13 +81,18 @@ impl ReplicaLabels {
             tags: labels::tags(extensions),
             retention,
             legal_hold,
+            stamps: LabelStamps::of(extensions),
         }
     }
 
-    /// Differs if they do. It is stored. Its lowest bit says whether the legal hold is on.
+    /// Differs if they or their stamps do. It is stored. Its lowest bit says whether the legal hold is on.
     #[must_use]
     pub fn digest(&self) -> u64 {
-        (short_digest(&encode(self)) << 1) | u64::from(self.legal_hold == Some(true))
+        let mut bytes = encode(self);
+        if self.stamps != LabelStamps::default() {
+            bytes.extend(encode(&self.stamps));
+        }
+        (short_digest(&bytes) << 1) | u64::from(self.legal_hold == Some(true))
     }
 
     /// Stands for the digest `known` while these labels may or may not have replaced those. It equals no digest.
@@ -108,31 +117,34 @@ impl ReplicaLabels {
         }
     }
 
-    /// The lock of a copy that had `held`. Replication never weakens a retention, not even one in governance mode.
+    /// The lock of a copy that had `held`: the later date, and the stricter mode of the retentions that still run. Replication never
+    /// weakens a retention, not even one in governance mode.
     #[must_use]
-    pub fn lock_after(&self, held: Lock) -> Lock {
-        let is_as_strong = |next: &Retention| {
-            held.retention.is_none_or(|held| {
-                next.until_ms >= held.until_ms
-                    && (next.mode == Mode::Compliance || held.mode == Mode::Governance)
-            })
-        };
+    pub fn lock_after(&self, held: Lock, now_ms: u64) -> Lock {
+        let both = [self.retention, held.retention].into_iter().flatten();
+        let is_strict = |it: &Retention| it.mode == Mode::Compliance;
+        let mut retention = both.clone().max_by_key(|it| (it.until_ms, is_strict(it)));
+        if let Some(later) = &mut retention
+            && both.filter(is_strict).any(|it| it.until_ms > now_ms)
+        {
+            later.mode = Mode::Compliance;
+        }
         Lock {
-            retention: self.retention.filter(is_as_strong).or(held.retention),
+            retention,
             legal_hold: self.legal_hold.or(held.legal_hold),
         }
     }
 
     /// Gives an object these labels, in such a way that they are not sent on.
-    pub(super) fn apply(&self, extensions: &mut Extensions) {
+    pub(super) fn apply(&self, extensions: &mut Extensions, now_ms: u64) {
         let before = Self::of(extensions).digest();
         labels::set_tags(extensions, &self.tags);
-        set_lock(extensions, &self.lock_after(lock(extensions)));
+        set_lock(extensions, &self.lock_after(lock(extensions), now_ms));
         let (after, mut state) = (Self::of(extensions), ReplicationState::of(extensions));
         let delivered = state.deliveries.iter_mut().map(|it| &mut it.labels);
         for digest in delivered.chain([&mut state.received]).flatten() {
             // A lock that was set here, and that the sender lacks, must still be sent.
-            if *digest == before || after == *self {
+            if *digest == before || encode(&after) == encode(self) {
                 *digest = after.digest();
             }
         }
@@ -206,24 +218,26 @@ mod tests {
     fn a_replicated_retention_only_grows_stronger() {
         let retention = |mode, until_ms| Some(Retention { mode, until_ms });
         let (soft, hard) = (Mode::Governance, Mode::Compliance);
-        for (held, sent, is_taken) in [
-            (None, retention(soft, 1), true),
-            (retention(soft, 5), retention(hard, 5), true),
-            (retention(hard, 5), retention(hard, 6), true),
-            (retention(soft, 5), retention(soft, 4), false),
-            (retention(soft, 5), None, false),
-            (retention(hard, 5), retention(soft, 9), false),
+        for (held, sent, merged) in [
+            (None, retention(soft, 1), retention(soft, 1)),
+            (retention(soft, 5), retention(hard, 5), retention(hard, 5)),
+            (retention(hard, 5), retention(hard, 6), retention(hard, 6)),
+            (retention(soft, 5), retention(soft, 4), retention(soft, 5)),
+            (retention(soft, 5), None, retention(soft, 5)),
+            (retention(hard, 5), retention(soft, 9), retention(hard, 9)),
+            (retention(soft, 9), retention(hard, 5), retention(hard, 9)),
+            (retention(hard, 2), retention(soft, 9), retention(soft, 9)),
         ] {
             let labels = ReplicaLabels {
-                tags: Tags::new(),
                 retention: sent,
-                legal_hold: None,
+                ..ReplicaLabels::of(&Extensions::new())
             };
-            let after = labels.lock_after(Lock {
+            let held = Lock {
                 retention: held,
                 legal_hold: Some(true),
-            });
-            assert_eq!(after.retention, if is_taken { sent } else { held });
+            };
+            let after = labels.lock_after(held, 3);
+            assert_eq!(after.retention, merged);
             assert_eq!(after.legal_hold, Some(true));
         }
     }

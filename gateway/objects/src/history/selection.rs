@@ -1,13 +1,28 @@
-//! Which versions a bucket's replication rules select, and whether they have arrived. Pure.
+//! Which versions a bucket's replication rules select, and whether they have arrived.
 
 use super::{ReplicaLabels, ReplicationState, short_digest};
 use crate::object_encryption;
-use ringfort_catalog::Bucket;
+use ringfort_catalog::{Bucket, Catalog};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_s3::replication::{Replication, ReplicationDestination, ReplicationRule};
 use ringfort_types::labels;
 use ringfort_types::manifest::ObjectHead;
+use ringfort_types::merge::SiteId;
+
+/// Identifies a bucket to those who replicate into it. It changes if the bucket is created again, or the cluster is recovered.
+#[must_use]
+pub fn incarnation(catalog: &Catalog, bucket: &Bucket) -> String {
+    let layout = catalog.coordinator().layout();
+    let era = layout.map(|layout| layout.era).unwrap_or_default();
+    format!("{}.{}", bucket.reference.id, era.0)
+}
+
+/// Identifies an incarnation in the state of a version.
+#[must_use]
+pub fn site_id(incarnation: &str) -> SiteId {
+    SiteId(short_digest(incarnation.as_bytes()))
+}
 
 /// Identifies a destination in the state of an object.
 #[must_use]

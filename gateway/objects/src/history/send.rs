@@ -1,7 +1,7 @@
 //! Reads a version for replication, and records what became of it.
 
 use super::pieces::is_customers;
-use super::{ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState};
+use super::{CopyCursor, ReplicaBody, ReplicaLabels, ReplicaObject, ReplicationState};
 use crate::{KeyUse, ObjectHandle, ObjectVersion, object_encryption, stored_chunks};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyStream, export_chunks};
@@ -97,8 +97,22 @@ impl ObjectHandle<'_> {
         position: Ballot,
         change: impl Fn(&mut ReplicationState) + Send + Sync,
     ) -> Result<(), OperationError> {
+        self.record_copy(position, change, None).await
+    }
+
+    /// Does the same, and replaces the key's cursor for one destination in the same proposal.
+    pub async fn record_copy(
+        &self,
+        position: Ballot,
+        change: impl Fn(&mut ReplicationState) + Send + Sync,
+        cursor: Option<&CopyCursor>,
+    ) -> Result<(), OperationError> {
         let operation = self.coordinator().operation(None);
         let edited = self.commit_edit(operation, &WriteCondition::None, |edit| {
+            if let Some(cursor) = cursor {
+                let encoded = cursor.encode_with_others(edit.state(), self.bucket);
+                edit.set_copy_cursors(encoded);
+            }
             edit.prefetch_to_amend(position)?;
             let Some(mut head) = edit.version(position)?.and_then(|state| state.head) else {
                 return Ok(());

@@ -72,6 +72,7 @@ fn version(id: &str, after: Option<Ballot>) -> ForeignVersion {
         id: VersionId::parse(id).unwrap(),
         modified_ms: 5,
         after,
+        merge: None,
     }
 }
 

@@ -231,6 +231,7 @@ fn pages_hold_whole_histories() {
                     id: VersionId::Id(number.to_string()),
                     modified_ms: 1,
                     after,
+                    merge: None,
                 };
                 after = Some(store.history().append_marker::<()>(&version).await.unwrap());
             }

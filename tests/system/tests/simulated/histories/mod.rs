@@ -142,6 +142,7 @@ impl Store {
             id: VersionId::parse(id).unwrap(),
             modified_ms,
             after,
+            merge: None,
         }
     }
 

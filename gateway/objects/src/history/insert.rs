@@ -1,0 +1,161 @@
+//! Inserts a late replica below the versions that are newer, so that it is never current (DESIGN 4.26).
+//!
+//! The key's value keeps its newest version throughout. The first proposal reserves an id, and the second writes the row and lets it
+//! count. If the second never comes, the key's next reservation removes the row.
+
+use super::append::{Append, OUTDATED};
+use super::{AppendError, Insertion};
+use crate::hidden_upload::end_hidden_upload;
+use crate::multipart::state::unchanged_body;
+use crate::quota::UsageDelta;
+use crate::{Mutation, NewObject, ObjectHandle, PendingChunks, Round};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Change, InlineBody, inserted_rows};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::versions::{Version, Versions};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::names::VersionId;
+use ringfort_types::alias::Alias;
+use ringfort_types::manifest::{BodyOwner, KeyState};
+use ringfort_types::merge::id_between;
+use ringfort_types::versions::Predecessor;
+use ringfort_wire::task::boxed;
+
+struct Insert<'a> {
+    replica: Append<'a>,
+    place: Insertion,
+    id: Ballot,
+}
+
+impl ObjectHandle<'_> {
+    /// Returns the replica's position.
+    #[boxed]
+    pub(super) async fn insert(
+        &self,
+        replica: Append<'_>,
+        place: Insertion,
+        chunks: PendingChunks,
+    ) -> Result<Ballot, OperationError> {
+        let owner = replica.object.as_ref().map(|it| it.head.owner);
+        let reserved = self.reserve(place).await;
+        if let (Err(_), Some(owner @ BodyOwner::Upload(_))) = (&reserved, owner) {
+            self.abort(owner).await;
+        }
+        let mut insert = Insert {
+            replica,
+            place,
+            id: reserved?,
+        };
+        self.commit_owned(owner, &mut insert, chunks).await?;
+        Ok(insert.id)
+    }
+
+    async fn reserve(&self, place: Insertion) -> Result<Ballot, OperationError> {
+        let random = self.coordinator().environment().random_below(u64::MAX);
+        let no_room = || AppendError::Invalid("its place is not between two versions".to_owned());
+        let id = id_between(place.below, place.above, random).ok_or_else(no_room)?;
+        let operation = self.coordinator().operation(None);
+        let reserved = self.commit_edit(operation, &WriteCondition::None, |edit| {
+            // Reserving the id of a version would hide it. `Insert` finds that nothing was reserved.
+            if is_open(edit.state(), place, id) && edit.version(id)?.is_none() {
+                edit.reserve(id);
+            }
+            Ok(())
+        });
+        reserved.await?;
+        Ok(id)
+    }
+}
+
+/// Whether the key has had no other insertion since the sender looked, and still has a version above this one.
+fn is_open(state: &KeyState, place: Insertion, id: Ballot) -> bool {
+    state.merges().inserted == place.after && state.versions().counts_row(id)
+}
+
+impl Mutation for Insert<'_> {
+    type State = KeyState;
+
+    fn needs_quota(&self) -> bool {
+        self.replica.object.is_some()
+    }
+
+    fn apply<R>(
+        &self,
+        round: &Round<'_, KeyState>,
+    ) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        let state = round.seen.state.cloned().unwrap_or_default();
+        // The tombstone of an alias may still be on its way, at a later ballot than this proposal's.
+        let alias = self.replica.original_id().map(Alias::row_for);
+        let is_free = match alias {
+            Some(row) => state.removed_aliases().iter().all(|it| it.row != row),
+            None => state.versions().null_version().is_none(),
+        };
+        let is_reserved = state.merges().reserved == Some(self.id);
+        if !(is_free && is_reserved && is_open(&state, self.place, self.id)) {
+            return Err(OUTDATED.into());
+        }
+        match self.replica.is_unwanted(&state, round) {
+            Ok(false) => self.write(state, round).map(Some),
+            Ok(true) => Err(OUTDATED.into()),
+            Err(row) => Ok(Some(Change::ReadRows(vec![row]))),
+        }
+    }
+}
+
+impl Insert<'_> {
+    fn write<R>(
+        &self,
+        mut state: KeyState,
+        round: &Round<'_, KeyState>,
+    ) -> Result<Change<KeyState, R>, S3Error> {
+        let object = self.replica.object.as_ref();
+        let version = Version {
+            id: self.id,
+            is_null: self.replica.version.id == VersionId::Null,
+            made_ms: self.replica.version.modified_ms,
+        };
+        if let Some(NewObject { head, .. }) = object {
+            end_hidden_upload(&mut state, head.owner)?;
+            round
+                .reservation
+                .reserve(UsageDelta::of_object(head.size))?;
+        }
+        let (mut merges, mut versions) = (state.merges(), state.versions());
+        (merges.reserved, merges.inserted) = (None, Some(self.id));
+        versions.null = versions.null.or(version.is_null.then_some(self.id));
+        state.set_merges(&merges);
+        state.note_versions(versions);
+        state.record_arrival(version);
+        let body = object.map_or(InlineBody::None, NewObject::inline_body);
+        Ok(Change::WriteBehind {
+            rows: inserted_rows(round.row, (self.id, &self.row_state(version)), body),
+            is_in_place: false,
+            needs_room: object.is_some(),
+            then: Box::new(Change::Write {
+                body: unchanged_body(&state),
+                state,
+                answer: Vec::new(),
+            }),
+        })
+    }
+
+    fn row_state(&self, version: Version) -> KeyState {
+        let mut row = KeyState::default();
+        if let Some(object) = &self.replica.object {
+            let head = row.head.insert(Box::new(object.head.clone()));
+            (head.version, head.modified_ms) = (version.id, version.made_ms);
+        }
+        row.set_versions(Versions {
+            newest: Some(version),
+            ..Versions::default()
+        });
+        row.set_predecessor(Some(Predecessor {
+            id: self.place.below,
+            replaced_ms: version.made_ms,
+        }));
+        row.set_original_id(self.replica.original_id());
+        row.set_origin(self.replica.origin());
+        row
+    }
+}

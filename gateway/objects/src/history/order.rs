@@ -1,0 +1,110 @@
+//! Which of two changes is the later, if they were made at two sites and neither knew of the other. Pure.
+//!
+//! Only dates can tell, and a site's clock may be wrong. So the sender measures how far the clocks differ now.
+
+/// Clocks that differ by less count as equal, so that both sides compare the same numbers.
+const SKEW_MS_MIN: u64 = 1_000;
+/// A date that is further ahead of its clock was given by a clock that has been corrected since.
+const AHEAD_MS_MAX: u64 = 5_000;
+
+/// A change, by its date.
+#[derive(Clone, Copy, Debug)]
+pub struct Dated<'a> {
+    /// In milliseconds since 1970.
+    pub at_ms: u64,
+    /// Decides between equal dates.
+    pub name: &'a [u8],
+    /// Whether the site that holds it has dated it. Otherwise that site's clock says nothing about it.
+    pub is_own: bool,
+}
+
+/// The clocks of a sender and a receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Clocks {
+    /// How far the receiver's is ahead.
+    pub skew_ms: i64,
+    /// The receiver's time.
+    pub receiver_ms: u64,
+}
+
+impl Clocks {
+    /// The receiver has told its time between two readings of the sender's clock.
+    #[must_use]
+    pub fn measure((asked_ms, answered_ms): (u64, u64), receiver_ms: u64) -> Self {
+        let error_ms = asked_ms.abs_diff(answered_ms) / 2 + SKEW_MS_MIN;
+        let skew_ms = receiver_ms.checked_signed_diff(asked_ms.midpoint(answered_ms));
+        Self {
+            skew_ms: skew_ms
+                .filter(|it| it.unsigned_abs() > error_ms)
+                .unwrap_or(0),
+            receiver_ms,
+        }
+    }
+
+    /// Whether what the receiver holds stays on top of what the sender brings.
+    ///
+    /// A receiver that sends nothing back keeps its own change in any doubt. Two sites that send to each other have to agree, so
+    /// there the likelier order decides.
+    #[must_use]
+    pub fn keeps(self, held: Dated<'_>, sent: Dated<'_>, is_two_way: bool) -> bool {
+        let skew_ms = if sent.is_own { self.skew_ms } else { 0 };
+        let corrected_ms = sent.at_ms.saturating_add_signed(skew_ms);
+        let is_after = |sent_ms| (held.at_ms, held.name) > (sent_ms, sent.name);
+        let is_misdated = |at_ms| at_ms > self.receiver_ms.saturating_add(AHEAD_MS_MAX);
+        if held.is_own && !is_two_way {
+            return is_after(corrected_ms) || is_after(sent.at_ms) || is_misdated(corrected_ms);
+        }
+        // While the clocks differ, a site's own write may have taken over the date of the other's.
+        let trusts_clock = self.skew_ms == 0 || !held.is_own;
+        if trusts_clock && is_misdated(held.at_ms) != is_misdated(corrected_ms) {
+            return is_misdated(corrected_ms);
+        }
+        is_after(corrected_ms)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const DAY: i64 = 86_400_000;
+    const NOW: u64 = 1_000 * DAY.unsigned_abs();
+
+    /// Each site is the age of its write, and its clock's error then and now.
+    fn keeps(receiver: [i64; 3], sender: [i64; 3], is_two_way: bool) -> bool {
+        let dated = |[age, error, _]: [i64; 3]| Dated {
+            at_ms: NOW.saturating_add_signed(error - age),
+            name: &[],
+            is_own: true,
+        };
+        let [receiver_ms, sender_ms] =
+            [receiver, sender].map(|it| NOW.saturating_add_signed(it[2]));
+        let clocks = Clocks::measure((sender_ms - 20, sender_ms + 20), receiver_ms);
+        clocks.keeps(dated(receiver), dated(sender), is_two_way)
+    }
+
+    #[test]
+    fn the_later_write_wins_whichever_clock_is_wrong() {
+        let errors = [(0, 0), (DAY, DAY), (-DAY, -DAY), (DAY, 0)];
+        for (then, now) in errors {
+            let (earlier, later) = ([9_000, then, now], [3_000, 0, 0]);
+            assert!(
+                keeps(later, earlier, false) && keeps(later, earlier, true),
+                "{then} {now}"
+            );
+            assert!(!keeps(earlier, later, true), "{then} {now}");
+        }
+        for error in [0, DAY, -DAY] {
+            let (earlier, later) = ([9_000, 0, 0], [3_000, error, error]);
+            assert!(keeps(later, earlier, false) && keeps(later, earlier, true));
+            assert!(!keeps(earlier, later, true));
+        }
+    }
+
+    #[test]
+    fn a_receiver_that_only_receives_keeps_its_write_in_doubt() {
+        assert!(keeps([3_000, 0, DAY], [9_000, 0, 0], false));
+        assert!(keeps([3_000, 0, 0], [9_000, 0, -DAY], false));
+        assert!(!keeps([9_000, 0, 0], [3_000, 0, 0], false));
+    }
+}

@@ -1,0 +1,339 @@
+//! Orders the changes of a version's tags and legal hold between sites (DESIGN 4.26).
+//!
+//! A stamp is a version vector, so it tells without a clock whether one change knew of the other. If neither did, the later tags win,
+//! and a hold stays.
+
+use super::{Clocks, Dated, ReplicaLabels, ReplicationState, incarnation, short_digest, site_id};
+use crate::ObjectHandle;
+use ringfort_s3::operation::Operation;
+use ringfort_types::extensions::{Extension, encode};
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::labels::{self, Tags};
+use ringfort_types::locks::{lock, set_lock};
+use ringfort_types::manifest::Extensions;
+use ringfort_types::merge::SiteId;
+use serde::{Deserialize, Serialize};
+
+const TAG_STAMP: Extension<Stamp> = Extension::new(ExtensionTag::TAG_STAMP);
+const HOLD_STAMP: Extension<Stamp> = Extension::new(ExtensionTag::HOLD_STAMP);
+/// Digests of the tags that the object has had since all destinations were last up to date.
+const EARLIER_TAGS: Extension<Vec<u64>> = Extension::new(ExtensionTag::EARLIER_TAGS);
+
+#[cfg(test)]
+ringfort_pins::pin!("replication-stamps", types: [LabelMerge], extensions: [TAG_STAMP, HOLD_STAMP, EARLIER_TAGS]);
+
+/// A stamp forgets the site that made no change for longest. That site's changes then seem concurrent.
+const SITES_MAX: usize = 8;
+const EARLIER_MAX: usize = 16;
+
+/// Which changes a label has seen. It is empty until the first.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Stamp {
+    /// The number of each site's last change, highest first.
+    seen: Vec<(u64, SiteId)>,
+    /// The date of the change that has set the label.
+    at_ms: u64,
+}
+
+impl Stamp {
+    fn advance(&mut self, site: SiteId, now_ms: u64) {
+        let highest = self.seen.iter().map(|it| it.0).max().unwrap_or(0);
+        self.include(&[(highest.saturating_add(1), site)]);
+        self.at_ms = now_ms;
+    }
+
+    fn include(&mut self, changes: &[(u64, SiteId)]) {
+        self.seen.extend(changes);
+        self.seen
+            .sort_by(|one, other| (one.1, other.0).cmp(&(other.1, one.0)));
+        self.seen.dedup_by_key(|it| it.1);
+        self.seen.sort_by(|one, other| other.cmp(one));
+        self.seen.truncate(SITES_MAX);
+    }
+
+    fn has_seen(&self, other: &Self) -> bool {
+        let is_seen = |change: &(u64, SiteId)| {
+            self.seen
+                .iter()
+                .any(|it| it.1 == change.1 && it.0 >= change.0)
+        };
+        other.seen.iter().all(is_seen)
+    }
+
+    fn follows(&self, other: &Self) -> bool {
+        self.has_seen(other) && !other.has_seen(self)
+    }
+
+    fn join(&mut self, sent: &Self, is_taken: bool) {
+        self.include(&sent.seen);
+        if is_taken {
+            self.at_ms = sent.at_ms;
+        }
+    }
+}
+
+/// The stamps of a version's labels. A retention needs none, because it only grows.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LabelStamps {
+    tags: Stamp,
+    hold: Stamp,
+}
+
+impl LabelStamps {
+    pub(super) fn of(extensions: &Extensions) -> Self {
+        let read = |key| extensions.get(key).ok().flatten().unwrap_or_default();
+        Self {
+            tags: read(TAG_STAMP),
+            hold: read(HOLD_STAMP),
+        }
+    }
+
+    pub(super) fn store(&self, extensions: &mut Extensions) {
+        for (key, stamp) in [(TAG_STAMP, &self.tags), (HOLD_STAMP, &self.hold)] {
+            let mut bounded = stamp.clone();
+            bounded.include(&[]);
+            extensions.set(key, Some(&bounded).filter(|it| !it.seen.is_empty()));
+        }
+    }
+}
+
+/// A version's labels at another site. Its layout is sent between clusters.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LabelMerge {
+    /// The labels.
+    pub labels: ReplicaLabels,
+    /// Their stamps.
+    pub stamps: LabelStamps,
+    /// How far the receiver's clock is ahead of the sender's.
+    pub skew_ms: i64,
+    /// Whether a legal hold without a stamp may have come from the sender.
+    pub may_release: bool,
+    /// Whether the receiver's version came from the sender, so that these labels need not go back.
+    pub is_from_source: bool,
+}
+
+impl LabelMerge {
+    /// Returns whether anything has changed.
+    pub(super) fn apply(&self, extensions: &mut Extensions, now_ms: u64, is_two_way: bool) -> bool {
+        let (before, held) = (ReplicaLabels::of(extensions), extensions.clone());
+        let (mut stamps, mut locked) = (
+            before.stamps.clone(),
+            self.labels.lock_after(lock(extensions), now_ms),
+        );
+        let (takes_tags, takes_hold) = (
+            self.takes_tags(&before, now_ms, is_two_way),
+            self.takes_hold(&before),
+        );
+        if takes_tags {
+            labels::set_tags(extensions, &self.labels.tags);
+        }
+        if !takes_hold {
+            locked.legal_hold = before.legal_hold;
+        }
+        set_lock(extensions, &locked);
+        stamps.tags.join(&self.stamps.tags, takes_tags);
+        stamps.hold.join(&self.stamps.hold, takes_hold);
+        stamps.store(extensions);
+        let after = ReplicaLabels::of(extensions);
+        if after == before {
+            return false;
+        }
+        note_earlier_tags(&held, extensions);
+        let mut state = ReplicationState::of(extensions);
+        // What was set here, and what the sender lacks, must still be sent.
+        let had_nothing_to_send = state.received == Some(before.digest());
+        let is_as_sent = after.stamps == self.stamps
+            && (had_nothing_to_send || encode(&after) == encode(&self.labels));
+        if self.is_from_source && is_as_sent && state.received.is_some() {
+            state.received = Some(after.digest());
+            state.store(extensions);
+        }
+        true
+    }
+
+    fn takes_tags(&self, held: &ReplicaLabels, now_ms: u64, is_two_way: bool) -> bool {
+        let (ours, theirs) = (&held.stamps.tags, &self.stamps.tags);
+        let names = [encode(&held.tags), encode(&self.labels.tags)];
+        let dated = |stamp: &Stamp, index: usize| Dated {
+            at_ms: stamp.at_ms,
+            name: &names[index],
+            is_own: true,
+        };
+        let clocks = Clocks {
+            skew_ms: self.skew_ms,
+            receiver_ms: now_ms,
+        };
+        match (ours.has_seen(theirs), theirs.has_seen(ours)) {
+            (false, true) => true,
+            (true, false) => false,
+            (false, false) => !clocks.keeps(dated(ours, 0), dated(theirs, 1), is_two_way),
+            // Without stamps, an earlier release has changed them. Otherwise the sites have ordered the same changes differently.
+            (true, true) => {
+                ours.seen.is_empty() || (theirs.at_ms, &names[1]) > (ours.at_ms, &names[0])
+            }
+        }
+    }
+
+    fn takes_hold(&self, held: &ReplicaLabels) -> bool {
+        let (ours, theirs) = (&held.stamps.hold, &self.stamps.hold);
+        if ours.seen.is_empty() {
+            return held.legal_hold != Some(true) || self.may_release;
+        }
+        // `Some(true)` is the greatest.
+        let is_stronger = (self.labels.legal_hold, theirs.at_ms) > (held.legal_hold, ours.at_ms);
+        theirs.follows(ours) || (!ours.follows(theirs) && is_stronger)
+    }
+}
+
+/// Who has set the tags of an object's copy in a store that keeps no stamps.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TagsThere {
+    /// They came from here, as far as the object can tell.
+    Ours,
+    /// A client there, and they have not changed here.
+    Theirs,
+    /// Both sides have changed them.
+    Contested,
+}
+
+impl TagsThere {
+    /// Judges the copy's tags, which are sorted.
+    #[must_use]
+    pub fn of(extensions: &Extensions, there: &Tags) -> Self {
+        let (earlier, here) = (
+            earlier_tags(extensions),
+            tags_digest(&labels::tags(extensions)),
+        );
+        let is_known = (1..EARLIER_MAX).contains(&earlier.len());
+        match tags_digest(there) {
+            there if there == here || !is_known || earlier.contains(&there) => Self::Ours,
+            _ if earlier == [here] => Self::Theirs,
+            _ => Self::Contested,
+        }
+    }
+}
+
+fn earlier_tags(extensions: &Extensions) -> Vec<u64> {
+    extensions
+        .get(EARLIER_TAGS)
+        .ok()
+        .flatten()
+        .unwrap_or_default()
+}
+
+fn tags_digest(tags: &Tags) -> u64 {
+    short_digest(&encode(tags))
+}
+
+/// Lets [`TagsThere`] tell the link's own tags from a client's. Only stores that are no Ringforts have an ETag on record.
+fn note_earlier_tags(before: &Extensions, after: &mut Extensions) {
+    let (labels, mut earlier) = (ReplicaLabels::of(before), earlier_tags(before));
+    let deliveries = ReplicationState::of(before).deliveries;
+    let mut plain = deliveries
+        .iter()
+        .filter(|it| !it.etag.is_empty())
+        .peekable();
+    let is_sent = plain.peek().is_some();
+    if is_sent && plain.all(|it| it.labels == Some(labels.digest())) {
+        earlier.clear();
+    }
+    let digest = tags_digest(&labels.tags);
+    if earlier.len() < EARLIER_MAX && !earlier.contains(&digest) {
+        earlier.push(digest);
+    }
+    after.set(EARLIER_TAGS, Some(&earlier));
+}
+
+impl ObjectHandle<'_> {
+    /// Stamps a client's change of labels. Setting what is set already counts too: it must outlast an older change elsewhere.
+    pub(crate) fn stamp_labels(&self, before: &Extensions, after: &mut Extensions) {
+        let catalog = &self.objects.catalog;
+        let has_copies =
+            self.is_replicated() || before.bytes(ExtensionTag::REPLICATION_STATE).is_some();
+        if !has_copies || !catalog.supports(ExtensionTag::TAG_STAMP) {
+            return;
+        }
+        let (site, mut stamps) = (
+            site_id(&incarnation(catalog, self.bucket)),
+            LabelStamps::of(before),
+        );
+        match self.actor.operation() {
+            Operation::PutObjectTagging | Operation::DeleteObjectTagging => {
+                stamps.tags.advance(site, self.now_ms())
+            }
+            Operation::PutObjectLegalHold => stamps.hold.advance(site, self.now_ms()),
+            Operation::PutObjectRetention if lock(before) != lock(after) => {}
+            _ => return,
+        }
+        stamps.store(after);
+        note_earlier_tags(before, after);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_ring::register::lock::Lock;
+
+    /// A client at a site sets a tag and the hold.
+    fn change(extensions: &mut Extensions, site: u64, at_ms: u64, is_held: bool) {
+        let mut stamps = LabelStamps::of(extensions);
+        stamps.tags.advance(SiteId(site), at_ms);
+        stamps.hold.advance(SiteId(site), at_ms);
+        stamps.store(extensions);
+        labels::set_tags(extensions, &vec![("at".to_owned(), at_ms.to_string())]);
+        let (retention, legal_hold) = (None, Some(is_held));
+        set_lock(
+            extensions,
+            &Lock {
+                retention,
+                legal_hold,
+            },
+        );
+    }
+
+    fn send(from: &Extensions, to: &mut Extensions, skew_ms: i64) -> bool {
+        let labels = ReplicaLabels::of(from);
+        let merge = LabelMerge {
+            stamps: labels.stamps.clone(),
+            labels,
+            skew_ms,
+            may_release: true,
+            is_from_source: false,
+        };
+        merge.apply(to, 1 << 40, true)
+    }
+
+    fn shown(extensions: &Extensions) -> (String, Option<bool>) {
+        let labels = ReplicaLabels::of(extensions);
+        (labels.tags[0].1.clone(), labels.legal_hold)
+    }
+
+    #[test]
+    fn a_change_that_knew_of_the_other_wins_whatever_its_date() {
+        let (mut first, mut second) = (Extensions::new(), Extensions::new());
+        change(&mut first, 1, 900, true);
+        send(&first, &mut second, 0);
+        change(&mut second, 2, 100, false);
+        assert!(!send(&first, &mut second, 0));
+        send(&second, &mut first, 0);
+        assert_eq!(shown(&first), ("100".to_owned(), Some(false)));
+    }
+
+    /// The skews make both sides keep their tags, take the other's, or agree.
+    #[test]
+    fn concurrent_changes_end_equal_and_keep_the_hold() {
+        for skew_ms in [-5_000, 0, 5_000] {
+            let (mut first, mut second) = (Extensions::new(), Extensions::new());
+            change(&mut first, 1, 10_100, true);
+            change(&mut second, 2, 10_900, false);
+            for _ in 0..2 {
+                let crossing = first.clone();
+                send(&second, &mut first, skew_ms);
+                send(&crossing, &mut second, skew_ms);
+            }
+            assert_eq!(ReplicaLabels::of(&first), ReplicaLabels::of(&second));
+            assert_eq!(shown(&first), ("10900".to_owned(), Some(true)));
+        }
+    }
+}
