@@ -62,3 +62,19 @@ def test_a_webhook_gets_signed_events(cluster, s3, s3_other, bucket, webhook, tm
     s3.put_bucket_notification_configuration(Bucket=bucket, NotificationConfiguration={})
     cluster.admin("target", "remove", name)
     assert error_of(s3.put_bucket_notification_configuration, Bucket=bucket, NotificationConfiguration=rules) == (400, "InvalidArgument")
+
+
+def test_a_receiver_can_do_without_test_events(cluster, s3, bucket, webhook, tmp_path):
+    plain, minio, trust = fresh_name(), fresh_name(), ("--target-ca-file", tmp_path / "ca.pem")
+    assert cluster.admin("target", "add", plain, webhook.url, *trust, "--skip-test")["check"] == "skipped"
+    with pytest.raises(AssertionError, match="cannot reach.*certificate"):
+        cluster.admin("target", "add", minio, webhook.url, "--format", "minio")
+    assert cluster.admin("target", "add", minio, webhook.url, *trust, "--format", "minio")["check"] == "connection"
+    assert cluster.admin("target", "test", plain)["check"] == "connection"
+    s3.put_bucket_notification_configuration(
+        Bucket=bucket, NotificationConfiguration={"QueueConfigurations": [queue_rule(plain), queue_rule(minio)]}
+    )
+    s3.put_object(Bucket=bucket, Key="a/b", Body=b"")
+    wait_until(lambda: len(webhook.messages()) >= 2, "both events", 30)
+    seen = {(it["Records"][0]["eventName"], it["Records"][0]["s3"]["object"]["key"]) for it in webhook.messages()}
+    assert seen == {("ObjectCreated:Put", "a/b"), ("s3:ObjectCreated:Put", "a%2Fb")}

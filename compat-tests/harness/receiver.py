@@ -2,7 +2,7 @@
 
     receiver.py PORT FILE [CERTIFICATE KEY]
 
-It appends each request to the file, as one line of JSON, before it answers 200.
+It appends each request that has a body to the file, as one line of JSON, before it answers 200.
 """
 
 import asyncio
@@ -24,7 +24,8 @@ async def serve(port: str, path: str, *certificate_and_key: str) -> None:
                 headers = {name.lower(): value for name, _, value in (line.partition(": ") for line in lines)}
                 body = await reader.readexactly(int(headers.get("content-length", 0)))
                 # A line that a kill has cut off must not spoil the next one.
-                os.write(file, b"\n" + json.dumps({"at": time.time(), "headers": headers, "body": body.decode()}).encode() + b"\n")
+                line = json.dumps({"at": time.time(), "headers": headers, "body": body.decode()})
+                os.write(file, f"\n{line}\n".encode() if body else b"")
                 writer.write(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n")
 
     context = None
