@@ -267,4 +267,35 @@ mod tests {
         deposed.remove(&hash, Some(&failure(1))).await.unwrap();
         assert_eq!(current.get(&hash).await.unwrap(), Some(failure(2)));
     }
+
+    #[tokio::test]
+    async fn any_number_of_deletions_is_queued_and_removed() {
+        let catalog = OneNode::default().catalog();
+        let queue = RetryQueue {
+            catalog: &catalog,
+            folder: "parked/link/".to_owned(),
+            overflow_folder: Some("overflow/link/".to_owned()),
+            index: Mutex::default(),
+        };
+        let mut work = KeyWork::new(ObjectKey::parse("key").unwrap(), SyncReason::Copy);
+        let hash = hash_of(&work.key);
+        for ids in [500..1_500, 0..500] {
+            work.removed
+                .extend(ids.map(|it| (format!("{it:032}"), None)));
+            let entry = RetryEntry {
+                link_incarnation: LinkIncarnation {
+                    bucket: BucketId([1; 16]),
+                    since: Generation(0),
+                },
+                work: work.clone(),
+                error: String::new(),
+                failed_ms: 0,
+            };
+            queue.enqueue(entry, 0).await.unwrap();
+        }
+        let entry = queue.get(&hash).await.unwrap().unwrap();
+        assert_eq!(queue.work_of(&entry).await.unwrap(), work);
+        queue.remove(&hash, Some(&entry)).await.unwrap();
+        assert_eq!(catalog.replication_records("").await.unwrap(), [""; 0]);
+    }
 }

@@ -83,22 +83,24 @@ impl LinkRun<'_> {
         origin: Origin,
     ) -> Result<(), ReplicationError> {
         let hash = hash_of(&work.key);
-        if self.transfers.has(&hash) {
-            // The key's versions go in order, so only its transfer may send them.
-            return match origin {
-                Origin::Retry(_) => Ok(()),
-                _ => self.defer(&work, origin, (work.first_new, "")).await,
-            };
+        let is_under_way = self.transfers.has(&hash);
+        if is_under_way && matches!(origin, Origin::Retry(_)) {
+            return Ok(());
         }
+        let first_new = work.first_new;
         let earlier = self.add_earlier(&mut work).await?;
+        // A key that has failed stays in the retry queue until it has arrived.
+        let last_error = earlier.as_ref().map_or("", |it| it.error.as_str());
+        if is_under_way {
+            // The key's versions go in order, so only its transfer may send them.
+            return self.defer(&work, origin, (first_new, last_error)).await;
+        }
         let mut task = KeyTask::new(&self.link, &work);
         match self.attempt_briefly(&mut task).await? {
             None => Ok(self.retry_queue.remove(&hash, earlier.as_ref()).await?),
             Some(ReplicationError::Deferred) => {
-                // A key that has failed stays in the retry queue until it has arrived.
-                let error = earlier.as_ref().map_or("", |it| it.error.as_str());
-                self.defer(&work, origin, (task.sending.or(work.first_new), error))
-                    .await
+                let first = task.sending.or(work.first_new);
+                self.defer(&work, origin, (first, last_error)).await
             }
             Some(error) => {
                 let since_ms = self.ticket(&work, origin).await?.since_ms;

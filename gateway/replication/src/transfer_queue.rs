@@ -196,12 +196,42 @@ impl Replicator {
 }
 
 impl TransferQueue<'_> {
-    #[boxed]
     pub(crate) async fn list(&self) -> Result<Tickets, CatalogError> {
+        self.list_from("").await
+    }
+
+    /// The tickets of one key. A listing is no snapshot, and later work must not be seen without the earlier: that would leave a gap
+    /// in the key's history. So this lists them until they are those of the listing before.
+    #[boxed]
+    pub(crate) async fn confirm(
+        &self,
+        hash: &str,
+        mut listed: BTreeSet<Ticket>,
+    ) -> Result<BTreeSet<Ticket>, CatalogError> {
+        loop {
+            let again = self
+                .list_from(hash)
+                .await?
+                .0
+                .remove(hash)
+                .unwrap_or_default();
+            if again == listed {
+                return Ok(again);
+            }
+            listed = again;
+        }
+    }
+
+    #[boxed]
+    async fn list_from(&self, prefix: &str) -> Result<Tickets, CatalogError> {
         let mut tickets = Tickets::default();
         if let Some(folder) = &self.folder {
-            let names = self.catalog.replication_records(folder).await?;
-            for ticket in names.iter().filter_map(|it| Ticket::parse(it)) {
+            let folder = format!("{folder}{prefix}");
+            let names = self.catalog.replication_records(&folder).await?;
+            for ticket in names
+                .iter()
+                .filter_map(|it| Ticket::parse(&format!("{prefix}{it}")))
+            {
                 tickets.insert(ticket);
             }
         }

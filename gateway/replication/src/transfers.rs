@@ -327,6 +327,10 @@ impl Transfers<'_> {
         meter: Arc<Meter>,
     ) -> Result<(), ReplicationError> {
         let (replicator, name) = (self.replicator, self.name);
+        let mut tickets = self.queue.confirm(&hash, tickets).await?;
+        if has_failed(&tickets) {
+            tickets.clear();
+        }
         let mut claim = self.queue.read(&tickets, self.incarnation.bucket).await?;
         let mut failure = None;
         if let Some(mut work) = claim.work.take() {

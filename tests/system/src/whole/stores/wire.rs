@@ -22,6 +22,8 @@ pub enum Fate {
     Unanswered,
     /// The sender gives up, and it arrives at [`Wire::release`].
     Held,
+    /// Nothing comes back, not even an error.
+    Hung,
     /// It gets 403.
     Refused,
     /// The answer is that of a store without encryption.
@@ -126,6 +128,7 @@ impl HttpClient for Wire {
             let response = match fate {
                 Fate::Answered => self.forward(request).await,
                 Fate::Dropped => None,
+                Fate::Hung => std::future::pending().await,
                 Fate::Unanswered => self.forward(request).await.and(None),
                 Fate::Held => {
                     self.held.lock().push(request);

@@ -3,7 +3,6 @@
 use super::*;
 use crate::leases::{LongStep, skew_clocks};
 use ringfort_admin_api::replication::LinkState;
-use ringfort_catalog::DefinitionKind as _;
 use ringfort_control::recover::RecoveryOptions;
 
 const NONCURRENT: &str =
@@ -239,29 +238,24 @@ fn a_retry_during_a_copy_sends_the_older_versions_first() {
     });
 }
 
-/// The copy of an existing object runs in the job `replication`, and that of a new one in the job `feed`.
-fn check_long_transfer(job: &'static str, item: &'static str) {
+/// A run leaves a slow key to the background, whether an event or the copy has named it.
+fn check_long_transfer(is_new: bool) {
     on_sites(false, async move |here, there| {
         // An operator could not set so low a bandwidth.
-        let replicator = here.replicator();
-        let remotes = replicator.definitions();
-        let (head, mut remote) = remotes.open("other").await.unwrap();
-        remote.0.bandwidth = Some(2_000);
-        let slow = Some((&head.accounts, &remote));
-        remotes.swap(&head, slow).await.unwrap();
-        if job == "feed" {
+        here.limit_bandwidth(2_000).await;
+        if is_new {
             here.replicate(rule()).await;
         }
         skew_clocks(&here.cluster);
         let body = "x".repeat(80_000);
         here.send("PUT /bucket/slow", &body).await;
-        if job == "replication" {
+        if !is_new {
             here.replicator().add_rule("bucket", &rule()).await.unwrap();
         }
         let step = LongStep {
             cluster: &here.cluster,
-            job,
-            item,
+            job: "replication",
+            item: "transfers",
             lease: Duration::from_secs(15),
         };
         step.check(async || there.read("slow").await == body).await;
@@ -270,6 +264,6 @@ fn check_long_transfer(job: &'static str, item: &'static str) {
 
 #[test]
 fn a_long_step_ends_despite_clocks_and_a_kill() {
-    check_long_transfer("replication", "link");
-    check_long_transfer("feed", "subscription");
+    check_long_transfer(false);
+    check_long_transfer(true);
 }

@@ -6,6 +6,7 @@ mod checks;
 mod exact;
 mod failover;
 mod faults;
+mod lines;
 mod plain;
 mod rules;
 
