@@ -145,6 +145,7 @@ fn pieces_that_are_not_the_object_never_become_visible() {
             id: VersionId::parse("one").unwrap(),
             modified_ms: 0,
             after: None,
+            merge: None,
         };
         let offer = async || to.offer_pieces(&version, &replica, 1).await;
         let PieceStatus::Missing(upload, _) = offer().await.unwrap() else {
