@@ -4,6 +4,7 @@ Exit codes, what is read back and the resulting access must agree. docs/guide/mi
 """
 
 import json
+import re
 import shlex
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
@@ -315,7 +316,7 @@ class Side:
         if verb == "show":
             done = self.mc(rest)
             text = done.stdout.replace(self.root.access_key, "ROOT").replace(self.address, "HOST")
-            return comparable([json.loads(it) for it in text.splitlines()]) if done.returncode == 0 else done.returncode
+            return comparable([json.loads(it) for it in re.split(r"(?m)^(?=\{)", text) if it]) if done.returncode == 0 else done.returncode
         return [self.mc(line).returncode for _ in range(2)]
 
     def access(self, name, secret=SECRET):

@@ -13,6 +13,7 @@ mod names;
 mod plan;
 
 use crate::{IamExport, Omission};
+pub(crate) use boundary::NAME as BOUNDARY_POLICY;
 pub use boundary::correct_boundaries;
 use existing::Existing;
 pub(crate) use keys::expiry_ms;

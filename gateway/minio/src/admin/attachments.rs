@@ -2,6 +2,7 @@
 
 use super::call::Call;
 use super::{AdminError, AdminResult, Reply, policies, rights};
+use crate::identities::BOUNDARY_POLICY;
 use ringfort_catalog::{Identity, IdentityKind, IdentityRef, IdentityRights, LINKS_MAX};
 use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
@@ -75,7 +76,9 @@ pub(super) async fn replace(call: &mut Call) -> AdminResult {
     let wanted: BTreeSet<_> = names.map(str::to_owned).collect();
     let holder = holder_of(call, kind, &name, &wanted, true).await?;
     let current: BTreeSet<_> = holder.attached.iter().map(|it| it.name.clone()).collect();
-    let (added, removed) = (&wanted - &current, &current - &wanted);
+    let (added, mut removed) = (&wanted - &current, &current - &wanted);
+    // A script for MinIO does not know this denial, and does not mean to lift it.
+    removed.retain(|name| !name.starts_with(BOUNDARY_POLICY));
     apply(call, &holder, kind, &added, &removed).await?;
     Ok(Reply::empty(200))
 }

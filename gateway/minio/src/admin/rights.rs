@@ -6,7 +6,9 @@ use super::call::Call;
 use super::policies::{linked, shown};
 use crate::identities::{DISABLED_GROUP_SID, INLINE_POLICY, PATH_PREFIX};
 use crate::policy::{INITIATOR_SID, Listings, Translation, document, initiator_denials};
-use ringfort_catalog::{Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights};
+use ringfort_catalog::{
+    CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights,
+};
 use ringfort_wire::task::boxed;
 use serde_json::Value;
 use std::collections::BTreeMap;
@@ -14,6 +16,7 @@ use std::collections::BTreeMap;
 /// Denies a disabled user or group everything. Unlike switching keys off, this covers future keys, and leaves each service account
 /// its own status.
 const DISABLED_POLICY: &str = "minio-disabled";
+const ROUNDS_MAX: usize = 8;
 
 pub(super) fn is_enabled(identity: &Identity) -> bool {
     let inline = &identity.inline;
@@ -44,7 +47,20 @@ pub(super) async fn set_enabled(
 /// Derives these users' [`initiator_denials`] again, and returns once every gateway enforces their rights.
 #[boxed]
 pub(super) async fn settle(call: &Call, users: &[Identity]) -> AdminResult<()> {
-    let mut known = PolicyCache::default();
+    let mut users = users.to_vec();
+    // A concurrent call may have changed the policies before a write, so each write is checked by another round.
+    for _ in 0..ROUNDS_MAX {
+        users = correct_denials(call, &users).await?;
+        if users.is_empty() {
+            return Ok(call.catalog.settle_keys().await?);
+        }
+    }
+    Err(CatalogError::Busy.into())
+}
+
+/// Returns the users that it has changed.
+async fn correct_denials(call: &Call, users: &[Identity]) -> AdminResult<Vec<Identity>> {
+    let (mut known, mut changed) = (PolicyCache::default(), Vec::new());
     for user in users {
         let policies = known.of_user(call, user).await?;
         let denials = initiator_denials(&Vec::from_iter(policies.iter().map(|it| &it.translation)));
@@ -56,12 +72,13 @@ pub(super) async fn settle(call: &Call, users: &[Identity]) -> AdminResult<()> {
             |rights: &mut IdentityRights| replace_statements(rights, INITIATOR_SID, &denials);
         let edited = call.catalog.edit_rights(user, IdentityKind::User, &edit);
         match edited.await {
+            Ok(user) => changed.push(user),
             // A deleted user has no rights left to correct.
-            Ok(_) | Err(IdentityError::NoSuchEntity(_)) => {}
+            Err(IdentityError::NoSuchEntity(_)) => {}
             Err(error) => return Err(error.into()),
         }
     }
-    Ok(call.catalog.settle_keys().await?)
+    Ok(changed)
 }
 
 /// One of a user's policies.
