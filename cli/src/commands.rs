@@ -37,6 +37,7 @@ mod replication;
 mod rewrite;
 mod role;
 mod scrub;
+mod setup;
 mod status;
 mod target;
 mod tier;
@@ -97,6 +98,10 @@ pub(crate) enum Command {
     ///
     /// Set --admin-endpoint to the admin port of a surviving storage node.
     UnsafeRecover(recover::RecoverArgs),
+    /// Create and update buckets, users, keys and more from a file
+    Apply(setup::ApplyArgs),
+    /// Write the buckets, users, keys and more as a file for `ringfort apply`
+    Export(setup::ExportArgs),
     /// Back up the metadata (not the objects' data), verify a backup, restore buckets, access keys and tiered objects
     #[command(subcommand)]
     Backup(backup::BackupCommand),
@@ -178,6 +183,8 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Damage(command) => damage::run(command).await,
         Command::Layout(command) => layout::run(command).await,
         Command::UnsafeRecover(args) => recover::run(args).await,
+        Command::Apply(args) => setup::apply(args).await,
+        Command::Export(args) => setup::export(args).await,
         Command::Backup(command) => backup::run(command).await,
         Command::Import(command) => import::run(command).await,
         Command::Remote(command) => remote::run(command).await,

@@ -3,4 +3,5 @@
 
 pub mod paths;
 pub(crate) mod ranges;
+pub mod setup_file;
 pub mod text;

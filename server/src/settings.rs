@@ -27,7 +27,9 @@ use std::str::FromStr;
 use std::time::Duration;
 
 /// The keys of a settings file whose values are paths.
-const PATH_KEYS: [&str; 9] = [
+const PATH_KEYS: [&str; 11] = [
+    "setup",
+    "setup-key-file",
     "data",
     "disk",
     "join-file",

@@ -4,6 +4,7 @@
 pub(crate) mod nodes;
 mod plan;
 mod process;
+mod setup;
 
 pub(crate) use plan::Plan;
 pub(crate) use process::{Parts, Process};
@@ -38,9 +39,16 @@ pub(crate) async fn run<K: ProcessKind>(
     };
     process.start_jobs(&parts);
     let admin_routes = process.start_admin_api(&parts);
+    let prepare = async {
+        kind.before_s3(&process, &parts, &admin_routes).await?;
+        match &process.plan.setup {
+            Some(file) => setup::apply(file, &parts.gateway, &process.stops).await,
+            None => Ok(()),
+        }
+    };
     tokio::select! {
         biased;
-        done = kind.before_s3(&process, &parts, &admin_routes) => done?,
+        done = prepare => done?,
         name = signals.next() => {
             tracing::info!(signal = name, "stopped while starting");
             return Ok(ExitCode::SUCCESS);

@@ -45,6 +45,7 @@ mod routes;
 mod s3;
 mod scrub;
 mod search;
+mod setup;
 mod status;
 mod targets;
 #[cfg(test)]

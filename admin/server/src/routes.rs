@@ -133,6 +133,9 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ManageJoinTokens), tokens::create)
         .add(Operator(Right::ManageJoinTokens), tokens::revoke)
 
+        .add(Operator(Right::ReadAccounts), setup::export).with(Limits::RESTORE)
+        .add(Operator(Right::ReadAccounts), setup::apply).with(Limits::RESTORE)
+
         .add(Operator(Right::Backup), backup::layout)
         .add(Operator(Right::Backup), backup::registers)
         .add(Operator(Right::Backup), backup::objects)

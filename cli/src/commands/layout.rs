@@ -340,7 +340,7 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
 }
 
 /// Asks on the terminal. Anything but yes is no.
-fn is_agreed() -> Result<bool, Failure> {
+pub(super) fn is_agreed() -> Result<bool, Failure> {
     anstream::print!("\nMake this change? [y/N] ");
     std::io::stdout().flush().map_err(Failure::failed)?;
     let mut answer = String::new();

@@ -11,7 +11,7 @@ use utoipa::{IntoParams, ToSchema};
 const SETUP_TIMEOUT: Duration = Duration::from_hours(1);
 
 endpoints! {
-    /// Exports the set-up. It also needs `admin:ReadCluster`, and `admin:Backup` for the secrets.
+    /// Exports the set-up. Secrets need `admin:Backup`, and targets, remotes, tiers and KMS keys `admin:ReadCluster`.
     pub GetSetup: GET "/admin/v1/setup",
         query: ExportQuery, response: ExportedSetup, timeout: SETUP_TIMEOUT;
     /// Plans or applies a set-up. It also needs `admin:ReadCluster`, and the right for each change.

@@ -6,8 +6,8 @@ use ringfort_catalog::{BucketPolicy, CreateOutcome, Sharing};
 use ringfort_gateway::Gateway;
 use ringfort_policy::Policy;
 use ringfort_s3::names::BucketName;
+use ringfort_setup::anonymous_policy;
 use ringfort_wire::task::spawn_boxed;
-use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -16,18 +16,6 @@ use tokio::time::{sleep, timeout};
 /// How long a start waits for them. After a crash, disks refuse new ballots for a moment.
 const CREATED_WITHIN: Duration = Duration::from_secs(10);
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
-
-/// The action on the bucket, and those on its objects. `mc anonymous` recognises and revokes only these sets.
-const DOWNLOAD: (&str, &[&str]) = ("s3:ListBucket", &["s3:GetObject"]);
-const UPLOAD: (&str, &[&str]) = (
-    "s3:ListBucketMultipartUploads",
-    &[
-        "s3:AbortMultipartUpload",
-        "s3:DeleteObject",
-        "s3:ListMultipartUploadParts",
-        "s3:PutObject",
-    ],
-);
 
 /// A bucket to create.
 pub(super) struct FirstBucket {
@@ -41,23 +29,12 @@ impl FirstBucket {
         let refusal = |why: &str| Failure::usage(format!("--bucket {written}: {why}"));
         let (name, access) = written.split_once(':').unwrap_or((written, "none"));
         let name = BucketName::parse(name).map_err(|_| refusal("S3 does not allow this name"))?;
-        let grants = match access {
-            "none" | "private" => return Ok(Self { name, policy: None }),
-            "download" => vec![DOWNLOAD],
-            "upload" => vec![UPLOAD],
-            "public" => vec![DOWNLOAD, UPLOAD],
-            _ => {
-                return Err(refusal(
-                    "after the colon, write none, download, upload or public",
-                ));
-            }
-        };
-        let (mut on_bucket, on_objects): (Vec<&str>, Vec<&[&str]>) = grants.into_iter().unzip();
-        on_bucket.push("s3:GetBucketLocation");
-        let statements = [(on_bucket, name.arn()), (on_objects.concat(), name.arn() + "/*")].map(|(actions, resource)| {
-            json!({"Effect": "Allow", "Principal": {"AWS": ["*"]}, "Action": actions, "Resource": [resource]})
-        });
-        let text = json!({"Version": "2012-10-17", "Statement": statements}).to_string();
+        if matches!(access, "none" | "private") {
+            return Ok(Self { name, policy: None });
+        }
+        let text = anonymous_policy(name.as_str(), access)
+            .ok_or_else(|| refusal("after the colon, write none, download, upload or public"))?
+            .to_string();
         let rules = Policy::parse(&text, name.as_str()).map_err(Failure::failed)?;
         Ok(Self {
             name,

@@ -18,6 +18,7 @@ const ADMIN_PORT_SETTINGS: &[&str] = &[
     "region",
     "trusted-proxy",
     "default-object-ownership",
+    "setup",
 ];
 
 /// Adds the shared settings to a subcommand's own, then passes the struct to the inner macro: `with_storage_settings!` or
@@ -98,6 +99,14 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_DEFAULT_OBJECT_OWNERSHIP")]
             #[serde(skip_serializing_if = "Option::is_none")]
             default_object_ownership: Option<String>,
+            /// A file with buckets, users and other things to create or update at every start, as with `ringfort apply`
+            #[arg(long, env = "RINGFORT_SETUP")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            setup: Option<std::path::PathBuf>,
+            /// The key that opens the sealed secrets in --setup
+            #[arg(long, env = "RINGFORT_SETUP_KEY_FILE")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            setup_key_file: Option<std::path::PathBuf>,
             /// The issuer URL of an OpenID Connect provider; its users can get temporary credentials (repeatable)
             #[arg(long, env = "RINGFORT_OIDC_ISSUER", value_delimiter = ',')]
             #[serde(skip_serializing_if = "Vec::is_empty")]

@@ -2,6 +2,7 @@
 
 use crate::drain::DrainOptions;
 use crate::failure::Failure;
+use crate::input::setup_file::LoadedSetup;
 use crate::listen::admin_api::AdminApi;
 use crate::listen::tls::TlsSettings;
 use crate::settings::gateway::GatewayFlags;
@@ -11,6 +12,7 @@ use ringfort_gateway::config::GatewayConfig;
 use ringfort_wire::environment::Environment;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
 /// What a command asks of the sequence.
 pub(crate) struct Plan {
@@ -22,6 +24,8 @@ pub(crate) struct Plan {
     pub(crate) environment: Environment,
     pub(crate) gateway: GatewayConfig,
     pub(crate) coordinator: CoordinatorOptions,
+    /// The file of `--setup`.
+    pub(super) setup: Option<Arc<LoadedSetup>>,
     pub(super) admin: AdminApi,
     pub(super) tls: TlsSettings,
     pub(super) flags: GatewayFlags,
@@ -43,6 +47,7 @@ impl Plan {
             admin_listen,
             environment: Environment::os(),
             gateway: flags.config(drain)?,
+            setup: super::setup::load(&flags)?,
             admin: AdminApi::new(&flags)?,
             coordinator: flags.coordinator_options()?,
             tls: flags.tls()?,

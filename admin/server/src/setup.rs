@@ -1,0 +1,105 @@
+//! Exports and applies the store's set-up. A caller needs every right that the single commands would need.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::ApiError;
+use axum::http::StatusCode;
+use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_admin_api::setup::{ExportedSetup, GetSetup, PostSetup, SetupReport};
+use ringfort_setup::{Author, PlanOptions, Setup, SetupError, Store};
+use serde_json::Value;
+
+pub(crate) async fn export(
+    state: AdminState,
+    caller: Caller,
+    GetSetup { query }: GetSetup,
+) -> Result<ExportedSetup, ApiError> {
+    let with_secrets = query.secrets.unwrap_or(false);
+    if with_secrets {
+        caller.require(Right::Backup)?;
+    }
+    let snapshot = store(&state).read().await?;
+    let setup = &snapshot.setup;
+    if !(setup.kms_keys.is_empty()
+        && setup.targets.is_empty()
+        && setup.remotes.is_empty()
+        && setup.tiers.is_empty())
+    {
+        caller.require(Right::ReadCluster)?;
+    }
+    if with_secrets {
+        caller.changed("", "ExportSetup", "", "with secrets");
+    }
+    Ok(ExportedSetup {
+        setup: setup.to_json(|_, secret| with_secrets.then(|| Value::from(secret))),
+        warnings: snapshot.warnings,
+    })
+}
+
+pub(crate) async fn apply(
+    state: AdminState,
+    caller: Caller,
+    PostSetup { body: request }: PostSetup,
+) -> Result<SetupReport, ApiError> {
+    caller.require(Right::ReadCluster)?;
+    let wanted: Setup = serde_json::from_value(request.setup).map_err(|error| {
+        ApiError::invalid(format!("this release cannot read the set-up: {error}"))
+    })?;
+    require_all(&caller, wanted.rights_to_compare())?;
+    let store = store(&state);
+    let plan = store.plan(&wanted, options(&caller, request.prune)).await?;
+    let mut report = plan.report();
+    if request.dry_run || !report.mistakes.is_empty() {
+        return Ok(report);
+    }
+    require_all(&caller, plan.rights())?;
+    if request.agreed.is_some_and(|it| it != report.changes) {
+        let why = "the store has changed since the plan was shown, so nothing was changed: repeat the command";
+        return Err(ApiError::new(StatusCode::CONFLICT, "PlanChanged", why));
+    }
+    report.is_applied = true;
+    // Even an empty plan makes the gateways reload their keys, which a read-only operator must not cause.
+    if !report.changes.is_empty() || caller.has(Right::ManageAccounts) {
+        let author = Author {
+            name: &caller.audit_name(),
+            address: caller.client.origin.address,
+        };
+        report.failures = store.apply(&plan, author).await;
+    }
+    Ok(report)
+}
+
+fn store(state: &AdminState) -> Store {
+    Store {
+        catalog: state.catalog.clone(),
+        notifier: state.notifier.clone(),
+        replicator: state.replicator.clone(),
+        tiers: state.tiers.clone(),
+        default_ownership: state.default_object_ownership,
+    }
+}
+
+fn options(caller: &Caller, prunes: bool) -> PlanOptions {
+    let key = caller.key.as_deref();
+    let key = key.filter(|it| it.owner == OPERATORS_ACCOUNT);
+    let role = key.and_then(|it| it.session.as_ref()?.role.as_ref());
+    PlanOptions {
+        prunes,
+        own_key: key.and_then(|it| it.limited_key()).map(str::to_owned),
+        own_role: role.map(|it| it.name.clone()),
+        ..PlanOptions::default()
+    }
+}
+
+fn require_all(caller: &Caller, rights: Vec<Right>) -> Result<(), ApiError> {
+    rights.into_iter().try_for_each(|it| caller.require(it))
+}
+
+impl From<SetupError> for ApiError {
+    fn from(error: SetupError) -> Self {
+        match error {
+            SetupError::Refused(why) => Self::invalid(why),
+            SetupError::Catalog(error) => error.into(),
+        }
+    }
+}

@@ -1,0 +1,173 @@
+//! `ringfort apply` and `ringfort export`: a store's set-up as a file.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
+use crate::commands::layout::is_agreed;
+use crate::commands::output::{print_json, printable};
+use crate::failure::Failure;
+use crate::secrets;
+use clap::Args;
+use ringfort_admin_api::setup::{
+    ApplySetup, ExportQuery, FieldChange, GetSetup, PostSetup, SetupAction, SetupReport,
+};
+use ringfort_control::file::{Secrecy, write_durably};
+use ringfort_server::input::setup_file::{LoadedSetup, read_keys};
+use ringfort_setup::{Setup, file};
+use std::io::{IsTerminal as _, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+/// A plan shows longer values only in JSON.
+const VALUE_CHARS_MAX: usize = 100;
+
+#[derive(Args)]
+pub(crate) struct ApplyArgs {
+    /// A YAML or JSON file, or - for the standard input
+    file: PathBuf,
+    /// Also remove what the file leaves out, except buckets with contents
+    #[arg(long)]
+    prune: bool,
+    /// Only show the plan
+    #[arg(long)]
+    dry_run: bool,
+    /// Do not ask for confirmation at a terminal
+    #[arg(long, short)]
+    yes: bool,
+    /// The key that opens the file's sealed secrets
+    #[arg(long, env = "RINGFORT_SETUP_KEY_FILE")]
+    key_file: Option<PathBuf>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+#[derive(Args)]
+pub(crate) struct ExportArgs {
+    /// Where to write it [default: the standard output]
+    file: Option<PathBuf>,
+    /// Include the secrets, sealed with the key in --key-file
+    #[arg(long)]
+    secrets: bool,
+    /// A file with a key, as from `openssl rand -base64 32`
+    #[arg(long, env = "RINGFORT_SETUP_KEY_FILE")]
+    key_file: Option<PathBuf>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
+    let file = LoadedSetup::read(&args.file, args.key_file.as_deref(), &secrets::environment)?;
+    let (client, is_json) = (args.admin.client()?, args.admin.json);
+    let mut body = ApplySetup {
+        setup: serde_json::to_value(file.setup()).map_err(Failure::failed)?,
+        prune: args.prune,
+        dry_run: args.dry_run || !is_json,
+        agreed: None,
+    };
+    let first = client.call(PostSetup { body: body.clone() }).await;
+    let mut report = first.map_err(needs_upgrade)?;
+    if is_json {
+        print_json(&report)?;
+    } else if report.mistakes.is_empty() {
+        print_plan(&report, &file);
+        let asks = !args.yes && std::io::stdin().is_terminal() && !report.changes.is_empty();
+        if args.dry_run {
+            return Ok(ExitCode::SUCCESS);
+        }
+        if asks && !is_agreed()? {
+            anstream::println!("nothing was changed");
+            return Ok(ExitCode::SUCCESS);
+        }
+        // A removal is made only if it was shown. Otherwise a script does not mind that another has been faster.
+        (body.dry_run, body.agreed) = (false, (asks || args.prune).then_some(report.changes));
+        report = client
+            .call(PostSetup { body })
+            .await
+            .map_err(needs_upgrade)?;
+    }
+    if !report.mistakes.is_empty() {
+        let mistakes = file.explain(&report.mistakes);
+        return Err(Failure::usage(format!("{mistakes}\nnothing was changed")));
+    }
+    if !report.failures.is_empty() {
+        let failures = file.explain(&report.failures);
+        return Err(Failure::failed(format!(
+            "{failures}\nall other changes were made: remove the cause, and repeat the command"
+        )));
+    }
+    if !is_json && !report.changes.is_empty() {
+        anstream::println!("applied");
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_plan(plan: &SetupReport, file: &LoadedSetup) {
+    for change in &plan.changes {
+        anstream::println!("{} {}", change.action, printable(&change.item));
+        for field in &change.fields {
+            anstream::println!("    {}", printable(&describe(field)));
+        }
+    }
+    for note in file.explain(&plan.notes).lines() {
+        anstream::println!("note: {}", printable(note));
+    }
+    let count = |action| plan.changes.iter().filter(|it| it.action == action).count();
+    match plan.changes.is_empty() {
+        true => anstream::println!("no changes"),
+        false => anstream::println!(
+            "{} to create, {} to update, {} to remove",
+            count(SetupAction::Create),
+            count(SetupAction::Update),
+            count(SetupAction::Remove)
+        ),
+    }
+}
+
+fn describe(FieldChange { name, from, to }: &FieldChange) -> String {
+    let is_long = |value: &&String| value.chars().count() > VALUE_CHARS_MAX;
+    match (from, to) {
+        (_, None) => format!("{name}: removed"),
+        (None, Some(to)) if is_long(&to) => format!("{name}: set"),
+        (None, Some(to)) => format!("{name}: {to}"),
+        (Some(from), Some(to)) if from == to || [from, to].iter().any(is_long) => {
+            format!("{name}: changed")
+        }
+        (Some(from), Some(to)) => format!("{name}: {from} -> {to}"),
+    }
+}
+
+pub(crate) async fn export(args: ExportArgs) -> Result<ExitCode, Failure> {
+    let key = match (args.secrets, &args.key_file) {
+        (false, _) => None,
+        (true, Some(path)) => read_keys(path)?.pop(),
+        (true, None) => {
+            return Err(Failure::usage(
+                "secrets are exported only sealed: create a key with `openssl rand -base64 32 > setup.key`, and add --key-file setup.key",
+            ));
+        }
+    };
+    let query = ExportQuery {
+        secrets: Some(args.secrets),
+    };
+    let exported = args.admin.client()?.call(GetSetup { query }).await;
+    let exported = exported.map_err(needs_upgrade)?;
+    // The parser's message might quote a secret.
+    let setup: Setup = serde_json::from_value(exported.setup).map_err(|_| {
+        Failure::failed(
+            "the server has settings that this release does not know: use its own `ringfort`",
+        )
+    })?;
+    let text = match args.admin.json {
+        true => format!("{:#}\n", file::to_json(&setup, key.as_ref())),
+        false => file::write(&setup, key.as_ref()),
+    };
+    match args.file.filter(|path| path.as_os_str() != "-") {
+        Some(path) => {
+            write_durably(&path, text.as_bytes(), Secrecy::Plain).map_err(Failure::failed)?
+        }
+        None => (std::io::stdout().write_all(text.as_bytes())).map_err(Failure::failed)?,
+    }
+    for warning in &exported.warnings {
+        anstream::eprintln!("warning: {}", printable(warning));
+    }
+    Ok(ExitCode::SUCCESS)
+}

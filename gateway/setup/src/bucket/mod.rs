@@ -1,0 +1,111 @@
+//! A bucket in a set-up, and the list of its settings.
+
+mod change;
+mod documents;
+mod settings;
+mod xml;
+
+pub use change::match_bucket;
+pub(crate) use change::{change_bucket, create_bucket};
+pub(crate) use settings::Settings;
+
+use crate::model::{Quota, RateLimit};
+use crate::values::Document;
+use ringfort_catalog::Bucket;
+use ringfort_types::labels::Tags;
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+macro_rules! bucket_settings {
+    ($($(#[$doc:meta])* $variant:ident: $field:ident: $type:ty,)+) => {
+        /// A bucket's settings.
+        #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+        #[serde(default, deny_unknown_fields)]
+        pub struct BucketSetup {
+            /// How many shards it has, for good.
+            pub shards: Option<u16>,
+            $($(#[$doc])* pub $field: Option<$type>,)+
+        }
+
+        /// A setting that can change.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq)]
+        pub enum BucketSetting {
+            $($(#[$doc])* $variant,)+
+        }
+
+        impl BucketSetting {
+            /// All of them. Each comes after those that it needs, and after those that limit it.
+            pub const ALL: &[Self] = &[$(Self::$variant),+];
+
+            /// Its key in a set-up.
+            #[must_use]
+            pub const fn name(self) -> &'static str {
+                match self {
+                    $(Self::$variant => stringify!($field),)+
+                }
+            }
+
+            fn differs(self, one: &BucketSetup, other: &BucketSetup) -> bool {
+                match self {
+                    $(Self::$variant => one.$field != other.$field,)+
+                }
+            }
+        }
+    };
+}
+
+bucket_settings! {
+    /// Which kinds of public access it refuses.
+    PublicAccessBlock: public_access_block: Document,
+    /// Its default encryption.
+    Encryption: encryption: Document,
+    /// `enabled`, `suspended` or `off`.
+    Versioning: versioning: String,
+    /// Its object lock, with the default retention.
+    ObjectLock: object_lock: Document,
+    /// Its policy.
+    Policy: policy: Document,
+    /// Who owns its objects.
+    Ownership: ownership: String,
+    /// Its access control list.
+    Acl: acl: Document,
+    /// How much it may hold.
+    Quota: quota: Quota,
+    /// Its limits per second.
+    RateLimit: rate_limit: RateLimit,
+    /// Its tags.
+    Tags: tags: BTreeMap<String, String>,
+    /// Its CORS rules.
+    Cors: cors: Document,
+    /// Its website.
+    Website: website: Document,
+    /// Its change feed.
+    Feed: feed: Feed,
+    /// Which of its events go to which target.
+    Notifications: notifications: Document,
+    /// Its replication rules.
+    Replication: replication: Document,
+    /// Its lifecycle rules.
+    Lifecycle: lifecycle: Document,
+    /// The features that Ringfort lacks and a client has switched off: `acceleration`, `mfa_delete`.
+    SwitchedOff: switched_off: BTreeSet<String>,
+}
+
+/// What an operator has asked of a bucket's change feed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct Feed {
+    /// Whether it is on even while nothing subscribes to it.
+    pub enabled: bool,
+    /// How long it keeps events, in seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub retention_s: Option<u64>,
+}
+
+impl BucketSetup {
+    /// The settings of a bucket that has these tags.
+    #[must_use]
+    pub fn of(bucket: &Bucket, tags: &Tags) -> Self {
+        Settings::of(bucket, tags).describe()
+    }
+}

@@ -1,0 +1,260 @@
+//! Compares a store with a set-up, without IO.
+//!
+//! The set-up is laid over the store to give the *goal*: all items as they will be. Every check looks at the goal, and the changes
+//! are its differences from the store.
+
+mod guards;
+mod merge;
+mod normalize;
+mod references;
+
+use crate::error::remark;
+use crate::item::{Fields, Item, Items, Kind, add_rights, without_defaults};
+use crate::model::Setup;
+use crate::read::Snapshot;
+use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_admin_api::setup::{FieldChange, Remark, SetupAction, SetupChange, SetupReport};
+use ringfort_s3::ownership::ObjectOwnership;
+use serde_json::Value;
+use std::collections::{BTreeMap, BTreeSet};
+
+/// What decides a plan besides the store and the set-up.
+#[derive(Clone, Debug, Default)]
+pub struct PlanOptions {
+    /// Whether to remove what the set-up leaves out.
+    pub prunes: bool,
+    /// The object ownership of a bucket that names none.
+    pub default_ownership: ObjectOwnership,
+    /// The id of the access key with which the caller has signed in.
+    pub own_key: Option<String>,
+    /// The operators' role that the caller has assumed.
+    pub own_role: Option<String>,
+}
+
+/// How to make a store match a set-up.
+pub struct Plan {
+    /// What is wrong with the set-up. A plan with mistakes is never carried out.
+    pub mistakes: Vec<Remark>,
+    /// What stays in spite of the set-up, or cannot be undone.
+    pub notes: Vec<Remark>,
+    /// By kind, account and name.
+    pub(crate) changes: Vec<Change>,
+    /// The account of each bucket in the goal.
+    pub(crate) bucket_owners: BTreeMap<String, String>,
+}
+
+/// What happens to one item.
+pub(crate) struct Change {
+    pub(crate) item: Item,
+    pub(crate) action: SetupAction,
+    pub(crate) fields: Vec<FieldChange>,
+    /// All its fields in the goal, secrets included.
+    pub(crate) goal: Fields,
+    /// Whether a removal must wait until all identities and keys of the goal exist.
+    pub(crate) is_late: bool,
+}
+
+/// A plan in the making.
+struct Draft<'a> {
+    snapshot: &'a Snapshot,
+    options: &'a PlanOptions,
+    /// The store's items.
+    before: Items,
+    /// The set-up's items, as they are written.
+    declared: Items,
+    goal: Items,
+    /// The items with mistakes. Their fields in the goal are unchecked.
+    wrong: BTreeSet<Item>,
+    mistakes: Vec<Remark>,
+    notes: Vec<Remark>,
+}
+
+/// Plans the changes that make the store in `snapshot` match `wanted`.
+#[must_use]
+pub fn plan(snapshot: &Snapshot, wanted: &Setup, options: &PlanOptions) -> Plan {
+    let mut draft = Draft::new(snapshot, wanted, options);
+    if options.prunes {
+        // A set-up that does not mention the operators is not about them. KMS keys are never removed.
+        let has_operators = wanted.accounts.contains_key(OPERATORS_ACCOUNT);
+        draft.goal.retain(|item, _| {
+            item.kind == Kind::KmsKey || item.account == OPERATORS_ACCOUNT && !has_operators
+        });
+    }
+    draft.check_claims();
+    draft.merge();
+    draft.keep_what_is_needed();
+    draft.share_limits();
+    draft.check_references();
+    draft.check_accounts();
+    let buckets = draft.goal.keys().filter(|it| it.kind == Kind::Bucket);
+    Plan {
+        changes: draft.changes(),
+        bucket_owners: buckets
+            .map(|it| (it.name.clone(), it.account.clone()))
+            .collect(),
+        mistakes: draft.mistakes,
+        notes: draft.notes,
+    }
+}
+
+/// The mistakes that a set-up has whatever the store holds.
+#[must_use]
+pub fn check(wanted: &Setup) -> Vec<Remark> {
+    let (snapshot, options) = (Snapshot::default(), PlanOptions::default());
+    let mut draft = Draft::new(&snapshot, wanted, &options);
+    draft.check_claims();
+    for (item, fields) in &draft.declared {
+        let mistakes = normalize::given_values(item, fields).into_iter();
+        draft.mistakes.extend(mistakes.map(|it| item.locate(it)));
+    }
+    draft.mistakes
+}
+
+impl<'a> Draft<'a> {
+    fn new(snapshot: &'a Snapshot, wanted: &Setup, options: &'a PlanOptions) -> Self {
+        let stored = snapshot.setup.items().into_iter();
+        let before: Items = stored
+            .map(|(it, fields)| (it, without_defaults(fields)))
+            .collect();
+        Self {
+            snapshot,
+            options,
+            goal: before.clone(),
+            before,
+            declared: wanted.items(),
+            wrong: BTreeSet::new(),
+            mistakes: Vec::new(),
+            notes: Vec::new(),
+        }
+    }
+
+    fn refuse(&mut self, item: &Item, mistake: Remark) {
+        self.wrong.insert(item.clone());
+        self.mistakes.push(item.locate(mistake));
+    }
+
+    /// Says why an item that the set-up leaves out stays.
+    fn note_kept(&mut self, item: &Item, why: &str) {
+        self.notes
+            .push(remark(&[], format!("the {item} stays: {why}")));
+    }
+
+    fn has_changed(&self, item: &Item, field: &str) -> bool {
+        let value = |items: &'_ Items| items.get(item).and_then(|it| it.get(field)).cloned();
+        value(&self.before) != value(&self.goal)
+    }
+
+    fn changes(&self) -> Vec<Change> {
+        let claims: BTreeSet<Item> = self.goal.keys().map(Item::claim).collect();
+        let declared = references::principals(&self.declared);
+        let items: BTreeSet<&Item> = self.before.keys().chain(self.goal.keys()).collect();
+        let mut changes = Vec::new();
+        for item in items {
+            let (before, goal) = (self.before.get(item), self.goal.get(item));
+            let mut fields =
+                goal.map_or_else(Vec::new, |goal| differences(item.kind, before, goal));
+            fields.extend(self.rebinding(item, &declared));
+            let action = match (before, goal) {
+                (None, _) => SetupAction::Create,
+                (_, None) => SetupAction::Remove,
+                _ if fields.is_empty() => continue,
+                _ => SetupAction::Update,
+            };
+            // Access ends first. But a run that dies must leave somebody who can repeat it, and every denial in force.
+            let waits = matches!(item.kind, Kind::Policy | Kind::Group)
+                || item.account == OPERATORS_ACCOUNT
+                || before.is_some_and(|it| guards::is_admin_key(item, it));
+            changes.push(Change {
+                item: item.clone(),
+                action,
+                fields,
+                goal: goal.cloned().unwrap_or_default(),
+                is_late: waits && !claims.contains(&item.claim()),
+            });
+        }
+        changes
+    }
+
+    /// Sets an unchanged policy again if it is bound to a former holder of a name that the set-up declares.
+    fn rebinding(&self, item: &Item, declared: &BTreeSet<String>) -> Option<FieldChange> {
+        let field = if item.kind == Kind::Role {
+            "trust"
+        } else {
+            "policy"
+        };
+        self.declared.get(item)?.get(field)?;
+        let principal = self
+            .snapshot
+            .stale
+            .get(item)?
+            .intersection(declared)
+            .next()?;
+        (!self.has_changed(item, field)).then(|| FieldChange {
+            name: field.to_owned(),
+            from: Some(format!("for the former {principal}")),
+            to: Some("for the present one".to_owned()),
+        })
+    }
+}
+
+fn differences(kind: Kind, before: Option<&Fields>, goal: &Fields) -> Vec<FieldChange> {
+    let names: BTreeSet<&String> = before
+        .into_iter()
+        .flat_map(Fields::keys)
+        .chain(goal.keys())
+        .collect();
+    let differences = names.into_iter().filter_map(|name| {
+        let (from, to) = (before.and_then(|it| it.get(name)), goal.get(name));
+        let show = |value: &Value| match value {
+            _ if kind.is_secret(name, value) => "(secret)".to_owned(),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
+        };
+        (from != to).then(|| FieldChange {
+            name: name.clone(),
+            from: from.map(show),
+            to: to.map(show),
+        })
+    });
+    differences.collect()
+}
+
+impl Plan {
+    /// The plan, without secrets.
+    #[must_use]
+    pub fn report(&self) -> SetupReport {
+        let changes = self.changes.iter().map(|change| SetupChange {
+            action: change.action,
+            item: change.item.to_string(),
+            path: change.item.path(),
+            fields: change.fields.clone(),
+        });
+        SetupReport {
+            mistakes: self.mistakes.clone(),
+            changes: changes.filter(|_| self.mistakes.is_empty()).collect(),
+            notes: self.notes.clone(),
+            ..SetupReport::default()
+        }
+    }
+
+    /// The rights that its changes would need one by one.
+    #[must_use]
+    pub fn rights(&self) -> Vec<Right> {
+        let mut rights = Vec::new();
+        for change in &self.changes {
+            if change.action != SetupAction::Update {
+                add_rights(&mut rights, change.item.rights());
+            }
+            for field in &change.fields {
+                let needed: &[Right] = match field.name.as_str() {
+                    "quota" | "rate_limit" => &[Right::SetLimits],
+                    "feed" => &[Right::Maintain],
+                    "replication" => &[Right::ManageReplication],
+                    _ => change.item.rights(),
+                };
+                add_rights(&mut rights, needed);
+            }
+        }
+        rights
+    }
+}

@@ -1,0 +1,182 @@
+//! Plans, without a store.
+
+use super::{in_words, parse, pruning};
+use crate::{Plan, PlanOptions, Snapshot, plan};
+use ringfort_admin_api::rights::Right;
+
+const ALLOW: &str = "{Statement: {Effect: Allow, Action: 's3:*', Resource: '*'}}";
+const HOOK: &str =
+    "targets: {hook: {url: 'http://one/', token: the-token, format: aws, accounts: [root]}}";
+
+fn plan_for(store: &str, file: &str, options: &PlanOptions) -> Plan {
+    let snapshot = Snapshot {
+        setup: parse(store).setup,
+        occupied: ["full".to_owned()].into(),
+        ..Snapshot::default()
+    };
+    plan(&snapshot, &parse(file).setup, options)
+}
+
+fn changes(store: &str, file: &str, options: &PlanOptions) -> Vec<String> {
+    let plan = plan_for(store, file, options);
+    assert_eq!(plan.mistakes, []);
+    in_words(&plan.report())
+}
+
+#[track_caller]
+fn refuses(store: &str, file: &str, options: &PlanOptions, expected: &str) {
+    let report = plan_for(store, file, options).report();
+    assert!(report.changes.is_empty());
+    let mistakes = report.mistakes;
+    assert!(
+        mistakes.iter().any(|it| it.message.contains(expected)),
+        "{mistakes:?}"
+    );
+}
+
+#[test]
+fn what_a_file_leaves_out_goes_only_with_prune() {
+    let store =
+        "users: {ann: {tags: {a: b}, keys: {ann-key: {secret: 12345678, active: false}}}, bob: {}}";
+    let file = "users: {ann: {keys: {ann-key: {}}}}";
+    assert_eq!(changes(store, file, &PlanOptions::default()), [""; 0]);
+    assert_eq!(
+        changes(store, file, &pruning()),
+        [
+            "update user ann: tags",
+            "remove user bob:",
+            "update key ann-key of the user ann: active"
+        ]
+    );
+}
+
+#[test]
+fn prune_keeps_a_bucket_with_contents_and_what_it_needs() {
+    let rules = "[{QueueArn: 'arn:aws:sqs:::hook', Events: 's3:ObjectCreated:*'}]";
+    let store = format!("{HOOK}\nbuckets: {{empty: , full: {{notifications: {rules}}}}}");
+    assert_eq!(changes(&store, "{}", &pruning()), ["remove bucket empty:"]);
+}
+
+#[test]
+fn nobody_is_locked_out() {
+    let store = format!(
+        "keys: {{root-key: {{role: admin, secret: 12345678}}}}
+accounts:
+  ringfort:operators:
+    policies: {{all: {{document: {ALLOW}}}}}
+    users:
+      me: {{policies: [all], keys: {{my-key: {{secret: 12345678}}}}}}
+      you: {{keys: {{your-key: {{secret: 12345678}}}}}}"
+    );
+    let (me, none) = (
+        PlanOptions {
+            own_key: Some("my-key".to_owned()),
+            ..pruning()
+        },
+        "accounts: {'ringfort:operators': {}}",
+    );
+    assert_eq!(changes(&store, "{}", &pruning()), [""; 0]);
+    assert_eq!(changes(&store, none, &pruning()), [""; 0]);
+    let removed = changes(&store, none, &me);
+    assert!(
+        removed.len() == 2 && removed.iter().all(|it| it.contains("you")),
+        "{removed:?}"
+    );
+    let detached = "accounts: {'ringfort:operators': {users: {me: {policies: []}}}}";
+    refuses(&store, detached, &me, "your own access");
+    refuses(
+        &store,
+        "keys: {root-key: {active: false}}",
+        &PlanOptions::default(),
+        "last",
+    );
+    let replaced = changes(
+        &store,
+        "keys: {new-key: {role: admin, secret: 12345678}}",
+        &pruning(),
+    );
+    assert_eq!(
+        replaced,
+        ["create key new-key: role secret", "remove key root-key:"]
+    );
+}
+
+#[test]
+fn a_stored_secret_goes_to_no_new_address() {
+    let usual = PlanOptions::default();
+    assert_eq!(changes(HOOK, "targets: {hook: {}}", &usual), [""; 0]);
+    let plan = plan_for(HOOK, "targets: {hook: {url: 'http://two/'}}", &usual);
+    assert!(!plan.changes[0].goal.contains_key("token"));
+    assert!(!format!("{:?}", plan.report()).contains("the-token"));
+}
+
+#[test]
+fn what_cannot_be_is_refused() {
+    let store = format!(
+        "policies: {{p: {{document: {ALLOW}}}}}
+users: {{ann: }}
+buckets: {{locked: {{versioning: enabled, object_lock: true}}}}
+accounts: {{acme: {{buckets: {{theirs: }}}}}}"
+    );
+    let principal = "{Effect: Allow, Action: 's3:*', Resource: 'arn:aws:s3:::new/*', Principal: {AWS: 'arn:aws:iam::root:user/bob'}}";
+    #[rustfmt::skip]
+    let cases = [
+        ("users: {bob: {policies: [q]}}".to_owned(), "no policy q"),
+        ("users: {bob: {groups: [g]}}".into(), "no group g"),
+        ("users: {Ann: }".into(), "the store has the user ann"),
+        ("users: {bob: {keys: {bob-key: }}}".into(), "`secret`"),
+        ("keys: {ann: {role: admin, secret: 12345678}}".into(), "policies would take"),
+        ("keys: {key: {role: admin, secret: 12345678, buckets: [theirs]}}".into(), "account acme"),
+        ("buckets: {theirs: }".into(), "account acme"),
+        ("buckets: {locked: {object_lock: false}}".into(), "cannot be turned off"),
+        ("buckets: {locked: {versioning: suspended}}".into(), "object lock needs"),
+        ("buckets: {locked: {shards: 4}}".into(), "cannot change"),
+        ("buckets: {new: {encryption: 'aws:kms:k'}}".into(), "no KMS key k"),
+        ("buckets: {new: {replication: far/copy}}".into(), "no remote far"),
+        ("buckets: {new: {acl: public-read}}".into(), "ownership"),
+        ("buckets: {new: {policy: public, public_access_block: {BlockPublicPolicy: true}}}".into(), "refuses"),
+        (format!("buckets: {{new: {{policy: {{Statement: {principal}}}}}}}"), "bob"),
+    ];
+    for (file, expected) in cases {
+        refuses(&store, &file, &PlanOptions::default(), expected);
+    }
+    refuses(
+        &store,
+        "users: {ann: {policies: [p]}}",
+        &pruning(),
+        "would remove",
+    );
+}
+
+#[test]
+fn a_plan_needs_the_rights_of_its_single_changes() {
+    use Right::{ManageAccounts, ManageKms, ManageOperators, ManageTargets, SetLimits};
+    let store = "buckets: {one: {ownership: BucketOwnerEnforced}}";
+    for (file, rights) in [
+        (store, &[][..]),
+        ("buckets: {one: {quota: {objects: 1}}}", &[SetLimits]),
+        (
+            "buckets: {two: {quota: {objects: 1}}}",
+            &[ManageAccounts, SetLimits],
+        ),
+        (
+            "accounts: {'ringfort:operators': {users: {eve: }}}",
+            &[ManageAccounts, ManageOperators],
+        ),
+        ("kms_keys: [k]", &[ManageKms]),
+        (HOOK, &[ManageTargets]),
+    ] {
+        assert_eq!(
+            plan_for(store, file, &PlanOptions::default()).rights(),
+            rights,
+            "{file}"
+        );
+    }
+    assert_eq!(parse(HOOK).setup.rights_to_compare(), [ManageTargets]);
+    assert_eq!(
+        parse("targets: {hook: {url: 'http://one/'}}")
+            .setup
+            .rights_to_compare(),
+        []
+    );
+}

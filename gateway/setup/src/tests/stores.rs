@@ -1,0 +1,144 @@
+//! Applying and exporting.
+
+use super::{EVERYTHING, apply, key, parse, pruning, store, try_apply};
+use crate::item::fields;
+use crate::{BucketSetting, PlanOptions, Store, file};
+use ringfort_catalog::IdentityKind;
+use ringfort_catalog::testing::OneNode;
+use ringfort_s3::settings::Setting;
+use std::collections::BTreeSet;
+
+async fn export(store: &Store) -> String {
+    file::write(&store.read().await.unwrap().setup, Some(&key()))
+}
+
+/// A feed needs requests that the node in memory does not answer; the real clients' tests cover it.
+fn everything() -> String {
+    let (head, tail) = EVERYTHING.split_once("    feed:").unwrap();
+    format!(
+        "{head}    lifecycle:{}",
+        tail.split_once("    lifecycle:").unwrap().1
+    )
+}
+
+#[test]
+fn the_example_has_every_setting_of_a_bucket() {
+    let given = fields(&parse(EVERYTHING).setup.accounts["root"].buckets["photos"]);
+    let missing = BucketSetting::ALL.iter().map(|it| it.name());
+    let missing = Vec::from_iter(missing.filter(|it| !given.contains_key(*it)));
+    assert_eq!(missing, ["versioning", "replication"]);
+    // S3's table has no row that a set-up lacks.
+    let names = BucketSetting::ALL
+        .iter()
+        .map(|it| it.name().replace('_', ""));
+    let names: BTreeSet<String> = names.collect();
+    for setting in Setting::ALL {
+        assert!(
+            names.contains(&setting.spec().sub_resource.to_ascii_lowercase()),
+            "{setting:?}"
+        );
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_export_makes_an_equal_store_and_no_second_run_changes_anything() {
+    let (first, second) = (store(&OneNode::default()), store(&OneNode::default()));
+    apply(&first, &everything(), PlanOptions::default()).await;
+    let exported = export(&first).await;
+    apply(&second, &exported, PlanOptions::default()).await;
+    assert_eq!(export(&second).await, exported);
+    let without_secrets = file::write(&first.read().await.unwrap().setup, None);
+    for text in [everything(), exported, without_secrets] {
+        for options in [PlanOptions::default(), pruning()] {
+            assert_eq!(apply(&first, &text, options).await, [""; 0], "{text}");
+        }
+    }
+    let user = first.catalog.access_key("0123").await.unwrap().unwrap();
+    assert_eq!(user.secret, "00001234");
+    assert_eq!(user.principal.as_ref().unwrap().policies.len(), 3);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_run_that_fails_half_way_is_finished_by_the_next() {
+    let whole = store(&OneNode::default());
+    apply(&whole, &everything(), PlanOptions::default()).await;
+    for register in [
+        "identity/root/policy/read",
+        "identity/root/user/no",
+        "identity/root/role/second",
+        "key/0123",
+    ] {
+        let node = OneNode::default();
+        let store = store(&node);
+        node.hold(Some(register));
+        let (_, failures) = try_apply(&store, &everything(), PlanOptions::default()).await;
+        assert!(!failures.is_empty(), "{register}");
+        node.hold(None);
+        apply(&store, &everything(), PlanOptions::default()).await;
+        assert_eq!(export(&store).await, export(&whole).await, "{register}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn prune_ends_access_at_once() {
+    let store = store(&OneNode::default());
+    apply(&store, &everything(), PlanOptions::default()).await;
+    assert!(store.catalog.access_key("0123").await.unwrap().is_some());
+    apply(
+        &store,
+        "buckets: {photos: , plain: }\naccounts: {acme: {buckets: {site: }}}",
+        pruning(),
+    )
+    .await;
+    assert!(store.catalog.access_key("0123").await.unwrap().is_none());
+    let left = store.read().await.unwrap().setup;
+    let root = &left.accounts["root"];
+    assert!(left.targets.is_empty() && root.users.is_empty() && root.policies.is_empty());
+    assert_eq!(Vec::from_iter(root.keys.keys()), ["root-key"]);
+    let kept = fields(&root.buckets["photos"])
+        .into_iter()
+        .map(|(name, _)| name);
+    assert_eq!(
+        Vec::from_iter(kept),
+        ["object_lock", "ownership", "shards", "versioning"]
+    );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_policy_follows_a_user_that_the_file_creates_again() {
+    let store = store(&OneNode::default());
+    apply(&store, &everything(), PlanOptions::default()).await;
+    let purged = store
+        .catalog
+        .purge_identity("root", IdentityKind::User, "no");
+    purged.await.unwrap();
+    let changes = apply(&store, &everything(), PlanOptions::default()).await;
+    assert!(
+        changes.contains(&"update bucket photos: policy".to_owned()),
+        "{changes:?}"
+    );
+    assert_eq!(store.read().await.unwrap().warnings, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn ten_times_the_users_and_buckets_take_ten_times_the_requests() {
+    let cost = async |count: usize| {
+        let mut text = "accounts:\n".to_owned();
+        for n in 0..count {
+            let statement = format!(
+                "{{Effect: Allow, Action: 's3:*', Resource: 'arn:aws:s3:::b-{n}/*', Principal: {{AWS: 'arn:aws:iam::a{n}:root'}}}}"
+            );
+            text += &format!(
+                "  a{n}:\n    users: {{u: {{keys: {{key-{n}: {{secret: 12345678}}}}}}}}\n    buckets: {{b-{n}: {{policy: {{Statement: {statement}}}}}}}\n"
+            );
+        }
+        let node = OneNode::default();
+        apply(&store(&node), &text, PlanOptions::default()).await;
+        ["Read", "List", "Prepare", "Accept"]
+            .map(|it| node.count(it))
+            .iter()
+            .sum::<usize>()
+    };
+    let (few, many) = (cost(10).await, cost(100).await);
+    assert!(many <= 10 * few, "{few} {many}");
+}

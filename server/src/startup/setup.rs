@@ -1,0 +1,135 @@
+//! Applies the file of `--setup`: before S3 opens, or as soon as that is possible.
+//!
+//! It never removes anything. Several processes may do it at once, because every change is safe to repeat.
+
+use crate::failure::Failure;
+use crate::input::setup_file::LoadedSetup;
+use crate::secrets;
+use crate::settings::gateway::GatewayFlags;
+use ringfort_gateway::Gateway;
+use ringfort_jobs::report;
+use ringfort_setup::{Author, PlanOptions, Store};
+use ringfort_wire::task::boxed;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::{sleep, timeout};
+
+/// How long a start waits for the first pass.
+const APPLIED_WITHIN: Duration = Duration::from_secs(30);
+const FIRST_PAUSE: Duration = Duration::from_millis(250);
+const LAST_PAUSE: Duration = Duration::from_secs(60);
+
+/// How often a start repeats failed changes before it goes on. They may only have lost against another process's.
+const PASSES_AWAITED: usize = 3;
+
+/// Reads and checks the file, if there is one.
+pub(super) fn load(flags: &GatewayFlags) -> Result<Option<Arc<LoadedSetup>>, Failure> {
+    let key_file = flags.setup_key_file.as_deref();
+    let read = |path| LoadedSetup::read(path, key_file, &secrets::environment);
+    match (flags.setup.as_deref(), key_file) {
+        (None, Some(_)) => Err(Failure::usage("--setup-key-file needs --setup")),
+        (path, _) => Ok(path.map(read).transpose()?.map(Arc::new)),
+    }
+}
+
+/// Starts the job that applies the file, and waits a while for it.
+///
+/// # Errors
+/// The file has mistakes, and the store has no buckets yet. A store in use must start even if it has drifted from its file.
+pub(super) async fn apply(
+    file: &Arc<LoadedSetup>,
+    gateway: &Gateway,
+    stops: &watch::Receiver<bool>,
+) -> Result<(), Failure> {
+    let store = Store {
+        catalog: gateway.catalog().clone(),
+        notifier: gateway.notifier().clone(),
+        replicator: gateway.replicator().clone(),
+        tiers: gateway.tiers().clone(),
+        default_ownership: gateway.config().default_object_ownership,
+    };
+    let (verdict, mut verdicts) = watch::channel(None);
+    let file = Arc::clone(file);
+    let job = move || until_applied(store.clone(), Arc::clone(&file), verdict.clone());
+    let coordinator = gateway.coordinator();
+    coordinator.jobs().spawn("apply-setup", stops, job);
+    // A cluster that has not formed may be waiting for this process's ports.
+    if coordinator.layout().is_none() {
+        return Ok(());
+    }
+    if timeout(APPLIED_WITHIN, verdicts.changed()).await.is_err() {
+        tracing::warn!("the set-up file is not applied yet; going on in the background");
+    }
+    verdicts.borrow().clone().map_or(Ok(()), Err)
+}
+
+/// Why a pass has not brought the store into line with the file.
+enum Setback {
+    Unreadable(String),
+    Mistakes { why: String, is_store_new: bool },
+    Failures(String),
+}
+
+/// `verdict` gets a value once the start need not wait any more: the failure that ends it, if any.
+async fn until_applied(
+    store: Store,
+    file: Arc<LoadedSetup>,
+    verdict: watch::Sender<Option<Failure>>,
+) {
+    let (mut pause, mut failed_passes, mut last) = (FIRST_PAUSE, 0, String::new());
+    while let Err(setback) = pass(&store, &file).await {
+        let why = match setback {
+            Setback::Unreadable(why) => why,
+            Setback::Mistakes { why, is_store_new } => {
+                verdict.send_replace(is_store_new.then(|| Failure::usage(&why)));
+                why
+            }
+            Setback::Failures(why) => {
+                failed_passes += 1;
+                if failed_passes == PASSES_AWAITED {
+                    verdict.send_replace(None);
+                }
+                why
+            }
+        };
+        report::error(&why);
+        report::pass_finished();
+        if why != last {
+            tracing::warn!(%why, "the set-up file is not applied yet; trying again");
+            last = why;
+        }
+        sleep(pause).await;
+        pause = LAST_PAUSE.min(pause * 2);
+    }
+    report::pass_finished();
+    verdict.send_replace(None);
+}
+
+#[boxed]
+async fn pass(store: &Store, file: &LoadedSetup) -> Result<(), Setback> {
+    let plan = store.plan(file.setup(), PlanOptions::default()).await;
+    let plan = plan.map_err(|error| Setback::Unreadable(error.to_string()))?;
+    if !plan.mistakes.is_empty() {
+        let buckets = store.catalog.list_buckets().await;
+        return Err(Setback::Mistakes {
+            why: file.explain(&plan.mistakes),
+            is_store_new: buckets.is_ok_and(|it| it.is_empty()),
+        });
+    }
+    let path = file.path().display().to_string();
+    let author = Author {
+        name: &path,
+        address: None,
+    };
+    let failures = store.apply(&plan, author).await;
+    if !failures.is_empty() {
+        return Err(Setback::Failures(file.explain(&failures)));
+    }
+    for note in file.explain(&plan.notes).lines() {
+        tracing::info!("{note}");
+    }
+    let changes = plan.report().changes.len();
+    tracing::info!(file = path, changes, "applied the set-up file");
+    Ok(())
+}
