@@ -1,17 +1,21 @@
 //! The real admin API of a simulated gateway, and the real client, with no socket between them.
 
+use super::cluster::Cluster;
 use super::gateway::Gateways;
 use axum::Router;
 use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use http::{Request, Response};
 use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_admin_server::{
     AdminAccess, AdminState, S3Backend, TrafficReporter, by_the_control_set, hash_token,
 };
 use ringfort_gateway::Gateway;
 use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
 use ringfort_s3::origin::Peer;
+use serde::de::DeserializeOwned;
+use std::cell::Cell;
 use std::sync::Arc;
 use tower::ServiceExt as _;
 
@@ -48,6 +52,34 @@ pub(super) fn router(gateway: &Arc<Gateway>) -> Router {
         change_layout: Some(by_the_control_set(Arc::clone(coordinator))),
         recover: None,
     })
+}
+
+/// The admin APIs of all gateways of a cluster.
+pub(super) struct Admins {
+    clients: Vec<AdminClient>,
+    calls: Cell<usize>,
+}
+
+impl Admins {
+    pub(super) fn of(cluster: &Cluster) -> Self {
+        let gateways = 0..cluster.gateways.0.len();
+        Self {
+            clients: gateways.map(|it| cluster.admin(it)).collect(),
+            calls: Cell::new(0),
+        }
+    }
+
+    /// Asks the next gateway, once.
+    pub(super) async fn call<E>(&self, endpoint: E) -> Result<E::Response, String>
+    where
+        E: Endpoint<Response: DeserializeOwned>,
+    {
+        let calls = self.calls.replace(self.calls.get() + 1);
+        let answer = self.clients[calls % self.clients.len()]
+            .call(endpoint)
+            .await;
+        answer.map_err(|error| format!("{:?} {}: {error}", E::METHOD, E::PATH))
+    }
 }
 
 pub(super) fn client(gateways: Arc<Gateways>, gateway: usize) -> AdminClient {

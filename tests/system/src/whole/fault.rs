@@ -139,6 +139,10 @@ impl Fault {
         (Self::StoreDenies, WITH_STORES, 300),
         (Self::StoreLoses, WITH_STORES, 300),
         (Self::StoreWrites, WITH_STORES, 300),
+        (Self::StoreDown, &[Feature::TwoSites], 800),
+        (Self::StoreFlaky, &[Feature::TwoSites], 400),
+        (Self::StoreLoses, &[Feature::TwoSites], 400),
+        (Self::StoreWrites, &[Feature::TwoSites], 700),
     ];
 
     /// Those that strike a cluster at rest, so that the truth is known, each with its weight. A seed draws at most one.

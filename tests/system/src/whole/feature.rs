@@ -37,6 +37,8 @@ pub enum Feature {
     Rewrites,
     /// Disks run out of room: one, or all together.
     FullDisks,
+    /// Clients write at a second site too, and an operator switches between the two.
+    TwoSites,
 }
 
 /// Some features.
@@ -57,6 +59,7 @@ impl Feature {
         Self::Lifecycle,
         Self::Rewrites,
         Self::FullDisks,
+        Self::TwoSites,
     ];
 
     /// The feature of that name.
@@ -75,12 +78,15 @@ impl Feature {
     /// Why a seed with these settings cannot have the feature. This is the only table of exclusions.
     #[must_use]
     pub fn exclusion(self, settings: &Settings) -> Option<&'static str> {
-        use Feature::{Codes, FullDisks, Lifecycle, Locks, Multipart, Versions};
+        use Feature::{Codes, FullDisks, Lifecycle, Locks, Multipart, TwoSites, Versions};
         match self {
             Versions | Locks | Multipart | Lifecycle | FullDisks => None,
             _ if settings.level < Level::NEWEST => Some("the feature level is too low"),
             Codes if settings.theme == Theme::Recovery => {
                 Some("too few nodes remain for a code; the theme Codes recovers wider clusters")
+            }
+            TwoSites if matches!(settings.theme, Theme::Recovery | Theme::Codes) => {
+                Some("a recovery loses writes that the history holds for acknowledged")
             }
             _ => None,
         }

@@ -2,9 +2,9 @@
 
 use super::census::VersionName;
 use super::consistency;
+use crate::whole::admin::Admins;
 use crate::whole::cluster::Cluster;
 use ringfort_admin_api::claim::{Claim, ClaimKind, ClaimState};
-use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::damage::{
     DamageCause, DamageQuery, DamagedVersion, PostDamageAccept, PostDamageList,
 };
@@ -15,7 +15,6 @@ use ringfort_admin_api::health::{Diagnosis, GetDiagnosis};
 use ringfort_admin_api::kms::{GetKmsKeys, KmsExported, KmsSource, PostKmsExported};
 use ringfort_ring::id::Era;
 use serde::de::DeserializeOwned;
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -28,8 +27,7 @@ const KEY_NOT_EXPORTED: &str = "kms-key-not-exported";
 /// An operator. All gateways must tell the same, so it asks them in turn. Each error says in words what it has seen.
 pub struct Checker<'a> {
     cluster: &'a Cluster,
-    admins: Vec<AdminClient>,
-    calls: Cell<usize>,
+    admins: Admins,
 }
 
 #[allow(clippy::missing_errors_doc, reason = "the type says what errors are")]
@@ -37,11 +35,9 @@ impl<'a> Checker<'a> {
     /// Asks nothing yet.
     #[must_use]
     pub fn new(cluster: &'a Cluster) -> Self {
-        let gateways = 0..cluster.gateways.0.len();
         Self {
             cluster,
-            admins: gateways.map(|it| cluster.admin(it)).collect(),
-            calls: Cell::new(0),
+            admins: Admins::of(cluster),
         }
     }
 
@@ -50,9 +46,7 @@ impl<'a> Checker<'a> {
     where
         E: Endpoint<Response: DeserializeOwned>,
     {
-        let calls = self.calls.replace(self.calls.get() + 1);
-        let admin = &self.admins[calls % self.admins.len()];
-        admin.call(endpoint).await.map_err(|why| why.to_string())
+        self.admins.call(endpoint).await
     }
 
     /// A fresh report.

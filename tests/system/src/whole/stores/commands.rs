@@ -3,14 +3,15 @@
 use super::denial::Denial;
 use super::outside::Trouble;
 use crate::random::Random;
-use crate::whole::cluster::Cluster;
+use crate::whole::admin::Admins;
+use crate::whole::cluster::{ACCESS_KEY, Cluster, SECRET_KEY};
 use crate::whole::fault::Fault;
 use crate::whole::objects::TIER;
 use crate::whole::settings::Settings;
 use ringfort_admin_api::endpoint::Endpoint;
 use ringfort_admin_api::replication::{
-    Arrival, ChangeLinks, CheckCopies, CompareRequest, LinkAction, LinkInfo, PostComparison,
-    PostCopyCheck, PostLinkAction,
+    AddRemote, Arrival, ChangeLinks, CheckCopies, CompareRequest, LinkAction, LinkInfo,
+    PostComparison, PostCopyCheck, PostLinkAction, PutRemote, RemoteDefinition,
 };
 use ringfort_admin_api::tier::{ChangeTier, GetTier, PostTierAction, TierAction};
 use serde::de::DeserializeOwned;
@@ -74,88 +75,98 @@ pub(super) async fn repeat<T>(
     }
 }
 
-/// Calls one gateway after the other, until one succeeds.
-pub(super) async fn insist<E: Endpoint<Response: DeserializeOwned>>(
-    cluster: &Cluster,
-    request: impl Fn() -> E,
-) -> Result<E::Response, String> {
-    let mut gateway = cluster.gateways.0.len() - 1;
-    repeat(async || {
-        gateway = (gateway + 1) % cluster.gateways.0.len();
-        let answer = cluster.admin(gateway).call(request()).await;
-        answer.map_err(|error| format!("{:?} {}: {error}", E::METHOD, E::PATH))
-    })
-    .await
-}
-
-/// `ringfort tier sweep --wait`.
-pub(super) async fn sweep_and_wait(cluster: &Cluster) -> Result<(), String> {
-    let request = || PostTierAction {
-        name: TIER.to_owned(),
-        body: ChangeTier {
-            action: TierAction::Sweep,
-        },
+/// `ringfort remote add`, for another simulated cluster.
+pub(super) fn remote(name: &str, host: &str) -> PutRemote {
+    let definition = RemoteDefinition {
+        endpoint: format!("http://{host}"),
+        access_key: ACCESS_KEY.to_owned(),
+        secret_key: SECRET_KEY.to_owned(),
+        allows_version_deletes: true,
+        ..RemoteDefinition::default()
     };
-    let mut info = insist(cluster, request).await?;
-    let end = Instant::now() + WAIT_MAX;
-    while !info.has_swept() {
-        if Instant::now() > end {
-            return Err(format!("the scan does not end: {info:?}"));
-        }
-        sleep(POLL_EVERY).await;
-        let name = TIER.to_owned();
-        info = insist(cluster, || GetTier { name: name.clone() }).await?;
-    }
-    info.sweep_failure().map_or(Ok(()), Err)
-}
-
-/// `ringfort replication status BUCKET --wait`, except that it gives up at the first obstacle.
-pub(super) async fn status_and_wait(cluster: &Cluster, bucket: &str) -> Result<(), String> {
-    let (mut body, end) = (CheckCopies::default(), Instant::now() + WAIT_MAX);
-    loop {
-        let bucket = bucket.to_owned();
-        let checked = cluster.admin(0).call(PostCopyCheck { bucket, body }).await;
-        let checked = checked.map_err(|error| error.to_string())?;
-        body.position = Some(checked.position);
-        match checked.arrival() {
-            Arrival::Confirmed => return Ok(()),
-            Arrival::Waiting(_) if Instant::now() < end => sleep(POLL_EVERY).await,
-            _ => return Err(format!("{:?}", checked.links)),
-        }
+    PutRemote {
+        name: name.to_owned(),
+        body: AddRemote {
+            definition,
+            accounts: None,
+            replace: true,
+        },
     }
 }
 
-/// `ringfort replication resume` and its like.
-pub(super) async fn change_link(
-    cluster: &Cluster,
-    bucket: &str,
-    action: LinkAction,
-) -> Result<(), String> {
-    let request = || PostLinkAction {
-        bucket: bucket.to_owned(),
-        body: ChangeLinks {
-            action,
-            target: None,
-        },
-    };
-    insist(cluster, request).await.map(drop)
-}
+impl Admins {
+    /// Calls one gateway after the other, until one succeeds.
+    pub(super) async fn insist<E: Endpoint<Response: DeserializeOwned>>(
+        &self,
+        request: impl Fn() -> E,
+    ) -> Result<E::Response, String> {
+        repeat(async || self.call(request()).await).await
+    }
 
-/// `ringfort replication compare --accept`.
-pub(super) async fn accept_faults(cluster: &Cluster, link: &LinkInfo) -> Result<(), String> {
-    let mut after = None;
-    loop {
-        let request = || PostComparison {
-            bucket: link.bucket.clone(),
-            body: CompareRequest {
-                target: link.destination(),
-                after: after.clone(),
-                accept: true,
+    /// `ringfort tier sweep --wait`.
+    pub(super) async fn sweep_and_wait(&self) -> Result<(), String> {
+        let request = || PostTierAction {
+            name: TIER.to_owned(),
+            body: ChangeTier {
+                action: TierAction::Sweep,
             },
         };
-        after = insist(cluster, request).await?.next;
-        if after.is_none() {
-            return Ok(());
+        let mut info = self.insist(request).await?;
+        let end = Instant::now() + WAIT_MAX;
+        while !info.has_swept() {
+            if Instant::now() > end {
+                return Err(format!("the scan does not end: {info:?}"));
+            }
+            sleep(POLL_EVERY).await;
+            let name = TIER.to_owned();
+            info = self.insist(|| GetTier { name: name.clone() }).await?;
+        }
+        info.sweep_failure().map_or(Ok(()), Err)
+    }
+
+    /// `ringfort replication status BUCKET --wait`, except that it gives up at the first obstacle.
+    pub(super) async fn status_and_wait(&self, bucket: &str) -> Result<(), String> {
+        let (mut body, end) = (CheckCopies::default(), Instant::now() + WAIT_MAX);
+        loop {
+            let bucket = bucket.to_owned();
+            let checked = self.call(PostCopyCheck { bucket, body }).await?;
+            body.position = Some(checked.position);
+            match checked.arrival() {
+                Arrival::Confirmed => return Ok(()),
+                Arrival::Waiting(_) if Instant::now() < end => sleep(POLL_EVERY).await,
+                _ => return Err(format!("{:?}", checked.links)),
+            }
+        }
+    }
+
+    /// `ringfort replication resume` and its like.
+    pub(super) async fn change_link(&self, bucket: &str, action: LinkAction) -> Result<(), String> {
+        let request = || PostLinkAction {
+            bucket: bucket.to_owned(),
+            body: ChangeLinks {
+                action,
+                target: None,
+            },
+        };
+        self.insist(request).await.map(drop)
+    }
+
+    /// `ringfort replication compare --accept`.
+    pub(super) async fn accept_faults(&self, link: &LinkInfo) -> Result<(), String> {
+        let mut after = None;
+        loop {
+            let request = || PostComparison {
+                bucket: link.bucket.clone(),
+                body: CompareRequest {
+                    target: link.destination(),
+                    after: after.clone(),
+                    accept: true,
+                },
+            };
+            after = self.insist(request).await?.next;
+            if after.is_none() {
+                return Ok(());
+            }
         }
     }
 }

@@ -3,13 +3,14 @@
 //! The operator takes the same steps in every seed: some before the faults, some amid them, and the rest afterwards. A step that
 //! the end of the faults cuts short is repeated.
 
-use super::commands::{self, insist};
+use super::commands::{self};
 use super::contents::{BucketClient, Contents, check_equal};
 use super::replication;
 use super::site::Site;
 use super::source::Source;
 use super::writer::Writer;
 use crate::random::{Random, mix};
+use crate::whole::admin::Admins;
 use crate::whole::cluster::{ACCESS_KEY, Cluster, SECRET_KEY};
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
@@ -139,7 +140,7 @@ impl Import {
             query: ImportConsent::default().into(),
             body: request.clone(),
         };
-        insist(run.cluster, start).await?;
+        Admins::of(run.cluster).insist(start).await?;
         match is_complete(&await_pass(run.cluster).await?) {
             true => self.compare(run, false).await,
             false => self.copy(run, ImportAction::Sync).await,
@@ -189,7 +190,7 @@ impl Import {
         let info = pass(run.cluster, action, &ImportConsent::default()).await?;
         self.note(KEEPS, check_equal(&before, &here(run).listing().await?));
         if after_requests == 0 {
-            let report = insist(run.cluster, || GetDiagnosis {}).await?;
+            let report = Admins::of(run.cluster).insist(|| GetDiagnosis {}).await?;
             let mut claims = report.claims.iter();
             let claim =
                 claims.find(|it| it.kind == ClaimKind::Import && it.state == ClaimState::Confirmed);
@@ -307,7 +308,7 @@ async fn pass(
         query: consent.clone().into(),
         body: action,
     };
-    insist(cluster, request).await?;
+    Admins::of(cluster).insist(request).await?;
     await_pass(cluster).await
 }
 
@@ -316,7 +317,9 @@ async fn await_pass(cluster: &Cluster) -> Result<ImportInfo, String> {
     loop {
         sleep(commands::POLL_EVERY).await;
         let name = NAME.to_owned();
-        let info = insist(cluster, || GetImport { name: name.clone() }).await?;
+        let info = Admins::of(cluster)
+            .insist(|| GetImport { name: name.clone() })
+            .await?;
         if !info.state.is_busy() {
             return Ok(info);
         }
@@ -333,7 +336,7 @@ async fn report_of(cluster: &Cluster) -> Result<Vec<ImportItem>, String> {
             name: NAME.to_owned(),
             query: ReportQuery { page },
         };
-        let report = insist(cluster, request).await?;
+        let report = Admins::of(cluster).insist(request).await?;
         items.extend(report.items);
         page = report.next_page;
     }

@@ -2,7 +2,7 @@
 //!
 //! - [`tier_store`], [`wire`], [`source`]: the stores, and the ways to them; `site`: the small cluster behind two of them;
 //! - `outside`: carries the gateways' requests there, and suffers the faults; [`denial`]: what a store can refuse;
-//! - `tiering`, `replication`, `import`: one [part](super::part) each, with its checks of the data and of the report;
+//! - `tiering`, `replication`, `pair`, `import`: one [part](super::part) each, with its checks of the data and of the report;
 //! - `commands`: what an operator calls; `contents`: what a bucket really holds; `copy`: what a replica must hold;
 //! - `writer`: the clients of a source.
 
@@ -12,6 +12,7 @@ mod copy;
 pub mod denial;
 mod import;
 mod outside;
+mod pair;
 mod replication;
 mod site;
 pub mod source;
@@ -38,6 +39,10 @@ pub(super) fn parts(cluster: &Cluster, settings: &Settings) -> Vec<Box<dyn Part>
     }
     if settings.has(Feature::Tiers) {
         parts.push(Box::new(tiering::Tiering::new(cluster)));
+    }
+    // Its check removes its link, which the next part would take for one of its own.
+    if settings.has(Feature::TwoSites) {
+        parts.push(Box::new(pair::Pair::new(cluster, settings)));
     }
     if settings.has(Feature::Replication) {
         parts.push(Box::new(replication::Replication::new(cluster)));

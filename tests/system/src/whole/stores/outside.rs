@@ -56,6 +56,8 @@ struct Store {
     client: Arc<dyn HttpClient>,
     takes_late_requests: bool,
     trouble: Option<Trouble>,
+    /// How far its clocks are ahead.
+    error_ms: i64,
     /// For its part.
     faults: VecDeque<Fault>,
 }
@@ -114,6 +116,7 @@ impl Outside {
             client,
             takes_late_requests,
             trouble: None,
+            error_ms: 0,
             faults: VecDeque::new(),
         };
         self.stores.lock().insert(host, store);
@@ -126,6 +129,12 @@ impl Outside {
     pub(super) fn set_trouble(&self, host: &str, trouble: Option<Trouble>) {
         if let Some(store) = self.stores.lock().get_mut(host) {
             store.trouble = trouble;
+        }
+    }
+
+    pub(super) fn set_clock_error(&self, host: &str, error_ms: i64) {
+        if let Some(store) = self.stores.lock().get_mut(host) {
+            store.error_ms = error_ms;
         }
     }
 
@@ -145,7 +154,7 @@ impl Outside {
         None
     }
 
-    fn route(&self, request: &Request<Bytes>) -> Option<(Arc<dyn HttpClient>, Fate)> {
+    fn route(&self, request: &Request<Bytes>) -> Option<(Arc<dyn HttpClient>, Fate, i64)> {
         let (stores, mut random) = (self.stores.lock(), self.random.lock());
         let store = stores.get(request.uri().host()?)?;
         let fate = match store.trouble {
@@ -160,11 +169,11 @@ impl Outside {
             },
             _ => Fate::Answered,
         };
-        Some((Arc::clone(&store.client), fate))
+        Some((Arc::clone(&store.client), fate, store.error_ms))
     }
 
     async fn carry(&self, request: Request<Bytes>, limits: Limits) -> Option<Response<Bytes>> {
-        let (store, fate) = self.route(&request)?;
+        let (store, fate, error_ms) = self.route(&request)?;
         let line = format!("{} {} {fate:?}", request.method(), request.uri());
         let response = match fate {
             Fate::Answered => store.send(request, limits).await.ok(),
@@ -188,7 +197,8 @@ impl Outside {
         let tell = || format!("{status:?} {line}");
         self.trace.note("outside", &[line.as_bytes()], tell);
         // A gateway whose clock is wrong corrects its signatures by this.
-        let now = UNIX_EPOCH + Duration::from_millis(self.clock.now_ms());
+        let now =
+            UNIX_EPOCH + Duration::from_millis(self.clock.now_ms().saturating_add_signed(error_ms));
         let (mut response, date) = (response?, httpdate::fmt_http_date(now));
         response.headers_mut().insert("date", date.parse().ok()?);
         Some(response)

@@ -1,15 +1,16 @@
 //! Replication to a second cluster: whenever the product calls the copy complete, both clusters are read and compared.
 //!
-//! Left out: failovers, and writes at the destination to keys that are replicated.
+//! Left out: failovers, and steady writes at both sites. Those are the subject of `pair`.
 
-use super::commands::{self, CLEARS, GREEN, Mishap, change_link, insist, status_and_wait};
+use super::commands::{self, CLEARS, GREEN, Mishap};
 use super::contents::{BucketClient, Contents};
 use super::copy::Promise;
-use super::outside::LATE_MAX_MS;
+use super::outside::{LATE_MAX_MS, Trouble};
 use super::site::Site;
 use super::wire::Wire;
 use crate::random::{Random, mix};
-use crate::whole::cluster::{ACCESS_KEY, Cluster, SECRET_KEY};
+use crate::whole::admin::Admins;
+use crate::whole::cluster::Cluster;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
 use crate::whole::health::Checker;
@@ -19,13 +20,13 @@ use crate::whole::run::Report;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::figures::moment;
 use ringfort_admin_api::replication::{
-    AddRemote, AddReplication, GetLinks, LinkAction, LinkInfo, LinkProblem, PostReplicationRule,
-    PutRemote, RemoteDefinition,
+    AddReplication, GetLinks, LinkAction, LinkInfo, LinkProblem, PostReplicationRule,
 };
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_wire::environment::WallClock as _;
 use std::cell::{Cell, RefCell};
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
@@ -38,7 +39,7 @@ const KEY: &str = "kept";
 const FOREIGN: &str = "kept-there/";
 /// Sets the draws about replication apart from the others of a seed.
 const DRAWS: u64 = 0x7265_706c;
-const CHECK_EVERY: Duration = Duration::from_secs(4);
+pub(super) const CHECK_EVERY: Duration = Duration::from_secs(4);
 /// The stated time: by then, a loss is repaired or no longer confirmed.
 const SHOWS_WITHIN: Duration = CHECK_EVERY.saturating_add(Duration::from_secs(15));
 
@@ -212,14 +213,16 @@ impl Replication {
                     LinkProblem::Faults if link.is_mending() => continue,
                     LinkProblem::Faults if !may_accept => LinkAction::Resync,
                     LinkProblem::Faults | LinkProblem::Gap => {
-                        commands::accept_faults(run.cluster, &link).await?;
+                        Admins::of(run.cluster).accept_faults(&link).await?;
                         self.has_gaps.set(has_lost);
                         LinkAction::Resync
                     }
                     _ => continue,
                 };
                 resyncs.set(resyncs.get() + u32::from(action == LinkAction::Resync));
-                change_link(run.cluster, &link.bucket, action).await?;
+                Admins::of(run.cluster)
+                    .change_link(&link.bucket, action)
+                    .await?;
             }
         }
         Ok(())
@@ -231,7 +234,7 @@ impl Replication {
         for link in &links {
             let resyncs = Cell::new(0);
             let attempt = async || {
-                let waited = status_and_wait(run.cluster, &link.bucket).await;
+                let waited = Admins::of(run.cluster).status_and_wait(&link.bucket).await;
                 if waited.is_err() {
                     self.follow_advice(run, &resyncs).await?;
                 }
@@ -272,7 +275,7 @@ impl Replication {
             }
         }
         let is_green = if mishap.is_asked {
-            status_and_wait(cluster, MAIN).await.is_ok()
+            Admins::of(cluster).status_and_wait(MAIN).await.is_ok()
         } else {
             stays_confirmed(cluster, &link).await?
         };
@@ -288,10 +291,37 @@ impl Replication {
         self.check_clear(run, report).await
     }
 
+    /// Clients move to the destination while an older write is still on its way. That write must never show there.
+    async fn take_over(&self, run: Run<'_>) -> Result<Result<(), String>, String> {
+        let (outside, mut there) = (&run.cluster.outside, self.there(MAIN)?);
+        outside.set_trouble(HOST, Some(Trouble::RefusesConnections));
+        here(run, MAIN).put(KEY, ("unsent", 100), &[]).await?;
+        sleep(CHECK_EVERY * 2).await;
+        let live = there.put(KEY, ("live", 100), &[]).await?;
+        outside.set_trouble(HOST, None);
+        Admins::of(run.cluster)
+            .change_link(MAIN, LinkAction::Resync)
+            .await?;
+        // Dates that a wrong clock has left behind decide nothing.
+        let has_dates =
+            !self.rule.is_exact || !run.cluster.has_late_garbage.load(Ordering::Relaxed);
+        let end = Instant::now() + SHOWS_WITHIN;
+        while has_dates && Instant::now() < end {
+            sleep(commands::POLL_EVERY).await;
+            let shown = there.get(KEY, &[]).await?;
+            if shown.header("x-amz-version-id") != Some(&live) {
+                return Ok(Err(format!("{live} is covered by {:?}", shown.head)));
+            }
+        }
+        Ok(Ok(()))
+    }
+
     /// The second cluster's clocks would not follow the jumps that end a run.
     async fn end(&self, run: Run<'_>) -> Result<(), String> {
         for link in links(run).await? {
-            change_link(run.cluster, &link.bucket, LinkAction::Remove).await?;
+            Admins::of(run.cluster)
+                .change_link(&link.bucket, LinkAction::Remove)
+                .await?;
         }
         run.cluster.outside.close(HOST);
         self.site.shut_down();
@@ -312,7 +342,9 @@ impl Part for Replication {
             let wire = Arc::new(Wire::new(self.site.clone(), !rule.is_exact));
             // At another store, a late write is current until a comparison five minutes later.
             run.cluster.outside.open(HOST, wire, rule.is_exact);
-            insist(run.cluster, definition).await?;
+            Admins::of(run.cluster)
+                .insist(|| commands::remote(REMOTE, HOST))
+                .await?;
             for name in ["older", "newer"] {
                 here(run, MAIN).put(KEY, (name, 100), &[]).await?;
             }
@@ -350,6 +382,9 @@ impl Part for Replication {
     fn disrupt<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
         Box::pin(async move {
             self.mislead(run, report).await?;
+            if report.violations.is_empty() && run.settings.faults.contains(&Fault::StoreWrites) {
+                report.check(commands::FOREIGN, self.take_over(run).await?);
+            }
             self.end(run).await
         })
     }
@@ -368,25 +403,7 @@ pub(super) async fn add_rule(run: Run<'_>, bucket: &str) -> Result<(), String> {
             ..AddReplication::default()
         },
     };
-    insist(run.cluster, request).await.map(drop)
-}
-
-fn definition() -> PutRemote {
-    let definition = RemoteDefinition {
-        endpoint: format!("http://{HOST}"),
-        access_key: ACCESS_KEY.to_owned(),
-        secret_key: SECRET_KEY.to_owned(),
-        allows_version_deletes: true,
-        ..RemoteDefinition::default()
-    };
-    PutRemote {
-        name: REMOTE.to_owned(),
-        body: AddRemote {
-            definition,
-            accounts: None,
-            replace: true,
-        },
-    }
+    Admins::of(run.cluster).insist(request).await.map(drop)
 }
 
 /// Whether a link's claim is still confirmed when the evidence has had its time.
@@ -409,7 +426,7 @@ fn draw_loss(random: &mut Random) -> Loss {
 }
 
 async fn links(run: Run<'_>) -> Result<Vec<LinkInfo>, String> {
-    Ok(insist(run.cluster, || GetLinks {}).await?.links)
+    Ok(Admins::of(run.cluster).insist(|| GetLinks {}).await?.links)
 }
 
 fn subject_of(link: &LinkInfo) -> String {

@@ -1,8 +1,11 @@
 //! Another cluster, as small and as idle as it can be: one node, one gateway and one partition.
 
+use super::outside::Outside;
+use super::replication::CHECK_EVERY;
 use crate::clients::cluster::Cluster as Clients;
 use crate::clients::reach::{Connecting, Reach};
 use crate::random::mix;
+use crate::whole::admin::Admins;
 use crate::whole::cluster::Cluster;
 use crate::whole::limits::Limits;
 use crate::whole::node::World;
@@ -10,8 +13,11 @@ use crate::whole::objects::PART_BYTES_MIN;
 use crate::whole::settings::Settings;
 use crate::whole::trace::Trace;
 use parking_lot::Mutex;
+use ringfort_gateway::config::GatewayConfig;
+use ringfort_import::SourceClient;
 use ringfort_storage_node::repair::{GarbagePace, SweepPace};
 use std::io;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 /// An address behind which a cluster runs, or none.
@@ -19,6 +25,10 @@ pub(super) struct Site {
     name: &'static str,
     /// Of the first cluster.
     world: World,
+    /// The way to other stores, if it replicates too.
+    outside: Option<Arc<Outside>>,
+    /// How far its clocks are ahead.
+    error_ms: i64,
     builds: AtomicU64,
     cluster: Mutex<Option<Cluster>>,
 }
@@ -28,9 +38,29 @@ impl Site {
         Self {
             name,
             world: first.world.clone(),
+            outside: None,
+            error_ms: 0,
             builds: AtomicU64::new(0),
             cluster: Mutex::new(None),
         }
+    }
+
+    /// The same, of a site that reaches the first cluster's stores, and whose clocks are ahead by `error_ms`.
+    pub(super) fn sending(self, first: &Cluster, error_ms: i64) -> Self {
+        Self {
+            outside: Some(Arc::clone(&first.outside)),
+            error_ms,
+            ..self
+        }
+    }
+
+    pub(super) const fn error_ms(&self) -> i64 {
+        self.error_ms
+    }
+
+    /// How many clusters have been formed here.
+    pub(super) fn builds(&self) -> u64 {
+        self.builds.load(Ordering::Relaxed)
     }
 
     /// Forms a new and empty cluster, in the place of any earlier one.
@@ -53,11 +83,20 @@ impl Site {
         let folder = self.world.folder.join(name);
         let cluster = Cluster::new(seed, &settings, &folder, &Trace::new(false), None);
         // Its clocks begin where those of the first cluster began.
-        cluster.set_clocks(i64::try_from(self.world.trace.elapsed_ms()).unwrap_or(0));
-        cluster.gateways.0[0].lock().config.part_bytes_min = PART_BYTES_MIN as u64;
+        cluster
+            .set_clocks(i64::try_from(self.world.trace.elapsed_ms()).unwrap_or(0) + self.error_ms);
+        self.configure(&mut cluster.gateways.0[0].lock().config);
         cluster.form().await?;
         *self.cluster.lock() = Some(cluster);
         Ok(())
+    }
+
+    fn configure(&self, config: &mut GatewayConfig) {
+        config.part_bytes_min = PART_BYTES_MIN as u64;
+        if let Some(outside) = self.outside.clone() {
+            config.source_client = SourceClient(Some(outside));
+            config.replication_check_every = CHECK_EVERY;
+        }
     }
 
     pub(super) fn shut_down(&self) {
@@ -69,8 +108,16 @@ impl Site {
 
     /// Its own clients, which no fault concerns.
     pub(super) fn clients(&self) -> Result<Clients, String> {
-        let clients = self.cluster.lock().as_ref().map(|it| it.clients(0));
-        clients.ok_or_else(|| format!("{} does not run", self.name))
+        self.of_cluster(|it| it.clients(0))
+    }
+
+    pub(super) fn admins(&self) -> Result<Admins, String> {
+        self.of_cluster(Admins::of)
+    }
+
+    fn of_cluster<T>(&self, get: impl FnOnce(&Cluster) -> T) -> Result<T, String> {
+        let found = self.cluster.lock().as_ref().map(get);
+        found.ok_or_else(|| format!("{} does not run", self.name))
     }
 }
 

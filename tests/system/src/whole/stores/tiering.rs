@@ -1,10 +1,11 @@
 //! A tier: it holds what versions need, in the end nothing else, and the report tells the truth about it.
 
-use super::commands::{self, CLEARS, GREEN, insist, sweep_and_wait};
+use super::commands::{self, CLEARS, GREEN};
 use super::contents::BucketClient;
 use super::outside::LATE_MAX_MS;
 use super::tier_store::{Behaviour, TierStore, with_wrong_bit};
 use crate::random::{Random, mix};
+use crate::whole::admin::Admins;
 use crate::whole::cluster::Cluster;
 use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
@@ -162,7 +163,7 @@ impl Tiering {
             false => Objects::new(),
         };
         cluster.outside.set_trouble(HOST, mishap.trouble);
-        if mishap.is_asked && sweep_and_wait(cluster).await.is_ok() {
+        if mishap.is_asked && Admins::of(cluster).sweep_and_wait().await.is_ok() {
             report.check(
                 GREEN,
                 Err(format!("`tier sweep --wait` succeeds after {what}")),
@@ -188,7 +189,7 @@ impl Tiering {
 
     async fn check_clear(&self, run: Run<'_>, report: &mut Report) {
         let cleared = async {
-            commands::repeat(async || sweep_and_wait(run.cluster).await).await?;
+            commands::repeat(async || Admins::of(run.cluster).sweep_and_wait().await).await?;
             let checker = Checker::new(run.cluster);
             let confirmed = checker.await_confirmed(ClaimKind::Tier, TIER, SHOWS_WITHIN);
             confirmed.await.map(drop)
@@ -209,7 +210,7 @@ impl Tiering {
             if left.is_empty() {
                 return Ok(());
             }
-            commands::repeat(async || sweep_and_wait(run.cluster).await).await?;
+            commands::repeat(async || Admins::of(run.cluster).sweep_and_wait().await).await?;
             sleep(run.cluster.world.limits.coordinator.delete_grace).await;
         }
         Err(format!("it keeps {left:?}"))
@@ -220,7 +221,7 @@ impl Part for Tiering {
     fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
         Box::pin(async move {
             run.cluster.outside.open(HOST, self.store.clone(), true);
-            insist(run.cluster, definition).await?;
+            Admins::of(run.cluster).insist(definition).await?;
             let mut bucket = own_bucket(run);
             bucket.create(false, false).await?;
             objects::equip(run, BUCKET).await?;

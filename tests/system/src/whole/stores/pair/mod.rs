@@ -1,0 +1,347 @@
+//! Two sites with writers at both, while the line fails, clocks differ, the second site is rebuilt, and an operator switches.
+//!
+//! - `ends`: the sites and their set-up; `clients`: who writes and reads; `history`: the order of what they saw;
+//! - `switches`: failovers; `revocations`: identities, if the whole site follows.
+
+mod clients;
+mod ends;
+mod history;
+mod revocations;
+mod switches;
+
+use super::commands::{CLEARS, repeat};
+use super::contents::check_equal;
+use super::outside::Trouble;
+use super::site::Site;
+use super::wire::Wire;
+use crate::random::{Random, mix};
+use crate::whole::cluster::Cluster;
+use crate::whole::fault::Fault;
+use crate::whole::feature::Feature;
+use crate::whole::objects::equip;
+use crate::whole::part::{Part, Run, Step};
+use crate::whole::run::Report;
+use crate::whole::settings::Settings;
+use crate::whole::theme::Theme;
+use ends::{End, HOSTS};
+use history::History;
+use http::Method;
+use revocations::Revocation;
+use ringfort_admin_api::replication::LinkAction;
+use ringfort_gateway::config::GatewayConfig;
+use std::cell::{Cell, RefCell};
+use std::collections::BTreeSet;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::sync::watch;
+use tokio::time::sleep;
+
+const ORDER: &str = "no write is covered by an older one";
+const EQUAL: &str = "two sites end with the same versions and labels";
+const COMPLETE: &str = "a switch keeps what it promises";
+const ONE_WRITER: &str = "a secondary takes no writes, and a primary no replicas";
+const UNSENT: &str = "a deposed site reports what it never sent";
+const REVOKED: &str = "a revocation comes first, and lasts";
+
+const BUCKET: &str = "2-sites";
+/// Both sites overwrite and delete these.
+const KEYS: [&str; 2] = ["a", "b"];
+/// Both sites change its tags and its hold.
+const LABELLED: &str = "labelled";
+/// The first site deletes its newer version for good, once the second has it.
+const UNDONE: &str = "undone";
+/// Sets the draws about the pair apart from the others of a seed.
+const DRAWS: u64 = 0x7061_6972;
+const HOUR_MS: i64 = 3_600_000;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Mode {
+    /// Links run in both directions, and no bucket has a role.
+    BothWays,
+    /// The second site's bucket stands by.
+    Standby,
+    /// The second site follows the first, identities included.
+    Site,
+}
+
+pub(super) struct Pair {
+    seed: u64,
+    mode: Mode,
+    has_steady_clocks: bool,
+    second: Arc<Site>,
+    /// Clients stay away from a site that is being set up.
+    is_linked: Cell<bool>,
+    history: RefCell<History>,
+    /// For each side, since when it is known to be read-only.
+    refuses_since: [Cell<Option<u64>>; 2],
+    /// The versions that a deposed site has called unsent.
+    reported: RefCell<BTreeSet<String>>,
+    revocations: RefCell<Vec<Revocation>>,
+    /// The faults that the operator's rounds have brought about.
+    faults: RefCell<Vec<Fault>>,
+    broken: RefCell<Option<(&'static str, String)>>,
+}
+
+impl Pair {
+    pub(super) fn new(cluster: &Cluster, settings: &Settings) -> Self {
+        let seed = mix(cluster.world.seed ^ DRAWS);
+        let mut random = Random::new(seed);
+        let jumps = [Fault::ClockBeyond, Fault::ClocksFar, Fault::ClockSpike];
+        let has_jumps = settings.faults.iter().any(|it| jumps.contains(it));
+        let error_ms = random.pick(&[0, 0, HOUR_MS, -HOUR_MS, -72 * HOUR_MS]);
+        Self {
+            seed,
+            mode: random.pick(&[Mode::BothWays, Mode::Standby, Mode::Site]),
+            has_steady_clocks: !has_jumps && settings.theme != Theme::WrongDate,
+            second: Arc::new(Site::new("second", cluster).sending(cluster, error_ms)),
+            is_linked: Cell::new(false),
+            history: RefCell::default(),
+            refuses_since: Default::default(),
+            reported: RefCell::default(),
+            revocations: RefCell::default(),
+            faults: RefCell::default(),
+            broken: RefCell::default(),
+        }
+    }
+
+    fn note(run: Run<'_>, what: &str) {
+        let trace = &run.cluster.world.trace;
+        trace.note("pair", &[what.as_bytes()], || what.to_owned());
+    }
+
+    /// Keeps the first broken promise.
+    fn check(&self, promise: &'static str, outcome: Result<(), String>) {
+        if let Err(why) = outcome {
+            self.broken.borrow_mut().get_or_insert((promise, why));
+        }
+    }
+
+    /// Draws whether a fault of the seed strikes now.
+    fn strikes(&self, run: Run<'_>, fault: Fault, random: &mut Random, permille: u64) -> bool {
+        let strikes = random.chance(permille) && run.settings.faults.contains(&fault);
+        self.faults.borrow_mut().extend(strikes.then_some(fault));
+        strikes
+    }
+
+    fn mend_line(run: Run<'_>) {
+        for host in HOSTS {
+            run.cluster.outside.set_trouble(host, None);
+        }
+    }
+
+    /// Perhaps breaks the line, in one direction or in both.
+    fn break_line(&self, run: Run<'_>, random: &mut Random) {
+        let down = random.pick(&[Trouble::RefusesConnections, Trouble::Hangs]);
+        let down = self
+            .strikes(run, Fault::StoreDown, random, 600)
+            .then_some(down);
+        let flaky = self
+            .strikes(run, Fault::StoreFlaky, random, 600)
+            .then_some(Trouble::Flaky(300));
+        let hosts = random.pick(&[&HOSTS[..], &HOSTS[..], &HOSTS[..1], &HOSTS[1..]]);
+        Self::note(run, &format!("the way to {hosts:?}: {:?}", down.or(flaky)));
+        for host in hosts {
+            run.cluster.outside.set_trouble(host, down.or(flaky));
+        }
+    }
+
+    /// One thing that befalls the pair, and what its operator does about it.
+    async fn round(&self, run: Run<'_>, random: &mut Random) -> Result<(), String> {
+        let primary = match self.mode {
+            Mode::BothWays => random.index(2),
+            _ => self.settle(run).await?,
+        };
+        let ends = self.ends(run)?;
+        let (old, new) = (&ends[primary], &ends[1 - primary]);
+        let mut key = None;
+        if self.mode == Mode::Site {
+            key = Some(Self::grant(old, new).await?);
+        }
+        self.break_line(run, random);
+        if let Some(key) = key {
+            self.revoke(run, old, key).await;
+        }
+        sleep(Duration::from_millis(random.between(0, 8_000))).await;
+        let outage = Duration::from_millis(random.between(0, 12_000));
+        let mending = async {
+            sleep(outage).await;
+            Self::mend_line(run);
+        };
+        let is_lost = self.strikes(run, Fault::StoreLoses, random, 250);
+        let is_promoted = self.strikes(run, Fault::StoreWrites, random, 700);
+        if is_lost {
+            if self.mode != Mode::BothWays && primary == 1 {
+                self.promote(run, old, new).await?;
+            }
+            Self::note(run, "the second site is rebuilt");
+            Self::mend_line(run);
+            self.link(run).await
+        } else if self.mode == Mode::BothWays {
+            mending.await;
+            old.admins.change_link(BUCKET, LinkAction::Resync).await
+        } else if is_promoted {
+            let before = self.promote(run, old, new).await?;
+            mending.await;
+            self.settle(run).await?;
+            self.check_no_replicas(old, new, &before).await
+        } else {
+            tokio::join!(self.hand_over(run, old, new), mending).0
+        }
+    }
+
+    async fn operate(&self, run: Run<'_>) -> Result<(), String> {
+        let mut random = Random::new(mix(self.seed ^ 1));
+        for _ in 0..random.between(1, 3) {
+            self.round(run, &mut random).await?;
+        }
+        Ok(())
+    }
+
+    /// Brings each site's versions to the other, and leaves the first as the primary.
+    async fn converge(&self, run: Run<'_>) -> Result<(), String> {
+        Self::mend_line(run);
+        if !self.is_linked.get() {
+            self.link(run).await?;
+        }
+        let [first, second] = &self.ends(run)?;
+        if self.mode == Mode::BothWays {
+            // What the second site sends can make the first one's labels change again.
+            for end in [first, second, first] {
+                repeat(async || end.admins.status_and_wait(BUCKET).await).await?;
+            }
+            return Ok(());
+        }
+        if self.settle(run).await? == 0 {
+            self.hand_over(run, first, second).await?;
+        }
+        self.hand_over(run, second, first).await?;
+        repeat(async || first.admins.status_and_wait(BUCKET).await).await
+    }
+
+    async fn compare(&self, run: Run<'_>) -> Result<(), String> {
+        let ends = self.ends(run)?;
+        let [first, second] = &ends;
+        let mut random = Random::new(self.seed);
+        for (from, to) in [(first, second), (second, first)] {
+            self.read_all(run, from, &mut random).await;
+            self.check(EQUAL, self.lacking(from, to, |_, _| true).await?);
+        }
+        let mut here = first.bucket().contents().await?;
+        let mut there = second.bucket().contents().await?;
+        there.remove(UNDONE);
+        let undone = here.remove(UNDONE).unwrap_or_default();
+        if undone.len() != 1 {
+            self.check(
+                ORDER,
+                Err(format!(
+                    "a version that was deleted for good is back: {undone:?}"
+                )),
+            );
+        }
+        // Each site lists concurrent versions in an order of its own, but for the current one.
+        for entries in here.values_mut().chain(there.values_mut()) {
+            if let Some((_, older)) = entries.split_last_mut() {
+                older.sort_by_key(|it| it.id.clone());
+            }
+        }
+        self.check(EQUAL, check_equal(&here, &there));
+        let mut labelled = here.get(LABELLED).into_iter().flatten();
+        let is_held = labelled.any(|it| it.object.as_ref().is_some_and(|it| it.has_hold));
+        let history = self.history.borrow();
+        self.check(ORDER, history.check_order(self.has_steady_clocks));
+        self.check(ORDER, history.check_hold(is_held, [first.id, second.id]));
+        Ok(())
+    }
+}
+
+impl Part for Pair {
+    fn configure(&self, config: &mut GatewayConfig) {
+        config.replication_check_every = super::replication::CHECK_EVERY;
+    }
+
+    fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
+        Box::pin(async move {
+            let (outside, error_ms) = (&run.cluster.outside, self.second.error_ms());
+            Self::note(
+                run,
+                &format!("{:?}, with clocks {error_ms} ms apart", self.mode),
+            );
+            let to_first = Wire::new(run.cluster.gateways.clone(), false);
+            outside.open(HOSTS[0], Arc::new(to_first), true);
+            outside.open(
+                HOSTS[1],
+                Arc::new(Wire::new(self.second.clone(), false)),
+                true,
+            );
+            outside.set_clock_error(HOSTS[1], error_ms);
+            let first = self.end(run, 0)?;
+            let mut bucket = first.bucket();
+            bucket
+                .create(true, run.settings.has(Feature::Locks))
+                .await?;
+            equip(run, BUCKET).await?;
+            bucket.put(LABELLED, (LABELLED, 100), &[]).await?;
+            bucket.put(UNDONE, ("good", 100), &[]).await?;
+            let bad = bucket.put(UNDONE, ("bad", 100), &[]).await?;
+            self.link(run).await?;
+            repeat(async || first.admins.status_and_wait(BUCKET).await).await?;
+            bucket.delete_version(UNDONE, &bad).await
+        })
+    }
+
+    /// Switches take longer than the other workloads run, so the operator finishes the rounds regardless.
+    fn work<'a>(&'a self, run: Run<'a>, _: watch::Receiver<bool>) -> Step<'a> {
+        Box::pin(async move {
+            let clients = async {
+                tokio::join!(
+                    self.write_at(run, 0),
+                    self.write_at(run, 1),
+                    self.read_at(run, 0),
+                    self.read_at(run, 1)
+                );
+            };
+            tokio::select! {
+                biased;
+                // The cluster may need an operator before it serves again. The check then repeats what has failed here.
+                operated = self.operate(run) => Self::note(run, &format!("{operated:?}")),
+                () = clients => {}
+            }
+            Self::mend_line(run);
+            Ok(())
+        })
+    }
+
+    fn check<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
+        Box::pin(async move {
+            report.features.insert(Feature::TwoSites);
+            for fault in self.faults.take() {
+                *report.faults.entry(fault).or_default() += 1;
+            }
+            let converged = self.converge(run).await;
+            if converged.is_ok() {
+                self.compare(run).await?;
+            }
+            if let Some((promise, why)) = self.broken.take() {
+                report.check(promise, Err(format!("{:?}: {why}", self.mode)));
+            }
+            report.check(
+                CLEARS,
+                converged.map_err(|why| format!("{:?}: {why}", self.mode)),
+            );
+            self.unlink(run).await?;
+            release_hold(run, &self.end(run, 0)?).await
+        })
+    }
+}
+
+/// A run ends by deleting everything.
+async fn release_hold(run: Run<'_>, end: &End) -> Result<(), String> {
+    const RELEASE: &str = "<LegalHold><Status>OFF</Status></LegalHold>";
+    if run.settings.has(Feature::Locks) {
+        let query = [("legal-hold", "")];
+        end.bucket()
+            .send(Method::PUT, LABELLED, &query, &[], RELEASE)
+            .await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,171 @@
+//! An operator's planned and unplanned switches, each compared with what the sites hold.
+
+use super::ends::End;
+use super::history::Ack;
+use super::{BUCKET, COMPLETE, ONE_WRITER, Pair, UNSENT};
+use crate::whole::part::Run;
+use crate::whole::stores::commands::repeat;
+use ringfort_admin_api::failover::{
+    BucketRoleInfo, BucketRoleKind, GetBucketRoles, HandoverOutcome, PostHandover, PostPromotion,
+    PostUnsentKept, PostUnsentPage, UnsentRequest,
+};
+use std::collections::BTreeSet;
+
+/// How far the clocks of one site's machines may be from its clients', in milliseconds.
+const CLOCK_MARGIN_MS: u64 = 1_000;
+
+impl Pair {
+    /// `ringfort replication failover`: the new primary has every version that the old one has acknowledged.
+    pub(super) async fn hand_over(&self, run: Run<'_>, old: &End, new: &End) -> Result<(), String> {
+        Self::note(run, &format!("site {} hands over", old.id));
+        self.refuses_since[new.side].set(None);
+        let attempt = async || {
+            let handover = old
+                .admins
+                .call(PostHandover {
+                    body: self.change(),
+                })
+                .await?;
+            match handover.outcome {
+                HandoverOutcome::Done => Ok(()),
+                _ => Err(format!("the switch does not end: {handover:?}")),
+            }
+        };
+        repeat(attempt).await?;
+        self.refuses_since[old.side].set(Some(run.clients.stamp()));
+        let lacking = self.lacking(old, new, |_, _| true).await?;
+        self.check(
+            COMPLETE,
+            lacking.map_err(|why| format!("after a planned switch, {why}")),
+        );
+        Ok(())
+    }
+
+    /// `ringfort replication promote`. Returns the versions that the new primary has.
+    pub(super) async fn promote(
+        &self,
+        run: Run<'_>,
+        old: &End,
+        new: &End,
+    ) -> Result<BTreeSet<String>, String> {
+        self.refuses_since[new.side].set(None);
+        let promoted = new
+            .admins
+            .insist(|| PostPromotion {
+                body: self.change(),
+            })
+            .await?;
+        Self::note(run, &format!("site {} is promoted: {promoted:?}", new.id));
+        let role = promoted.roles.iter().find(|it| it.bucket == BUCKET);
+        let promised_ms = role.and_then(|it| it.complete_before_ms);
+        if let Some(promised_ms) = promised_ms.filter(|_| self.has_steady_clocks) {
+            let is_promised = |_: &str, ack: &Ack| ack.at_ms + CLOCK_MARGIN_MS < promised_ms;
+            let lacking = self.lacking(old, new, is_promised).await?;
+            self.check(
+                COMPLETE,
+                lacking.map_err(|why| format!("it promises {promised_ms}, but {why}")),
+            );
+        }
+        new.version_ids().await
+    }
+
+    /// The promoted site has gained no version of the old one since it held `before`.
+    pub(super) async fn check_no_replicas(
+        &self,
+        old: &End,
+        new: &End,
+        before: &BTreeSet<String>,
+    ) -> Result<(), String> {
+        let (now, written) = (
+            new.version_ids().await?,
+            self.history.borrow().versions(old.id),
+        );
+        let late = written
+            .iter()
+            .find(|(id, _)| now.contains(id) && !before.contains(id));
+        let refused = late.map_or(Ok(()), |it| {
+            Err(format!("the promoted site has taken {it:?}"))
+        });
+        self.check(ONE_WRITER, refused);
+        Ok(())
+    }
+
+    /// Waits until the sites agree on the primary, and returns its side. The other one has reported all that it never sent.
+    pub(super) async fn settle(&self, run: Run<'_>) -> Result<usize, String> {
+        use BucketRoleKind::{Copy, Deposed, Primary, Secondary};
+        let ends = self.ends(run)?;
+        let agree = async || {
+            let roles = [role(&ends[0]).await?, role(&ends[1]).await?];
+            for (side, role) in roles.iter().enumerate() {
+                let Some(role) = role else { continue };
+                let is_compared = role.unsent.as_ref().is_some_and(|it| it.is_complete);
+                if role.role == Deposed && is_compared {
+                    self.keep_unsent(run, &ends[side]).await?;
+                }
+                let other = roles[1 - side].as_ref();
+                let leads = other.is_none_or(|it| matches!(it.role, Primary | Copy));
+                if role.role == Secondary && leads && role.term == other.map_or(0, |it| it.term) {
+                    return Ok(1 - side);
+                }
+            }
+            Err(format!("the sites do not agree on their roles: {roles:?}"))
+        };
+        let primary = repeat(agree).await?;
+        self.refuses_since[1 - primary].set(Some(run.clients.stamp()));
+        // While the first site has never lost its role, the second has acknowledged nothing.
+        let is_unreported = |id: &str, _: &Ack| !self.reported.borrow().contains(id);
+        let lacking = self
+            .lacking(&ends[1 - primary], &ends[primary], is_unreported)
+            .await?;
+        self.check(UNSENT, lacking);
+        Ok(primary)
+    }
+
+    async fn keep_unsent(&self, run: Run<'_>, deposed: &End) -> Result<(), String> {
+        let mut body = UnsentRequest::default();
+        loop {
+            let request = PostUnsentPage {
+                bucket: BUCKET.to_owned(),
+                body: body.clone(),
+            };
+            let page = deposed.admins.call(request).await?;
+            Self::note(
+                run,
+                &format!("site {} never sent {:?}", deposed.id, page.changes),
+            );
+            let ids = page.changes.into_iter().map(|it| it.version_id);
+            self.reported.borrow_mut().extend(ids);
+            body.after = page.next;
+            if body.after.is_none() {
+                let bucket = BUCKET.to_owned();
+                return deposed
+                    .admins
+                    .call(PostUnsentKept { bucket })
+                    .await
+                    .map(drop);
+            }
+        }
+    }
+
+    /// Fails inside if `to` lacks a version that `from` has acknowledged, and that `is_owed` selects.
+    pub(super) async fn lacking(
+        &self,
+        from: &End,
+        to: &End,
+        is_owed: impl Fn(&str, &Ack) -> bool,
+    ) -> Result<Result<(), String>, String> {
+        let written = self.history.borrow().versions(from.id);
+        let found = to.version_ids().await?;
+        let lacking = written
+            .iter()
+            .find(|(id, ack)| !found.contains(id) && is_owed(id, ack));
+        Ok(lacking.map_or(Ok(()), |(_, ack)| {
+            Err(format!("site {} lacks {ack:?} of site {}", to.id, from.id))
+        }))
+    }
+}
+
+async fn role(end: &End) -> Result<Option<BucketRoleInfo>, String> {
+    let roles = end.admins.call(GetBucketRoles {}).await?.roles;
+    Ok(roles.into_iter().find(|it| it.bucket == BUCKET))
+}
