@@ -38,6 +38,7 @@ mod rewrite;
 mod role;
 mod scrub;
 mod setup;
+mod site;
 mod status;
 mod target;
 mod tier;
@@ -114,6 +115,9 @@ pub(crate) enum Command {
     /// Keep copies of buckets in another Ringfort or any S3 store
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
+    /// Let a whole site follow another: buckets, settings, users and keys
+    #[command(subcommand)]
+    Site(site::SiteCommand),
     /// Keep storage classes in other S3 stores
     #[command(subcommand)]
     Tier(tier::TierCommand),
@@ -188,6 +192,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Backup(command) => backup::run(command).await,
         Command::Import(command) => import::run(command).await,
         Command::Remote(command) => remote::run(command).await,
+        Command::Site(command) => site::run(command).await,
         Command::Tier(command) => Box::pin(tier::run(command)).await,
         Command::Replication(command) => Box::pin(replication::run(command)).await,
         Command::Rewrite(command) => rewrite::run(command).await,

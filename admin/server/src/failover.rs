@@ -6,11 +6,12 @@ use crate::error::ApiError;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use ringfort_admin_api::failover::{
-    BucketRoleList, GetBucketRoles, Handover, PostHandover, PostPromotion, PostRoleRemoval,
-    PostStandby, PostUnsentKept, PostUnsentPage, PostUnsentRead, RoleChange, UnsentBytes,
-    UnsentPage,
+    BucketRoleList, GetBucketRoles, Handover, HandoverOutcome, PostHandover, PostPromotion,
+    PostRoleRemoval, PostStandby, PostUnsentKept, PostUnsentPage, PostUnsentRead, RoleChange,
+    UnsentBytes, UnsentPage,
 };
 use ringfort_admin_api::rights::Right;
+use ringfort_replication::SITE_REMOTE;
 
 pub(crate) async fn list(
     state: AdminState,
@@ -26,6 +27,9 @@ pub(crate) async fn stand_by(
     caller: Caller,
     PostStandby { body: request }: PostStandby,
 ) -> Result<BucketRoleList, ApiError> {
+    if is_of_site(&request) {
+        state.sites.stand_by().await?;
+    }
     let roles = state.replicator.stand_by(&request).await;
     audit(&caller, "StandBy", &request, roles.is_ok());
     Ok(BucketRoleList { roles: roles? })
@@ -36,9 +40,31 @@ pub(crate) async fn hand_over(
     caller: Caller,
     PostHandover { body: request }: PostHandover,
 ) -> Result<Handover, ApiError> {
-    let handover = state.replicator.fail_over(&request).await?;
+    let unlinked = match is_of_site(&request) {
+        true => state.sites.prepare_handover().await?,
+        false => 0,
+    };
+    if unlinked > 0 {
+        return Ok(Handover {
+            outcome: HandoverOutcome::Waiting,
+            why: Some(format!("{unlinked} buckets wait for their link")),
+            paused_ms: None,
+            staying: Vec::new(),
+            roles: Vec::new(),
+        });
+    }
+    let mut handover = state.replicator.fail_over(&request).await?;
     if handover.paused_ms.is_some() {
         audit(&caller, "FailOver", &request, true);
+    }
+    if is_of_site(&request)
+        && handover.outcome == HandoverOutcome::Done
+        && let Err(why) = state.sites.hand_over().await
+    {
+        handover.outcome = HandoverOutcome::Blocked;
+        handover.why = Some(format!(
+            "the buckets are switched, but identities do not flow back yet, so repeat the command: {why}"
+        ));
     }
     Ok(handover)
 }
@@ -48,6 +74,9 @@ pub(crate) async fn promote(
     caller: Caller,
     PostPromotion { body: request }: PostPromotion,
 ) -> Result<BucketRoleList, ApiError> {
+    if is_of_site(&request) {
+        state.sites.promote().await?;
+    }
     let roles = state.replicator.promote(&request).await;
     audit(&caller, "Promote", &request, roles.is_ok());
     Ok(BucketRoleList { roles: roles? })
@@ -98,6 +127,13 @@ pub(crate) async fn keep(
     let roles = state.replicator.keep_unsent(&bucket).await?;
     caller.changed("", "KeepUnsent", &bucket, "");
     Ok(BucketRoleList { roles })
+}
+
+/// Whether it switches a paired site as a whole, and so reverses the flow of identities and settings too.
+fn is_of_site(request: &RoleChange) -> bool {
+    request.all
+        && request.bucket.is_none()
+        && request.peer.as_deref().is_none_or(|it| it == SITE_REMOTE)
 }
 
 /// A change to all buckets that has failed may have changed some.

@@ -46,6 +46,7 @@ mod s3;
 mod scrub;
 mod search;
 mod setup;
+mod site;
 mod status;
 mod targets;
 #[cfg(test)]
@@ -76,6 +77,7 @@ use ringfort_objects::damage::DamageLog;
 use ringfort_replication::Replicator;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
+use ringfort_site::Sites;
 use ringfort_tiers::Tiers;
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -98,6 +100,8 @@ pub struct AdminState {
     pub notifier: Notifier,
     /// The copies of buckets in other stores.
     pub replicator: Replicator,
+    /// The pairing with another site.
+    pub sites: Sites,
     /// The storage classes in other stores.
     pub tiers: Tiers,
     /// Verifies the admin token.

@@ -113,6 +113,12 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ManageReplication), failover::read)
         .add(Operator(Right::ManageReplication), failover::keep)
 
+        .add(Operator(Right::ReadCluster), site::show)
+        .add(Operator(Right::ManageReplication), site::invite)
+        .add(Operator(Right::ManageReplication), site::add)
+        .add(Operator(Right::ManageReplication), site::sync)
+        .add(Operator(Right::ManageReplication), site::remove)
+
         .add(Operator(Right::ReadCluster), tiers::list)
         .add(Operator(Right::ReadCluster), tiers::show)
         .add(Operator(Right::ManageTiers), tiers::add)

@@ -30,11 +30,12 @@ pub(crate) async fn status(
 
 /// Asks all nodes, and builds the status from those that answer.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
-    let (status, damage, links, tiers) = tokio::join!(
+    let (status, damage, links, tiers, site) = tokio::join!(
         Box::pin(gather_nodes(state)),
         crate::damage::for_status(state),
         crate::replication::for_status(state),
-        crate::tiers::for_status(state)
+        crate::tiers::for_status(state),
+        crate::site::for_status(state)
     );
     let bucket_replication_error = links.as_ref().err().cloned();
     let (bucket_replication, bucket_roles) = links.unwrap_or_default();
@@ -43,6 +44,8 @@ pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
         bucket_replication_error,
         bucket_replication,
         bucket_roles,
+        site_error: site.as_ref().err().cloned(),
+        site: site.unwrap_or_default(),
         tiers_error: tiers.as_ref().err().cloned(),
         tiers: tiers.unwrap_or_default(),
         ..status

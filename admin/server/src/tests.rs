@@ -40,6 +40,7 @@ impl Process {
     }
 
     fn with(catalog: Catalog, token: &str) -> Self {
+        let replicator = ringfort_replication::Replicator::new(catalog.clone(), Default::default());
         let router = router(AdminState {
             catalog: catalog.clone(),
             coordinator: Arc::clone(catalog.coordinator()),
@@ -50,7 +51,12 @@ impl Process {
             feeds: ringfort_feed::Feeds::new(catalog.clone()),
             identities: IdentityService::new(catalog.clone(), &[], &[]),
             notifier: ringfort_notify::Notifier::new(catalog.clone(), Default::default()),
-            replicator: ringfort_replication::Replicator::new(catalog.clone(), Default::default()),
+            sites: ringfort_site::Sites::new(
+                catalog.clone(),
+                replicator.clone(),
+                ringfort_replication::CHECK_EVERY,
+            ),
+            replicator,
             tiers: ringfort_tiers::Tiers::new(ringfort_objects::Objects::new(catalog.clone())),
             access: AdminAccess {
                 token_hash: hash_token(token),

@@ -43,6 +43,23 @@ pub(crate) struct AdminArgs {
 }
 
 impl AdminArgs {
+    /// Those of another cluster, on which this one's variables have no bearing.
+    pub(crate) fn of_peer(
+        admin_endpoint: Option<String>,
+        admin_token: Option<String>,
+        data: Option<PathBuf>,
+        ca_file: Option<PathBuf>,
+    ) -> Self {
+        Self {
+            admin_endpoint,
+            admin_token,
+            admin_token_file: None,
+            data: Vec::from_iter(data),
+            ca_file,
+            json: false,
+        }
+    }
+
     /// A client.
     pub(crate) fn client(&self) -> Result<AdminClient, Failure> {
         let token = self.token()?;

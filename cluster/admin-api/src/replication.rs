@@ -61,7 +61,7 @@ endpoints! {
 }
 
 /// How to reach another S3 store. It is stored as JSON, so new fields need defaults.
-#[derive(Clone, Default, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct RemoteDefinition {
     /// A URL without a path.
     pub endpoint: String,

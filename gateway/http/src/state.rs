@@ -13,6 +13,7 @@ use ringfort_objects::damage::DamageLog;
 use ringfort_objects::tier_store::TierStores;
 use ringfort_replication::Replicator;
 use ringfort_s3::sigv4::Verifier;
+use ringfort_site::Sites;
 use ringfort_tiers::Tiers;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
@@ -25,6 +26,7 @@ pub struct Gateway {
     damage: DamageLog,
     tiers: Tiers,
     replicator: Replicator,
+    sites: Sites,
     notifier: Notifier,
     rate_limits: Arc<RateLimits>,
     identities: Arc<IdentityService>,
@@ -65,13 +67,20 @@ impl Gateway {
             .with_default_encryption(config.default_encryption.clone());
         let notifier = Notifier::new(catalog.clone(), config.webhook_client.clone());
         objects.feeds().register(Arc::new(notifier.clone()));
+        let replicator = Replicator::new(catalog.clone(), config.source_client.clone())
+            .checking_every(config.replication_check_every);
+        let sites = Sites::new(
+            catalog.clone(),
+            replicator.clone(),
+            config.replication_check_every,
+        );
         Arc::new(Self {
             damage: DamageLog::new(objects.clone(), config.verification),
             tiers: Tiers::new(objects.clone()),
             objects,
             notifier,
-            replicator: Replicator::new(catalog.clone(), config.source_client.clone())
-                .checking_every(config.replication_check_every),
+            replicator: replicator.with_gate(Arc::new(sites.clone())),
+            sites,
             rate_limits: Arc::new(RateLimits::new(config.requests_max)),
             identities: IdentityService::new(
                 catalog.clone(),
@@ -101,6 +110,7 @@ impl Gateway {
             damage: self.damage.clone(),
             tiers: self.tiers.clone(),
             replicator: self.replicator.clone(),
+            sites: self.sites.clone(),
             notifier: self.notifier.clone(),
             rate_limits: Arc::clone(&self.rate_limits),
             identities: Arc::clone(&self.identities),
@@ -163,6 +173,12 @@ impl Gateway {
     #[must_use]
     pub fn replicator(&self) -> &Replicator {
         &self.replicator
+    }
+
+    /// The pairing with another site.
+    #[must_use]
+    pub fn sites(&self) -> &Sites {
+        &self.sites
     }
 
     /// The targets of event notifications.

@@ -80,6 +80,7 @@ impl AdminApi {
             identities: Arc::clone(gateway.identities()),
             notifier: gateway.notifier().clone(),
             replicator: gateway.replicator().clone(),
+            sites: gateway.sites().clone(),
             tiers: gateway.tiers().clone(),
             access,
             s3: S3Backend {

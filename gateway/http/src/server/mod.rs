@@ -17,6 +17,7 @@ mod minio;
 mod outgoing;
 mod query;
 mod request;
+mod site;
 mod tls_handshake;
 mod website;
 
@@ -93,6 +94,8 @@ impl Gateway {
         let consumer = Arc::new(replicator.clone());
         self.objects().feeds().register(consumer);
         jobs.spawn("replication", shutdown, move || replicator.clone().run());
+        let sites = self.sites().clone();
+        jobs.spawn("site", shutdown, move || sites.clone().run());
     }
 
     /// Records damage, and renews the Vault token if there is one. A node that serves no S3 needs only these tasks.

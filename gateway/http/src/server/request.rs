@@ -9,7 +9,7 @@ use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
 use super::health::health;
 use super::outgoing::{OutgoingBody, RequestGuards};
-use super::{minio, query, website};
+use super::{minio, query, site, website};
 use crate::exchange::{BodyProgress, RequestBody, Response, ResponseBody, catch_panic};
 use crate::metrics::{self, InFlight};
 use crate::ops;
@@ -238,6 +238,9 @@ async fn handle(
     }
     if let Some(route) = minio::admin_route(&parts) {
         return Ok(minio::answer(gateway, connection, route, parts, incoming, audit).await);
+    }
+    if site::is_site_call(&parts) {
+        return site::answer(gateway, connection, parts, incoming, audit).await;
     }
     if let Some(service) = query::service_of(&parts, &gateway.config().base_domains) {
         // Boxed: this future holds all the state of a query API call.

@@ -32,6 +32,7 @@ pub(super) fn router(gateway: &Arc<Gateway>) -> Router {
         identities: Arc::clone(gateway.identities()),
         notifier: gateway.notifier().clone(),
         replicator: gateway.replicator().clone(),
+        sites: gateway.sites().clone(),
         tiers: gateway.tiers().clone(),
         access: AdminAccess {
             token_hash: hash_token(TOKEN),

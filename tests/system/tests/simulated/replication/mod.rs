@@ -9,6 +9,7 @@ mod faults;
 mod lines;
 mod plain;
 mod rules;
+mod site;
 
 use bytes::Bytes;
 use ringfort_admin_api::replication::{

@@ -1,0 +1,91 @@
+//! Pairs two sites, and shows how far one follows the other.
+
+use crate::AdminState;
+use crate::caller::Caller;
+use crate::error::ApiError;
+use axum::http::StatusCode;
+use ringfort_admin_api::rights::Right;
+use ringfort_admin_api::site::{
+    DeleteSite, GetSite, PostSiteInvitation, PostSiteSync, PutSite, SiteInfo, SiteInvitation,
+    SiteStatus,
+};
+use ringfort_site::SiteError;
+use std::time::Duration;
+
+/// `status` and `doctor` must answer even if the catalog cannot be read.
+const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
+
+pub(crate) async fn show(state: AdminState, _: Caller, _: GetSite) -> Result<SiteStatus, ApiError> {
+    Ok(state.sites.status().await?)
+}
+
+/// The other site can then write any key, as loading a backup can.
+pub(crate) async fn invite(
+    state: AdminState,
+    caller: Caller,
+    PostSiteInvitation { body }: PostSiteInvitation,
+) -> Result<SiteInvitation, ApiError> {
+    caller.require(Right::Restore)?;
+    let invitation = state.sites.invite(&body).await?;
+    let existing = body.existing.map(|it| format!("{it:?}"));
+    caller.changed("", "InviteSite", "", &existing.unwrap_or_default());
+    Ok(invitation)
+}
+
+/// The other site gets every secret, as a backup does. After a switch, it can write any key here.
+pub(crate) async fn add(
+    state: AdminState,
+    caller: Caller,
+    PutSite { body }: PutSite,
+) -> Result<SiteStatus, ApiError> {
+    caller.require(Right::Backup)?;
+    caller.require(Right::Restore)?;
+    state.sites.add(&body).await?;
+    caller.changed("", "AddSite", &body.options.peer_url, "");
+    Ok(state.sites.status().await?)
+}
+
+pub(crate) async fn sync(
+    state: AdminState,
+    caller: Caller,
+    PostSiteSync { body }: PostSiteSync,
+) -> Result<SiteStatus, ApiError> {
+    if body.overwrite {
+        caller.require(Right::ManageAccounts)?;
+        // A comparison that fails may have overwritten some items.
+        caller.changed("", "OverwriteSite", "", "");
+    }
+    state.sites.sync(body.overwrite).await?;
+    Ok(state.sites.status().await?)
+}
+
+pub(crate) async fn remove(
+    state: AdminState,
+    caller: Caller,
+    _: DeleteSite,
+) -> Result<SiteStatus, ApiError> {
+    state.sites.remove().await?;
+    caller.changed("", "RemoveSite", "", "");
+    Ok(state.sites.status().await?)
+}
+
+/// The pairing for the cluster's status, or why it cannot be read now.
+pub(crate) async fn for_status(state: &AdminState) -> Result<Option<SiteInfo>, String> {
+    let status = tokio::time::timeout(STATUS_TIMEOUT, state.sites.status());
+    let status = status.await.map_err(|_| "it took too long")?;
+    status.map(|it| it.site).map_err(|error| error.to_string())
+}
+
+impl From<SiteError> for ApiError {
+    fn from(error: SiteError) -> Self {
+        let (status, code) = match error {
+            SiteError::Catalog(error) => return error.into(),
+            SiteError::Invalid(_) => (StatusCode::BAD_REQUEST, "Invalid"),
+            SiteError::Peer(_) => (StatusCode::FAILED_DEPENDENCY, "RemoteFailed"),
+            SiteError::Failed(_) | SiteError::Busy => {
+                (StatusCode::SERVICE_UNAVAILABLE, "Unavailable")
+            }
+        };
+        Self::new(status, code, error.to_string())
+    }
+}

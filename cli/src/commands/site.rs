@@ -1,0 +1,311 @@
+//! `ringfort site`: lets a whole site follow another.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::doctor::print_lines;
+use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::quota::{self, Limit};
+use crate::commands::replication::failure;
+use crate::failure::{FAILED, Failure};
+use crate::input::text;
+use crate::secrets;
+use clap::{Args, Subcommand, ValueEnum};
+use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::site::{
+    AddSite, DeleteSite, DifferenceKind, ExistingItems, GetSite, InviteSite, PostSiteInvitation,
+    PostSiteSync, PutSite, SiteDifference, SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
+};
+use ringfort_wire::task::boxed;
+use std::path::PathBuf;
+use std::process::ExitCode;
+
+const NO_CONSENT: &str = "the other site's operator must consent: give --peer-admin-endpoint with its token, --peer-data, or --invitation-file with what `ringfort site invite` prints there";
+
+/// What to do.
+#[derive(Subcommand)]
+pub(crate) enum SiteCommand {
+    /// Make another site follow this one: all buckets with their settings, and all users, keys, roles and policies
+    ///
+    /// It enables versioning on every bucket that follows. Repeat it to change the options; they replace the earlier ones.
+    Add(Box<AddArgs>),
+    /// Consent to follow another site, and print the secret that `site add --invitation-file` needs there
+    Invite {
+        /// What becomes of the identities and buckets that only this site has. Needed if it is in use
+        #[arg(long)]
+        existing: Option<Existing>,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// Show which site leads, when the sites were last compared, and what differs. Exit code 1 if that is a problem
+    Status(AdminArgs),
+    /// Compare the sites now, and send what the follower lacks. Run it at the leading site
+    Sync {
+        /// Undo the changes that were made at the follower, also revocations
+        #[arg(long)]
+        overwrite: bool,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
+    /// End the pairing at this site. It keeps all its objects and identities, and its buckets accept writes
+    Remove(AdminArgs),
+}
+
+#[derive(Clone, Copy, ValueEnum)]
+pub(crate) enum Existing {
+    /// They stay
+    Keep,
+    /// Identities and empty buckets are removed; other buckets are closed
+    Remove,
+}
+
+#[derive(Args)]
+pub(crate) struct AddArgs {
+    /// The other site's S3 endpoint as this site's gateways reach it, such as https://s3.second.example:9000
+    url: String,
+    /// This site's S3 endpoint as the other's gateways reach it, for the way back
+    #[arg(long)]
+    own_url: String,
+    /// The other site's admin API, to consent there in the same step
+    #[arg(long)]
+    peer_admin_endpoint: Option<String>,
+    /// A file with the other site's admin token [default: RINGFORT_PEER_ADMIN_TOKEN]
+    #[arg(long)]
+    peer_admin_token_file: Option<PathBuf>,
+    /// The data folder of the other site; it replaces that token
+    #[arg(long)]
+    peer_data: Option<PathBuf>,
+    /// A file with what `ringfort site invite` has printed at the other site
+    #[arg(long, conflicts_with_all = ["peer_admin_endpoint", "peer_admin_token_file", "peer_data", "existing"])]
+    invitation_file: Option<PathBuf>,
+    /// What becomes of the identities and buckets that only the other site has. Needed if it is in use
+    #[arg(long)]
+    existing: Option<Existing>,
+    /// Further certificate authorities to trust for both sites, in PEM
+    #[arg(long)]
+    peer_ca_file: Option<PathBuf>,
+    /// A bucket that does not follow, or the start of such names with * after it. Repeat it for more
+    #[arg(long)]
+    exclude: Vec<String>,
+    /// Also replicate the deletion of versions for good
+    #[arg(long)]
+    version_deletes: bool,
+    /// The most that each gateway sends to the other site per second, such as 20MiB [default: none]
+    #[arg(long, value_parser = quota::size)]
+    bandwidth: Option<Limit>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs the command.
+#[boxed]
+pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
+    match command {
+        SiteCommand::Add(args) => add(&args).await,
+        SiteCommand::Invite { existing, admin } => {
+            let invited = admin.client()?.call(invitation(existing)).await;
+            let invited = invited.map_err(failure)?;
+            match admin.json {
+                true => print_json(&invited)?,
+                false => anstream::println!("{}", printable(&invited.invitation)),
+            }
+            Ok(ExitCode::SUCCESS)
+        }
+        SiteCommand::Status(admin) => {
+            let status = admin.client()?.call(GetSite {}).await;
+            show(&admin, &status.map_err(failure)?)
+        }
+        SiteCommand::Sync { overwrite, admin } => {
+            show(&admin, &sync(&admin.client()?, overwrite).await?)
+        }
+        SiteCommand::Remove(admin) => {
+            let status = admin.client()?.call(DeleteSite {}).await;
+            show(&admin, &status.map_err(failure)?)
+        }
+    }
+}
+
+fn invitation(existing: Option<Existing>) -> PostSiteInvitation {
+    let existing = existing.map(|it| match it {
+        Existing::Keep => ExistingItems::Keep,
+        Existing::Remove => ExistingItems::Remove,
+    });
+    PostSiteInvitation {
+        body: InviteSite { existing },
+    }
+}
+
+async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
+    let client = args.admin.client()?;
+    let ca_file = args.peer_ca_file.as_deref();
+    let options = SiteOptions {
+        peer_url: text::unquote(&args.url).to_owned(),
+        own_url: text::unquote(&args.own_url).to_owned(),
+        ca_pem: ca_file
+            .map(|path| text::read("certificate", path))
+            .transpose()?,
+        bandwidth: args.bandwidth.and_then(|it| it.0),
+        version_deletes: args.version_deletes,
+        exclude: args.exclude.clone(),
+    };
+    let own = client.call(GetSite {}).await.map_err(failure)?;
+    let invitation = match (&args.invitation_file, args.peer_client()?) {
+        (Some(path), _) => Some(secrets::read_line(path)?),
+        (None, Some(peer)) => consent(&peer, &own, args.existing).await?,
+        (None, None) if own.site.is_some() && args.existing.is_none() => None,
+        (None, None) => return Err(Failure::usage(NO_CONSENT)),
+    };
+    let body = AddSite {
+        invitation,
+        options,
+    };
+    client.call(PutSite { body }).await.map_err(failure)?;
+    let code = show(&args.admin, &sync(&client, false).await?)?;
+    if !args.admin.json {
+        anstream::println!(
+            "the objects are on their way: `ringfort replication status --wait` waits for them"
+        );
+    }
+    Ok(code)
+}
+
+/// A new invitation of the other site, unless the two are paired already.
+async fn consent(
+    peer: &AdminClient,
+    own: &SiteStatus,
+    existing: Option<Existing>,
+) -> Result<Option<String>, Failure> {
+    let other = peer.call(GetSite {}).await.map_err(failure)?;
+    if other.cluster_id == own.cluster_id {
+        return Err(Failure::usage("both admin endpoints lead to the same site"));
+    }
+    let names = |one: &SiteStatus, another: &SiteStatus| {
+        one.site.as_ref().and_then(|it| it.peer_cluster_id.as_ref()) == Some(&another.cluster_id)
+    };
+    if names(own, &other) && names(&other, own) {
+        return Ok(None);
+    }
+    let invited = peer.call(invitation(existing)).await.map_err(failure)?;
+    Ok(Some(invited.invitation))
+}
+
+impl AddArgs {
+    fn peer_client(&self) -> Result<Option<AdminClient>, Failure> {
+        if self.peer_admin_endpoint.is_none() && self.peer_data.is_none() {
+            return match self.peer_admin_token_file {
+                Some(_) => Err(Failure::usage(
+                    "--peer-admin-token-file needs --peer-admin-endpoint",
+                )),
+                None => Ok(None),
+            };
+        }
+        let token = match &self.peer_admin_token_file {
+            Some(path) => Some(secrets::read_line(path)?),
+            None => secrets::variable(&secrets::environment, "RINGFORT_PEER_ADMIN_TOKEN")?,
+        };
+        if token.is_none() && self.peer_data.is_none() {
+            let why = "give the other site's admin token: --peer-admin-token-file, or RINGFORT_PEER_ADMIN_TOKEN";
+            return Err(Failure::usage(why));
+        }
+        let (endpoint, data) = (self.peer_admin_endpoint.clone(), self.peer_data.clone());
+        AdminArgs::of_peer(endpoint, token, data, self.peer_ca_file.clone())
+            .client()
+            .map(Some)
+    }
+}
+
+/// Compares until every bucket has its link.
+async fn sync(client: &AdminClient, mut overwrite: bool) -> Result<SiteStatus, Failure> {
+    loop {
+        let body = SyncSite {
+            overwrite: std::mem::take(&mut overwrite),
+        };
+        let status = client.call(PostSiteSync { body }).await.map_err(failure)?;
+        if status
+            .site
+            .as_ref()
+            .is_none_or(|it| it.buckets_unlinked == 0)
+        {
+            return Ok(status);
+        }
+    }
+}
+
+fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
+    let findings = status
+        .site
+        .as_ref()
+        .map(SiteInfo::findings)
+        .unwrap_or_default();
+    if admin.json {
+        print_json(status)?;
+    } else if let Some(site) = &status.site {
+        print_lines(&describe(site));
+        if !site.differences.is_empty() {
+            print_table(
+                &["ITEM", "DIFFERENCE"],
+                site.differences.iter().map(row).collect(),
+            );
+        }
+        if site.differences_omitted > 0 {
+            anstream::println!("and {} more", site.differences_omitted);
+        }
+        for finding in &findings {
+            let label = if finding.is_problem {
+                "PROBLEM"
+            } else {
+                "note"
+            };
+            print_lines(&[format!(
+                "{label}  {} To do: {}",
+                finding.what, finding.remedy
+            )]);
+        }
+    } else {
+        anstream::println!("this site is not paired with another");
+    }
+    Ok(match findings.iter().any(|it| it.is_problem) {
+        true => ExitCode::from(FAILED),
+        false => ExitCode::SUCCESS,
+    })
+}
+
+fn describe(site: &SiteInfo) -> Vec<String> {
+    let (url, term) = (&site.options.peer_url, site.term);
+    let mut lines = vec![match site.role {
+        SiteRole::Invited => return Vec::new(),
+        SiteRole::Leading => format!("this site leads {url}, in term {term}"),
+        SiteRole::Following => format!("this site follows {url}, in term {term}"),
+    }];
+    lines.push(match site.compared_ms {
+        Some(ms) => format!(
+            "compared at {}: {} identities and {} buckets follow",
+            moment(ms),
+            site.identities,
+            site.buckets
+        ),
+        None => "the first comparison has not ended".to_owned(),
+    });
+    if site.buckets_unlinked > 0 {
+        lines.push(format!(
+            "{} buckets wait for their link",
+            site.buckets_unlinked
+        ));
+    }
+    if !site.options.exclude.is_empty() {
+        lines.push(format!("excluded: {}", site.options.exclude.join(", ")));
+    }
+    lines
+}
+
+fn row(difference: &SiteDifference) -> Vec<String> {
+    let what = match difference.kind {
+        DifferenceKind::Conflict => "the follower has something else under this name",
+        DifferenceKind::Changed => "changed at the follower",
+        DifferenceKind::Refused => &difference.detail,
+        DifferenceKind::Closed => "closed at the follower",
+        DifferenceKind::Own => "only at the follower",
+    };
+    vec![
+        printable(&difference.name).into_owned(),
+        printable(what).into_owned(),
+    ]
+}

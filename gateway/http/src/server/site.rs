@@ -1,0 +1,47 @@
+//! The route by which the paired site sends its identities and settings. No other key may use it.
+
+use super::audit::RequestLog;
+use super::guard::ConnectionState;
+use super::request::authenticate;
+use crate::exchange::{RequestBody, Response, ResponseBody};
+use crate::state::Gateway;
+use http::Method;
+use http::request::Parts;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::sigv4::{self, AuthRequest};
+use ringfort_site::{MESSAGE_BYTES_MAX, PATH, SiteError};
+use ringfort_wire::task::boxed;
+
+/// S3's own POSTs to a key all have a query.
+pub(super) fn is_site_call(parts: &Parts) -> bool {
+    parts.method == Method::POST && parts.uri.path() == PATH && parts.uri.query().is_none()
+}
+
+#[boxed]
+pub(super) async fn answer(
+    gateway: &Gateway,
+    connection: &ConnectionState,
+    parts: Parts,
+    incoming: RequestBody,
+    audit: &mut RequestLog,
+) -> Result<Response, S3Error> {
+    audit.operation = "FollowSite";
+    let key = match sigv4::parse(&parts)? {
+        AuthRequest::Anonymous => None,
+        auth => Some(authenticate(gateway, &auth, &parts, audit).await?.1),
+    };
+    if !key.is_some_and(|it| it.is_of_peer_site()) {
+        return Err(ErrorCode::AccessDenied.into());
+    }
+    connection.mark_authenticated();
+    // The body's seal stands in for a signature of the payload.
+    let body = incoming.whole(MESSAGE_BYTES_MAX).await?;
+    let answer = gateway.sites().receive(&body).await.map_err(|error| {
+        let code = match error {
+            SiteError::Invalid(_) => ErrorCode::AccessDenied,
+            _ => ErrorCode::ServiceUnavailable,
+        };
+        S3Error::with_message(code, error.to_string())
+    })?;
+    Ok(Response::new(ResponseBody::Full(answer.into())))
+}

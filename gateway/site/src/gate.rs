@@ -1,0 +1,90 @@
+//! Holds the leader's links back until the follower enforces every revocation that came before their versions.
+//!
+//! A version is read before it asks, so a check that begins after that covers all that was acknowledged before the version was written.
+//! All versions that wait in a process share one check.
+
+use crate::job::{POLL_EVERY, Task};
+use crate::record::{Pairing, UNPAIRED};
+use crate::{SiteError, Sites};
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use ringfort_catalog::Bucket;
+use ringfort_replication::Gate;
+use ringfort_wire::task::boxed;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use tokio::time::sleep;
+
+type Checked = Result<Arc<Pairing>, SiteError>;
+
+#[derive(Default)]
+pub(crate) struct GateState {
+    /// How many checks have begun.
+    begun: AtomicU64,
+    /// The last that has ended, by its number. It is locked during a check.
+    last: tokio::sync::Mutex<Option<(u64, Checked)>>,
+}
+
+impl Gate for Sites {
+    fn pass<'a>(&'a self, bucket: &'a Bucket) -> BoxFuture<'a, Result<(), String>> {
+        let passed = async move {
+            let pairing = self
+                .fresh_check()
+                .await
+                .map_err(|why| format!("it waits for the site's identities and settings: {why}"))?;
+            let name = bucket.name.as_str();
+            // At a follower, only a bucket that was switched alone has anything to send.
+            let is_followed = !pairing.excludes(name)
+                && !pairing.report.conflicts.contains(name)
+                && (pairing.is_leading || bucket.role.is_some());
+            match is_followed {
+                true => Ok(()),
+                false => Err(
+                    "the other site does not follow this bucket: see `ringfort site status`"
+                        .to_owned(),
+                ),
+            }
+        };
+        passed.boxed()
+    }
+}
+
+impl Sites {
+    /// The result of a check that began after the call. If a caller is cancelled during its check, the next one begins another.
+    async fn fresh_check(&self) -> Checked {
+        let gate = &self.shared.gate;
+        let asked = gate.begun.load(Ordering::SeqCst);
+        let mut last = gate.last.lock().await;
+        if let Some((_, checked)) = last.as_ref().filter(|(number, _)| *number > asked) {
+            return checked.clone();
+        }
+        let number = gate.begun.fetch_add(1, Ordering::SeqCst) + 1;
+        let checked = self.await_revocations().await.map(Arc::new);
+        *last = Some((number, checked.clone()));
+        checked
+    }
+
+    #[boxed]
+    async fn await_revocations(&self) -> Result<Pairing, SiteError> {
+        let (mut found, rights_digest) =
+            tokio::try_join!(self.pairing(), self.catalog.rights_digest())?;
+        let rounds_before = found.as_ref().map_or(0, |it| it.sending.rounds);
+        loop {
+            let pairing = found.ok_or_else(|| SiteError::invalid(UNPAIRED))?;
+            if !pairing.is_leading && !pairing.is_rolled_back {
+                return Ok(pairing);
+            }
+            pairing.standing().check_leads()?;
+            let sent = pairing.sending.sent;
+            if sent.is_some_and(|it| it.rights_digest == rights_digest || it.round > rounds_before)
+            {
+                return Ok(pairing);
+            }
+            match self.work(Task::default()).await {
+                Err(SiteError::Busy) => sleep(POLL_EVERY).await,
+                outcome => outcome?,
+            }
+            found = self.pairing().await?;
+        }
+    }
+}

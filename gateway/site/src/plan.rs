@@ -1,0 +1,178 @@
+//! Decides what a follower does about each item. Pure.
+//!
+//! It compares three states: the leader's, the follower's, and the one that they last agreed on. Nobody can tell a revocation from a
+//! grant by looking at a policy, so a change at the follower stays until the leader changes the same item.
+
+use crate::inventory::{BUCKET, Entry, SETTINGS, State};
+use ringfort_admin_api::site::DifferenceKind;
+
+const KEY: &str = "key/";
+
+/// All that is known of one item.
+#[derive(Clone, Copy, Default)]
+pub(crate) struct Facts {
+    pub(crate) leader: Option<Entry>,
+    pub(crate) follower: Option<Entry>,
+    /// The digest that the follower last received.
+    pub(crate) agreed: Option<u64>,
+    /// Whether an unfinished offer may have written it, which is no change of the follower's own.
+    pub(crate) is_pending: bool,
+    /// Whether an operator has asked to undo the follower's changes.
+    pub(crate) overwrites: bool,
+    /// Whether the follower's operator has given up what only that site has.
+    pub(crate) removes_own: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Verdict {
+    /// Both have it, with this digest.
+    Same(u64),
+    /// It is nothing that follows.
+    Ignore,
+    Copy,
+    Remove,
+    Differs(DifferenceKind),
+}
+
+pub(crate) fn judge(name: &str, facts: Facts) -> Verdict {
+    match facts.leader {
+        Some(leader) => judge_offered(name, leader, facts),
+        None if name.starts_with(SETTINGS) => Verdict::Ignore,
+        None => match facts.follower.map(|it| it.state) {
+            None | Some(State::Local) => Verdict::Ignore,
+            // Its removal may have stopped halfway.
+            Some(State::Closed) if facts.is_pending => Verdict::Remove,
+            Some(State::Closed) => Verdict::Differs(DifferenceKind::Closed),
+            Some(_) if facts.agreed.is_some() || facts.is_pending || facts.removes_own => {
+                Verdict::Remove
+            }
+            Some(_) => Verdict::Differs(DifferenceKind::Own),
+        },
+    }
+}
+
+fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
+    let (follower, agreed) = (facts.follower, facts.agreed);
+    let state = follower.map(|it| it.state);
+    let is_other_bucket = follower.and_then(|it| it.origin) != leader.origin;
+    let needs_role = name.starts_with(BUCKET) && (state == Some(State::Loose) || agreed.is_none());
+    let is_revoked_key = name.starts_with(KEY)
+        && agreed.is_some()
+        && follower.is_none_or(|it| it.state == State::Inactive && Some(it.digest) != agreed);
+    if leader.state == State::Unreadable {
+        Verdict::Differs(DifferenceKind::Refused)
+    } else if state == Some(State::Local) {
+        Verdict::Differs(DifferenceKind::Conflict)
+    } else if facts.is_pending || is_other_bucket || needs_role || state == Some(State::Unreadable)
+    {
+        Verdict::Copy
+    } else if follower.is_some_and(|it| it.digest == leader.digest) {
+        Verdict::Same(leader.digest)
+    } else if !facts.overwrites && (agreed == Some(leader.digest) || is_revoked_key) {
+        Verdict::Differs(DifferenceKind::Changed)
+    } else {
+        Verdict::Copy
+    }
+}
+
+/// When a change is made: each stage ends before the next begins. So a key never works before its user has its denials, and a group
+/// or a policy goes only after those who had it.
+pub(crate) fn stage(name: &str, verdict: Verdict) -> u8 {
+    let mut parts = name.split('/');
+    let kind = match parts.next() {
+        Some("identity") => parts.nth(1),
+        other => other,
+    };
+    match (verdict == Verdict::Remove, kind.unwrap_or_default()) {
+        (true, "key" | "user" | "role" | "bucket") => 0,
+        (false, "policy") => 1,
+        (false, "group") => 2,
+        (false, "user" | "role" | "account") => 3,
+        (false, "bucket") => 4,
+        (false, "key") => 5,
+        (true, _) => 6,
+        (false, _) => 7,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use DifferenceKind::{Changed, Closed, Conflict, Own};
+    use Verdict::{Copy, Differs, Ignore, Remove, Same};
+    use ringfort_types::id::BucketId;
+
+    const USER: &str = "identity/root/user/a";
+
+    /// Digests, with 0 for an item that is absent.
+    fn facts(name: &str, [leader, follower, agreed]: [u64; 3], state: State) -> Facts {
+        let entry = |digest, state| {
+            let origin = name.starts_with(BUCKET).then_some(BucketId([1; 16]));
+            (digest > 0).then_some(Entry {
+                digest,
+                origin,
+                state,
+            })
+        };
+        Facts {
+            leader: entry(leader, State::Plain),
+            follower: entry(follower, state),
+            agreed: (agreed > 0).then_some(agreed),
+            ..Facts::default()
+        }
+    }
+
+    #[test]
+    fn the_leaders_changes_arrive_and_the_followers_stay() {
+        for (name, digests, state, expected) in [
+            (USER, [1, 1, 0], State::Plain, Same(1)),
+            (USER, [1, 0, 0], State::Plain, Copy),
+            (USER, [1, 2, 0], State::Plain, Copy),
+            (USER, [2, 1, 1], State::Plain, Copy),
+            (USER, [3, 2, 1], State::Plain, Copy),
+            (USER, [0, 2, 1], State::Plain, Remove),
+            (USER, [1, 2, 1], State::Plain, Differs(Changed)),
+            (USER, [1, 0, 1], State::Plain, Differs(Changed)),
+            (USER, [0, 1, 0], State::Plain, Differs(Own)),
+            ("key/a", [2, 0, 1], State::Plain, Differs(Changed)),
+            ("key/a", [3, 2, 1], State::Inactive, Differs(Changed)),
+            ("key/a", [2, 1, 1], State::Inactive, Copy),
+            ("key/a", [1, 2, 0], State::Local, Differs(Conflict)),
+            ("key/a", [0, 2, 0], State::Local, Ignore),
+            ("bucket/a", [1, 0, 1], State::Plain, Copy),
+            ("bucket/a", [1, 1, 1], State::Loose, Copy),
+            ("bucket/a", [1, 2, 1], State::Plain, Differs(Changed)),
+            ("bucket/a", [0, 2, 0], State::Closed, Differs(Closed)),
+        ] {
+            let verdict = judge(name, facts(name, digests, state));
+            assert_eq!(verdict, expected, "{name} {digests:?} {state:?}");
+        }
+    }
+
+    /// A grant was written, but not yet recorded, and the leader has taken it back since.
+    #[test]
+    fn what_an_unfinished_offer_wrote_is_no_change_of_the_followers() {
+        for (digests, expected) in [([1, 2, 1], Copy), ([0, 2, 0], Remove)] {
+            let facts = Facts {
+                is_pending: true,
+                ..facts(USER, digests, State::Plain)
+            };
+            assert_eq!(judge(USER, facts), expected);
+        }
+    }
+
+    #[test]
+    fn keys_go_first_and_come_last() {
+        let order = [
+            stage("key/a", Remove),
+            stage("identity/key/policy/a", Copy),
+            stage("identity/root/group/a", Copy),
+            stage(USER, Copy),
+            stage("bucket/a", Copy),
+            stage("key/a", Copy),
+            stage("identity/root/policy/a", Remove),
+            stage("settings/a", Copy),
+        ];
+        assert!(order.is_sorted_by(|a, b| a < b), "{order:?}");
+    }
+}

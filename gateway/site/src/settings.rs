@@ -1,0 +1,89 @@
+//! A bucket's settings other than its access, which travel as `ringfort export` writes them and arrive as `ringfort apply` sets them.
+
+use crate::{SiteError, Sites};
+use ringfort_catalog::Bucket;
+use ringfort_s3::names::BucketName;
+use ringfort_setup::{BucketSetting, BucketSetup, match_bucket};
+use ringfort_wire::task::boxed;
+
+/// Those that are part of the bucket's access, and those that each site has for itself.
+const LEFT_OUT: [BucketSetting; 6] = [
+    BucketSetting::PublicAccessBlock,
+    BucketSetting::Policy,
+    BucketSetting::Ownership,
+    BucketSetting::Acl,
+    BucketSetting::Versioning,
+    BucketSetting::Replication,
+];
+/// If new rules are refused, the old ones must not go on deleting objects or telling a target about them.
+const ENDED_IF_REFUSED: [BucketSetting; 2] =
+    [BucketSetting::Lifecycle, BucketSetting::Notifications];
+const REFUSAL_CHARS_MAX: usize = 500;
+
+impl Sites {
+    pub(crate) async fn export_settings(&self, bucket: &Bucket) -> Result<String, SiteError> {
+        let setup = BucketSetup {
+            shards: None,
+            public_access_block: None,
+            policy: None,
+            ownership: None,
+            acl: None,
+            versioning: None,
+            replication: None,
+            ..BucketSetup::of(bucket, &self.catalog.bucket_tags(bucket).await?)
+        };
+        serde_json::to_string(&setup).map_err(|why| SiteError::Failed(why.to_string()))
+    }
+
+    /// Returns which settings were refused, and why. All others are set.
+    #[boxed]
+    pub(crate) async fn apply_settings(
+        &self,
+        bucket: &BucketName,
+        settings: &str,
+    ) -> Result<Option<String>, SiteError> {
+        let Ok(wanted) = serde_json::from_str::<BucketSetup>(settings) else {
+            return Ok(Some(
+                "the follower's release does not know them: upgrade it".to_owned(),
+            ));
+        };
+        let mut followed = BucketSetting::ALL.to_vec();
+        followed.retain(|it| !LEFT_OUT.contains(it));
+        let refusals = self.match_settings(bucket, &wanted, &followed).await?;
+        let mut ended = ENDED_IF_REFUSED.to_vec();
+        ended.retain(|it| refusals.iter().any(|(setting, _)| setting == it));
+        if !ended.is_empty()
+            && let Some((_, why)) = self
+                .match_settings(bucket, &BucketSetup::default(), &ended)
+                .await?
+                .pop()
+        {
+            return Err(SiteError::Failed(why));
+        }
+        let reasons: Vec<_> = refusals.into_iter().map(|(_, why)| why).collect();
+        Ok((!reasons.is_empty())
+            .then(|| reasons.join("; ").chars().take(REFUSAL_CHARS_MAX).collect()))
+    }
+
+    async fn match_settings(
+        &self,
+        bucket: &BucketName,
+        wanted: &BucketSetup,
+        settings: &[BucketSetting],
+    ) -> Result<Vec<(BucketSetting, String)>, SiteError> {
+        let matched = match_bucket(
+            &self.catalog,
+            &self.replicator,
+            bucket.as_str(),
+            wanted,
+            settings,
+        );
+        let refusals = matched
+            .await
+            .map_err(|why| SiteError::Failed(why.to_string()))?;
+        let described = refusals
+            .into_iter()
+            .map(|(setting, why)| (setting, format!("{}: {why}", setting.name())));
+        Ok(described.collect())
+    }
+}

@@ -1,0 +1,252 @@
+//! A follower's plan for one offer, and how far it has got. Pure.
+
+use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest};
+use crate::plan::{Facts, Verdict, judge, stage};
+use crate::protocol::{Offer, Outcome};
+use crate::record::{Pair, Report};
+use ringfort_admin_api::site::{DifferenceKind, ExistingItems, SiteDifference};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How many items one offer changes. It must be answered within a minute.
+pub(crate) const CHANGES_MAX: usize = 256;
+const DIFFERENCES_MAX: usize = 100;
+
+/// An item to copy or to remove.
+#[derive(Clone, Copy)]
+pub(crate) struct Change<'a> {
+    pub(crate) name: &'a str,
+    pub(crate) stage: u8,
+    pub(crate) facts: Facts,
+    /// What to copy, if the offer contains it.
+    pub(crate) item: Option<&'a Item>,
+    /// Whether the follower's operator has consented that a bucket of its own becomes the copy of its namesake.
+    pub(crate) may_adopt: bool,
+}
+
+/// How a change has ended.
+pub(crate) enum Written {
+    /// It has this digest now.
+    Copied(u64),
+    /// The same for a bucket that was not the leader's copy before.
+    Created(u64),
+    Removed,
+    /// A bucket that holds objects stays.
+    Closed,
+    /// Another bucket has gone, so that the next offer can create this one.
+    MadeRoom,
+    Conflict,
+    /// Some settings were refused. It has this digest, unless it is gone.
+    Partly(Option<u64>, String),
+}
+
+pub(crate) struct Work<'a> {
+    pair: &'a Pair,
+    offer: &'a Offer,
+    /// The next ledger.
+    agreed: BTreeMap<u64, u64>,
+    /// By stage.
+    waiting: Vec<Change<'a>>,
+    /// The buckets that have made room.
+    vacated: BTreeSet<&'a str>,
+    differences: BTreeSet<SiteDifference>,
+    /// As [`Report::conflicts`].
+    conflicts: BTreeSet<String>,
+    outcome: Outcome,
+}
+
+impl Change<'_> {
+    /// Whether gateways may have cached what it replaces.
+    pub(crate) fn may_revoke_identity(&self) -> bool {
+        self.facts.follower.is_some() && bucket_of(self.name).is_none()
+    }
+
+    fn is_ready(&self) -> bool {
+        self.item.is_some() || self.facts.leader.is_none()
+    }
+}
+
+impl<'a> Work<'a> {
+    pub(crate) fn plan(
+        pair: &'a Pair,
+        offer: &'a Offer,
+        own: &'a Inventory,
+        ledger: &BTreeMap<u64, u64>,
+    ) -> Self {
+        let mut work = Self {
+            pair,
+            offer,
+            agreed: BTreeMap::new(),
+            waiting: Vec::new(),
+            vacated: BTreeSet::new(),
+            differences: BTreeSet::new(),
+            conflicts: BTreeSet::new(),
+            outcome: Outcome::default(),
+        };
+        let refused: BTreeSet<&str> = offer.refused.iter().map(|it| it.name.as_str()).collect();
+        for difference in &offer.refused {
+            work.differs(difference.clone());
+        }
+        // In this order, a bucket comes before its settings.
+        let names: BTreeSet<&'a String> = offer.inventory.keys().chain(own.keys()).collect();
+        for name in names {
+            let facts = Facts {
+                leader: offer.inventory.get(name).copied(),
+                follower: own.get(name).copied(),
+                agreed: ledger.get(&work.key(name)).copied(),
+                is_pending: pair.pairing.pending.contains(name),
+                overwrites: offer.overwrites,
+                removes_own: pair.pairing.existing == Some(ExistingItems::Remove),
+            };
+            if refused.contains(name.as_str()) {
+                work.agree(name, facts.agreed);
+            } else if !work.is_held_up(name) {
+                work.add(name, facts);
+            }
+        }
+        work.waiting.sort_by_key(|it| it.stage);
+        work
+    }
+
+    fn add(&mut self, name: &'a str, facts: Facts) {
+        let agreed = match judge(name, facts) {
+            Verdict::Same(digest) => Some(digest),
+            Verdict::Ignore => None,
+            Verdict::Differs(kind) => {
+                let detail = match kind {
+                    DifferenceKind::Refused => "the leading site cannot read it",
+                    _ => "",
+                };
+                self.differs(difference(kind, name, detail.to_owned()));
+                facts.agreed.filter(|_| facts.leader.is_some())
+            }
+            verdict @ (Verdict::Copy | Verdict::Remove) => {
+                self.waiting.push(Change {
+                    name,
+                    stage: stage(name, verdict),
+                    facts,
+                    item: self
+                        .offer
+                        .items
+                        .get(name)
+                        .filter(|_| verdict == Verdict::Copy),
+                    may_adopt: self.pair.pairing.existing.is_some(),
+                });
+                facts.agreed
+            }
+        };
+        self.agree(name, agreed);
+    }
+
+    /// The changes to make now, by stage. None comes after a stage that lacks an item.
+    pub(crate) fn take_ready(&mut self) -> Vec<Change<'a>> {
+        let lacking = self.waiting.iter().find(|it| !it.is_ready());
+        let last_stage = lacking.map_or(u8::MAX, |it| it.stage);
+        let is_ready = |it: &mut Change<'a>| it.stage <= last_stage && it.is_ready();
+        self.waiting
+            .extract_if(.., is_ready)
+            .take(CHANGES_MAX)
+            .collect()
+    }
+
+    /// Whether these are the settings of a bucket that is not the leader's copy.
+    pub(crate) fn is_held_up(&self, name: &str) -> bool {
+        let bucket = name.strip_prefix(SETTINGS);
+        bucket.is_some_and(|it| self.conflicts.contains(it) || self.vacated.contains(it))
+    }
+
+    pub(crate) fn note(&mut self, name: &'a str, written: Written) {
+        let bucket = bucket_of(name).unwrap_or_default();
+        let (agreed, difference) = match written {
+            Written::Copied(digest) => (Some(digest), None),
+            Written::Created(digest) => {
+                self.outcome.created.push(bucket.to_owned());
+                (Some(digest), None)
+            }
+            Written::Removed => (None, None),
+            Written::MadeRoom => {
+                self.vacated.insert(bucket);
+                (None, None)
+            }
+            Written::Closed => (
+                None,
+                Some(difference(DifferenceKind::Closed, name, String::new())),
+            ),
+            Written::Conflict => (
+                None,
+                Some(difference(DifferenceKind::Conflict, name, String::new())),
+            ),
+            // With the follower's own digest, the leader offers them again, and a switch takes nothing away from the old leader.
+            Written::Partly(digest, why) => {
+                (digest, Some(difference(DifferenceKind::Refused, name, why)))
+            }
+        };
+        self.agree(name, agreed);
+        if let Some(difference) = difference {
+            self.outcome.refused.push(difference.clone());
+            self.differs(difference);
+        }
+    }
+
+    /// The items that a later offer has to change.
+    pub(crate) fn waiting(&self) -> impl Iterator<Item = &'a str> {
+        self.waiting.iter().map(|it| it.name)
+    }
+
+    /// Returns the next ledger, and the answer.
+    pub(crate) fn finish(self, now_ms: u64) -> (BTreeMap<u64, u64>, Outcome) {
+        let offered = || self.offer.inventory.keys();
+        let buckets = offered().filter(|it| it.starts_with(BUCKET)).count();
+        let is_complete = self.waiting.is_empty() && self.vacated.is_empty();
+        let report = is_complete.then(|| Report {
+            compared_ms: Some(now_ms),
+            buckets: buckets.saturating_sub(self.conflicts.len()) as u64,
+            identities: offered().filter(|it| bucket_of(it).is_none()).count() as u64,
+            differences: self
+                .differences
+                .iter()
+                .take(DIFFERENCES_MAX)
+                .cloned()
+                .collect(),
+            differences_omitted: self.differences.len().saturating_sub(DIFFERENCES_MAX) as u64,
+            conflicts: self.conflicts.clone(),
+        });
+        let wanted = self.waiting.iter().filter(|it| it.facts.leader.is_some());
+        let outcome = Outcome {
+            report,
+            wanted: wanted
+                .take(CHANGES_MAX)
+                .map(|it| it.name.to_owned())
+                .collect(),
+            ..self.outcome
+        };
+        (self.agreed, outcome)
+    }
+
+    fn differs(&mut self, difference: SiteDifference) {
+        if matches!(
+            difference.kind,
+            DifferenceKind::Conflict | DifferenceKind::Refused
+        ) && let Some(bucket) = difference.name.strip_prefix(BUCKET)
+        {
+            self.conflicts.insert(bucket.to_owned());
+        }
+        self.differences.insert(difference);
+    }
+
+    fn agree(&mut self, name: &str, digest: Option<u64>) {
+        let key = self.key(name);
+        match digest {
+            Some(digest) => self.agreed.insert(key, digest),
+            None => self.agreed.remove(&key),
+        };
+    }
+
+    fn key(&self, name: &str) -> u64 {
+        digest(&self.pair.secret, name.as_bytes())
+    }
+}
+
+fn difference(kind: DifferenceKind, name: &str, detail: String) -> SiteDifference {
+    let name = name.to_owned();
+    SiteDifference { kind, name, detail }
+}

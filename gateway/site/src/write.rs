@@ -1,0 +1,224 @@
+//! Prepares and commits a follower's changes.
+
+use crate::inventory::{Item, bucket_of, is_linked};
+use crate::record::Pair;
+use crate::work::{Change, Written};
+use crate::{SiteError, Sites};
+use ringfort_admin_api::replication::LinkAction;
+use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
+use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::{
+    Bucket, BucketAccess, CatalogError, IdentityRecord, MirrorWrite, SITE_KEY_ID,
+};
+use ringfort_coordinator::{AfterVersion, VersionQuery};
+use ringfort_replication::site_destination;
+use ringfort_s3::names::BucketName;
+use ringfort_wire::message::After;
+use ringfort_wire::task::boxed;
+use std::sync::Arc;
+
+/// A change that is ready to be made.
+pub(crate) enum Step<'a> {
+    /// There is nothing to write.
+    Over(Written),
+    Identity(MirrorWrite, Written),
+    /// With whether the bucket becomes a secondary, unless it has a role.
+    Bucket(MirrorWrite, Written, bool),
+    /// Closes a bucket, and deletes it if it is empty. With whether the leader has another of that name.
+    Retire(MirrorWrite, Arc<Bucket>, bool),
+    Settings(&'a str, u64),
+}
+
+impl Sites {
+    #[boxed]
+    pub(crate) async fn prepare<'a>(&self, change: Change<'a>) -> Result<Step<'a>, SiteError> {
+        let (name, digest) = (change.name, change.facts.leader.map_or(0, |it| it.digest));
+        let bucket = bucket_of(name).map(|_| bucket_name(name)).transpose()?;
+        Ok(match (bucket, change.item) {
+            (None, None) => Step::Identity(
+                self.catalog.prepare_identity(name, None).await?,
+                Written::Removed,
+            ),
+            (None, Some(Item::Identity(bytes))) => {
+                let record = IdentityRecord::parse(name, bytes.clone())?;
+                refuse_operators(&record.account)?;
+                let write = self.catalog.prepare_identity(name, Some(&record)).await?;
+                Step::Identity(write, Written::Copied(digest))
+            }
+            (Some(bucket), None) => match self.catalog.bucket_fresh(&bucket).await? {
+                Some(found) => {
+                    Step::Retire(self.catalog.prepare_closing(&found).await?, found, false)
+                }
+                None => Step::Over(Written::Removed),
+            },
+            (Some(bucket), Some(Item::Bucket(access, shards))) => {
+                refuse_operators(&access.owner)?;
+                self.prepare_bucket(change, &bucket, access, *shards)
+                    .await?
+            }
+            (Some(_), Some(Item::Settings(settings))) => Step::Settings(settings, digest),
+            _ => return Err(SiteError::Invalid(format!("{name:?} is of another kind"))),
+        })
+    }
+
+    async fn prepare_bucket<'a>(
+        &self,
+        change: Change<'a>,
+        name: &BucketName,
+        access: &BucketAccess,
+        shards: u16,
+    ) -> Result<Step<'a>, SiteError> {
+        let (digest, was_followed) = (
+            change.facts.leader.map_or(0, |it| it.digest),
+            change.facts.agreed.is_some(),
+        );
+        let Some((found, own)) = self.catalog.bucket_access(name).await? else {
+            let write = self
+                .catalog
+                .prepare_bucket((name, None), access, shards)
+                .await?;
+            return Ok(Step::Bucket(write, Written::Created(digest), true));
+        };
+        let is_copy = own.origin == access.origin;
+        if own.owner == access.owner && (is_copy || change.may_adopt) {
+            let place = (name, Some(found.reference.id));
+            let write = self.catalog.prepare_bucket(place, access, shards).await?;
+            return Ok(match is_copy && was_followed {
+                // An old leader's bucket learns its role through its link, which also finds what it never sent.
+                true => Step::Bucket(write, Written::Copied(digest), !is_linked(&found)),
+                false => Step::Bucket(write, Written::Created(digest), true),
+            });
+        }
+        // Its objects must not appear in the new bucket, under another policy or owner.
+        Ok(match was_followed || self.is_empty(&found).await? {
+            true => Step::Retire(self.catalog.prepare_closing(&found).await?, found, true),
+            false => Step::Over(Written::Conflict),
+        })
+    }
+
+    #[boxed]
+    pub(crate) async fn commit(
+        &self,
+        pair: &Pair,
+        name: &str,
+        step: Step<'_>,
+    ) -> Result<Written, SiteError> {
+        let written = match step {
+            Step::Over(written) => return Ok(written),
+            Step::Identity(write, written) => {
+                self.catalog.commit_mirrored(write).await?;
+                written
+            }
+            Step::Bucket(write, written, stands_by) => {
+                self.catalog.commit_mirrored(write).await?;
+                if stands_by {
+                    let bucket = self.catalog.bucket_fresh(&bucket_name(name)?).await?;
+                    let bucket = bucket.ok_or(CatalogError::Busy)?;
+                    self.replicator
+                        .follow_peer(&bucket, &site_destination(&bucket))
+                        .await?;
+                }
+                written
+            }
+            Step::Retire(write, bucket, is_replaced) => {
+                self.catalog.commit_mirrored(write).await?;
+                self.release(&bucket.name).await?;
+                match (self.catalog.delete_bucket(&bucket).await, is_replaced) {
+                    (Ok(()), true) => Written::MadeRoom,
+                    (Ok(()), false) => Written::Removed,
+                    (Err(CatalogError::BucketNotEmpty), true) => Written::Conflict,
+                    (Err(CatalogError::BucketNotEmpty), false) => Written::Closed,
+                    (Err(error), _) => return Err(error.into()),
+                }
+            }
+            Step::Settings(settings, digest) => {
+                // Settings take several writes, which no fence stops. So they check their turn as late as they can.
+                self.in_turn(&pair.pairing, |_| {}).await?;
+                let refusals = self.apply_settings(&bucket_name(name)?, settings).await?;
+                let now = self
+                    .read_item(&pair.secret, name)
+                    .await?
+                    .map(|it| it.entry.digest);
+                match (now == Some(digest), refusals) {
+                    (true, _) => Written::Copied(digest),
+                    (false, Some(why)) => Written::Partly(now, why),
+                    (false, None) => {
+                        Written::Partly(now, "they read differently at the follower".to_owned())
+                    }
+                }
+            }
+        };
+        audit(name, &written);
+        Ok(written)
+    }
+
+    /// Ends a bucket's link to the other site, and the role that names it.
+    #[boxed]
+    pub(crate) async fn release(&self, name: &BucketName) -> Result<(), SiteError> {
+        let Some(bucket) = self.catalog.bucket_fresh(name).await? else {
+            return Ok(());
+        };
+        let destination = site_destination(&bucket);
+        if is_linked(&bucket) {
+            let named = destination.to_string();
+            let removed =
+                self.replicator
+                    .change_links(name.as_str(), Some(&named), LinkAction::Remove);
+            removed.await?;
+        }
+        if bucket
+            .role
+            .as_ref()
+            .is_some_and(|it| it.peer.as_ref() == Some(&destination))
+        {
+            self.replicator.clear_role(&bucket).await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the bucket has no version. Only a deletion checks that for certain.
+    pub(crate) async fn is_empty(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
+        let query = VersionQuery {
+            prefix: String::new(),
+            after: AfterVersion::Key(After::Start),
+            delimiter: None,
+            limit: 1,
+        };
+        let page = self
+            .catalog
+            .coordinator()
+            .list_versions(bucket.reference, &query)
+            .await?;
+        Ok(page.entries.is_empty() && page.next.is_none())
+    }
+}
+
+fn bucket_name(item: &str) -> Result<BucketName, SiteError> {
+    BucketName::parse(bucket_of(item).unwrap_or_default())
+        .map_err(|_| SiteError::Invalid(format!("{item:?} names no bucket")))
+}
+
+/// The leader decides who has access to buckets, but not who runs this cluster.
+fn refuse_operators(account: &str) -> Result<(), SiteError> {
+    match account == OPERATORS_ACCOUNT {
+        true => Err(SiteError::invalid("the operators' account does not follow")),
+        false => Ok(()),
+    }
+}
+
+fn audit(name: &str, written: &Written) {
+    let value = match written {
+        Written::Copied(_) | Written::Created(_) => "copied",
+        Written::Removed | Written::MadeRoom => "removed",
+        Written::Closed | Written::Conflict => "closed",
+        Written::Partly(..) => "partly copied",
+    };
+    let event = AuditEvent {
+        by: SITE_KEY_ID,
+        action: "FollowSite",
+        what: name,
+        value,
+        ..AuditEvent::default()
+    };
+    event.write();
+}

@@ -1,0 +1,245 @@
+//! A whole site that follows another.
+
+use super::*;
+use ringfort_admin_api::failover::RoleChange;
+use ringfort_admin_api::site::{self, AddSite, InviteSite, SiteInfo, SiteOptions, SiteRole};
+use ringfort_catalog::{NewKey, Role};
+
+const ROUTE: &str = "/_ringfort/site";
+const PUBLIC: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::bucket/*"}}"#;
+const CORS: &str = "<CORSConfiguration><CORSRule><AllowedOrigin>*</AllowedOrigin><AllowedMethod>GET</AllowedMethod></CORSRule></CORSConfiguration>";
+
+/// The second site follows the first.
+fn on_pair(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
+    on_sites(false, async |here, there| {
+        let request = InviteSite {
+            existing: Some(site::ExistingItems::Keep),
+        };
+        let invited = there.gateway().sites().invite(&request).await.unwrap();
+        let request = AddSite {
+            invitation: Some(invited.invitation),
+            options: SiteOptions {
+                peer_url: "http://second.test".to_owned(),
+                own_url: "http://first.test".to_owned(),
+                ..SiteOptions::default()
+            },
+        };
+        here.gateway().sites().add(&request).await.unwrap();
+        here.sync().await;
+        Box::pin(test(here, there)).await;
+    });
+}
+
+async fn eventually(what: &str, is_reached: impl AsyncFn() -> bool) {
+    for _ in 0..300 {
+        if is_reached().await {
+            return;
+        }
+        pass_seconds(1).await;
+    }
+    panic!("{what} has not happened");
+}
+
+impl Site {
+    async fn sync(&self) {
+        self.gateway().sites().sync(false).await.unwrap();
+    }
+
+    async fn pairing(&self) -> SiteInfo {
+        self.gateway().sites().status().await.unwrap().site.unwrap()
+    }
+
+    async fn problems(&self) -> Vec<(site::DifferenceKind, String)> {
+        let differences = self.pairing().await.differences.into_iter();
+        let problems = differences.filter(|it| it.kind.is_problem());
+        problems.map(|it| (it.kind, it.name)).collect()
+    }
+
+    async fn new_key(&self) -> String {
+        let (gateway, new) = (self.gateway(), NewKey::drawn(Role::ReadWrite));
+        gateway.catalog().create_key(new).await.unwrap().id
+    }
+
+    async fn revoke(&self, id: &str) {
+        self.gateway().catalog().delete_key(id).await.unwrap();
+    }
+
+    async fn accepts_key(&self, id: &str) -> bool {
+        self.gateway()
+            .catalog()
+            .access_key(id)
+            .await
+            .unwrap()
+            .is_some()
+    }
+
+    async fn setting(&self, query: &str) -> Bytes {
+        self.send_with(&format!("GET /bucket?{query}"), &[], "")
+            .await
+            .body
+    }
+}
+
+#[test]
+fn new_buckets_settings_and_keys_follow_by_themselves() {
+    on_pair(async |here, there| {
+        let key = here.new_key().await;
+        here.send("PUT /bucket?policy", PUBLIC).await;
+        here.send("PUT /bucket?cors", CORS).await;
+        here.send("PUT /later", "").await;
+        here.send("PUT /later/key", "body").await;
+        let has_object = async || there.ask("GET /later/key", &[], "").await.body == "body";
+        eventually("the copy", has_object).await;
+        assert!(there.accepts_key(&key).await);
+        for query in ["policy", "cors", "object-lock"] {
+            assert_eq!(here.setting(query).await, there.setting(query).await);
+        }
+        let refused = there.ask("PUT /later/key", &[], "").await;
+        assert_eq!(refused.code(), "InvalidBucketState");
+        // An administrator's key is enough for replicas, but not for identities.
+        assert_eq!(
+            there.ask(&format!("POST {ROUTE}"), &[], "").await.code(),
+            "AccessDenied"
+        );
+
+        here.sync().await;
+        assert!(here.pairing().await.is_confirmed() && there.pairing().await.is_confirmed());
+        pass_seconds(15).await;
+        here.wire.requests.lock().clear();
+        pass_seconds(30).await;
+        assert!(
+            !here
+                .wire
+                .requests
+                .lock()
+                .iter()
+                .any(|it| it.contains(ROUTE))
+        );
+    });
+}
+
+#[test]
+fn objects_wait_for_earlier_revocations() {
+    on_pair(async |here, there| {
+        let key = here.new_key().await;
+        here.send("PUT /bucket?policy", PUBLIC).await;
+        here.sync().await;
+        for name in ["after-key", "after-policy"] {
+            here.wire.misbehave(|line| match line.contains(ROUTE) {
+                true => Fate::Dropped,
+                false => Fate::Answered,
+            });
+            match name {
+                "after-key" => here.revoke(&key).await,
+                _ => drop(here.send("DELETE /bucket?policy", "").await),
+            }
+            here.send(&format!("PUT /bucket/{name}"), "secret").await;
+            pass_seconds(15).await;
+            assert_eq!(there.read(name).await, "NoSuchKey");
+            here.wire.mend();
+            eventually("the copy", async || there.read(name).await == "secret").await;
+            assert!(!there.accepts_key(&key).await);
+        }
+        assert_eq!(
+            there.ask("GET /bucket?policy", &[], "").await.code(),
+            "NoSuchBucketPolicy"
+        );
+    });
+}
+
+#[test]
+fn a_late_offer_brings_no_key_back() {
+    on_pair(async |here, there| {
+        here.sync().await;
+        let mut is_repeated = true;
+        here.wire.misbehave(move |line| {
+            is_repeated ^= line.contains(ROUTE);
+            match line.contains(ROUTE) && !is_repeated {
+                true => Fate::Held,
+                false => Fate::Answered,
+            }
+        });
+        let key = here.new_key().await;
+        eventually("the key", async || there.accepts_key(&key).await).await;
+        here.wire.mend();
+        here.revoke(&key).await;
+        here.sync().await;
+        here.wire.cut();
+        assert!(here.wire.release().await.contains(&200));
+        assert!(!there.accepts_key(&key).await);
+    });
+}
+
+#[test]
+fn the_old_sites_return_undoes_no_revocation() {
+    on_pair(async |here, there| {
+        let (revoked_there, revoked_here) = (here.new_key().await, here.new_key().await);
+        here.sync().await;
+        here.wire.cut();
+        there.wire.cut();
+        here.revoke(&revoked_here).await;
+        there.gateway().sites().promote().await.unwrap();
+        let all = RoleChange {
+            all: true,
+            ..RoleChange::default()
+        };
+        there.replicator().promote(&all).await.unwrap();
+        there.revoke(&revoked_there).await;
+        let (unsent, new) = (here.new_key().await, there.new_key().await);
+        here.send("PUT /bucket?policy", PUBLIC).await;
+
+        here.wire.mend();
+        assert!(here.gateway().sites().sync(true).await.is_err());
+        assert_eq!(here.pairing().await.role, SiteRole::Following);
+        assert!(!there.accepts_key(&revoked_there).await && !there.accepts_key(&unsent).await);
+        assert_eq!(
+            there.ask("GET /bucket?policy", &[], "").await.code(),
+            "NoSuchBucketPolicy"
+        );
+
+        there.wire.mend();
+        eventually("the way back", async || {
+            here.pairing().await.differences.len() > 1
+        })
+        .await;
+        assert!(here.accepts_key(&new).await);
+        assert!(!here.accepts_key(&revoked_there).await && !here.accepts_key(&revoked_here).await);
+        let changed = ["bucket/bucket".to_owned(), format!("key/{revoked_here}")];
+        assert_eq!(
+            here.problems().await,
+            changed.map(|it| (site::DifferenceKind::Changed, it))
+        );
+    });
+}
+
+#[test]
+fn a_deleted_buckets_copy_is_closed_and_never_reused() {
+    on_pair(async |here, there| {
+        here.send("PUT /empty", "").await;
+        let version = here.send("PUT /bucket/key", "old").await;
+        eventually("the copy", async || there.read("key").await == "old").await;
+        here.send(&format!("DELETE /bucket/key?versionId={version}"), "")
+            .await;
+        for line in ["DELETE /bucket", "DELETE /empty", "PUT /bucket"] {
+            here.send(line, "").await;
+        }
+        here.send("PUT /bucket?policy", PUBLIC).await;
+        here.sync().await;
+        let conflict = (site::DifferenceKind::Conflict, "bucket/bucket".to_owned());
+        assert_eq!(here.problems().await, [conflict]);
+        assert_eq!(
+            there.ask("GET /empty", &[], "").await.code(),
+            "NoSuchBucket"
+        );
+        assert_eq!(there.read("key").await, "AccessDenied");
+
+        there.send("DELETE /bucket?policy", "").await;
+        assert_eq!(there.read("key").await, "old");
+        there
+            .send(&format!("DELETE /bucket/key?versionId={version}"), "")
+            .await;
+        here.sync().await;
+        assert_eq!(here.setting("policy").await, there.setting("policy").await);
+        assert_eq!(here.problems().await, []);
+    });
+}
