@@ -1,5 +1,8 @@
 //! Why a call failed.
 
+/// Stands in for the code that the answer to a HEAD lacks.
+pub(crate) const DELETE_MARKER: &str = "DeleteMarker";
+
 /// Why a call failed. The texts are for an operator, and contain no secret.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum RemoteError {
@@ -32,6 +35,12 @@ impl RemoteError {
     #[must_use]
     pub fn is_not_found(&self) -> bool {
         matches!(self, Self::Refused { status: 404, .. })
+    }
+
+    /// Whether a HEAD has found a delete marker. Not every store tells.
+    #[must_use]
+    pub fn is_delete_marker(&self) -> bool {
+        matches!(self, Self::Refused { status: 404, code, .. } if code == DELETE_MARKER)
     }
 
     /// Whether the store lacks the operation.

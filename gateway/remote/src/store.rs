@@ -302,9 +302,15 @@ fn refusal(head: &Parts, error: &Element) -> Failure {
             .collect()
     };
     let retry_after = header(&head.headers, "retry-after").and_then(|seconds| seconds.parse().ok());
+    let is_marker =
+        head.status == 404 && header(&head.headers, "x-amz-delete-marker") == Some("true");
+    let code = match error.text_of("Code") {
+        None if is_marker => crate::error::DELETE_MARKER.to_owned(),
+        _ => printable("Code").replace(' ', ""),
+    };
     Failure::refusal(
         head.status.as_u16(),
-        printable("Code").replace(' ', ""),
+        code,
         printable("Message"),
         Duration::from_secs(retry_after.unwrap_or(0)),
     )

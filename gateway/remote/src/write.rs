@@ -249,8 +249,23 @@ impl RemoteStore {
     /// # Errors
     /// See [`RemoteError`].
     pub async fn delete_object(&self, object: ObjectRef<'_>) -> Result<(), RemoteError> {
-        let request = S3Request::object(object).delete();
-        self.once(&request).await.map(drop)
+        self.delete_object_if(object, &HeaderMap::new())
+            .await
+            .map(drop)
+    }
+
+    /// DeleteObject with the headers of a condition, tried once. Returns the id of the delete marker, if the store tells one.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn delete_object_if(
+        &self,
+        object: ObjectRef<'_>,
+        condition: &HeaderMap,
+    ) -> Result<Option<String>, RemoteError> {
+        let request = S3Request::object(object).headers(condition).delete();
+        let (headers, _) = self.once(&request).await?;
+        Ok(StoredObject::of(&headers).version_id)
     }
 
     /// CreateMultipartUpload. Returns the upload's id.
@@ -328,6 +343,7 @@ impl RemoteStore {
         object: ObjectRef<'_>,
         upload: &str,
         etags: &[String],
+        condition: &HeaderMap,
     ) -> Result<StoredObject, RemoteError> {
         let parts = etags.iter().zip(1..).map(|(etag, number): (_, usize)| {
             let etag = escape(etag.as_str());
@@ -336,7 +352,9 @@ impl RemoteStore {
         let parts: String = parts.collect();
         let document = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
         let request = S3Request::object(object).query("uploadId", upload);
-        let request = request.with(Method::POST, Payload::of(document));
+        let request = request
+            .headers(condition)
+            .with(Method::POST, Payload::of(document));
         let (headers, body) = self.once(&request).await?;
         let result = parse_tree_as(&body, "CompleteMultipartUploadResult")?;
         Ok(StoredObject {

@@ -78,15 +78,17 @@ impl ConfirmedFaults {
         keys.map(|it| it.0.key.as_str())
     }
 
-    /// Marks the objects that no copy would send as left behind on purpose, and returns their keys.
+    /// Marks the objects that only a refill or no copy would send as left behind on purpose, and returns their keys.
     pub(crate) async fn accept(&mut self, link: &Link) -> Result<Vec<String>, ReplicationError> {
         let mut accepted = Vec::new();
         for (history, faults) in &mut self.keys {
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let objects = history.versions.iter().filter(|it| it.object.is_some());
             let objects: Vec<_> = objects.map(|it| it.position).collect();
-            let is_final =
-                |it: &mut Fault| !it.is_mendable && objects.binary_search(&it.position).is_ok();
+            let is_final = |it: &mut Fault| {
+                (it.kind == FaultKind::Lost || !it.is_mendable)
+                    && objects.binary_search(&it.position).is_ok()
+            };
             let given_up: Vec<_> = faults.extract_if(.., is_final).collect();
             for fault in &given_up {
                 let task = KeyTask::new(link, &work);
@@ -219,6 +221,8 @@ impl Replicator {
             let page = link.pair(Some(after).filter(|it| !it.is_empty())).await?;
             at_anchor = self.confirm_faults(link, &page, false).await?.findings();
         }
+        // Whatever is missing from a destination that has anything left, a client may have deleted on purpose.
+        let is_emptied = (found.is_mendable || at_anchor.is_mendable) && link.is_emptied().await?;
         let note = |record: &mut CheckRecord| {
             record.was_versioned |= link.versioning.is_enabled;
             if page.has_copies() {
@@ -228,7 +232,7 @@ impl Replicator {
             record.note_page(page.range(), found, *clock_ms);
             record.note_faults(at_anchor.faults, *clock_ms);
             // A copy would also send the replicas here back to where they may have been deleted.
-            if link.bucket.has_replicas {
+            if link.bucket.has_replicas || !is_emptied {
                 return false;
             }
             if let Some(round) = round {

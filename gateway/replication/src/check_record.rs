@@ -38,6 +38,8 @@ pub(crate) struct CheckRecord {
     has_copied_again: bool,
     /// When events expired that may have been the only trace of a deletion.
     pub(crate) gap_ms: Option<u64>,
+    /// When a copy was asked for, and whether it is a refill. It says nothing about a later one.
+    pub(crate) asked_copy: Option<(u64, bool)>,
 }
 
 #[cfg(test)]
@@ -79,6 +81,10 @@ impl CheckRecord {
             (self.period_ms, self.due_ms) = (period_ms, now_ms + period_ms);
         }
         is_due
+    }
+
+    pub(crate) const fn is_replaced(&self) -> bool {
+        self.faults.is_replaced
     }
 
     /// The key after which the next check compares.

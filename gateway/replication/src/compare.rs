@@ -57,12 +57,19 @@ impl Replicator {
         };
         let link = self.open_link(&bucket, destination).await?;
         let paired = link.pair(request.after.as_deref()).await?;
-        let (mut page, _) = link.compare(&paired).await?;
+        let (mut page, behind) = link.compare(&paired).await?;
         let name = LinkName::new(&bucket, destination);
         // A link that is paused or copies has differences of course.
         let Some(surveyed) = self.survey(&name).await?.filter(|it| it.is_copied) else {
             return Ok(page);
         };
+        if request.accept && !link.is_exact() {
+            page.accepted = link.accept_writes(&behind).await?;
+        }
+        if !page.accepted.is_empty() {
+            self.update(&name, |record| record.wants_retry = true)
+                .await?;
+        }
         let mut faults = self.confirm_faults(&link, &paired, true).await?;
         // At a store that chooses its own ids, the listings alone tell only of current versions.
         for key in faults.lost_keys() {
@@ -72,7 +79,9 @@ impl Replicator {
             }
         }
         if request.accept {
-            page.accepted = faults.accept(&link).await?;
+            page.accepted.extend(faults.accept(&link).await?);
+            page.accepted.sort();
+            page.accepted.dedup();
         }
         // Like a check, it must not vouch for a destination that drops versions.
         let is_versioned = link.check_versioning(surveyed.check.was_versioned).is_ok();
@@ -143,11 +152,16 @@ impl Link {
             let key = history.key.as_str().to_owned();
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
-            let kind = if self.is_exact() {
+            let mut kind = if self.is_exact() {
                 task.compare_histories(history, listed).await?
             } else {
                 task.compare_current(history, listed.last()).await?
             };
+            if kind.is_some_and(DifferenceKind::is_fault)
+                && task.is_expired_there(history, listed).await?
+            {
+                kind = None;
+            }
             page.keys += 1;
             page.differences
                 .extend(kind.map(|kind| Difference { key, kind }));
@@ -191,7 +205,13 @@ impl KeyTask<'_> {
                     Some(head) => !self.is_skipped(head),
                     None => version.object.is_none() && Some(index) > last_common,
                 };
-                if is_owed && self.rule(version.position, head.as_deref()).is_some() {
+                if is_owed
+                    && self.rule(version.position, head.as_deref()).is_some()
+                    && self
+                        .left_out(&history.versions, vec![index])
+                        .await?
+                        .is_empty()
+                {
                     return Ok(Some(DifferenceKind::Missing));
                 }
             }

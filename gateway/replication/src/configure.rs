@@ -149,6 +149,37 @@ impl Replicator {
         self.update(name, ask).await
     }
 
+    /// Starts a copy that also sends what the destination has had before.
+    async fn refill(
+        &self,
+        name: &LinkName,
+        incarnation: LinkIncarnation,
+    ) -> Result<(), ReplicationError> {
+        let (now_ms, era) = (self.now_ms(), self.era());
+        let note = |record: &mut CheckRecord| record.asked_copy = Some((now_ms, true));
+        self.update_check(name, incarnation, note).await?;
+        let ask = |record: &mut LinkRecord| {
+            record.enter(incarnation, era);
+            record.ask_for_copy(now_ms);
+        };
+        self.update(name, ask).await
+    }
+
+    /// Whether the link's last full copy is a refill. A bucket that holds replicas may be failing back, so it has to be told.
+    #[boxed]
+    pub(crate) async fn is_refill(
+        &self,
+        link: &Link,
+        name: &LinkName,
+        incarnation: LinkIncarnation,
+    ) -> Result<bool, ReplicationError> {
+        let check = self.check_record(name, incarnation).await?;
+        let configured_ms = self.link_record(name, incarnation).await?.configured_ms;
+        let asked = check.asked_copy.filter(|it| it.0 == configured_ms);
+        let is_usual = !link.bucket.has_replicas || !link.is_exact();
+        Ok(check.is_replaced() || asked.map_or(is_usual, |it| it.1))
+    }
+
     /// Carries out an operator's action on a bucket's links: on all of them, or on those that `destination` names.
     #[boxed]
     pub async fn change_links(
@@ -175,6 +206,10 @@ impl Replicator {
             if action == LinkAction::Repair {
                 self.prepare_destination(&bucket, destination).await?;
                 self.start_over(&bucket, destination).await?;
+            }
+            if matches!(action, LinkAction::Repair | LinkAction::Resync) {
+                self.refill(&LinkName::new(&bucket, destination), link_incarnation)
+                    .await?;
                 continue;
             }
             self.update(&LinkName::new(&bucket, destination), |record| {
@@ -184,9 +219,11 @@ impl Replicator {
                         record.era = Some(era);
                         record.ask_for_copy(self.now_ms());
                     }
-                    LinkAction::Resync => record.ask_for_copy(self.now_ms()),
                     LinkAction::Retry => record.wants_retry = true,
-                    LinkAction::Resume | LinkAction::Repair | LinkAction::Remove => {}
+                    LinkAction::Resume
+                    | LinkAction::Resync
+                    | LinkAction::Repair
+                    | LinkAction::Remove => {}
                 }
             })
             .await?;

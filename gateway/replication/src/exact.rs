@@ -1,4 +1,4 @@
-//! Brings a key up to date in another Ringfort, with the ids and dates of its versions.
+//! Brings a key up to date in another Ringfort, with the ids and dates of its versions, while one of the two cannot `merge`.
 //!
 //! Every append names the version that it follows. So a request that is repeated or delayed cannot double or reorder versions.
 
@@ -10,6 +10,7 @@ use ::metrics::counter;
 use ringfort_objects::history::{HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
+use ringfort_wire::task::boxed;
 use std::collections::HashSet;
 use std::sync::Arc;
 
@@ -23,6 +24,10 @@ impl KeyTask<'_> {
         let (versions, limit) = self.window(is_whole).await?;
         let mut destination: Vec<VersionEntry> = link.call(key, Message::List(limit), None).await?;
         let mut source: Vec<VersionEntry> = versions.iter().map(VersionEntry::from).collect();
+        for entry in &mut source {
+            // An imported version has another store's id too.
+            entry.is_replica &= link.bucket.has_replicas;
+        }
         plan::rename_null(&mut source, &destination);
         let present: HashSet<String> = destination.iter().map(|it| it.id.clone()).collect();
         let mut sent = HashSet::new();
@@ -31,6 +36,7 @@ impl KeyTask<'_> {
                 id: source[index].id.clone(),
                 modified_ms: source[index].modified_ms,
                 after: destination.last().map(|it| it.position),
+                merge: None,
             };
             let is_current = index + 1 == source.len();
             let appending = self.append(&versions[index], place, is_current);
@@ -59,6 +65,11 @@ impl KeyTask<'_> {
                 sending.await?;
             }
         }
+        self.send_removals().await
+    }
+
+    pub(crate) async fn send_removals(&self) -> Result<(), ReplicationError> {
+        let (link, key) = (self.link, self.key());
         if link.replicates_deletes(key) {
             for (id, etag) in &self.work.removed {
                 let message = Message::Remove(id.clone(), etag.clone());
@@ -75,10 +86,27 @@ impl KeyTask<'_> {
         place: VersionPosition,
         is_current: bool,
     ) -> Result<Option<Ballot>, ReplicationError> {
-        let (link, key, position) = (self.link, self.key(), entry.position);
-        if !self.is_due(position) {
+        if !self.is_due(entry.position) {
             return Ok(None);
         }
+        let (destination, is_copy) = (self.link.id(), self.work.reason == SyncReason::Copy);
+        // The destination's own lifecycle rules may have removed an older version.
+        let is_settled = |state: &ReplicationState| {
+            !is_copy
+                && (state.received.is_some() || (state.has_reached(destination) && !is_current))
+        };
+        self.send_version(entry, place, is_settled).await
+    }
+
+    /// Returns its position at the destination, unless it is gone, no rule selects it, or it is settled.
+    #[boxed]
+    pub(crate) async fn send_version(
+        &mut self,
+        entry: &HistoryEntry,
+        mut place: VersionPosition,
+        is_settled: impl Fn(&ReplicationState) -> bool + Send,
+    ) -> Result<Option<Ballot>, ReplicationError> {
+        let (link, key, position) = (self.link, self.key(), entry.position);
         if entry.object.is_none() {
             return match self.rule(position, None) {
                 Some(_) => link.call(key, Message::Marker(place), None).await.map(Some),
@@ -89,14 +117,8 @@ impl KeyTask<'_> {
             return Ok(None);
         };
         let state = ReplicationState::of(&version.head.extensions);
-        let has_arrived = state
-            .delivery(link.id())
-            .is_some_and(|it| it.labels.is_some());
-        // The destination's own lifecycle rules may have removed an older version.
-        let is_settled = state.received.is_some() || (has_arrived && !is_current);
         let rule = self.rule(position, Some(&version.head));
-        let Some(rule) = rule.filter(|_| self.work.reason == SyncReason::Copy || !is_settled)
-        else {
+        let Some(rule) = rule.filter(|_| !is_settled(&state)) else {
             return Ok(None);
         };
         self.sending = Some(position);
@@ -112,10 +134,17 @@ impl KeyTask<'_> {
         let (version, named) = (Arc::new(version), (place.id.as_str(), place.modified_ms));
         let body = self.prepare_body(&version, named, &replica).await?;
         let labels = replica.labels.digest();
+        let site = place.merge.as_mut().and_then(|merge| {
+            merge.stamps = replica.labels.stamps.clone();
+            link.incarnation().map(str::to_owned)
+        });
         let message = Message::Object(place, replica);
         let append = |body| link.call(key, message, body);
         let appended = self.send_append(body, append).await?;
-        self.record(position, |it| it.labels = Some(labels)).await?;
+        self.record(position, |it| {
+            (it.labels, it.version_id) = (Some(labels), site.clone())
+        })
+        .await?;
         self.sending = None;
         Ok(Some(appended))
     }

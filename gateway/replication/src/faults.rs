@@ -3,6 +3,7 @@
 //! One look proves nothing, because both sides change while they are listed: `check` looks twice.
 
 use crate::ReplicationError;
+use crate::capability::Capability;
 use crate::compare::{PairedPage, summary, to_entry};
 use crate::key::{KeyTask, KeyWork};
 use crate::link::Link;
@@ -80,7 +81,7 @@ impl Link {
             } else {
                 task.plain_faults(history, listed).await?
             };
-            if !faults.is_empty() {
+            if !faults.is_empty() && !task.is_expired_there(history, listed).await? {
                 found.keys.push((history, faults));
             }
         }
@@ -91,12 +92,50 @@ impl Link {
     }
 
     fn is_old(&self, listed: &ListedVersion) -> bool {
-        let now_ms = self.objects.coordinator().environment().now_ms();
-        now_ms.saturating_sub(listed.modified_ms) > EXTRA_AGE_MS
+        self.now_ms().saturating_sub(listed.modified_ms) > EXTRA_AGE_MS
     }
 }
 
 impl KeyTask<'_> {
+    /// Whether the destination's own lifecycle rules have expired the copy of the newest object here.
+    #[boxed]
+    pub(crate) async fn is_expired_there(
+        &self,
+        history: &KeyHistory,
+        listed: &[ListedVersion],
+    ) -> Result<bool, ReplicationError> {
+        let (link, top) = (self.link, listed.last());
+        let newest = history.versions.iter().rfind(|it| it.object.is_some());
+        let Some(newest) = newest.filter(|_| top.is_none_or(|it| it.is_delete_marker)) else {
+            return Ok(false);
+        };
+        if self
+            .head(newest)
+            .await?
+            .and_then(|it| self.delivery(&it))
+            .is_none()
+        {
+            return Ok(false);
+        }
+        if link
+            .has_expired(self.key(), newest, top.map(|it| it.modified_ms))
+            .await?
+        {
+            return Ok(true);
+        }
+        if top.is_none() || !link.can(Capability::Merge) {
+            return Ok(false);
+        }
+        // The remote's key need not be allowed to read the rules.
+        let (survey, _) = link.survey_key(self.key(), 1).await?;
+        let origins = link.origins(self.key(), &survey.versions).await?;
+        let is_beneath = listed
+            .iter()
+            .rfind(|it| !it.is_delete_marker)
+            .is_none_or(|it| to_entry(it).id == newest.id.as_str());
+        Ok(is_beneath && origins.values().any(|it| it.is_expiry))
+    }
+
     async fn exact_faults(
         &self,
         history: &KeyHistory,
@@ -143,6 +182,16 @@ impl KeyTask<'_> {
                 Fault::new(kind, version, is_mendable)
             }));
         }
+        let index_of = |it: &Fault| {
+            history
+                .versions
+                .binary_search_by_key(&it.position, |it| it.position)
+                .ok()
+        };
+        let unexplained = faults.iter().filter(|it| it.kind != FaultKind::Lost);
+        let missing: Vec<usize> = unexplained.filter_map(index_of).collect();
+        let left_out = self.left_out(&history.versions, missing).await?;
+        faults.retain(|it| !left_out.contains(&it.position));
         if faults.is_empty()
             && let (Some(index), Some(current)) = (last_common, listed.last())
             && Some(summary(&source[index])) != destination.last().map(summary)
@@ -233,6 +282,7 @@ impl KeyTask<'_> {
             Some(head) if self.is_skipped(head) => None,
             Some(head) if self.delivery(head).is_none() => Some(FaultKind::Unsent),
             _ if is_lost && !is_foreign => None,
+            None if self.has_accepted(newest).await? => None,
             _ if listed.is_empty() => faults.is_empty().then_some(FaultKind::Unsent),
             _ => Some(FaultKind::Different),
         };

@@ -7,7 +7,7 @@ use crate::plan::SyncReason;
 use crate::protocol::VERSIONS_MAX;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::history::{
-    Candidate, HistoryEntry, ReplicaDelivery, ReplicationState, destination_id,
+    Candidate, CopyCursor, HistoryEntry, ReplicaDelivery, ReplicationState, destination_id,
 };
 use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_ring::ballot::Ballot;
@@ -16,12 +16,13 @@ use ringfort_s3::replication::ReplicationRule;
 use ringfort_s3::versioning::id_text;
 use ringfort_types::event::{Cause, Event, EventKind};
 use ringfort_types::id::ObjectKey;
-use ringfort_types::manifest::ObjectHead;
+use ringfort_types::manifest::{KeyState, ObjectHead};
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many versions are listed at first, besides those that events name.
 const WINDOW_MIN: usize = 16;
+const PURGED_MAX: usize = 64;
 
 /// What is known to be left to do for a key.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -32,7 +33,8 @@ pub(crate) struct KeyWork {
     pub(crate) changed: Option<BTreeSet<Ballot>>,
     /// The first version that is known to be no existing object.
     pub(crate) first_new: Option<Ballot>,
-    /// The ids of versions to remove, each with the ETag that it must have, if any.
+    /// The ids of versions to remove, each with the ETag that it must have, if any. Nothing is removed from a store that is no
+    /// Ringfort: there, the ETags only help to recognise copies.
     pub(crate) removed: BTreeMap<String, Option<String>>,
     /// The position and date of the last new version, if that is a delete marker.
     pub(crate) marker: Option<(Ballot, u64)>,
@@ -53,11 +55,16 @@ impl KeyWork {
         }
     }
 
-    pub(crate) fn add_event(&mut self, event: &Event, replicates_deletes: bool) {
+    pub(crate) fn add_event(&mut self, event: &Event, link: &Link) {
+        let is_purge = event.kind == EventKind::Delete && event.source.cause != Cause::Lifecycle;
+        // Once such a marker is gone, nothing tells whether the destination is where it came from, or what it has expired.
+        let may_return = link.is_exact()
+            && link.bucket.has_replicas
+            && matches!(event.source.cause, Cause::Lifecycle | Cause::Replication);
         if let Some(changed) = &mut self.changed {
             changed.insert(event.version);
         }
-        if event.kind == EventKind::Delete && event.source.cause != Cause::Lifecycle {
+        if is_purge {
             self.purged = self.purged.max(Some(event.version));
         }
         match event.kind {
@@ -67,10 +74,11 @@ impl KeyWork {
             | EventKind::CompleteMultipartUpload
             | EventKind::DeleteMarkerCreated => {
                 self.note_new(Some(event.version));
-                let is_marker = event.kind == EventKind::DeleteMarkerCreated;
+                let is_marker = event.kind == EventKind::DeleteMarkerCreated && !may_return;
                 self.marker = is_marker.then_some((event.version, event.time_ms));
             }
-            EventKind::Delete if replicates_deletes => self.note_removed(event),
+            _ if is_purge && !link.is_exact() => self.note_purged(event),
+            _ if is_purge && link.replicates_deletes(self.key.as_str()) => self.note_removed(event),
             _ => {}
         }
     }
@@ -88,6 +96,22 @@ impl KeyWork {
         }
         let id = id.unwrap_or_else(|| id_text(event.version));
         self.removed.insert(id, None);
+    }
+
+    fn note_purged(&mut self, event: &Event) {
+        if let Some(object) = event
+            .object
+            .as_ref()
+            .filter(|_| self.removed.len() < PURGED_MAX)
+        {
+            self.removed
+                .insert(id_text(event.version), Some(object.etag.clone()));
+        }
+    }
+
+    /// Whether a client has just deleted an object with this ETag for good.
+    pub(crate) fn has_purged(&self, etag: &str) -> bool {
+        self.removed.values().flatten().any(|it| it == etag)
     }
 
     /// Adds the work that a queued key has left.
@@ -178,6 +202,11 @@ impl<'a> KeyTask<'a> {
         changed.is_none_or(|it| it.first().is_some_and(|first| position >= *first))
     }
 
+    /// Whether what the destination has had, and no longer has, is sent again.
+    pub(crate) fn refills(&self) -> bool {
+        self.link.refills && self.work.reason == SyncReason::Copy
+    }
+
     pub(crate) fn has_changed(&self, position: Ballot) -> bool {
         let changed = self.work.changed.as_ref();
         changed.is_none_or(|it| it.contains(&position))
@@ -210,6 +239,13 @@ impl<'a> KeyTask<'a> {
         Ok(history.head(entry.position).await?)
     }
 
+    /// A state that holds a version; empty if that has been removed since it was listed.
+    pub(crate) async fn version_state(&self, position: Ballot) -> Result<KeyState, OperationError> {
+        let (coordinator, bucket) = (self.link.objects.coordinator(), self.link.bucket.reference);
+        let read = coordinator.read_version(bucket, &self.work.key, position);
+        Ok(read.await?.unwrap_or_default())
+    }
+
     /// An object with its body, unless it has been removed since it was listed.
     pub(crate) async fn find(
         &self,
@@ -227,10 +263,21 @@ impl<'a> KeyTask<'a> {
         position: Ballot,
         change: impl Fn(&mut ReplicaDelivery) + Send + Sync,
     ) -> Result<(), ReplicationError> {
+        self.record_with(position, change, None).await
+    }
+
+    /// Also stores the key's cursor, if the feature level allows that.
+    pub(crate) async fn record_with(
+        &self,
+        position: Ballot,
+        change: impl Fn(&mut ReplicaDelivery) + Send + Sync,
+        cursor: Option<&CopyCursor>,
+    ) -> Result<(), ReplicationError> {
+        let cursor = cursor.filter(|_| self.link.has_cursors());
         let (destination, object) = (self.link.id(), self.object());
         let rules = self.link.rules.rules.iter();
         let known: BTreeSet<u64> = rules.map(|it| destination_id(&it.destination)).collect();
-        let recorded = object.record_replication(position, |state| {
+        let note = |state: &mut ReplicationState| {
             let mut delivery = state.delivery(destination).cloned().unwrap_or_default();
             (
                 delivery.destination,
@@ -242,8 +289,10 @@ impl<'a> KeyTask<'a> {
             deliveries
                 .retain(|it| it.destination != destination && known.contains(&it.destination));
             deliveries.push(delivery);
-        });
-        Ok(recorded.await?)
+        };
+        Ok(object
+            .record_replication(Some(position), note, cursor)
+            .await?)
     }
 
     /// Notes that an object which the destination lacks stays behind. Sending it would make it current.

@@ -2,7 +2,8 @@
 //!
 //! A *link* is a bucket together with one destination of its rules. Its events (`worker`), its passes over all keys and its retry
 //! queue only say which keys to look at. One gateway at a time does that, in a `run`. What it sends follows from the key's history in
-//! both stores, so every step is safe to repeat: `exact` speaks to another Ringfort, and `plain` to any other store.
+//! both stores, so every step is safe to repeat: `merge` speaks to another Ringfort, `exact` to one below feature level 4, and
+//! `plain` to any other store.
 //!
 //! A run leaves large and slow keys to `transfers`, which sends them in the background. Their bodies resume after a break: `pieces`
 //! to a Ringfort, and `upload` to any other store.
@@ -26,9 +27,14 @@ mod gate;
 mod key;
 mod line;
 mod link;
+mod merge;
 pub mod metrics;
 mod pieces;
+mod placement;
 mod plain;
+mod plain_labels;
+mod plain_top;
+mod plain_write;
 mod plan;
 mod protocol;
 mod record;
@@ -37,6 +43,7 @@ mod retry_queue;
 mod run;
 mod settle;
 mod status;
+mod survey;
 mod transfer_queue;
 mod transfers;
 mod upload;

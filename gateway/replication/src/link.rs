@@ -3,19 +3,26 @@
 use crate::line::promptly;
 use crate::remotes::Remote;
 use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
+use http::header::DATE;
 use ringfort_catalog::Bucket;
 use ringfort_objects::Objects;
-use ringfort_objects::history::{destination_id, incarnation};
+use ringfort_objects::history::{Clocks, HistoryEntry, destination_id, incarnation, site_id};
 use ringfort_remote::{BucketVersioning, ObjectRef, RemoteError, RemoteStore};
+use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay, RuleSubject};
 use ringfort_s3::replication::{
     INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
+use ringfort_s3::time::parse_http_date;
 use ringfort_s3::xml::lifecycle::read_lifecycle;
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::merge::SiteId;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::Instant;
+
+const DATE_AGE_MS_MAX: u64 = 2_000;
 
 /// A link whose destination has just answered.
 pub(crate) struct Link {
@@ -28,8 +35,14 @@ pub(crate) struct Link {
     pub(crate) versioning: BucketVersioning,
     /// Whether the last full copy may have missed a write that only a minority of replicas had.
     pub(crate) is_settling: bool,
-    /// The prefixes below which the destination's lifecycle rules remove older versions.
-    expiring: OnceCell<Vec<String>>,
+    /// Whether the full copy also sends what the destination has had before. Only an operator or a lost destination calls for that.
+    pub(crate) refills: bool,
+    /// That of this bucket.
+    pub(crate) site: SiteId,
+    /// When the destination answered, in milliseconds since 1970.
+    opened_ms: u64,
+    /// The destination's lifecycle rules.
+    lifecycle: OnceCell<Lifecycle>,
 }
 
 impl Replicator {
@@ -80,7 +93,10 @@ impl Replicator {
                 .filter(|_| destination.remote == SITE_REMOTE),
             versioning,
             is_settling: false,
-            expiring: OnceCell::new(),
+            refills: false,
+            site: site_id(&incarnation(&self.catalog, bucket)),
+            opened_ms: self.now_ms(),
+            lifecycle: OnceCell::new(),
         };
         if link.incarnation() == Some(&incarnation(&self.catalog, bucket)) {
             let why = "Destination bucket cannot be the same as the source bucket.";
@@ -104,6 +120,36 @@ impl Link {
     /// Whether the destination keeps ids, dates and order.
     pub(crate) fn is_exact(&self) -> bool {
         self.incarnation().is_some()
+    }
+
+    /// `None` unless the destination is a Ringfort.
+    pub(crate) fn site_there(&self) -> Option<SiteId> {
+        self.incarnation().map(site_id)
+    }
+
+    pub(crate) fn now_ms(&self) -> u64 {
+        self.objects.coordinator().environment().now_ms()
+    }
+
+    /// The clocks here and at any store, by the date of its answer. That has whole seconds, and may have been on its way for a while.
+    pub(crate) fn clocks(&self) -> Clocks {
+        let date = self.versioning.headers.get(DATE);
+        let date_ms = date.and_then(|it| parse_http_date(it.to_str().ok()?));
+        let asked = (
+            self.opened_ms.saturating_sub(DATE_AGE_MS_MAX),
+            self.opened_ms,
+        );
+        let skew_ms = date_ms.map_or(0, |it| Clocks::measure(asked, it).skew_ms);
+        Clocks {
+            skew_ms,
+            receiver_ms: self.now_ms().saturating_add_signed(skew_ms),
+        }
+    }
+
+    /// Whether keys can record what was last written at a store that is no Ringfort.
+    pub(crate) fn has_cursors(&self) -> bool {
+        let layout = self.objects.coordinator().layout();
+        layout.is_some_and(|it| ExtensionTag::COPY_CURSORS.may_be_written(&it))
     }
 
     pub(crate) fn id(&self) -> u64 {
@@ -136,14 +182,38 @@ impl Link {
         common.unwrap_or_default()
     }
 
-    /// Whether the destination removes this key's older versions on purpose. Rules that cannot be read excuse nothing.
+    /// Whether the destination removes this key's older versions on purpose.
     pub(crate) async fn expires_older_versions(&self, key: &str) -> Result<bool, RemoteError> {
+        let rules = self.lifecycle().await?.rules.iter();
+        let mut expiring = rules.filter(|it| it.is_enabled && it.older.is_some());
+        Ok(expiring.any(|it| key.starts_with(it.filter.prefix.as_deref().unwrap_or_default())))
+    }
+
+    /// Whether the destination's rules had expired an object by a time there, or else by now.
+    pub(crate) async fn has_expired(
+        &self,
+        key: &str,
+        version: &HistoryEntry,
+        at_ms: Option<u64>,
+    ) -> Result<bool, RemoteError> {
+        let Some(size) = version.object.as_ref().map(|it| it.size) else {
+            return Ok(false);
+        };
+        let (day, tags) = (LifecycleDay::lasting(Duration::from_hours(24)), None);
+        let lifecycle = self.lifecycle().await?;
+        let expiry =
+            lifecycle.object_expires(day, RuleSubject { key, size, tags }, version.modified_ms);
+        Ok(expiry.is_some_and(|it| it.at_ms <= at_ms.unwrap_or_else(|| self.clocks().receiver_ms)))
+    }
+
+    /// Rules that cannot be read excuse nothing.
+    #[boxed]
+    async fn lifecycle(&self) -> Result<&Lifecycle, RemoteError> {
         let read = || async {
-            let document = match self
+            let setting = self
                 .store()
-                .bucket_setting(&self.destination.bucket, "lifecycle")
-                .await
-            {
+                .bucket_setting(&self.destination.bucket, "lifecycle");
+            let document = match setting.await {
                 Err(RemoteError::Refused { .. }) => None,
                 document => document?,
             };
@@ -151,16 +221,18 @@ impl Link {
             let new_id = || ids.next().unwrap_or(0_u32).to_string();
             let lifecycle =
                 document.and_then(|it| read_lifecycle(&it, Default::default(), new_id).ok());
-            let rules = lifecycle.into_iter().flat_map(|it| it.rules);
-            let expiring = rules.filter(|it| it.is_enabled && it.older.is_some());
-            Ok::<_, RemoteError>(
-                expiring
-                    .map(|it| it.filter.prefix.unwrap_or_default())
-                    .collect::<Vec<_>>(),
-            )
+            Ok::<_, RemoteError>(lifecycle.unwrap_or_default())
         };
-        let prefixes = self.expiring.get_or_try_init(read).await?;
-        Ok(prefixes.iter().any(|it| key.starts_with(it)))
+        self.lifecycle.get_or_try_init(read).await
+    }
+
+    /// Whether the destination has no version of any key that the link covers.
+    #[boxed]
+    pub(crate) async fn is_emptied(&self) -> Result<bool, RemoteError> {
+        let mut listing =
+            self.store()
+                .list_histories(&self.destination.bucket, self.prefix(), None);
+        Ok(listing.next_page().await?.is_none())
     }
 
     /// Whether changes to the labels of this key's replicas are replicated.

@@ -140,6 +140,7 @@ impl KeyTask<'_> {
             id: id.to_owned(),
             modified_ms,
             after: None,
+            merge: None,
         };
         let offer = encode(&PieceMessage::Offer(
             place,

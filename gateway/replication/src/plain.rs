@@ -1,32 +1,25 @@
 //! Brings a key up to date in any S3 store: it sends the versions oldest first, and makes the current one equal.
 //!
-//! The destination chooses its own ids and dates, so each object here records what it became there. A write whose outcome is
-//! unknown may leave a second copy, or land after its successor; the next look at the key puts the right version on top again.
+//! The destination chooses its own ids and dates, so the key and its objects record what they became there. Such a store can only
+//! add versions on top. So once a client has written the key there, nothing more is sent until an operator decides.
 
-use crate::key::KeyTask;
+use crate::ReplicationError;
+use crate::key::{KeyTask, KeyWork};
+use crate::link::Link;
+use crate::plain_top::{Memory, Top, Writer};
+use crate::plain_write::RENAMED;
 use crate::plan::SyncReason;
-use crate::{ReplicationError, metrics};
-use ::metrics::counter;
-use http::{HeaderMap, HeaderValue};
-use percent_encoding::{NON_ALPHANUMERIC, utf8_percent_encode};
 use ringfort_objects::history::{
-    HistoryEntry, ReplicaBody, ReplicaDelivery, ReplicaLabels, ReplicaObject, ReplicationState,
+    CopyCursor, CopyTop, HistoryEntry, KeyHistory, ReplicaDelivery, ReplicaLabels, ReplicationState,
 };
-use ringfort_remote::{ObjectHead as RemoteHead, RemoteError, StoredObject};
+use ringfort_remote::{ListedVersion, ObjectHead as RemoteHead, RemoteError, StoredObject};
 use ringfort_ring::ballot::Ballot;
-use ringfort_ring::register::lock::Lock;
-use ringfort_s3::encryption::{KMS_KEY_ID, SSE_HEADER, SseAlgorithm};
-use ringfort_s3::headers::{ObjectHeaders, write_stored};
-use ringfort_s3::object_lock;
-use ringfort_s3::replication::ReplicationRule;
-use ringfort_s3::storage_class::STORAGE_CLASS;
-use ringfort_s3::tags::TAGGING;
-use ringfort_s3::xml::object_lock::{write_legal_hold, write_retention};
-use ringfort_s3::xml::tagging::write_tagging;
+use ringfort_s3::encryption::SSE_HEADER;
+use ringfort_s3::headers::ObjectHeaders;
 use ringfort_types::manifest::ObjectHead;
-use std::sync::Arc;
+use ringfort_wire::task::boxed;
 
-const RENAMED: &str = "the destination would store it under another key: copy it to a key without empty, `.` or `..` segments, and delete its versions";
+const PAUSED: &str = "a client has written or deleted it at the destination, so it is paused: delete that version there to send these changes, or keep it with `ringfort replication compare --accept`";
 
 /// Whether an object at the destination is the copy that was recorded.
 pub(crate) fn is_copy(delivery: &ReplicaDelivery, there: &StoredObject) -> bool {
@@ -37,53 +30,47 @@ pub(crate) fn is_copy(delivery: &ReplicaDelivery, there: &StoredObject) -> bool 
         }
 }
 
+/// What is left to send of a key.
+struct Backlog<'v> {
+    memory: Memory<'v>,
+    /// Oldest first.
+    pending: Vec<&'v HistoryEntry>,
+    /// The newest version that has been sent.
+    settled: Option<&'v HistoryEntry>,
+    /// Whether the version that was sent last has been deleted here for good.
+    is_rolled_back: bool,
+}
+
+impl Backlog<'_> {
+    /// Puts the right version on top again.
+    fn repeat_settled(&mut self) {
+        if self.pending.is_empty() {
+            self.pending.extend(self.settled);
+        }
+    }
+
+    fn has_object(&self) -> bool {
+        self.pending.iter().any(|it| it.object.is_some())
+    }
+
+    fn is_accepted(&self) -> bool {
+        self.memory
+            .cursor
+            .top
+            .as_ref()
+            .is_some_and(|it| it.is_accepted)
+    }
+}
+
 impl KeyTask<'_> {
+    #[boxed]
     pub(crate) async fn sync_plain(&mut self) -> Result<(), ReplicationError> {
         let (versions, _) = self.window(false).await?;
-        let (mut pending, mut last_sent) = self.pending(&versions).await?;
-        if !pending.is_empty() || last_sent.is_some() {
-            let current = self.head_at_destination(None).await?;
-            let had_versions = last_sent
-                .as_ref()
-                .is_some_and(|it| it.1.version_id.is_some());
-            if current.is_none()
-                && had_versions
-                && self.work.reason == SyncReason::Copy
-                && self.is_lost_there(&versions).await?
-            {
-                self.forget_deliveries(&versions).await?;
-                (pending, last_sent) = self.pending(&versions).await?;
-            }
-            if current.is_some() && self.is_renamed_there().await? {
-                // That is the object of another key.
-                let has_object = pending.iter().any(|it| it.object.is_some());
-                self.sending = pending.last().map(|it| it.position);
-                return if has_object {
-                    Err(ReplicationError::invalid(RENAMED))
-                } else {
-                    Ok(())
-                };
-            }
-            let stored = current.as_ref().map(|it| StoredObject::of(&it.headers));
-            let is_known = Option::zip(last_sent.as_ref(), stored.as_ref())
-                .is_some_and(|((_, delivery), stored)| is_copy(delivery, stored));
-            if pending.is_empty()
-                && !is_known
-                && let Some((entry, delivery)) = last_sent
-            {
-                // An operator has accepted what a client has put on top of this object's copy.
-                let id = delivery.version_id.as_deref();
-                let is_accepted = delivery.is_skipped
-                    && self.work.purged.is_none()
-                    && self.head_at_destination(id).await?.is_some();
-                pending.extend((!is_accepted).then_some(entry));
-            }
-            let mut skipped = 0;
-            if let Some(current) = current.as_ref().filter(|_| !is_known) {
-                skipped = self.adopt(&pending, current).await?;
-            }
-            self.send_all(&pending[skipped..], current.is_some())
-                .await?;
+        let backlog = self.backlog(&versions).await?;
+        if !backlog.pending.is_empty() || backlog.settled.is_some() {
+            self.send_backlog(&versions, backlog).await?;
+        } else if versions.is_empty() && !self.work.removed.is_empty() {
+            self.delete_again().await?;
         }
         for entry in &versions {
             if self.has_changed(entry.position) {
@@ -93,17 +80,114 @@ impl KeyTask<'_> {
         Ok(())
     }
 
-    /// Whether the destination has no version of the key, and its lifecycle rules do not explain that.
-    async fn is_lost_there(&self, versions: &[HistoryEntry]) -> Result<bool, ReplicationError> {
-        let is_deleted = versions.last().is_some_and(|it| it.object.is_none());
-        if is_deleted && self.link.expires_older_versions(self.key()).await? {
-            return Ok(false);
+    #[boxed]
+    async fn send_backlog(
+        &mut self,
+        versions: &[HistoryEntry],
+        mut backlog: Backlog<'_>,
+    ) -> Result<(), ReplicationError> {
+        let top = self.top(!backlog.memory.is_empty()).await?;
+        if top.object().is_some() && self.is_renamed_there().await? {
+            // That is the object of another key.
+            self.sending = backlog.pending.last().map(|it| it.position);
+            return if backlog.has_object() {
+                Err(ReplicationError::invalid(RENAMED))
+            } else {
+                Ok(())
+            };
         }
-        Ok(!self.is_listed_there().await?)
+        if matches!(top, Top::Nothing) && self.starts_over(versions, &backlog).await? {
+            let work = KeyWork::new(self.work.key.clone(), SyncReason::Copy);
+            let mut whole = KeyTask::new(self.link, &work);
+            whole.mode = self.mode;
+            let (versions, _) = whole.window(true).await?;
+            whole.forget_deliveries(&versions).await?;
+            let backlog = whole.backlog(&versions).await?;
+            let sent = whole.write_all(backlog, &top).await;
+            self.sending = whole.sending;
+            return sent;
+        }
+        if backlog.memory.expects(&top) {
+            if backlog.is_rolled_back {
+                backlog.repeat_settled();
+            }
+        } else if !self.adopt(&mut backlog, &top).await?
+            && !self.may_cover(versions, &mut backlog, &top).await?
+        {
+            self.sending = backlog.pending.last().map(|it| it.position);
+            return Err(ReplicationError::invalid(PAUSED));
+        }
+        self.write_all(backlog, &top).await
     }
 
-    /// Makes the key's objects unsent, oldest first. After a crash, the newest still leads the next try here.
+    async fn write_all(&mut self, backlog: Backlog<'_>, top: &Top) -> Result<(), ReplicationError> {
+        let (mut cursor, mut current) = (backlog.memory.cursor, top.standing_for(Ballot::ZERO));
+        for entry in backlog.pending {
+            self.write_version(entry, (&mut cursor, &mut current))
+                .await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the backlog may go on top of a version that the link has not left there. The backlog may grow by that.
+    async fn may_cover(
+        &self,
+        versions: &[HistoryEntry],
+        backlog: &mut Backlog<'_>,
+        top: &Top,
+    ) -> Result<bool, ReplicationError> {
+        let is_skipped = backlog
+            .memory
+            .last_sent
+            .as_ref()
+            .is_some_and(|it| it.1.is_skipped);
+        let refills = self.refills() && !is_skipped && !backlog.is_accepted();
+        let writer = match top {
+            // Without versions, a client's deletion leaves no other trace.
+            Top::Nothing if self.link.versioning.is_enabled || self.refills() => Writer::Earlier,
+            _ => {
+                self.writer_of(top, (versions, &backlog.memory), &backlog.pending)
+                    .await?
+            }
+        };
+        match writer {
+            Writer::Link => backlog.repeat_settled(),
+            Writer::Earlier if refills || backlog.is_rolled_back => backlog.repeat_settled(),
+            Writer::Earlier | Writer::Superseded => {}
+            // Both sides may have deleted it.
+            Writer::Client => {
+                return Ok(
+                    backlog.pending.is_empty() || !(backlog.has_object() || top.object().is_some())
+                );
+            }
+        }
+        Ok(true)
+    }
+
+    /// Whether a key of which the destination has lost every version is sent from its beginning. Older versions cannot follow later.
+    async fn starts_over(
+        &self,
+        versions: &[HistoryEntry],
+        backlog: &Backlog<'_>,
+    ) -> Result<bool, ReplicationError> {
+        let had_versions = backlog
+            .memory
+            .last_sent
+            .as_ref()
+            .is_some_and(|it| it.1.version_id.is_some());
+        if !had_versions || !(self.refills() || backlog.has_object()) {
+            return Ok(false);
+        }
+        let is_current =
+            backlog.pending.is_empty() && versions.last().is_some_and(|it| it.object.is_some());
+        Ok(is_current || !self.link.expires_older_versions(self.key()).await?)
+    }
+
+    /// Makes the key's versions unsent, oldest first. After a crash, the newest still leads the next try here.
     async fn forget_deliveries(&self, versions: &[HistoryEntry]) -> Result<(), ReplicationError> {
+        let mut cursor = self.cursor().await?;
+        cursor.top = None;
+        self.store_cursor(&cursor).await?;
         for entry in versions.iter().filter(|it| it.object.is_some()) {
             let head = self.head(entry).await?;
             if head.is_some_and(|it| self.delivery(&it).is_some()) {
@@ -113,22 +197,44 @@ impl KeyTask<'_> {
         Ok(())
     }
 
-    /// The selected versions after the last object that was sent, and that object.
-    async fn pending<'v>(
+    async fn cursor(&self) -> Result<CopyCursor, ReplicationError> {
+        Ok(CopyCursor::of(
+            &self.object().state().await?,
+            self.link.id(),
+        ))
+    }
+
+    #[boxed]
+    async fn backlog<'v>(
         &self,
         versions: &'v [HistoryEntry],
-    ) -> Result<
-        (
-            Vec<&'v HistoryEntry>,
-            Option<(&'v HistoryEntry, ReplicaDelivery)>,
-        ),
-        ReplicationError,
-    > {
-        let (mut pending, mut last_sent) = (Vec::new(), None);
+    ) -> Result<Backlog<'v>, ReplicationError> {
+        let cursor = self.cursor().await?;
+        let through = cursor.top.as_ref().map(|it| it.through);
+        let mut backlog = self.backlog_after(versions, cursor, through).await?;
+        let is_gone =
+            through.is_some_and(|it| versions.iter().all(|version| version.position != it));
+        if is_gone && backlog.pending.is_empty() && !backlog.is_accepted() {
+            backlog = self
+                .backlog_after(versions, backlog.memory.cursor, None)
+                .await?;
+            backlog.is_rolled_back = true;
+        }
+        Ok(backlog)
+    }
+
+    /// The selected versions after `through`, and after the last object that was sent.
+    async fn backlog_after<'v>(
+        &self,
+        versions: &'v [HistoryEntry],
+        cursor: CopyCursor,
+        through: Option<Ballot>,
+    ) -> Result<Backlog<'v>, ReplicationError> {
+        let (mut pending, mut settled, mut last_sent) = (Vec::new(), None, None);
         for entry in versions.iter().rev() {
             let head = self.head(entry).await?;
             if let Some(delivery) = head.as_deref().and_then(|it| self.delivery(it)) {
-                last_sent = Some((entry, delivery));
+                (settled, last_sent) = (settled.or(Some(entry)), Some((entry, delivery)));
                 break;
             }
             // A marker records nothing, so it counts whenever it is the last that is selected.
@@ -136,209 +242,149 @@ impl KeyTask<'_> {
                 (None, _) => true,
                 (Some(_), head) => head.is_some() && self.is_due(entry.position),
             };
-            if is_open && self.rule(entry.position, head.as_deref()).is_some() {
+            if !is_open || self.rule(entry.position, head.as_deref()).is_none() {
+                continue;
+            }
+            if Some(entry.position) > through {
                 pending.push(entry);
+            } else if entry.object.is_none() {
+                settled = settled.or(Some(entry));
             }
         }
         pending.reverse();
-        Ok((pending, last_sent))
+        Ok(Backlog {
+            memory: Memory { cursor, last_sent },
+            pending,
+            settled,
+            is_rolled_back: false,
+        })
     }
 
-    /// Records the destination's current object as the copy of the first pending one, if it is the same: an earlier try has
-    /// stored it. Returns how many pending versions that settles.
-    async fn adopt(
-        &self,
-        pending: &[&HistoryEntry],
-        current: &RemoteHead,
-    ) -> Result<usize, ReplicationError> {
-        let Some(index) = pending.iter().position(|it| it.object.is_some()) else {
-            return Ok(0);
+    /// Records the destination's current object as the copy of a version, if it is the same: an earlier try has stored it, or it was
+    /// copied there in another way. Returns whether it has.
+    #[boxed]
+    async fn adopt(&self, backlog: &mut Backlog<'_>, top: &Top) -> Result<bool, ReplicationError> {
+        let Top::Object(current) = top else {
+            return Ok(false);
         };
-        let Some(head) = self.head(pending[index]).await? else {
-            return Ok(0);
+        let objects = backlog
+            .pending
+            .iter()
+            .copied()
+            .filter(|it| it.object.is_some());
+        // After the first copy, a client may have brought back the contents of any version.
+        let limit = if backlog.memory.is_empty() {
+            usize::MAX
+        } else {
+            1
         };
-        let is_same = ((current.length, &current.etag) == (head.size, &head.etag)
-            || self.is_cut_copy(pending[index], current).await?)
-            && (head.body.envelope().is_none() || current.headers.contains_key(SSE_HEADER))
-            && ObjectHeaders::from_request(&current.headers)
-                .is_ok_and(|it| it.headers == head.headers && it.metadata == head.metadata);
-        if !is_same {
-            return Ok(0);
+        let mut candidates: Vec<&HistoryEntry> = objects.take(limit).collect();
+        if backlog.pending.is_empty() && !backlog.is_accepted() {
+            candidates.extend(backlog.settled);
         }
-        let (stored, labels) = (
-            StoredObject::of(&current.headers),
-            ReplicaLabels::of(&head.extensions),
-        );
-        self.put_labels(&labels, false, stored.version_id.as_deref(), current)
-            .await?;
-        self.record_copy(head.version, &stored, &labels).await?;
-        Ok(index + 1)
+        for entry in candidates {
+            let Some(head) = self.head(entry).await? else {
+                continue;
+            };
+            let is_same = ((current.length, &current.etag) == (head.size, &head.etag)
+                || self.is_cut_copy(entry, current).await?)
+                && (head.body.envelope().is_none() || current.headers.contains_key(SSE_HEADER))
+                && ObjectHeaders::from_request(&current.headers)
+                    .is_ok_and(|it| it.headers == head.headers && it.metadata == head.metadata);
+            if !is_same {
+                continue;
+            }
+            let (stored, labels) = (
+                StoredObject::of(&current.headers),
+                ReplicaLabels::of(&head.extensions),
+            );
+            // A copy that has its record already may have been tagged there since.
+            if self.delivery(&head).is_none() {
+                self.put_labels(&head, false, stored.version_id.as_deref(), current)
+                    .await?;
+            }
+            self.record_copy(head.version, (&stored, &labels), &mut backlog.memory.cursor)
+                .await?;
+            backlog.pending.retain(|it| it.position > entry.position);
+            return Ok(true);
+        }
+        Ok(false)
     }
 
-    async fn send_all(
-        &mut self,
-        pending: &[&HistoryEntry],
-        mut exists: bool,
-    ) -> Result<(), ReplicationError> {
-        for entry in pending {
-            if entry.object.is_some() {
-                exists |= self.send_object(entry).await?;
-            } else if std::mem::take(&mut exists) {
-                let there = self.link.at(self.key(), None);
-                self.link.store().delete_object(there).await?;
-                counter!(metrics::SENT).increment(1);
-            }
+    /// A client that purges a deleted key may begin with its marker, and the link then brings the objects back there. Once the key
+    /// is gone here, it is deleted there again.
+    #[boxed]
+    async fn delete_again(&self) -> Result<(), ReplicationError> {
+        let listed = self.listed_there().await?;
+        let Some(marker) = listed.iter().rposition(|it| it.is_delete_marker) else {
+            return Ok(());
+        };
+        let is_repeated =
+            |it: &ListedVersion| listed[..marker].iter().any(|old| old.etag == it.etag);
+        if !listed[marker + 1..].iter().all(is_repeated) {
+            return Ok(());
+        }
+        let mut current = self.top(true).await?.standing_for(Ballot::ZERO);
+        if current
+            .etag
+            .as_deref()
+            .is_some_and(|it| self.work.has_purged(it))
+        {
+            self.write_marker(Ballot::ZERO, &mut self.cursor().await?, &mut current)
+                .await?;
         }
         Ok(())
     }
 
-    /// Returns whether it still exists, and a rule still selects it.
-    async fn send_object(&mut self, entry: &HistoryEntry) -> Result<bool, ReplicationError> {
-        let Some(mut version) = self.find(entry).await? else {
+    /// Gives up what is unsent of a key that a client has changed at the destination. Returns whether one has.
+    #[boxed]
+    async fn accept_write(&self, versions: &[HistoryEntry]) -> Result<bool, ReplicationError> {
+        let backlog = self.backlog(versions).await?;
+        let top = self.top(true).await?;
+        let Some(newest) = versions.last().filter(|_| !backlog.memory.expects(&top)) else {
             return Ok(false);
         };
-        let Some(rule) = self.rule(entry.position, Some(&version.head)) else {
-            return Ok(false);
-        };
-        self.sending = Some(entry.position);
-        let replica = self.object().describe_replica(&mut version).await?;
-        let now_ms = self.link.objects.coordinator().environment().now_ms();
-        let (headers, version) = (headers_of(&replica, rule, now_ms)?, Arc::new(version));
-        let stored = self.send_plain(&version, &replica, &headers).await?;
-        if self.is_renamed_there().await? {
-            return self.delete_wrong_copy(&stored, RENAMED).await;
+        match self
+            .writer_of(&top, (versions, &backlog.memory), &backlog.pending)
+            .await?
+        {
+            Writer::Client if !matches!(top, Top::Nothing) || !self.link.versioning.is_enabled => {}
+            Writer::Earlier if backlog.pending.is_empty() => {}
+            _ => return Ok(false),
         }
-        if headers.contains_key(SSE_HEADER) {
-            self.confirm_encrypted(&stored).await?;
+        for entry in backlog.pending.iter().chain([&newest]) {
+            if entry.object.is_some() {
+                self.record(entry.position, |it| it.is_skipped = true)
+                    .await?;
+            }
         }
-        counter!(metrics::SENT).increment(1);
-        self.record_copy(entry.position, &stored, &replica.labels)
-            .await?;
-        self.sending = None;
+        let mut cursor = backlog.memory.cursor;
+        cursor.top = Some(CopyTop {
+            is_accepted: true,
+            ..top.standing_for(newest.position)
+        });
+        self.store_cursor(&cursor).await?;
         Ok(true)
     }
 
-    /// A store may ignore the request for encryption. Its plaintext copy is then deleted.
-    async fn confirm_encrypted(&self, stored: &StoredObject) -> Result<(), ReplicationError> {
-        let id = stored.version_id.as_deref();
-        let head = self.head_at_destination(id).await?;
-        if head.is_none_or(|it| it.headers.contains_key(SSE_HEADER)) {
-            return Ok(());
-        }
-        let why = "it is encrypted, but the destination does not encrypt its copy";
-        self.delete_wrong_copy(stored, why).await
-    }
-
-    /// Deletes a copy that is not what was asked for, and fails.
-    async fn delete_wrong_copy<T>(
+    /// Whether an operator has let the destination keep another version than this one.
+    pub(crate) async fn has_accepted(
         &self,
-        stored: &StoredObject,
-        why: &'static str,
-    ) -> Result<T, ReplicationError> {
-        let there = self.link.at(self.key(), stored.version_id.as_deref());
-        self.link.store().delete_object(there).await?;
-        Err(ReplicationError::invalid(why))
+        version: &HistoryEntry,
+    ) -> Result<bool, ReplicationError> {
+        let top = self.cursor().await?.top;
+        Ok(top.is_some_and(|it| it.is_accepted && it.through >= version.position))
     }
 
-    /// Whether the object that the destination shows for this key is listed under another. Some stores clean keys as they would
-    /// paths: MinIO stores `/a` as `a`.
-    async fn is_renamed_there(&self) -> Result<bool, ReplicationError> {
-        let key = self.key();
-        let mut segments = key.strip_suffix('/').unwrap_or(key).split('/');
-        if !segments.any(|it| matches!(it, "" | "." | "..")) {
-            return Ok(false);
-        }
-        match self.is_listed_there().await {
-            Ok(is_listed) => Ok(!is_listed),
-            Err(RemoteError::Refused { status: 400, .. }) => Ok(true),
-            Err(error) => Err(error.into()),
-        }
-    }
-
-    async fn is_listed_there(&self) -> Result<bool, RemoteError> {
+    /// The key's versions there, oldest first.
+    pub(crate) async fn listed_there(&self) -> Result<Vec<ListedVersion>, RemoteError> {
         let (store, key) = (self.link.store(), self.key());
         let mut listing = store.list_histories(&self.link.destination.bucket, key, None);
-        let page = listing.next_page().await?.unwrap_or_default();
-        Ok(page.iter().any(|it| it.key == key))
-    }
-
-    async fn update_labels(&mut self, entry: &HistoryEntry) -> Result<(), ReplicationError> {
-        let Some(head) = self.head(entry).await? else {
-            return Ok(());
-        };
-        let labels = ReplicaLabels::of(&head.extensions);
-        let digest = Some(labels.digest());
-        let Some(delivery) = self.delivery(&head) else {
-            return self.skip(&head).await;
-        };
-        let Some(known) = delivery.labels.filter(|it| Some(*it) != digest) else {
-            return Ok(());
-        };
-        self.sending = Some(entry.position);
-        let doubtful = Some(labels.digest_in_doubt(known));
-        self.record(entry.position, |it| it.labels = doubtful)
-            .await?;
-        let id = delivery.version_id.as_deref();
-        if let Some(there) = self.head_at_destination(id).await?
-            && is_copy(&delivery, &StoredObject::of(&there.headers))
-        {
-            self.put_labels(&labels, ReplicaLabels::has_hold(known), id, &there)
-                .await?;
-        }
-        self.record(entry.position, |it| it.labels = digest).await?;
-        self.sending = None;
-        Ok(())
-    }
-
-    /// Writes only what differs, because not every store has tags or locks.
-    async fn put_labels(
-        &self,
-        labels: &ReplicaLabels,
-        may_release: bool,
-        version_id: Option<&str>,
-        there: &RemoteHead,
-    ) -> Result<(), ReplicationError> {
-        let (store, object) = (self.link.store(), self.link.at(self.key(), version_id));
-        let mut tags = store.object_tags(object).await?;
-        tags.sort();
-        let held = object_lock::from_headers(&there.headers, 0).unwrap_or_default();
-        let now_ms = self.link.objects.coordinator().environment().now_ms();
-        let lock = running(
-            labels
-                .keeping_hold(held, may_release)
-                .lock_after(held, now_ms),
-            now_ms,
-        );
-        let retention = lock.retention.filter(|it| Some(*it) != held.retention);
-        let hold = lock.legal_hold.filter(|it| Some(*it) != held.legal_hold);
-        for (subresource, document) in [
-            ("retention", retention.as_ref().map(write_retention)),
-            ("legal-hold", hold.map(write_legal_hold)),
-            (
-                "tagging",
-                (tags != labels.tags).then(|| write_tagging(&labels.tags)),
-            ),
-        ] {
-            if let Some(document) = document {
-                let put = store.put_object_setting(object, subresource, document);
-                put.await?;
-            }
-        }
-        Ok(())
-    }
-
-    async fn record_copy(
-        &self,
-        position: Ballot,
-        stored: &StoredObject,
-        labels: &ReplicaLabels,
-    ) -> Result<(), ReplicationError> {
-        self.record(position, |it| {
-            it.labels = Some(labels.digest());
-            it.version_id.clone_from(&stored.version_id);
-            it.etag.clone_from(&stored.etag);
-        })
-        .await
+        let mut page = listing.next_page().await?.unwrap_or_default().into_iter();
+        Ok(page
+            .find(|it| it.key == key)
+            .map(|it| it.versions)
+            .unwrap_or_default())
     }
 
     /// What the destination has of an object, if it has got it.
@@ -348,7 +394,7 @@ impl KeyTask<'_> {
         delivery.filter(|it| it.labels.is_some()).cloned()
     }
 
-    async fn head_at_destination(
+    pub(crate) async fn head_at_destination(
         &self,
         id: Option<&str>,
     ) -> Result<Option<RemoteHead>, ReplicationError> {
@@ -360,57 +406,26 @@ impl KeyTask<'_> {
     }
 }
 
-/// Stores refuse a retention that has ended.
-fn running(lock: Lock, now_ms: u64) -> Lock {
-    Lock {
-        retention: lock.retention.filter(|it| it.until_ms > now_ms),
-        ..lock
-    }
-}
-
-fn headers_of(
-    replica: &ReplicaObject,
-    rule: &ReplicationRule,
-    now_ms: u64,
-) -> Result<HeaderMap, ReplicationError> {
-    let ReplicaBody::Plain { encryption, .. } = &replica.body else {
-        return Err(ReplicationError::invalid(
-            "it is encrypted with a customer's key (SSE-C), which only another Ringfort can receive: copy it with a client that has the key, and delete the version or exclude it from the rules",
-        ));
-    };
-    let mut headers = HeaderMap::new();
-    write_stored(&replica.headers, &replica.metadata, &mut headers);
-    headers.remove("x-amz-missing-meta");
-    if headers
-        .values()
-        .any(|it| std::str::from_utf8(it.as_bytes()).is_err())
-    {
-        return Err(ReplicationError::invalid(
-            "it has metadata that is not UTF-8, which only another Ringfort can receive",
-        ));
-    }
-    let lock = running(replica.labels.lock_after(Lock::default(), now_ms), now_ms);
-    object_lock::write_headers(&lock, &mut headers);
-    let escape = |text: &String| utf8_percent_encode(text, NON_ALPHANUMERIC).to_string();
-    let tags = replica.labels.tags.iter();
-    let tags = tags.map(|(key, value)| format!("{}={}", escape(key), escape(value)));
-    let tags = tags.collect::<Vec<_>>().join("&");
-    let algorithm = encryption.as_ref().map(|it| it.algorithm);
-    let kms_key = rule.kms_key.as_deref();
-    for (name, value) in [
-        (TAGGING, Some(tags.as_str()).filter(|it| !it.is_empty())),
-        (STORAGE_CLASS, rule.storage_class.as_deref()),
-        (SSE_HEADER, algorithm.map(SseAlgorithm::name)),
-        (
-            KMS_KEY_ID,
-            kms_key.filter(|_| algorithm == Some(SseAlgorithm::Kms)),
-        ),
-    ] {
-        if let Some(value) = value {
-            let value = HeaderValue::from_str(value)
-                .map_err(|_| ReplicationError::Invalid(format!("{name} cannot be sent")))?;
-            headers.insert(name, value);
+impl Link {
+    /// Lets the destination keep what clients have made of these keys there, and returns those that they have changed. The next
+    /// write here goes on top. Below feature level 4, nothing can record that.
+    pub(crate) async fn accept_writes(
+        &self,
+        keys: &[KeyHistory],
+    ) -> Result<Vec<String>, ReplicationError> {
+        let mut accepted = Vec::new();
+        if !self.has_cursors() {
+            return Ok(accepted);
         }
+        for history in keys {
+            let work = KeyWork::new(history.key.clone(), SyncReason::Check);
+            if KeyTask::new(self, &work)
+                .accept_write(&history.versions)
+                .await?
+            {
+                accepted.push(history.key.as_str().to_owned());
+            }
+        }
+        Ok(accepted)
     }
-    Ok(headers)
 }

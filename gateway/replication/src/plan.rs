@@ -1,4 +1,4 @@
-//! Decides what to do about one key, from its histories in two Ringforts. Pure. Histories are oldest first.
+//! Decides what to do about one key, from its histories in two Ringforts that do not merge. Pure. Histories are oldest first.
 
 use crate::protocol::VersionEntry;
 use ringfort_ring::ballot::Ballot;
@@ -67,11 +67,11 @@ pub(crate) fn hidden(
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     use super::*;
 
     /// Each word is an id, which ends with its date. A `+` before it marks a replica.
-    fn history(words: &str) -> Vec<VersionEntry> {
+    pub(crate) fn history(words: &str) -> Vec<VersionEntry> {
         let entry = |word: &str| VersionEntry {
             id: word.trim_start_matches('+').to_owned(),
             position: Ballot::ZERO,

@@ -7,15 +7,20 @@
 //! ```
 //!
 //! The signature covers the message through its BLAKE3 digest, and the message covers the bytes through their checksums. The
-//! response is postcard too. These layouts never change: another needs another operation.
+//! response is postcard too. These layouts never change: a new message needs a [`Capability`].
+//! With `Merge`, the message of an object or a marker is followed by a [`Merge`], which its length and digest include.
 
 use crate::ReplicationError;
+use crate::capability::Capability;
 use crate::link::Link;
+use crate::survey::{read_origins, survey_key};
 use bytes::{Bytes, BytesMut};
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::Catalog;
 use ringfort_catalog::failure::OperationError;
-use ringfort_objects::history::{ForeignVersion, HistoryEntry, ReplicaLabels, ReplicaObject};
+use ringfort_objects::history::{
+    ForeignVersion, HistoryEntry, LabelMerge, Merge, ReplicaLabels, ReplicaObject,
+};
 use ringfort_objects::{BodySource, ObjectHandle, Objects};
 use ringfort_remote::{Payload, RemoteError};
 use ringfort_ring::ballot::Ballot;
@@ -30,10 +35,13 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 
+const MALFORMED: &str = "The message is malformed.";
 /// Enough for 10,000 parts with sealed checksums.
 const MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// The most versions of a key that are listed.
 pub(crate) const VERSIONS_MAX: usize = 500_000;
+/// The most sites that a replica records.
+pub(crate) const SITES_MAX: usize = 8;
 
 /// A request.
 #[derive(Serialize, Deserialize)]
@@ -55,6 +63,12 @@ pub(crate) enum Message {
     Remove(String, Option<String>),
     /// Answered with the position of the copy.
     Reinstate { hidden: Ballot, after: Ballot },
+    /// Like `List`, but answered with a `KeySurvey`.
+    Survey(usize),
+    /// Answered with the origins of the versions at these positions.
+    Origins(Vec<Ballot>),
+    /// Names a version. Answered with whether it exists.
+    MergeLabels(String, Box<LabelMerge>),
 }
 
 /// Where a version goes.
@@ -64,6 +78,9 @@ pub(crate) struct VersionPosition {
     pub(crate) modified_ms: u64,
     /// The position of the receiver's newest version.
     pub(crate) after: Option<Ballot>,
+    /// Sent after the message.
+    #[serde(skip)]
+    pub(crate) merge: Option<Box<Merge>>,
 }
 
 /// A version in either store.
@@ -96,13 +113,40 @@ impl From<&HistoryEntry> for VersionEntry {
 impl Message {
     const fn operation(&self) -> ReplicaOperation {
         match self {
-            Self::List(_) => ReplicaOperation::List,
+            Self::List(_) | Self::Survey(_) | Self::Origins(_) => ReplicaOperation::List,
             Self::Object(..) => ReplicaOperation::Object,
             Self::Marker(_) => ReplicaOperation::Marker,
-            Self::Labels { .. } => ReplicaOperation::Labels,
+            Self::Labels { .. } | Self::MergeLabels(..) => ReplicaOperation::Labels,
             Self::Remove(..) => ReplicaOperation::Remove,
             Self::Reinstate { .. } => ReplicaOperation::Reinstate,
         }
+    }
+
+    fn to_bytes(&self) -> Vec<u8> {
+        let mut bytes = encode(self);
+        if let Self::Object(place, _) | Self::Marker(place) = self {
+            bytes.extend(place.merge.iter().flat_map(encode));
+        }
+        bytes
+    }
+
+    /// Also returns whether it needs [`Capability::Merge`].
+    fn from_bytes(bytes: &[u8]) -> Option<(Self, bool)> {
+        let (mut message, rest) = postcard::take_from_bytes::<Self>(bytes).ok()?;
+        let merges = match &mut message {
+            Self::Object(place, _) | Self::Marker(place) if !rest.is_empty() => {
+                let merge = postcard::from_bytes::<Merge>(rest).ok();
+                place.merge = Some(Box::new(
+                    merge.filter(|it| it.origin.sites.len() <= SITES_MAX)?,
+                ));
+                true
+            }
+            other => matches!(
+                other,
+                Self::Survey(_) | Self::Origins(_) | Self::MergeLabels(..)
+            ),
+        };
+        Some((message, merges))
     }
 }
 
@@ -112,7 +156,7 @@ impl VersionPosition {
             id: VersionId::parse(&self.id)?,
             modified_ms: self.modified_ms,
             after: self.after,
-            merge: None,
+            merge: self.merge.clone(),
         })
     }
 }
@@ -125,7 +169,7 @@ impl Link {
         message: Message,
         body: Option<Payload>,
     ) -> Result<T, ReplicationError> {
-        self.send(key, message.operation(), encode(&message), body)
+        self.send(key, message.operation(), message.to_bytes(), body)
             .await
     }
 
@@ -192,7 +236,11 @@ pub async fn receive(
     if operation == ReplicaOperation::Piece {
         return crate::pieces::receive_piece(catalog, object, query, body).await;
     }
-    let (message, rest) = read_message::<Message>(query, body).await?;
+    let (encoded, rest) = read_encoded(query, body).await?;
+    let (message, merges) = Message::from_bytes(&encoded).ok_or_else(|| refuse(MALFORMED))?;
+    if merges {
+        Capability::Merge.require(catalog)?;
+    }
     if message.operation() != operation {
         return Err(refuse("The message is not that of the operation."));
     }
@@ -229,6 +277,11 @@ pub async fn receive(
             encode(&true)
         }
         Message::Reinstate { hidden, after } => encode(&object.reinstate(hidden, after).await?),
+        Message::Survey(limit) => encode(&survey_key((catalog, objects), object, limit).await?),
+        Message::Origins(positions) => encode(&read_origins(object, positions).await?),
+        Message::MergeLabels(id, merge) => {
+            encode(&object.merge_labels(&VersionId::parse(&id)?, &merge).await?)
+        }
     })
 }
 
@@ -237,6 +290,15 @@ pub(crate) async fn read_message<M: DeserializeOwned>(
     query: &Query,
     body: &mut impl BodySource,
 ) -> Result<(M, Bytes), OperationError> {
+    let (encoded, rest) = read_encoded(query, body).await?;
+    let message = postcard::from_bytes(&encoded).map_err(|_| refuse(MALFORMED))?;
+    Ok((message, rest))
+}
+
+async fn read_encoded(
+    query: &Query,
+    body: &mut impl BodySource,
+) -> Result<(Bytes, Bytes), OperationError> {
     let length = query.get("length").and_then(|it| it.parse().ok());
     let length = length.filter(|it| (1..=MESSAGE_BYTES_MAX).contains(it));
     let length = length.ok_or_else(|| refuse("The message has no valid length."))?;
@@ -249,9 +311,7 @@ pub(crate) async fn read_message<M: DeserializeOwned>(
     if query.get("digest") != Some(blake3::hash(&encoded).to_hex().as_str()) {
         return Err(ErrorCode::BadDigest.into());
     }
-    let message =
-        postcard::from_bytes(&encoded).map_err(|_| refuse("The message is malformed."))?;
-    Ok((message, received.freeze()))
+    Ok((encoded.freeze(), received.freeze()))
 }
 
 /// A body of which some has been read already.

@@ -3,6 +3,7 @@
 //! A run ends well only if each of its keys is up to date or queued, and the link's record says so. Only then does
 //! the feed's cursor move, which is why the time in the status is never too late.
 
+use crate::capability::Capability;
 use crate::check::REPLACED;
 use crate::check_record::CheckRecord;
 use crate::key::KeyWork;
@@ -255,6 +256,9 @@ impl Replicator {
         let rules = rules_digest(bucket, &name.destination);
         progress.begin_pass(rules, run.link.incarnation(), now_ms);
         run.link.is_settling = progress.settling.is_some();
+        if progress.is_copying() || progress.failing_keys > 0 {
+            run.link.refills = self.is_refill(&run.link, name, link_incarnation).await?;
+        }
         if progress.failing_keys == 0 {
             (progress.retry_ms, progress.retry_rounds) = (now_ms + RETRY_BACKOFF.pause_ms(0), 0);
             progress.retry_after = None;
@@ -308,6 +312,7 @@ impl LinkRun<'_> {
         progress: &Progress,
     ) -> Result<(), ReplicationError> {
         let (link, mut keys) = (&self.link, BTreeMap::new());
+        let merges = link.can(Capability::Merge);
         for KeyEvent { key, event } in events {
             let replicates_deletes =
                 link.replicates_deletes(key.as_str()) && event.source.cause != Cause::Lifecycle;
@@ -319,7 +324,8 @@ impl LinkRun<'_> {
                 | EventKind::RestoreDelete => true,
                 // Any other store needs its current version put right, and cannot send anything back.
                 _ if !link.is_exact() => false,
-                _ if event.source.cause == Cause::Replication => true,
+                // Only a Ringfort that merges can be told where a replica has been.
+                _ if event.source.cause == Cause::Replication && !merges => true,
                 kind => kind == EventKind::Delete && !replicates_deletes,
             };
             if is_ignored || link.rules_of(key.as_str()).next().is_none() {
@@ -331,7 +337,7 @@ impl LinkRun<'_> {
             };
             keys.entry(key.as_str())
                 .or_insert_with(|| KeyWork::new(key.clone(), reason))
-                .add_event(event, replicates_deletes && link.is_exact());
+                .add_event(event, link);
         }
         let tasks = keys
             .into_values()
@@ -395,7 +401,8 @@ impl LinkRun<'_> {
                 .last()
                 .is_some_and(|it| it.object.is_some());
             let is_own = history.versions.iter().all(|it| !it.has_original_id);
-            let reason = if is_shown && is_own {
+            let only_appends = link.is_exact() && !link.can(Capability::Merge);
+            let reason = if is_shown && is_own && only_appends {
                 SyncReason::Copy
             } else {
                 reason
@@ -436,6 +443,9 @@ impl LinkRun<'_> {
             replicator
                 .note_check(&link.bucket, (&name, self.link_incarnation), note)
                 .await?;
+            if !link.bucket.has_replicas && link.is_emptied().await? {
+                replicator.copy_link_again(&name).await?;
+            }
         }
         let (_, behind) = link.compare(&page).await?;
         Ok((behind, page.next))

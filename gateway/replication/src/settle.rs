@@ -3,6 +3,7 @@
 //! The feed's cursor waits for the run, so the run waits for no key that is large or slow.
 
 use crate::body::Mode;
+use crate::capability::Capability;
 use crate::key::{KeyTask, KeyWork};
 use crate::line::promptly;
 use crate::link::Link;
@@ -263,7 +264,9 @@ impl KeyTask<'_> {
         }
         let mut attempts = 0;
         let error = loop {
-            let outcome = if link.is_exact() {
+            let outcome = if link.can(Capability::Merge) {
+                self.sync_merged(attempts > 0).await
+            } else if link.is_exact() {
                 self.sync_exact(attempts > 0).await
             } else {
                 self.sync_plain().await

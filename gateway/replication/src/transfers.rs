@@ -254,6 +254,7 @@ impl Transfers<'_> {
         let opening = replicator.open_for_sending(&bucket, (name, self.incarnation), answer_age);
         let mut link = opening.await?;
         link.is_settling = record.progress.settling.is_some();
+        link.refills = replicator.is_refill(&link, name, self.incarnation).await?;
         Ok((link, record))
     }
 

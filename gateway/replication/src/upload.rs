@@ -49,7 +49,7 @@ impl KeyTask<'_> {
         &self,
         version: &Arc<ObjectVersion>,
         replica: &ReplicaObject,
-        headers: &HeaderMap,
+        (headers, condition): (&HeaderMap, &HeaderMap),
     ) -> Result<StoredObject, ReplicationError> {
         let (store, there, size) = (
             self.link.store(),
@@ -63,6 +63,9 @@ impl KeyTask<'_> {
         let mut upload = self.find_upload(version, headers).await?;
         if upload.is_none() && own.is_none() && size <= SINGLE_BYTES_MAX && suits_line {
             let body = (Cargo::Part, self.verified(version, 0..size).await?);
+            let mut headers = headers.clone();
+            headers.extend(condition.clone());
+            let headers = &headers;
             let put = |body| async move { Ok(store.put_object(there, headers, body).await?) };
             return self.send_whole(body, put).await;
         }
@@ -76,7 +79,8 @@ impl KeyTask<'_> {
             let parts = parts.unwrap_or_else(|| cut_parts(size));
             let outcome = match self.send_parts(version, &mut open, &parts).await {
                 Ok(Some(etags)) => {
-                    let completed = store.complete_upload(there, &open.record.id, &etags);
+                    let completed =
+                        store.complete_upload(there, &open.record.id, &etags, condition);
                     completed.await.map(Some).map_err(ReplicationError::from)
                 }
                 other => other.map(|_| None),

@@ -67,10 +67,15 @@ impl Consumer for Replicator {
                 let noted = self.update_check(&name, link_incarnation, note).await;
                 noted.map_err(|error| error.to_string())?;
             }
+            let now_ms = self.now_ms();
+            // Nobody has asked for this copy, and clients may have moved to the destination during the outage.
+            let note = |record: &mut CheckRecord| record.asked_copy = Some((now_ms, false));
+            let noted = self.update_check(&name, link_incarnation, note).await;
+            noted.map_err(|error| error.to_string())?;
             let is_paused = self.update(&name, |record| {
                 record.enter(link_incarnation, era);
                 // A copy finds what the missing events would have told.
-                record.ask_for_copy(self.now_ms());
+                record.ask_for_copy(now_ms);
                 record.is_paused(era)
             });
             match is_paused.await {

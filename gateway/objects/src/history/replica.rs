@@ -179,7 +179,7 @@ pub struct ReplicaDelivery {
     pub destination: u64,
     /// The digest of the labels that it has; `None` until it has the object.
     pub labels: Option<u64>,
-    /// The copy's version id, unless the destination is a Ringfort or has no versions.
+    /// The copy's version id, unless the destination has no versions. For a Ringfort that merges: the incarnation that got the copy.
     pub version_id: Option<String>,
     /// The copy's ETag, unless the destination is a Ringfort.
     pub etag: String,
@@ -199,6 +199,13 @@ impl ReplicationState {
     /// Records it. If it is empty, nothing is stored.
     pub fn store(&self, extensions: &mut Extensions) {
         extensions.set(STATE, Some(self).filter(|it| **it != Self::default()));
+    }
+
+    /// Whether a destination has got the object.
+    #[must_use]
+    pub fn has_reached(&self, destination: u64) -> bool {
+        self.delivery(destination)
+            .is_some_and(|it| it.labels.is_some())
     }
 
     /// What is known about one destination.

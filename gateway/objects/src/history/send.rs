@@ -91,19 +91,10 @@ impl ObjectHandle<'_> {
         Ok((length, self.watched(&version.head, stored)))
     }
 
-    /// Changes what the object at a position records about its replication, unless it is gone.
+    /// Changes what the object at a position records about its replication, unless it is gone. The same proposal stores `cursor`.
     pub async fn record_replication(
         &self,
-        position: Ballot,
-        change: impl Fn(&mut ReplicationState) + Send + Sync,
-    ) -> Result<(), OperationError> {
-        self.record_copy(position, change, None).await
-    }
-
-    /// Does the same, and replaces the key's cursor for one destination in the same proposal.
-    pub async fn record_copy(
-        &self,
-        position: Ballot,
+        position: Option<Ballot>,
         change: impl Fn(&mut ReplicationState) + Send + Sync,
         cursor: Option<&CopyCursor>,
     ) -> Result<(), OperationError> {
@@ -113,6 +104,9 @@ impl ObjectHandle<'_> {
                 let encoded = cursor.encode_with_others(edit.state(), self.bucket);
                 edit.set_copy_cursors(encoded);
             }
+            let Some(position) = position else {
+                return Ok(());
+            };
             edit.prefetch_to_amend(position)?;
             let Some(mut head) = edit.version(position)?.and_then(|state| state.head) else {
                 return Ok(());
