@@ -58,6 +58,7 @@ def test_manifests_are_those_of_helm():
     nodes = {"count": 5, "env": [{"name": "RINGFORT_OUT_AFTER", "value": "30m"}], "nodeSelector": {"disks": "ssd"}}
     spread = {"onePerMachine": True, "topologySpreadConstraints": [{"maxSkew": 1}]}
     production = {"secret": "mine", "tlsSecret": "tls", "zoneFrom": "spec.nodeName", "nodes": spread, "gateways": spread}
+    production |= {"setup": "buckets: {one: {}}\n", "setupSecret": "users"}
     for values in ({"secret": "mine"}, production, {"secret": "mine", "storageClass": "fast", "replicas": 5, "nodes": nodes}):
         assert by_hand("store", values) == by_helm("store", values)
     assert ("Secret", "store-keys") in by_helm("store", {})
@@ -107,6 +108,20 @@ def test_a_secret_of_ones_own_is_used():
     assert ("Secret", "store-keys") not in own
     volumes = own["StatefulSet", "store-node"]["spec"]["template"]["spec"]["volumes"]
     assert [volume["secret"]["secretName"] for volume in volumes if "secret" in volume] == ["mine"]
+
+
+def test_a_setup_reaches_the_gateways_and_restarts_only_them():
+    text = "keys:\n  app: {role: admin, secret: 00001234}\n"
+    one, other = (rendered("store", setup=it, setupSecret="users") for it in (text, text + "buckets: {new: {}}\n"))
+    assert base64.b64decode(one["Secret", "store-setup"]["data"]["setup.yaml"]).decode() == text
+    pod = one["StatefulSet", "store-gateway"]["spec"]["template"]["spec"]
+    (container,) = pod["containers"]
+    secrets = {volume["name"]: volume["secret"]["secretName"] for volume in pod["volumes"] if "secret" in volume}
+    mounted = {mount["mountPath"]: secrets.get(mount["name"]) for mount in container["volumeMounts"]}
+    assert (mounted["/setup"], mounted["/secrets"]) == ("store-setup", "users")
+    assert {"name": "RINGFORT_SETUP", "value": "/setup/setup.yaml"} in container["env"]
+    assert [one["StatefulSet", name] == other["StatefulSet", name] for name in PODS] == [True, False]
+    assert ("Secret", "store-setup") not in rendered("store")
 
 
 def test_adding_a_node_restarts_no_pod():

@@ -1,6 +1,7 @@
 """Renders the Helm chart: with helm where it is installed, else with the little of its language that the chart uses."""
 
 import base64
+import hashlib
 import json
 import os
 import re
@@ -31,6 +32,7 @@ FUNCTIONS = {
     "get": lambda mapping, key: mapping.get(key, ""),
     "upper": str.upper,
     "b64enc": lambda text: base64.b64encode(text.encode()).decode(),
+    "sha256sum": lambda text: hashlib.sha256(text.encode()).hexdigest(),
     "randAlphaNum": lambda count: "".join(secrets.choice(string.ascii_letters + string.digits) for _ in range(count)),
     "indent": lambda count, text: "\n".join(" " * count + line for line in text.split("\n")),
     "toJson": json.dumps,

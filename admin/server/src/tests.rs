@@ -5,6 +5,7 @@ mod limits;
 mod lost_key;
 mod rights;
 mod sessions;
+mod setup;
 mod status;
 mod tiers;
 

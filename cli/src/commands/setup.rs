@@ -42,7 +42,7 @@ pub(crate) struct ApplyArgs {
 
 #[derive(Args)]
 pub(crate) struct ExportArgs {
-    /// Where to write it [default: the standard output]
+    /// A new file [default: the standard output]
     file: Option<PathBuf>,
     /// Include the secrets, sealed with the key in --key-file
     #[arg(long)]
@@ -145,6 +145,15 @@ pub(crate) async fn export(args: ExportArgs) -> Result<ExitCode, Failure> {
             ));
         }
     };
+    let path = args.file.filter(|path| path.as_os_str() != "-");
+    // A file that somebody has written has comments and references, which an export lacks.
+    if let Some(path) = path.as_ref().filter(|path| path.exists()) {
+        let why = format!(
+            "{} exists: choose another name, or redirect the output",
+            path.display()
+        );
+        return Err(Failure::usage(why));
+    }
     let query = ExportQuery {
         secrets: Some(args.secrets),
     };
@@ -160,7 +169,7 @@ pub(crate) async fn export(args: ExportArgs) -> Result<ExitCode, Failure> {
         true => format!("{:#}\n", file::to_json(&setup, key.as_ref())),
         false => file::write(&setup, key.as_ref()),
     };
-    match args.file.filter(|path| path.as_os_str() != "-") {
+    match path {
         Some(path) => {
             write_durably(&path, text.as_bytes(), Secrecy::Plain).map_err(Failure::failed)?
         }

@@ -47,3 +47,9 @@ tlsSecret: ""
 # A secret with `access-key`, `secret-key` and `admin-token` (at least 32 characters). Empty: the chart makes one at the installation
 # and keeps it. Tools that only render charts, such as Argo CD, need one of yours.
 secret: ""
+
+# Buckets, users and more, which every gateway creates or updates when it starts: the text of a file for `ringfort apply`. Write it
+# after `setup: |`, or use --set-file. It is not a map, because Helm would turn a secret such as 0123 into another number.
+setup: ""
+# A secret whose keys become files in the gateways' /secrets, for `secret: {file: /secrets/KEY}` in `setup`.
+setupSecret: ""

@@ -80,7 +80,12 @@ impl Catalog {
                     return Err(CatalogError::KeyExists);
                 }
                 (record.created_ms, record.extensions) = (known.created_ms, known.extensions);
-                record.set_terms(terms);
+                // No decision depends on the notes, so a set-up does not declare them.
+                let notes = record.terms().ok().and_then(|it| it.notes);
+                record.set_terms(&KeyTerms {
+                    notes,
+                    ..terms.clone()
+                });
             }
             limit.write(&mut record.extensions);
             Ok(Update::Set(self.seal(name, record).await?, ()))

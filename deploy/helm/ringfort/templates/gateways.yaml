@@ -12,6 +12,10 @@ spec:
   template:
     metadata:
       labels: {app: {{ .Release.Name }}-gateway}
+      {{- if .Values.setup }}
+      # Gateways read the file only when they start.
+      annotations: {checksum/setup: "{{ .Values.setup | sha256sum }}"}
+      {{- end }}
     spec:
       # In a release named `ringfort`, the variables of Services would be mistaken for settings.
       enableServiceLinks: false
@@ -80,6 +84,9 @@ spec:
             - {name: RINGFORT_TLS_CERT, value: /tls/tls.crt}
             - {name: RINGFORT_TLS_KEY, value: /tls/tls.key}
             {{- end }}
+            {{- if .Values.setup }}
+            - {name: RINGFORT_SETUP, value: /setup/setup.yaml}
+            {{- end }}
             {{- range .Values.gateways.env }}
             - {{ toJson . }}
             {{- end }}
@@ -107,7 +114,25 @@ spec:
             {{- if .Values.tlsSecret }}
             - {name: tls, mountPath: /tls, readOnly: true}
             {{- end }}
+            {{- if .Values.setup }}
+            - {name: setup, mountPath: /setup, readOnly: true}
+            {{- end }}
+            {{- if .Values.setupSecret }}
+            - {name: secrets, mountPath: /secrets, readOnly: true}
+            {{- end }}
       volumes:
+        {{- if .Values.setup }}
+        - name: setup
+          secret:
+            secretName: {{ .Release.Name }}-setup
+            defaultMode: 0440
+        {{- end }}
+        {{- if .Values.setupSecret }}
+        - name: secrets
+          secret:
+            secretName: {{ toJson .Values.setupSecret }}
+            defaultMode: 0440
+        {{- end }}
         {{- if .Values.tlsSecret }}
         - name: tls
           secret:

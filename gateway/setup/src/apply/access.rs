@@ -153,6 +153,7 @@ pub(super) async fn put_key(
                 .collect()
         }),
         limit_holder: rate_limit.shared_with,
+        notes: None,
     };
     if let Some(user) = &item.user {
         let (whose, key) = ((&*item.account, &**user), (&*item.name, &*secret.0));

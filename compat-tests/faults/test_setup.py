@@ -1,0 +1,115 @@
+"""`ringfort apply`, `export` and `--setup` against real processes."""
+
+import base64
+import json
+import os
+import re
+from contextlib import ExitStack
+from pathlib import Path
+
+import pytest
+from harness.clients import error_of, s3_client
+from harness.cluster import Cluster, Keys
+from harness.store import Store
+
+REPOSITORY = Path(__file__).resolve().parents[2]
+GUIDE = re.search(r"```yaml\n(.*?)```", (REPOSITORY / "docs/guide/setup.md").read_text(), re.S)[1]
+SHOP = Keys("shop-key", "00001234")
+
+
+@pytest.fixture
+def start(tmp_path, monkeypatch):
+    """Starts a server, or only prepares one."""
+    monkeypatch.setenv("SHOP_SECRET", SHOP.secret_key)
+    with ExitStack() as stack:
+
+        def start(name, *more, is_started=True):
+            (tmp_path / name).mkdir()
+            store = Store(tmp_path / name, more=more)
+            stack.callback(store.process.kill)
+            return store.start() if is_started else store
+
+        yield start
+
+
+def written(path, text, encoding="utf-8"):
+    path.write_bytes(text.encode(encoding))
+    return path
+
+
+def test_a_server_starts_with_the_guides_file(start, tmp_path):
+    file = written(tmp_path / "setup.yaml", GUIDE.replace("\n", "\r\n"), "utf-16")
+    store = start("store", "--setup", file)
+    shop = s3_client(f"http://{store.endpoint}", SHOP)
+    assert shop.put_object(Bucket="uploads", Key="a", Body=b"a")["ServerSideEncryption"] == "AES256"
+    assert error_of(lambda: shop.put_object(Bucket="assets", Key="a", Body=b"a")) == (403, "AccessDenied")
+    assert store.ringfort("apply", file)["changes"] == []
+
+    wrong = GUIDE.replace("[write-uploads]", "[write-upload]").replace("assets:", "other:")
+    refused = store.run("apply", written(file, wrong))
+    line = 1 + wrong[: wrong.index("[write-upload]")].count("\n")
+    assert refused.returncode == 2 and f"line {line}: user shop" in refused.stderr
+    assert [it["Name"] for it in store.s3().list_buckets()["Buckets"]] == ["assets", "uploads"]
+
+    store.ringfort("apply", written(file, "{}"), "--prune")
+    assert [it["Name"] for it in store.s3().list_buckets()["Buckets"]] == ["uploads"]
+    assert error_of(lambda: shop.get_object(Bucket="uploads", Key="a")) == (403, "InvalidAccessKeyId")
+
+
+def test_an_export_of_every_setting_makes_an_equal_store(start, tmp_path, monkeypatch):
+    far, first, second = (start(name) for name in ("far", "first", "second"))
+    far.s3().create_bucket(Bucket="cold")
+    monkeypatch.setenv("SECRET", "from-the-variable")
+    written(tmp_path / "read.json", '{"Statement": {"Effect": "Allow", "Action": "s3:Get*", "Resource": "*"}}')
+    first.ringfort("apply", written(tmp_path / "most.yaml", (REPOSITORY / "gateway/setup/src/tests/everything.yaml").read_text()))
+    there = {"endpoint": f"http://{far.endpoint}", "access_key": far.keys().access_key, "secret_key": far.keys().secret_key}
+    rest = {
+        "remotes": {"far": there | {"bandwidth": "1MiB", "accounts": ["root", "acme"]}},
+        "tiers": {"GLACIER": there | {"bucket": "cold", "prefix": "site", "requires_restore": True}},
+        "buckets": {"plain": {"replication": "far/copy"}},
+    }
+    first.ringfort("apply", written(tmp_path / "rest.json", json.dumps(rest, indent="\t")))
+    key = written(tmp_path / "key", base64.b64encode(os.urandom(32)).decode())
+
+    def export(store):
+        done = store.run("export", "--secrets", "--key-file", key)
+        assert done.returncode == 0 and far.keys().secret_key not in done.stdout, done.stderr
+        return done.stdout
+
+    file = written(tmp_path / "export.json", export(first))
+    second.ringfort("apply", file, "--key-file", key, "--prune")
+    assert export(second) == file.read_text()
+    assert first.ringfort("apply", file, "--key-file", key, "--prune")["changes"] == []
+
+    # An export could hide what it fails to read, so S3 must agree.
+    clients = [s3_client(f"http://{store.endpoint}", first.keys()) for store in (first, second)]
+    settings = "acl cors encryption lifecycle_configuration notification_configuration ownership_controls policy tagging versioning website"
+    calls = [(f"get_bucket_{name}", "photos") for name in settings.split()]
+    calls += [("get_object_lock_configuration", "photos"), ("get_public_access_block", "photos"), ("get_bucket_replication", "plain")]
+    for call, bucket in calls:
+        one, other = (getattr(s3, call)(Bucket=bucket) | {"ResponseMetadata": None} for s3 in clients)
+        assert one == other and len(one) > 1, call
+
+
+def test_a_mistake_stops_only_a_new_store(start, tmp_path):
+    file = written(tmp_path / "setup.yaml", "buckets:\n  one: {}\nusers:\n  ann:\n    groups: [team]\n")
+    store = start("store", "--setup", file, is_started=False)
+    code, log = store.refuses_to_start()
+    assert code == 2 and "line 5: user ann" in log
+    written(file, file.read_text() + "groups: {team: {}}\n")
+    store.start().stop()
+    written(file, "users:\n  bob:\n    groups: [other]\n")
+    store.start().s3().head_bucket(Bucket="one")
+    assert "line 3: user bob" in store.run("jobs").stdout
+
+
+def test_all_processes_of_a_cluster_apply_one_file_at_once(tmp_path):
+    file = written(tmp_path / "setup.yaml", GUIDE)
+    settings = {"RINGFORT_SETUP": str(file), "SHOP_SECRET": SHOP.secret_key}
+    cluster = Cluster(folder=tmp_path, settings=settings).start()
+    try:
+        for endpoint in cluster.endpoints:
+            s3_client(endpoint, SHOP).put_object(Bucket="uploads", Key="a", Body=b"a")
+        assert cluster.admin("apply", file)["changes"] == []
+    finally:
+        cluster.stop()
