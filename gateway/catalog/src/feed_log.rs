@@ -97,9 +97,6 @@ pub struct StuckEvent {
 /// A release that does not know it only sends some events again.
 const STUCK_EVENT: Extension<StuckEvent> = Extension::new(ExtensionTag::optional(1));
 
-#[cfg(test)]
-ringfort_pins::pin!("feed-stuck-event", extensions: [STUCK_EVENT]);
-
 impl Progress {
     /// The event at which the last delivery from the cursor has failed.
     #[must_use]
@@ -139,7 +136,7 @@ struct TrimMark {
 }
 
 #[cfg(test)]
-ringfort_pins::pin!("feed-log", types: [Batch, Progress, TrimMark]);
+ringfort_pins::pin!("feed-log", types: [Batch, Progress, TrimMark], extensions: [STUCK_EVENT]);
 
 records!(Batch, Progress, TrimMark);
 
