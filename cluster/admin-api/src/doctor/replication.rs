@@ -175,9 +175,9 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
         );
     }
     let faults = evidence.faults;
-    let run = match faults.different_keys.max(faults.overwritten_keys) {
+    let run = match faults.missing_keys {
         0 => "Run",
-        _ => "Unless clients now write there, run",
+        _ => "Unless clients have deleted those versions there on purpose, run",
     };
     let hint = match faults.missing_keys {
         0 => "",
@@ -186,7 +186,7 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
         }
     };
     format!(
-        "{run} `ringfort replication resync {names}`, then `ringfort replication status {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that cannot be mended, and accepts them.{hint}"
+        "{run} `ringfort replication resync {names}`, then `ringfort replication status {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that differ, and accepts them as they are there.{hint}"
     )
 }
 

@@ -33,7 +33,7 @@ pub struct CopyFaults {
     pub is_replaced: bool,
     /// Keys of which the destination lacks a version.
     pub missing_keys: u64,
-    /// Keys of which it lacks a version that is a replica here. Only a full copy sends those.
+    /// Keys of which it lacks a version that is a replica here. Below feature level 4, only a full copy sends those.
     pub unforwarded_keys: u64,
     /// Keys that are deleted there, or whose current version there may be out of date.
     pub different_keys: u64,

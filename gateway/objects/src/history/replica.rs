@@ -222,6 +222,18 @@ mod tests {
     use super::*;
 
     #[test]
+    fn labels_in_doubt_equal_neither_the_old_nor_the_new() {
+        let old = ReplicaLabels::of(&Extensions::new());
+        let new = ReplicaLabels {
+            legal_hold: Some(true),
+            ..old.clone()
+        };
+        let doubtful = new.digest_in_doubt(old.digest());
+        assert!(![old.digest(), new.digest()].contains(&doubtful));
+        assert!(ReplicaLabels::has_hold(doubtful));
+    }
+
+    #[test]
     fn a_replicated_retention_only_grows_stronger() {
         let retention = |mode, until_ms| Some(Retention { mode, until_ms });
         let (soft, hard) = (Mode::Governance, Mode::Compliance);

@@ -1,6 +1,6 @@
 //! The way from one simulated cluster to another, which a test can make misbehave.
 
-use super::denial::access_denied;
+use super::denial::{access_denied, error};
 use crate::clients::reach::Reach;
 use bytes::Bytes;
 use http::{Request, Response};
@@ -8,8 +8,9 @@ use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use ringfort_http_client::{HttpClient, HttpError, Limits, ResponseFuture};
-use ringfort_s3::replication::{INCARNATION_HEADER, OBJECT_LOCK_HEADER};
+use ringfort_s3::replication::{CAPABILITIES_HEADER, INCARNATION_HEADER, OBJECT_LOCK_HEADER};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 /// What happens to a request.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -38,6 +39,7 @@ pub struct Wire {
     gateways: Arc<dyn Reach>,
     /// Whether the cluster passes for any other S3 store.
     is_plain: bool,
+    is_old: AtomicBool,
     fault: Mutex<Fault>,
     held: Mutex<Vec<Request<Bytes>>>,
     /// The line of each request.
@@ -51,10 +53,16 @@ impl Wire {
         Self {
             gateways,
             is_plain,
+            is_old: AtomicBool::new(false),
             fault: Mutex::new(Box::new(|_| Fate::Answered)),
             held: Mutex::default(),
             requests: Mutex::default(),
         }
+    }
+
+    /// From now on, the cluster passes for a Ringfort without capabilities, or for another store without conditional writes.
+    pub fn pass_for_old(&self) {
+        self.is_old.store(true, Ordering::Relaxed);
     }
 
     /// From now on, `fault` decides about each request.
@@ -102,6 +110,9 @@ impl Wire {
         let (mut head, body) = sender.send_request(request).await.ok()?.into_parts();
         // It shows the real time, by which the sender would correct its simulated clock.
         head.headers.remove("date");
+        if self.is_old.load(Ordering::Relaxed) {
+            head.headers.remove(CAPABILITIES_HEADER);
+        }
         if self.is_plain {
             head.headers.remove(INCARNATION_HEADER);
             head.headers.remove(OBJECT_LOCK_HEADER);
@@ -123,6 +134,12 @@ impl HttpClient for Wire {
         Box::pin(async move {
             let uri = request.uri().path_and_query().map_or("", |it| it.as_str());
             let line = format!("{} {uri}", request.method());
+            let is_conditional = ["if-match", "if-none-match"]
+                .iter()
+                .any(|it| request.headers().contains_key(*it));
+            if is_conditional && self.is_old.load(Ordering::Relaxed) {
+                return Ok(error(501, "NotImplemented", "No conditions"));
+            }
             let fate = (self.fault.lock())(&line);
             self.requests.lock().push(line);
             let response = match fate {

@@ -37,7 +37,7 @@ impl Site {
     }
 
     /// Whether `replication status --wait` succeeds.
-    async fn wait(&self) -> bool {
+    pub(super) async fn wait(&self) -> bool {
         let (mut position, mut blocked_s) = (None, 0);
         for _ in 0..200 {
             let copies = self
@@ -57,7 +57,7 @@ impl Site {
         panic!("{:?}", self.link().await);
     }
 
-    async fn accept(&self) -> Vec<String> {
+    pub(super) async fn accept(&self) -> Vec<String> {
         let request = CompareRequest {
             target: "other".to_owned(),
             after: None,
@@ -119,6 +119,7 @@ fn adding_a_rule_again_copies_what_exists() {
 fn a_lost_older_version_is_a_problem_until_it_is_accepted() {
     for is_plain in [false, true] {
         on_sites(is_plain, async |here, there| {
+            here.wire.pass_for_old();
             here.replicate_and_idle().await;
             there.purge("key", |index| index == 1).await;
             let missing = [("key".to_owned(), DifferenceKind::Missing)];
@@ -161,7 +162,7 @@ fn a_clients_write_at_another_store_is_reported_and_left_alone() {
             .await;
         pass_seconds(2 * PERIOD_S).await;
         assert_eq!(there.read("key").await, "theirs");
-        assert_eq!(here.accept().await, ["key"]);
+        assert_eq!(here.accept().await, ["deleted", "key"]);
         here.act(LinkAction::Resync).await;
         assert!(here.wait().await);
         assert_eq!(there.read("key").await, "theirs");

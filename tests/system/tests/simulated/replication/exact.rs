@@ -81,7 +81,7 @@ fn a_retention_at_the_destination_is_never_weakened() {
 
 #[test]
 fn two_ways_agree_and_fall_silent() {
-    on_sites(false, async |here, there| {
+    on_old_sites(async |here, there| {
         here.send("PUT /bucket/both", "first").await;
         here.replicate(rule()).await;
         there.replicate(rule()).await;
@@ -177,7 +177,7 @@ fn a_lost_bucket_is_filled_again_from_its_copy() {
 
 #[test]
 fn replicas_and_reinstated_versions_are_locked() {
-    on_sites(false, async |here, there| {
+    on_old_sites(async |here, there| {
         here.replicate(rule()).await;
         here.wire.cut();
         here.send("PUT /bucket/both", "earlier").await;

@@ -7,6 +7,7 @@ mod exact;
 mod failover;
 mod faults;
 mod lines;
+mod merge;
 mod plain;
 mod rules;
 mod site;
@@ -76,6 +77,15 @@ fn on_sites(is_plain: bool, test: impl AsyncFnOnce(Site, Site) + Send + 'static)
         let lock = [("x-amz-bucket-object-lock-enabled", "true")];
         here.send_with("PUT /bucket", &lock, "").await;
         Box::pin(test(here, there)).await;
+    });
+}
+
+/// Two Ringforts that speak the first protocol, as they do while one is below feature level 4.
+fn on_old_sites(test: impl AsyncFnOnce(Site, Site) + Send + 'static) {
+    on_sites(false, async move |here, there| {
+        here.wire.pass_for_old();
+        there.wire.pass_for_old();
+        test(here, there).await;
     });
 }
 

@@ -41,6 +41,7 @@ fn a_lost_answer_does_not_double_a_version() {
 #[test]
 fn a_write_that_lands_late_is_put_right() {
     on_sites(true, async |here, there| {
+        here.wire.pass_for_old();
         here.replicate(rule()).await;
         // The comparison that follows the copy would find it too.
         pass_seconds(90).await;
@@ -53,6 +54,18 @@ fn a_write_that_lands_late_is_put_right() {
         assert_eq!(here.differences().await, stale);
         pass_seconds(320).await;
         assert_eq!(there.read("key").await, "new");
+    });
+}
+
+#[test]
+fn a_store_with_conditions_refuses_a_write_that_lands_late() {
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        here.wire.once("PUT /bucket/key", Fate::Held);
+        here.send("PUT /bucket/key", "old").await;
+        here.catch_up().await;
+        there.send("PUT /bucket/key", "theirs").await;
+        assert_eq!(here.wire.release().await, [412]);
     });
 }
 

@@ -216,6 +216,7 @@ fn a_legal_hold_of_the_destination_stays() {
 fn a_version_that_is_selected_late_does_not_become_current() {
     for is_plain in [false, true] {
         on_sites(is_plain, async |here, there| {
+            here.wire.pass_for_old();
             let old = here.send("PUT /bucket/key", "old").await;
             pass_seconds(1).await;
             let new_only = AddReplication {
