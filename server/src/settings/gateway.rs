@@ -18,7 +18,6 @@ const ADMIN_PORT_SETTINGS: &[&str] = &[
     "region",
     "trusted-proxy",
     "default-object-ownership",
-    "setup",
 ];
 
 /// Adds the shared settings to a subcommand's own, then passes the struct to the inner macro: `with_storage_settings!` or

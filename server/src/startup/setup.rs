@@ -17,6 +17,8 @@ use tokio::time::{sleep, timeout};
 
 /// How long a start waits for the first pass.
 const APPLIED_WITHIN: Duration = Duration::from_secs(30);
+/// The same in a cluster that has not formed, and may be waiting for this process's admin API.
+const FORMED_WITHIN: Duration = Duration::from_secs(5);
 const FIRST_PAUSE: Duration = Duration::from_millis(250);
 const LAST_PAUSE: Duration = Duration::from_secs(60);
 
@@ -54,11 +56,10 @@ pub(super) async fn apply(
     let job = move || until_applied(store.clone(), Arc::clone(&file), verdict.clone());
     let coordinator = gateway.coordinator();
     coordinator.jobs().spawn("apply-setup", stops, job);
-    // A cluster that has not formed may be waiting for this process's ports.
-    if coordinator.layout().is_none() {
-        return Ok(());
-    }
-    if timeout(APPLIED_WITHIN, verdicts.changed()).await.is_err() {
+    let patience = coordinator
+        .layout()
+        .map_or(FORMED_WITHIN, |_| APPLIED_WITHIN);
+    if timeout(patience, verdicts.changed()).await.is_err() {
         tracing::warn!("the set-up file is not applied yet; going on in the background");
     }
     verdicts.borrow().clone().map_or(Ok(()), Err)

@@ -60,7 +60,8 @@ pub(super) fn given_values(item: &Item, given: &Fields) -> Vec<Remark> {
             Err(mistake) => Err(mistake),
         },
         // A secret that is left out may be in the store.
-        Kind::Target if !given.contains_key("url") || given.contains_key("user") => Ok(()),
+        Kind::Target if !given.contains_key("url") => Ok(()),
+        Kind::Target if given.contains_key("user") && !given.contains_key("password") => Ok(()),
         Kind::Remote | Kind::Tier if !given.contains_key("secret_key") => Ok(()),
         kind if kind.is_definition() => definition::normalize(item, given).map(drop),
         _ => values(item, given).map(drop),
