@@ -146,7 +146,7 @@ impl Catalog {
     ///
     /// # Errors
     /// `Invalid` if the feature level is too low; as [`Catalog::set_setting`].
-    pub async fn change_role(
+    pub async fn change_bucket_role(
         &self,
         bucket: &Bucket,
         decide: impl Fn(&Bucket) -> Option<BucketRole> + Send + Sync,

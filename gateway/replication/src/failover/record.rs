@@ -177,7 +177,7 @@ impl Replicator {
         self.require_roles()?;
         self.update_role_record(bucket, |_| ()).await?;
         let decide = |current: &Bucket| decide(self.seat(current), current);
-        let changed = self.catalog.change_role(bucket, decide).await?;
+        let changed = self.catalog.change_bucket_role(bucket, decide).await?;
         if changed.role_state() != bucket.role_state() {
             let (name, role) = (bucket.name.as_str(), changed.role_state());
             tracing::info!(
