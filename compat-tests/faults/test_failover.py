@@ -8,6 +8,7 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 
+import pytest
 from botocore.exceptions import BotoCoreError, ClientError
 from harness.clients import error_of, s3_client
 from harness.cluster import Keys
@@ -87,22 +88,25 @@ def roles(store):
     return {it["bucket"]: it for it in store.ringfort("replication", "role", codes=(0, 1))["roles"]}
 
 
-def pair(first, second, to_second, to_first):
-    """Returns the clients' key."""
-    made = first.ringfort("key", "create")
+def pair_sites(first, second, to_second, to_first, key):
+    peer = ("--peer-data", second.data, "--peer-admin-endpoint", f"http://{second.admin}")
+    first.ringfort("site", "add", f"http://{to_second.address}", "--own-url", f"http://{to_first.address}", *peer)
+    wait_until(lambda: [it["role"] for it in roles(second).values()] == ["secondary"] * len(BUCKETS), "the secondaries", 60, 0.5)
+
+
+def link_buckets(first, second, to_second, to_first, key):
     secret = second.folder / "client.secret"
-    secret.write_text(made["secret_key"])
-    second.ringfort("key", "create", "--access-key", made["access_key"], "--secret-key-file", secret)
+    secret.write_text(key.secret_key)
+    second.ringfort("key", "create", "--access-key", key.access_key, "--secret-key-file", secret)
     add_remote(first, "dr", to_second.address, second.keys())
     add_remote(second, "main", to_first.address, first.keys())
     for bucket in BUCKETS:
-        first.s3().create_bucket(Bucket=bucket)
         first.ringfort("replication", "add", bucket, "--to", "dr")
     second.ringfort("replication", "standby", "--all", "--of", "main")
-    return Keys(made["access_key"], made["secret_key"])
 
 
-def test_two_sites_switch_and_lose_only_what_they_report(tmp_path):
+@pytest.mark.parametrize("set_up", [pair_sites, link_buckets])
+def test_two_sites_switch_and_lose_only_what_they_report(tmp_path, set_up):
     with (
         running_target(tmp_path / "first", more=("--nodes", "3")) as first,
         running_target(tmp_path / "second", more=("--nodes", "3")) as second,
@@ -110,7 +114,12 @@ def test_two_sites_switch_and_lose_only_what_they_report(tmp_path):
         line_to(first.endpoint) as to_first,
     ):
         stores = (first, second)
-        writers = Writers(stores, pair(first, second, to_second, to_first))
+        made = first.ringfort("key", "create")
+        key = Keys(made["access_key"], made["secret_key"])
+        for bucket in BUCKETS:
+            first.s3().create_bucket(Bucket=bucket)
+        set_up(first, second, to_second, to_first, key)
+        writers = Writers(stores, key)
 
         def switch(old, what):
             with writers.running():
