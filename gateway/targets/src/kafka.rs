@@ -2,9 +2,12 @@
 //!
 //! The producer keeps one connection to each leader, and asks for the leaders again after a failure. It learns a topic's size limit
 //! from refusals, since reading it would need another permission. Left out: idempotence, transactions and compression.
+//!
+//! No library fits. Under a produce quota, rskafka 0.6 stores the same batch again and again. samsa 0.1 and kafka_client 0.8 ignore
+//! throttles, kafkit-client 0.1 needs Kafka 4.0, and krafka 0.28 supports only 3.9 and later. kafka-protocol 0.18 allocates whatever
+//! count an answer names, so one bad answer could end the process. librdkafka needs a large C build.
 
 mod batches;
-mod scram;
 mod session;
 mod wire;
 

@@ -1,18 +1,17 @@
 //! A connection to one Kafka broker, with its TLS and its login.
 
-use super::scram::{self, Hash, Scram};
 use super::wire::{self, Answer};
 use super::{KafkaConfig, SaslMechanism};
 use crate::{Login, SendError, Server};
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use bytes::Bytes;
+use rsasl::prelude::{Mechname, SASLClient, SASLConfig};
+use std::fmt;
 use std::io;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _};
 use tokio::net::TcpStream;
 
 /// Enough for a topic with tens of thousands of partitions.
 const ANSWER_BYTES_MAX: usize = 4 << 20;
-const NONCE_BYTES: usize = 24;
 
 trait Stream: AsyncRead + AsyncWrite + Send + Unpin {}
 
@@ -63,32 +62,36 @@ impl Session {
     }
 
     async fn log_in(&mut self, mechanism: SaslMechanism, login: &Login) -> Result<(), SendError> {
-        let (name, hash) = match mechanism {
-            SaslMechanism::Plain => ("PLAIN", None),
-            SaslMechanism::ScramSha256 => ("SCRAM-SHA-256", Some(scram::SHA_256)),
-            SaslMechanism::ScramSha512 => ("SCRAM-SHA-512", Some(scram::SHA_512)),
+        let name = match mechanism {
+            SaslMechanism::Plain => "PLAIN",
+            SaslMechanism::ScramSha256 => "SCRAM-SHA-256",
+            SaslMechanism::ScramSha512 => "SCRAM-SHA-512",
         };
         wire::read_handshake(self.call(&wire::handshake_request(name)).await?)?;
-        if let Some(hash) = hash {
-            return self.scram(hash, login).await;
+        let Login { user, password } = login.clone();
+        let config = SASLConfig::with_credentials(None, user, password).map_err(login_failed)?;
+        let name = Mechname::parse(name.as_bytes()).map_err(login_failed)?;
+        let client = SASLClient::new(config);
+        let mut exchange = client.start_suggested(&[name]).map_err(login_failed)?;
+        let mut challenge: Option<Bytes> = None;
+        loop {
+            let mut token = Vec::new();
+            let state = exchange
+                .step(challenge.as_deref(), &mut token)
+                .map_err(login_failed)?;
+            if state.has_sent_message() {
+                let answer = self.call(&wire::authenticate_request(&token)).await?;
+                challenge = Some(wire::read_authenticate(answer)?);
+            }
+            if state.is_finished() {
+                return Ok(());
+            }
         }
-        let token = format!("\0{}\0{}", login.user, login.password);
-        self.authenticate(&token).await.map(drop)
     }
+}
 
-    async fn scram(&mut self, hash: Hash, login: &Login) -> Result<(), SendError> {
-        let mut nonce = [0; NONCE_BYTES];
-        aws_lc_rs::rand::fill(&mut nonce).map_err(|_| SendError::new("no random numbers"))?;
-        let nonce = BASE64_STANDARD.encode(nonce);
-        let scram = Scram { hash, login, nonce };
-        let challenge = self.authenticate(&scram.first_message()).await?;
-        let (answer, proof) = scram.final_message(&challenge)?;
-        proof.check(&self.authenticate(&answer).await?)
-    }
-
-    async fn authenticate(&mut self, token: &str) -> Result<String, SendError> {
-        wire::read_authenticate(self.call(&wire::authenticate_request(token)).await?)
-    }
+fn login_failed(why: impl fmt::Display) -> SendError {
+    SendError::new(format!("the SASL authentication has failed: {why}"))
 }
 
 async fn connect(config: &KafkaConfig, server: &Server) -> io::Result<Box<dyn Stream>> {

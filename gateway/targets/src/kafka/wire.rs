@@ -85,12 +85,12 @@ pub(super) fn read_handshake(mut answer: Answer) -> Result<(), SendError> {
     }))
 }
 
-pub(super) fn authenticate_request(token: &str) -> Vec<u8> {
-    request(SASL_AUTHENTICATE, |body| put_bytes(body, token.as_bytes()))
+pub(super) fn authenticate_request(token: &[u8]) -> Vec<u8> {
+    request(SASL_AUTHENTICATE, |body| put_bytes(body, token))
 }
 
 /// The broker's next SASL token.
-pub(super) fn read_authenticate(mut answer: Answer) -> Result<String, SendError> {
+pub(super) fn read_authenticate(mut answer: Answer) -> Result<Bytes, SendError> {
     let (code, why) = (answer.code()?, answer.string()?);
     if !code.is_ok() {
         return Err(SendError::new(format!(
@@ -98,7 +98,7 @@ pub(super) fn read_authenticate(mut answer: Answer) -> Result<String, SendError>
         )));
     }
     let length = answer.0.try_get_i32()?;
-    answer.text(length)
+    answer.take(length.into())
 }
 
 pub(super) fn metadata_request(topic: &str) -> Vec<u8> {
@@ -161,7 +161,11 @@ pub(super) fn read_produced(mut answer: Answer) -> Result<Produced, SendError> {
         let _name = it.string()?;
         it.array(|it| {
             let outcome = (it.0.try_get_i32()?, it.code()?);
-            let _offset_time_and_start = it.take(3 * size_of::<i64>())?;
+            let (_offset, _time, _start) = (
+                it.0.try_get_i64()?,
+                it.0.try_get_i64()?,
+                it.0.try_get_i64()?,
+            );
             Ok(outcome)
         })
     })?;
@@ -273,16 +277,12 @@ impl Answer {
 
     fn string(&mut self) -> Result<String, SendError> {
         let length = self.0.try_get_i16()?;
-        self.text(length.into())
+        Ok(String::from_utf8_lossy(&self.take(length.into())?).into_owned())
     }
 
     /// A negative length stands for null, which counts as empty.
-    fn text(&mut self, length: i32) -> Result<String, SendError> {
-        let bytes = self.take(length.try_into().unwrap_or(0))?;
-        Ok(String::from_utf8_lossy(&bytes).into_owned())
-    }
-
-    fn take(&mut self, length: usize) -> Result<Bytes, SendError> {
+    fn take(&mut self, length: i64) -> Result<Bytes, SendError> {
+        let length = usize::try_from(length).unwrap_or(0);
         let is_there = length <= self.0.len();
         is_there
             .then(|| self.0.split_to(length))
