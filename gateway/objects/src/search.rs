@@ -62,7 +62,7 @@ impl Objects {
     #[boxed]
     pub async fn search_page<'a>(
         &self,
-        bucket: &Bucket,
+        bucket: &'a Bucket,
         request: &SearchRequest,
         may_read_tags: MayReadTags<'a>,
     ) -> Result<SearchPage, OperationError> {

@@ -39,7 +39,7 @@ impl RequestContext {
     #[boxed]
     pub(super) async fn add_details<'a>(
         &self,
-        bucket: &Bucket,
+        bucket: &'a Bucket,
         mut entries: Vec<ListedEntry<'a>>,
     ) -> Result<(), OperationError> {
         let wants_restore = wants_restore_status(self.headers())?;
