@@ -51,13 +51,6 @@ pub(super) struct AccountRecord {
 #[cfg(test)]
 ringfort_pins::pin!("catalog-quota", types: [AccountRecord], extensions: [QUOTA]);
 
-#[cfg(test)]
-mod own_pin {
-    use super::OWN_QUOTA;
-
-    ringfort_pins::pin!("catalog-own-quota", extensions: [OWN_QUOTA]);
-}
-
 impl Record for AccountRecord {
     fn extensions(&self) -> &Extensions {
         &self.extensions
@@ -177,4 +170,11 @@ pub(super) fn is_of_account(register: &str) -> bool {
 
 fn register_of(account: &str) -> String {
     format!("{PREFIX}{account}")
+}
+
+#[cfg(test)]
+mod own_pin {
+    use super::OWN_QUOTA;
+
+    ringfort_pins::pin!("catalog-own-quota", extensions: [OWN_QUOTA]);
 }

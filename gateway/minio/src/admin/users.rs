@@ -48,7 +48,7 @@ pub(super) async fn add(call: &mut Call) -> AdminResult {
     }
     let key = call.catalog.stored_key(&name).await?;
     let holder = key.as_ref().map(|key| key.terms.user.as_ref());
-    if holder.is_some_and(|link| !link.zip(known.as_ref()).is_some_and(|(a, b)| a.id == b.id)) {
+    if holder.is_some_and(|link| link.zip(known.as_ref()).is_none_or(|(a, b)| a.id != b.id)) {
         return Err(AdminError::id_taken());
     }
     let Some(user) = known else {
