@@ -95,7 +95,7 @@ impl KeyTask<'_> {
             !is_copy
                 && (state.received.is_some() || (state.has_reached(destination) && !is_current))
         };
-        self.send_version(entry, place, is_settled).await
+        self.send_version(entry, place, &is_settled).await
     }
 
     /// Returns its position at the destination, unless it is gone, no rule selects it, or it is settled.
@@ -104,7 +104,7 @@ impl KeyTask<'_> {
         &mut self,
         entry: &HistoryEntry,
         mut place: VersionPosition,
-        is_settled: impl Fn(&ReplicationState) -> bool + Send,
+        is_settled: &(dyn Fn(&ReplicationState) -> bool + Sync),
     ) -> Result<Option<Ballot>, ReplicationError> {
         let (link, key, position) = (self.link, self.key(), entry.position);
         if entry.object.is_none() {

@@ -238,7 +238,7 @@ impl KeyTask<'_> {
         };
         let destination = self.link.id();
         let is_delivered = |state: &ReplicationState| state.has_reached(destination);
-        let appended = self.send_version(version, place, is_delivered).await?;
+        let appended = self.send_version(version, place, &is_delivered).await?;
         counter!(metrics::SENT).increment(appended.is_some().into());
         Ok(appended.is_some())
     }
@@ -325,7 +325,7 @@ impl KeyTask<'_> {
             })),
         };
         let at = lower.len();
-        let Some(position) = self.send_version(version, place, |_| false).await? else {
+        let Some(position) = self.send_version(version, place, &|_| false).await? else {
             return Ok(false);
         };
         counter!(metrics::SENT).increment(1);

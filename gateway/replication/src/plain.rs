@@ -80,7 +80,6 @@ impl KeyTask<'_> {
         Ok(())
     }
 
-    #[boxed]
     async fn send_backlog(
         &mut self,
         versions: &[HistoryEntry],

@@ -277,8 +277,8 @@ pub async fn receive(
             encode(&true)
         }
         Message::Reinstate { hidden, after } => encode(&object.reinstate(hidden, after).await?),
-        Message::Survey(limit) => encode(&survey_key((catalog, objects), object, limit).await?),
-        Message::Origins(positions) => encode(&read_origins(object, positions).await?),
+        Message::Survey(limit) => encode(&survey_key((catalog, objects), &object, limit).await?),
+        Message::Origins(positions) => encode(&read_origins(&object, positions).await?),
         Message::MergeLabels(id, merge) => {
             encode(&object.merge_labels(&VersionId::parse(&id)?, &merge).await?)
         }

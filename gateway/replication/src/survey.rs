@@ -38,7 +38,7 @@ ringfort_pins::pin!("replication-survey", types: [KeySurvey]);
 #[boxed]
 pub(crate) async fn survey_key(
     (catalog, objects): (&Catalog, &Objects),
-    object: ObjectHandle<'_>,
+    object: &ObjectHandle<'_>,
     limit: usize,
 ) -> Result<KeySurvey, OperationError> {
     let merges = object.state().await?.merges();
@@ -57,7 +57,7 @@ pub(crate) async fn survey_key(
 
 #[boxed]
 pub(crate) async fn read_origins(
-    object: ObjectHandle<'_>,
+    object: &ObjectHandle<'_>,
     positions: Vec<Ballot>,
 ) -> Result<Vec<(Ballot, Origin)>, OperationError> {
     if positions.len() > ORIGINS_MAX {

@@ -30,7 +30,6 @@ struct Insert<'a> {
 
 impl ObjectHandle<'_> {
     /// Returns the replica's position.
-    #[boxed]
     pub(super) async fn insert(
         &self,
         replica: Append<'_>,
@@ -47,10 +46,21 @@ impl ObjectHandle<'_> {
             place,
             id: reserved?,
         };
-        self.commit_owned(owner, &mut insert, chunks).await?;
+        self.commit_insert(owner, &mut insert, chunks).await
+    }
+
+    #[boxed]
+    async fn commit_insert(
+        &self,
+        owner: Option<BodyOwner>,
+        insert: &mut Insert<'_>,
+        chunks: PendingChunks,
+    ) -> Result<Ballot, OperationError> {
+        self.commit_owned(owner, insert, chunks).await?;
         Ok(insert.id)
     }
 
+    #[boxed]
     async fn reserve(&self, place: Insertion) -> Result<Ballot, OperationError> {
         let random = self.coordinator().environment().random_below(u64::MAX);
         let no_room = || AppendError::Invalid("its place is not between two versions".to_owned());
