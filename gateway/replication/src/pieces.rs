@@ -278,12 +278,12 @@ impl KeyTask<'_> {
     }
 
     #[boxed]
-    async fn send_piece(
-        &self,
+    async fn send_piece<'a>(
+        &'a self,
         version: &Arc<ObjectVersion>,
         (units, upload): (&Units, UploadId),
         piece: Range<u16>,
-        room: Room<'_>,
+        room: Room<'a>,
     ) -> Result<(), ReplicationError> {
         let size = units.bytes(&piece);
         let payload = match units.chunks {

@@ -189,12 +189,12 @@ impl KeyTask<'_> {
 
     /// The inner error is a break, after which the store has answered again.
     #[boxed]
-    async fn send_part(
-        &self,
+    async fn send_part<'a>(
+        &'a self,
         version: &Arc<ObjectVersion>,
         upload: &str,
         (number, range): (usize, Range<u64>),
-        room: Room<'_>,
+        room: Room<'a>,
     ) -> Result<(usize, Result<String, ReplicationError>), ReplicationError> {
         let (store, there) = (self.link.store(), self.link.at(self.key(), None));
         let body = self.verified(version, range).await?;
