@@ -30,7 +30,6 @@ pub(crate) enum Step<'a> {
 }
 
 impl Sites {
-    #[boxed]
     pub(crate) async fn prepare<'a>(&self, change: Change<'a>) -> Result<Step<'a>, SiteError> {
         let (name, digest) = (change.name, change.facts.leader.map_or(0, |it| it.digest));
         let bucket = bucket_of(name).map(|_| bucket_name(name)).transpose()?;
@@ -96,7 +95,6 @@ impl Sites {
         })
     }
 
-    #[boxed]
     pub(crate) async fn commit(
         &self,
         pair: &Pair,
