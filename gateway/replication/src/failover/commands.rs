@@ -208,7 +208,7 @@ impl Replicator {
         }
         let named = named_peer(bucket, request);
         if let Some(named) = named.as_ref().filter(|it| peer_of(bucket) != Some(it)) {
-            self.remote(bucket, &named).await?;
+            self.remote(bucket, named).await?;
         }
         // Repeating a promotion must not bring back a link that the operator has removed since.
         let known = peer_of(bucket).filter(|_| bucket.is_demoted());
