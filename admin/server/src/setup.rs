@@ -64,7 +64,7 @@ pub(crate) async fn apply(
             name: &caller.audit_name(),
             address: caller.client.origin.address,
         };
-        report.failures = store.apply(&plan, author).await;
+        report.failures = store.apply(&plan, &author).await;
     }
     Ok(report)
 }

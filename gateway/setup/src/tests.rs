@@ -72,7 +72,7 @@ async fn try_apply(store: &Store, text: &str, options: PlanOptions) -> (SetupRep
         name: "test",
         address: None,
     };
-    (plan.report(), store.apply(&plan, author).await)
+    (plan.report(), store.apply(&plan, &author).await)
 }
 
 /// Applies a file, and returns its changes in words.

@@ -123,7 +123,7 @@ async fn pass(store: &Store, file: &LoadedSetup) -> Result<(), Setback> {
         name: &path,
         address: None,
     };
-    let failures = store.apply(&plan, author).await;
+    let failures = store.apply(&plan, &author).await;
     if !failures.is_empty() {
         return Err(Setback::Failures(file.explain(&failures)));
     }

@@ -88,7 +88,7 @@ impl Store {
 
     /// Carries a plan out, unless it has mistakes, and returns what has failed. Every gateway then enforces the new rights.
     #[boxed]
-    pub async fn apply(&self, plan: &Plan, author: Author<'_>) -> Vec<Remark> {
+    pub async fn apply(&self, plan: &Plan, author: &Author<'_>) -> Vec<Remark> {
         use Kind::{Bucket, Group, Key, KmsKey, Policy, Quota, Remote, Role, Target, Tier, User};
         if !plan.mistakes.is_empty() {
             return plan.mistakes.clone();
@@ -149,7 +149,7 @@ impl Step {
 struct Run<'a> {
     store: &'a Store,
     plan: &'a Plan,
-    author: Author<'a>,
+    author: &'a Author<'a>,
     outages: AtomicUsize,
 }
 
