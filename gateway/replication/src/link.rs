@@ -207,7 +207,6 @@ impl Link {
     }
 
     /// Rules that cannot be read excuse nothing.
-    #[boxed]
     async fn lifecycle(&self) -> Result<&Lifecycle, RemoteError> {
         let read = || async {
             let setting = self
