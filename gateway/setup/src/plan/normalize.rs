@@ -1,6 +1,6 @@
 //! Checks one item with the rules of the service that keeps it, and brings it into the form that an export has.
 
-use crate::bucket::{BucketSetup, Settings};
+use crate::bucket::{BucketSetting, BucketSetup, Settings};
 use crate::definition;
 use crate::error::{At as _, remark, under};
 use crate::item::{DEFAULT_SESSION_S, Fields, Item, Kind, fields, is_webhook, typed};
@@ -245,7 +245,7 @@ fn bucket_name(name: &str) -> Result<(), Remark> {
 fn read_bucket(
     item: &Item,
     given: &Fields,
-) -> Result<(Settings, Vec<(&'static str, Remark)>), Remark> {
+) -> Result<(Settings, Vec<(BucketSetting, Remark)>), Remark> {
     check_account(&item.account).at(&[])?;
     bucket_name(&item.name)?;
     let wanted: BucketSetup = typed(given)?;
@@ -253,8 +253,7 @@ fn read_bucket(
     if !(1..=SHARDS_MAX).contains(&settings.shards) {
         return Err(remark(&["shards"], format!("give 1 to {SHARDS_MAX}")));
     }
-    let mistakes = mistakes.into_iter().map(|(it, why)| (it.name(), why));
-    Ok((settings, mistakes.collect()))
+    Ok((settings, mistakes))
 }
 
 fn bucket(
@@ -266,7 +265,8 @@ fn bucket(
     let (settings, wrong) = read_bucket(item, merged).map_err(|it| vec![it])?;
     let mut goal = fields(&settings.describe());
     let mut mistakes = Vec::new();
-    for (field, mistake) in wrong {
+    for (setting, mistake) in wrong {
+        let field = setting.name();
         match before.and_then(|it| it.get(field)) {
             Some(stored) if merged.get(field) == Some(stored) => {
                 goal.insert(field.to_owned(), stored.clone());
