@@ -101,6 +101,10 @@ async fn list(client: &AdminClient, bucket: &str, discard: bool) -> Result<Vec<E
 }
 
 /// An object that cannot be read gets an error, and does not stop the others.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "these files are an operator's and no server's"
+)]
 async fn fetch_all(
     client: &AdminClient,
     bucket: &str,
@@ -117,13 +121,12 @@ async fn fetch_all(
         entry.change.error = fetch(client, bucket, &entry.change, &folder.join(&name)).await?;
         entry.file = entry.change.error.is_none().then_some(name);
     }
-    let (path, index) = (
-        folder.join("unsent.json"),
-        json!({ "bucket": bucket, "changes": entries }),
-    );
-    // A repeated command finds nothing after `--discard`, and must not replace the list of what was saved.
-    if entries.is_empty() && path.exists() {
-        return Ok(());
+    let index = json!({ "bucket": bucket, "changes": entries });
+    // After `--discard`, an earlier list is all that names the keys of its files.
+    let (mut path, mut number) = (folder.join("unsent.json"), 1_u32);
+    while path.exists() {
+        number += 1;
+        path = folder.join(format!("unsent-{number}.json"));
     }
     let saved = File::create(&path).and_then(|mut file| {
         writeln!(file, "{index:#}")?;
@@ -134,6 +137,10 @@ async fn fetch_all(
 }
 
 /// Returns why the object cannot be read, if so. The file gets its name only once it is complete.
+#[allow(
+    clippy::disallowed_methods,
+    reason = "these files are an operator's and no server's"
+)]
 async fn fetch(
     client: &AdminClient,
     bucket: &str,
