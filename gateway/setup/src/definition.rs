@@ -1,7 +1,7 @@
 //! Targets, remotes and tiers, to and from their stored forms. No conversion skips a field, so a new one must be named here.
 
 use crate::error::{At as _, remark};
-use crate::item::{Fields, Item, Kind, typed};
+use crate::item::{Fields, Item, Kind, is_webhook, typed};
 use crate::model::{Remote, Target, Tier};
 use crate::values::{Secret, Size};
 use ringfort_admin_api::replication::RemoteDefinition;
@@ -59,7 +59,12 @@ pub(crate) fn normalize(item: &Item, fields: &Fields) -> Result<Fields, Remark> 
             let target: Target = typed(fields)?;
             let format = target.format;
             let stored = StoredTarget(target.stored()?);
-            check(name, &stored)?;
+            let mut complete = StoredTarget(stored.0.clone());
+            if fields.get("url").is_some_and(is_webhook) {
+                // The service draws one for a webhook that has none.
+                (complete.0.signing_secret).get_or_insert_with(|| "x".repeat(32));
+            }
+            check(name, &complete)?;
             // The service chooses the format of a new target that names none.
             let shown = Target::of(stored.0, accounts);
             crate::item::fields(&Target { format, ..shown })

@@ -39,10 +39,16 @@ impl TryFrom<String> for Size {
 
 impl From<Size> for String {
     fn from(Size(bytes): Size) -> Self {
-        let units = [(40, "TiB"), (30, "GiB"), (20, "MiB"), (10, "KiB")];
-        let mut exact = units.into_iter();
-        match exact.find(|(bits, _)| bytes > 0 && bytes.trailing_zeros() >= *bits) {
-            Some((bits, unit)) => format!("{}{unit}", bytes >> bits),
+        let mut units = [("T", 4), ("G", 3), ("M", 2), ("K", 1)]
+            .into_iter()
+            .flat_map(|(letter, power)| {
+                [
+                    (1024_u64.pow(power), letter, "iB"),
+                    (1000_u64.pow(power), letter, "B"),
+                ]
+            });
+        match units.find(|(unit, ..)| bytes > 0 && bytes.is_multiple_of(*unit)) {
+            Some((unit, letter, ending)) => format!("{}{letter}{ending}", bytes / unit),
             None => bytes.to_string(),
         }
     }

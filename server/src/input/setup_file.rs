@@ -49,9 +49,17 @@ impl LoadedSetup {
             },
         )?;
         let file = SetupFile::parse(&yaml, &sources).map_err(|error| {
-            let line = yaml.lines().nth(error.line.saturating_sub(1));
-            let cause = line.and_then(text::pasting_mistake);
-            let why = cause.unwrap_or(&error.message);
+            let mut why = harmless(&error.message);
+            // The parser may notice a wrong character only in the next line.
+            let mut near = yaml
+                .lines()
+                .zip(1_usize..)
+                .filter(|(_, it)| (*it..=it + 1).contains(&error.line));
+            if let Some((cause, line)) =
+                near.find_map(|(it, line)| Some((text::pasting_mistake(it)?, line)))
+            {
+                why += &format!(". See line {line}: {cause}");
+            }
             Failure::usage(format!("{}, line {}: {why}", path.display(), error.line))
         })?;
         let path = path.to_owned();
@@ -81,8 +89,7 @@ impl LoadedSetup {
         let mut located = Vec::from_iter(shown.map(|it| (self.file.line_of(it), &it.message)));
         located.sort_by_key(|(line, _)| *line);
         let mut lines = Vec::from_iter(located.into_iter().map(|(line, message)| {
-            // Names in the file may hold anything.
-            let message = message.replace(char::is_control, "\u{fffd}");
+            let message = harmless(message);
             match line {
                 Some(line) => format!("{}, line {line}: {message}", self.path.display()),
                 None => message,
@@ -93,6 +100,11 @@ impl LoadedSetup {
         }
         lines.join("\n")
     }
+}
+
+/// A message that a terminal or a log may get. The names in a file can hold any character.
+fn harmless(message: &str) -> String {
+    message.replace(char::is_control, "\u{fffd}")
 }
 
 struct Surroundings<'a> {

@@ -2,7 +2,9 @@
 
 use super::FileError;
 use saphyr_parser::{Event, Parser, ScalarStyle, StrInput, Tag};
+use serde::de::IgnoredAny;
 use serde_json::Value;
+use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 const DEPTH_MAX: usize = 32;
@@ -27,8 +29,9 @@ pub(super) enum Content {
 impl Node {
     /// Reads one document, which follows so many lines of a larger text.
     pub(super) fn parse(text: &str, lines_before: usize) -> Result<Self, FileError> {
+        let text = join_surrogates(text);
         let mut builder = Builder {
-            parser: Parser::new_from_str(text),
+            parser: Parser::new_from_str(&text),
             lines_before,
             anchors: BTreeMap::new(),
             aliased_bytes: 0,
@@ -259,6 +262,29 @@ impl<'a> Builder<'a> {
         }
         Ok(Content::Map(members))
     }
+}
+
+/// JSON may escape a character as two halves, such as `\ud83d\ude00`. YAML reads all other JSON.
+fn join_surrogates(text: &str) -> Cow<'_, str> {
+    const PAIR_BYTES: usize = 12;
+    if !text.contains("\\u") || serde_json::from_str::<IgnoredAny>(text).is_err() {
+        return Cow::Borrowed(text);
+    }
+    let (mut joined, mut rest) = (String::new(), text);
+    while let Some(at) = rest.find('\\') {
+        joined.push_str(&rest[..at]);
+        rest = &rest[at..];
+        let pair = rest.get(..PAIR_BYTES).filter(|it| it.is_ascii());
+        let pair = pair.and_then(|it| serde_json::from_str::<char>(&format!("\"{it}\"")).ok());
+        // In JSON, an ASCII character follows every backslash.
+        let (escape, after) = rest.split_at(if pair.is_some() { PAIR_BYTES } else { 2 });
+        match pair {
+            Some(character) => joined.push(character),
+            None => joined.push_str(escape),
+        }
+        rest = after;
+    }
+    Cow::Owned(joined + rest)
 }
 
 fn is_text_tag(tag: &Tag) -> bool {

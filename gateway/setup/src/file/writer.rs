@@ -4,6 +4,7 @@ use crate::model::Setup;
 use crate::values::{is_empty, ordered};
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use ringfort_admin_api::figures::parse_bytes;
 use ringfort_catalog::ROOT_ACCOUNT;
 use ringfort_kms::SecretKey;
 use serde_json::{Map, Value, json};
@@ -94,7 +95,7 @@ fn scalar(text: &str) -> String {
         && !KEYWORDS.iter().any(|it| it.eq_ignore_ascii_case(text));
     let is_number =
         text.len() <= DIGITS_MAX && text.parse::<u64>().is_ok_and(|it| it.to_string() == text);
-    let is_size = text.starts_with(|c: char| c.is_ascii_digit()) && text.ends_with("iB");
+    let is_size = text.ends_with('B') && parse_bytes(text).is_some();
     let is_plain = is_word || is_number || is_size || matches!(text, "true" | "false");
     if is_plain && text.chars().all(is_safe) && !text.ends_with(':') {
         return text.to_owned();

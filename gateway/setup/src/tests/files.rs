@@ -72,6 +72,12 @@ fn secrets_are_left_out_or_sealed_for_their_place() {
 }
 
 #[test]
+fn every_escape_of_json_is_read() {
+    let json = r#"{"keys": {"key": {"secret": "\ud83d\ude00 \\ud83d\\ude00 \u00fc\u00fc\/"}}}"#;
+    assert_eq!(secret_of(&parse(json).setup, "key"), r"😀 \ud83d\ude00 üü/");
+}
+
+#[test]
 fn anchors_share_settings() {
     let text = "x-usual: &usual {versioning: enabled, shards: 2}\nbuckets:\n  one: *usual\n  two:\n    <<: *usual\n    shards: 4\n";
     let same =
