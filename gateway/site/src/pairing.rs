@@ -22,7 +22,7 @@ const INVITATION_PREFIX: &str = "ringfort-site-";
 const EXCLUSIONS_MAX: usize = 100;
 /// A date that is further ahead comes from a wrong clock.
 const CLOCK_ERROR_MS: u64 = 60_000;
-const PAIRED: &str = "this site is paired already: `ringfort site remove` ends that";
+const PAIRED: &str = "the site that is to follow is paired already: check that it is the right one, and run `ringfort site remove` there";
 
 impl Sites {
     /// This site's part in a pair.
