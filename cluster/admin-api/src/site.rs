@@ -5,6 +5,9 @@ use crate::endpoints;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
+/// The remote that leads to the paired site. It is offered to no account.
+pub const SITE_REMOTE: &str = "peer-site";
+
 endpoints! {
     /// Shows whether this site leads or follows another, and what differs.
     pub GetSite: GET "/admin/v1/site",

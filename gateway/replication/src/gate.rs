@@ -7,8 +7,7 @@ use ringfort_catalog::Bucket;
 use ringfort_s3::replication::ReplicationDestination;
 use std::sync::Arc;
 
-/// The remote that leads to the paired site. It is offered to no account.
-pub const SITE_REMOTE: &str = "peer-site";
+pub use ringfort_admin_api::site::SITE_REMOTE;
 
 /// What a link to the paired site waits for.
 pub trait Gate: Send + Sync {

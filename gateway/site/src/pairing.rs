@@ -9,9 +9,7 @@ use futures_util::FutureExt as _;
 use ringfort_admin_api::site::{
     AddSite, InviteSite, SiteInfo, SiteInvitation, SiteOptions, SiteRole, SiteStatus,
 };
-use ringfort_catalog::{
-    AllowedAccounts, CatalogError, Definition as _, DefinitionError, DefinitionKind as _,
-};
+use ringfort_catalog::{AllowedAccounts, CatalogError, Definition as _, DefinitionKind as _};
 use ringfort_kms::SecretKey;
 use ringfort_replication::{SITE_REMOTE, StoredRemote};
 use ringfort_ring::level;
@@ -271,23 +269,26 @@ impl Sites {
         if let Some(stopped) = self.update_pairing(stop).await? {
             self.fence(&stopped).await?;
         }
-        let (buckets, mut releases) = (self.catalog.list_buckets().await?, Vec::new());
-        for bucket in &buckets {
-            releases.push(self.release(&bucket.name).boxed());
+        // The remote goes first: through it, a bucket could learn a new role at any time. One may be doing so, hence the second pass.
+        let remotes = self.replicator.definitions();
+        if let Some(head) = remotes.get(SITE_REMOTE).await? {
+            remotes.swap(&head, None).await?;
         }
-        run_all(releases)
-            .await
-            .into_iter()
-            .collect::<Result<(), _>>()?;
-        match self.replicator.remove_definition(SITE_REMOTE).await {
-            Ok(()) | Err(DefinitionError::NotFound(..)) => {}
-            Err(error) => return Err(error.into()),
-        }
+        self.release_all().await?;
+        self.release_all().await?;
         self.store_ledger(None).await?;
         self.update_pairing(|slot| {
             *slot = None;
             Ok(())
         })
         .await
+    }
+
+    async fn release_all(&self) -> Result<(), SiteError> {
+        let (buckets, mut releases) = (self.catalog.list_buckets().await?, Vec::new());
+        for bucket in &buckets {
+            releases.push(self.release(&bucket.name).boxed());
+        }
+        run_all(releases).await.into_iter().collect()
     }
 }

@@ -248,7 +248,7 @@ impl Sites {
                 Ok(Pair { secret, pairing })
             }
             (Some(_), _) => Err(SiteError::invalid(
-                "a change of the pairing was interrupted: repeat that command",
+                "a change of the pairing was interrupted: repeat `ringfort site add`, `site invite` or `site remove`",
             )),
             (None, _) => Err(SiteError::invalid(UNPAIRED)),
         }

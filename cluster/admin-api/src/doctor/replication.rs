@@ -6,6 +6,7 @@ use crate::figures::{moment, quoted, span};
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::{CopyEvidence, LAG_MAX_MS, LinkInfo, LinkProblem, LinkState};
+use crate::site::SITE_REMOTE;
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
 const UNRECORDED: &str = "checks of copies are recorded only from feature level 4 on";
@@ -26,7 +27,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         findings.extend(
             problems(status, link)
                 .into_iter()
-                .map(|it| describe(link, it)),
+                .map(|it| super::site::with_cause(status, link, it, describe(link, it))),
         );
     }
     let mut evidence = status.bucket_replication.iter().flat_map(|it| &it.evidence);
@@ -114,6 +115,13 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
             INCOMPLETE,
             format!("Run `ringfort replication repair {names}`. It creates the bucket, enables versioning and copies what is missing; `ringfort replication status {bucket} --wait` waits for that."),
         ),
+        LinkProblem::Failing if link.remote == SITE_REMOTE => finding(
+            "replication-failing",
+            format!("The replication of {about} is failing: {error}."),
+            LATE,
+            format!("Run `ringfort site sync`, and remove the cause that it names. Then run `ringfort replication status {bucket} --wait`."),
+        )
+        .passing(),
         LinkProblem::Failing => finding(
             "replication-failing",
             format!("The replication of {about} is failing: {error}."),

@@ -5,7 +5,8 @@ use crate::claim::{Claim, ClaimKind};
 use crate::figures::span;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
-use crate::site::{DifferenceKind, SiteInfo, SiteRole};
+use crate::replication::{LinkInfo, LinkProblem};
+use crate::site::{DifferenceKind, SITE_REMOTE, SiteInfo, SiteRole};
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
 const ABOUT: &str = "the site";
@@ -27,6 +28,22 @@ pub(super) fn claims(status: &ClusterStatus) -> Vec<Claim> {
     let paired = status.site.iter().filter(|it| it.role != SiteRole::Invited);
     let paired = paired.map(|site| claim(site, judge(status, site)));
     unread.chain(paired).collect()
+}
+
+/// Links to the other site wait for its identities, so they fail for as long as the pairing does.
+pub(super) fn with_cause(
+    status: &ClusterStatus,
+    link: &LinkInfo,
+    problem: LinkProblem,
+    finding: Finding,
+) -> Finding {
+    let waits = link.remote == SITE_REMOTE
+        && matches!(problem, LinkProblem::Failing | LinkProblem::Unchecked);
+    match status.site.as_ref().filter(|_| waits) {
+        Some(site) if site.is_rolled_back => finding.caused_by("site-rolled-back", ABOUT),
+        Some(_) => finding.caused_by("site-failing", ABOUT),
+        None => finding,
+    }
 }
 
 /// A cluster that has just started could not have made the comparison that is late.
@@ -87,7 +104,7 @@ impl SiteInfo {
                 problem(
                     "site-failing",
                     ABOUT,
-                    format!("The other site does not follow: {}.", why.trim_end_matches('.')),
+                    format!("Identities and settings do not arrive: {}.", why.trim_end_matches('.')),
                     "Remove that cause, then run `ringfort site sync`. If the other site was rebuilt, repeat `ringfort site add` with its consent.",
                 )
                 .risking("Revocations do not arrive there, and later objects wait for them.")
