@@ -298,10 +298,19 @@ impl Replicator {
         events: &[KeyEvent],
         holder: &LeaseHolder,
     ) -> Result<Step, Interrupted> {
-        let bucket = self.catalog.bucket_fresh(&name.bucket).await?;
-        match bucket.filter(|it| origin.is_none_or(|old| old.reference.id == it.reference.id)) {
-            Some(bucket) => self.run_link(&bucket, name, events, holder).await,
-            None => Ok(Step::Done),
+        loop {
+            let bucket = self.catalog.bucket_fresh(&name.bucket).await?;
+            let Some(bucket) =
+                bucket.filter(|it| origin.is_none_or(|old| old.reference.id == it.reference.id))
+            else {
+                return Ok(Step::Done);
+            };
+            let outcome = self.run_link(&bucket, name, events, holder).await;
+            // A fence interrupts the run, and writers wait for the next one. So it begins without a pause.
+            let has_failed = matches!(outcome, Err(Interrupted::Failed(_)));
+            if !has_failed || !self.catalog.has_changed(&bucket).await? {
+                return outcome;
+            }
         }
     }
 }
