@@ -158,7 +158,8 @@ impl Link {
                 task.compare_current(history, listed.last()).await?
             };
             if kind.is_some_and(DifferenceKind::is_fault)
-                && task.is_expired_there(history, listed).await?
+                && (task.is_expired_there(history, listed).await?
+                    || task.is_given_up(history).await?)
             {
                 kind = None;
             }

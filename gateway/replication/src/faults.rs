@@ -282,7 +282,7 @@ impl KeyTask<'_> {
             Some(head) if self.is_skipped(head) => None,
             Some(head) if self.delivery(head).is_none() => Some(FaultKind::Unsent),
             _ if is_lost && !is_foreign => None,
-            None if self.has_accepted(newest).await? => None,
+            None if self.is_given_up(history).await? => None,
             _ if listed.is_empty() => faults.is_empty().then_some(FaultKind::Unsent),
             _ => Some(FaultKind::Different),
         };

@@ -366,13 +366,19 @@ impl KeyTask<'_> {
         Ok(true)
     }
 
-    /// Whether an operator has let the destination keep another version than this one.
-    pub(crate) async fn has_accepted(
-        &self,
-        version: &HistoryEntry,
-    ) -> Result<bool, ReplicationError> {
+    /// Whether an operator has let a store that is no Ringfort do without the key's newest version.
+    pub(crate) async fn is_given_up(&self, history: &KeyHistory) -> Result<bool, ReplicationError> {
+        let Some(newest) = history.versions.last().filter(|_| !self.link.is_exact()) else {
+            return Ok(false);
+        };
         let top = self.cursor().await?.top;
-        Ok(top.is_some_and(|it| it.is_accepted && it.through >= version.position))
+        Ok(
+            top.is_some_and(|it| it.is_accepted && it.through >= newest.position)
+                || self
+                    .head(newest)
+                    .await?
+                    .is_some_and(|it| self.is_skipped(&it)),
+        )
     }
 
     /// The key's versions there, oldest first.
