@@ -166,7 +166,8 @@ impl Notifier {
             return Err(error);
         }
         let mut subscriptions = found.subscriptions;
-        subscriptions.sort_by(|one, other| one.bucket.cmp(&other.bucket));
+        // A removed bucket comes before its successor, which waits for it. So a target shows the cause as its error.
+        subscriptions.sort_by_key(|it| (it.bucket.clone(), !it.is_removed));
         let mut uses = BTreeMap::<String, Vec<TargetUse>>::new();
         for status in subscriptions {
             if let Some((SUBSCRIPTION_KIND, target)) = status.name.split_once('/') {
