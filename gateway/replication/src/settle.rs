@@ -21,7 +21,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_remote::RemoteError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_wire::task::boxed;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU32, Ordering};
 use std::time::Duration;
 use tokio::sync::OnceCell;
 use tokio::time::{Instant, sleep, sleep_until};
@@ -29,6 +29,8 @@ use tokio::time::{Instant, sleep, sleep_until};
 const ATTEMPTS_MAX: usize = 3;
 /// A key is slow once the run has finished no key for this long. Its own age would say so of all keys of a busy run.
 const PATIENCE: Duration = Duration::from_secs(2);
+/// Keys that share a slow line or a slow disk all end late, and cancelling them would only add to its load.
+const PATIENCE_PER_KEY: Duration = Duration::from_millis(50);
 /// How much longer a slow key may wait for a store that is no Ringfort, where a cancelled write may land late.
 const GRACE: Duration = Duration::from_secs(3);
 /// Before the log's first batch.
@@ -52,6 +54,8 @@ pub(crate) struct LinkRun<'a> {
     cursor: OnceCell<(u64, FeedPosition)>,
     /// When it last finished a key.
     advanced: Mutex<Instant>,
+    /// How many keys it is sending.
+    sending: AtomicU32,
     /// Whether a write had an unknown outcome.
     pub(crate) has_doubt: AtomicBool,
 }
@@ -70,6 +74,7 @@ impl<'a> LinkRun<'a> {
             transfers,
             cursor: OnceCell::new(),
             advanced: Mutex::new(Instant::now()),
+            sending: AtomicU32::new(0),
             has_doubt: AtomicBool::new(false),
         }
     }
@@ -220,12 +225,14 @@ impl LinkRun<'_> {
         let is_slow = AtomicBool::new(false);
         let mut brief = KeyTask::new(task.link, task.work);
         brief.mode = Mode::Brief(&is_slow);
+        self.sending.fetch_add(1, Ordering::Relaxed);
         let outcome = tokio::select! {
             biased;
             outcome = brief.attempt(&self.has_doubt) => outcome,
             // Every step for a key is safe to repeat, so it is safe to cancel.
             () = self.lose_patience(&is_slow) => Ok(Some(ReplicationError::Deferred)),
         };
+        self.sending.fetch_sub(1, Ordering::Relaxed);
         task.sending = brief.sending;
         if !is_slow.load(Ordering::Relaxed) && !matches!(outcome, Ok(Some(_))) {
             *self.advanced.lock() = Instant::now();
@@ -234,14 +241,14 @@ impl LinkRun<'_> {
     }
 
     async fn lose_patience(&self, is_slow: &AtomicBool) {
-        let mut since = Instant::now();
+        let began = Instant::now();
         loop {
-            sleep_until(since + PATIENCE).await;
-            let advanced = *self.advanced.lock();
-            if advanced <= since {
+            let patience = PATIENCE + PATIENCE_PER_KEY * self.sending.load(Ordering::Relaxed);
+            let end = began.max(*self.advanced.lock()) + patience;
+            if end <= Instant::now() {
                 break;
             }
-            since = advanced;
+            sleep_until(end.min(Instant::now() + PATIENCE)).await;
         }
         is_slow.store(true, Ordering::Relaxed);
         if !self.link.is_exact() {
