@@ -48,22 +48,17 @@ def test_a_user_finds_only_what_it_may_read(cluster, filled):
     made = iam.create_access_key(UserName=filled)["AccessKey"]
     keys = Keys(made["AccessKeyId"], made["SecretAccessKey"])
     token = f"{keys.access_key}:{keys.secret_key}"
-    try:
-        assert find(cluster, filled, token=token) == (1, [])
-        assert find(cluster, f"{filled}/secret/", token=token) == (0, ["secret/d.jpg"])
-        assert find(cluster, f"{filled}/secret/", "--tag", "colour", token=token) == (1, [])
-        assert find(cluster, f"{filled}/open/", "--tag", "colour", token=token) == (1, ["open/a.jpg", "open/b.jpg"])
+    assert find(cluster, filled, token=token) == (1, [])
+    assert find(cluster, f"{filled}/secret/", token=token) == (0, ["secret/d.jpg"])
+    assert find(cluster, f"{filled}/secret/", "--tag", "colour", token=token) == (1, [])
+    assert find(cluster, f"{filled}/open/", "--tag", "colour", token=token) == (1, ["open/a.jpg", "open/b.jpg"])
 
-        def ask_for_metadata(request, **_):
-            request.url += "&metadata=true"
+    def ask_for_metadata(request, **_):
+        request.url += "&metadata=true"
 
-        user, bodies = s3_client(cluster.endpoints[0], keys), []
-        user.meta.events.register("before-sign.s3", ask_for_metadata)
-        user.meta.events.register("after-call.s3", lambda http_response, **_: bodies.append(http_response.text))
-        user.list_objects_v2(Bucket=filled, Prefix="open/")
-        assert re.findall("<UserTags>(.*?)<", bodies[0]) == ["colour=red", "colour=rose"]
-        assert re.findall("<X-Amz-Meta-Made-By>(.*?)<", bodies[0]) == ["blue"]
-    finally:
-        iam.delete_access_key(UserName=filled, AccessKeyId=keys.access_key)
-        iam.delete_user_policy(UserName=filled, PolicyName="own")
-        iam.delete_user(UserName=filled)
+    user, bodies = s3_client(cluster.endpoints[0], keys), []
+    user.meta.events.register("before-sign.s3", ask_for_metadata)
+    user.meta.events.register("after-call.s3", lambda http_response, **_: bodies.append(http_response.text))
+    user.list_objects_v2(Bucket=filled, Prefix="open/")
+    assert re.findall("<UserTags>(.*?)<", bodies[0]) == ["colour=red", "colour=rose"]
+    assert re.findall("<X-Amz-Meta-Made-By>(.*?)<", bodies[0]) == ["blue"]

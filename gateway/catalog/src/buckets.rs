@@ -15,7 +15,7 @@ use super::sharing::Sharing;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
-use ringfort_ring::level::{self, Level};
+use ringfort_ring::level::{self, Level, LevelTooLow};
 use ringfort_s3::lifecycle::Lifecycle;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::notification::Notifications;
@@ -155,6 +155,17 @@ impl Catalog {
         .await
     }
 
+    /// Refuses a name that AWS reserves while older releases may run: they would overlook its bucket.
+    ///
+    /// # Errors
+    /// The cluster's feature level is too low, or not known yet.
+    pub fn check_name_level(&self, name: &BucketName) -> Result<(), LevelTooLow> {
+        match name.is_reserved_by_aws() {
+            true => level::require("a bucket name that AWS reserves", Level(4), self.level()),
+            false => Ok(()),
+        }
+    }
+
     /// Creates a bucket with the settings that `configure` gives it, in one write.
     pub(super) async fn insert_bucket(
         &self,
@@ -162,10 +173,7 @@ impl Catalog {
         owner: &str,
         configure: impl Fn(BucketRecord) -> BucketRecord,
     ) -> Result<CreateOutcome, CatalogError> {
-        // Older releases take such a bucket's register for none.
-        if name.is_reserved_by_aws() {
-            level::require("a bucket name that AWS reserves", Level(4), self.level())?;
-        }
+        self.check_name_level(name)?;
         let register = bucket_register::register_name(name);
         for _ in 0..ATTEMPTS_MAX {
             let found = self.settled_bucket(name).await?;

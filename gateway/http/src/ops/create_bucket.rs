@@ -101,6 +101,7 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
     }
     request.require_tags(&asked.bucket_tags)?;
     let catalog = request.gateway.catalog();
+    catalog.check_name_level(name).map_err(S3Error::from)?;
     let sharing = request.new_sharing().await?;
     let lock = asked.locks_bucket.then(BucketLock::default);
     if lock.is_some() {
