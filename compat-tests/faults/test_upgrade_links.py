@@ -5,7 +5,7 @@ import os
 import pytest
 from harness.imports import histories, unequal, version_differences
 from harness.made import made_bytes
-from harness.release import binary_of, long_unless_built
+from harness.release import binary_of
 from harness.sites import add_remote
 from harness.store import Store
 
@@ -47,7 +47,6 @@ def exchange(sites, stage):
         assert s3.get_object_tagging(**BUCKET, Key=f"old/{number}")["TagSet"] == [{"Key": "stage", "Value": stage}]
 
 
-@long_unless_built(LAST_RELEASE)
 def test_links_keep_working_while_the_sites_are_upgraded_in_turn(tmp_path):
     if "RINGFORT_BIN" not in os.environ:
         pytest.skip("needs processes of its own")
