@@ -38,7 +38,9 @@ class LongLine:
         self.connections.add(ends)
         pipes = [asyncio.create_task(it) for it in (*self.pipe(client_in, store, count), *self.pipe(store_in, client, lambda _: None))]
         try:
-            await asyncio.wait(pipes[1::2], return_when=asyncio.FIRST_COMPLETED)
+            # The end of the line cancels it, which asyncio's server would log as an error.
+            with suppress(asyncio.CancelledError):
+                await asyncio.wait(pipes[1::2], return_when=asyncio.FIRST_COMPLETED)
         finally:
             self.connections.discard(ends)
             for it in pipes:
