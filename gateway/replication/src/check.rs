@@ -123,6 +123,8 @@ impl Replicator {
             for link in &surveyed {
                 self.check_link(link).await?;
             }
+            // So that the second site knows as much as the operator who has waited here.
+            self.ask_partners(&self.bucket(bucket).await?).await;
             self.links_of(bucket).await?
         } else {
             surveyed.into_iter().map(|it| it.info).collect()

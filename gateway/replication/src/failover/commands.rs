@@ -51,7 +51,7 @@ pub(super) fn is_meant(bucket: &Bucket, request: &RoleChange) -> bool {
     both.is_none_or(|(peer, named)| peer.remote == named.remote)
 }
 
-fn has_rule(bucket: &Bucket, destination: &ReplicationDestination) -> bool {
+pub(super) fn has_rule(bucket: &Bucket, destination: &ReplicationDestination) -> bool {
     let mut rules = bucket.settings.replication.iter();
     rules.any(|it| it.rules_to(destination).next().is_some())
 }

@@ -3,6 +3,7 @@
 //! Any key that may write replicas can send a [`Report`], so no report changes a role. An [`Answer`] does: it comes from a remote that
 //! the operator has defined, and carries a MAC under the secret of that remote's key.
 
+use super::commands::{has_rule, peer_of};
 use super::record::Coverage;
 use super::run_all;
 use crate::capability::Capability;
@@ -177,11 +178,11 @@ impl Replicator {
 
     /// Exchanges roles with the bucket's peer and destinations. Returns the peer's bucket, if it has answered.
     #[boxed]
-    pub(super) async fn ask_partners(&self, bucket: &Arc<Bucket>) -> Option<BucketId> {
+    pub(crate) async fn ask_partners(&self, bucket: &Arc<Bucket>) -> Option<BucketId> {
         if bucket.role_state() == Some(RoleState::Retired) {
             return None;
         }
-        let peer = bucket.role.as_ref().and_then(|it| it.peer.as_ref());
+        let peer = peer_of(bucket);
         let rules = bucket.settings.replication.iter();
         let mut partners: BTreeSet<_> = rules.flat_map(|it| it.destinations()).collect();
         partners.extend(peer.filter(|_| bucket.is_demoted()));
@@ -239,7 +240,9 @@ impl Replicator {
         standing: &Standing,
     ) -> Result<(), ReplicationError> {
         let next = self.seat(bucket).learn(from, standing.term);
-        if next == bucket.role {
+        // `standby` asks a bucket before it is a partner, and decides by itself.
+        let is_partner = has_rule(bucket, from) || peer_of(bucket) == Some(from);
+        if next == bucket.role || !is_partner {
             return Ok(());
         }
         if next.is_some_and(|it| it.state == RoleState::Primary) {
