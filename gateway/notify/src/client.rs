@@ -28,15 +28,21 @@ pub struct TargetClient {
     skips_test: bool,
 }
 
+/// The dialect of a rule for a target of this format.
+#[must_use]
+pub fn dialect_of(format: MessageFormat, rule: &NotificationRule) -> Dialect {
+    match format {
+        MessageFormat::Auto => rule.dialect(),
+        MessageFormat::Aws => Dialect::Aws,
+        MessageFormat::Minio => Dialect::Minio,
+    }
+}
+
 impl TargetClient {
     /// The dialect of a rule for this target.
     #[must_use]
     pub fn dialect_of(&self, rule: &NotificationRule) -> Dialect {
-        match self.format {
-            MessageFormat::Auto => rule.dialect(),
-            MessageFormat::Aws => Dialect::Aws,
-            MessageFormat::Minio => Dialect::Minio,
-        }
+        dialect_of(self.format, rule)
     }
 
     /// Whether it gets a test event when this rule is set. Receivers that were written for MinIO know none.

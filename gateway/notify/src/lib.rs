@@ -10,7 +10,7 @@ mod manage;
 mod message;
 mod queue;
 
-pub use client::{TargetClient, WebhookClient};
+pub use client::{TargetClient, WebhookClient, dialect_of};
 pub use definition::StoredTarget;
 pub use manage::stuck_event_info;
 

@@ -196,7 +196,10 @@ async fn set(
         BucketSetting::Notifications => {
             let (rules, targets) = (&goal.notifications, catalog.definitions::<StoredTarget>());
             for name in rules.targets() {
-                check_offer(bucket, &targets.require(name).await?)?;
+                let (head, target) = targets.open(name).await?;
+                check_offer(bucket, &head)?;
+                let checked = goal.check_dialect(name, target.0.format.unwrap_or_default());
+                checked.map_err(SetupError::Refused)?;
             }
             let encoded = (!rules.rules.is_empty()).then(|| encode(rules));
             let stored = catalog.set_setting(bucket, ExtensionTag::NOTIFICATIONS, encoded);

@@ -8,8 +8,11 @@ use crate::policy::document_of;
 use crate::values::{Document, boolean};
 use ringfort_admin_api::feed::RETENTION_S_MAX;
 use ringfort_admin_api::setup::Remark;
+use ringfort_admin_api::target::MessageFormat;
 use ringfort_catalog::{Bucket, BucketPolicy, Quota, SHARD_COUNT, Sharing};
+use ringfort_notify::dialect_of;
 use ringfort_replication::SITE_REMOTE;
+use ringfort_s3::event::Dialect;
 use ringfort_s3::lifecycle::{Lifecycle, TransitionMinimumSize};
 use ringfort_s3::notification::Notifications;
 use ringfort_s3::ownership::ObjectOwnership;
@@ -291,6 +294,20 @@ impl Settings {
     pub(crate) fn kms_key(&self) -> Option<&str> {
         let default = self.table.encryption.as_ref()?.default.as_ref()?;
         default.key_id.as_deref()
+    }
+
+    /// Refuses notification rules that would select nothing in the format of their target.
+    pub(crate) fn check_dialect(&self, target: &str, format: MessageFormat) -> Result<(), String> {
+        let rules = self.notifications.rules.iter();
+        let mut plain =
+            rules.filter(|it| it.target() == target && dialect_of(format, it) == Dialect::Aws);
+        plain
+            .find_map(|it| it.needs_minio_for())
+            .map_or(Ok(()), |part| {
+                Err(format!(
+                    "{part} needs MinIO's dialect: give the target {target} `format: minio`"
+                ))
+            })
     }
 
     /// The storage classes to which its lifecycle rules move objects.

@@ -3,13 +3,14 @@
 use super::Draft;
 use crate::bucket::{BucketSetup, Settings};
 use crate::definition::allowed_accounts;
-use crate::error::{remark, under};
+use crate::error::{At as _, remark, under};
 use crate::item::{Fields, Item, Items, Kind, typed};
-use crate::model::BUILT_IN_POLICY;
+use crate::model::{BUILT_IN_POLICY, Target};
 use crate::policy::{self, Holder};
 use crate::read::{principal_key, principal_of};
 use crate::values::Document;
 use ringfort_admin_api::setup::Remark;
+use ringfort_admin_api::target::MessageFormat;
 use ringfort_catalog::{KEYS_MAX, POLICIES_MAX, ROOT_ACCOUNT, aws_policies, count_max};
 use ringfort_kms::KeyName;
 use ringfort_policy::{PrincipalName, account_id};
@@ -145,6 +146,7 @@ impl Draft<'_> {
             };
             let mut found = self.check_links(item, fields, &lookups);
             found.extend(self.check_lists(item, fields, &lookups));
+            found.extend(self.check_dialects(item, fields).err());
             let (wrong, doubtful) = self.check_policies(item, fields, &lookups);
             mistakes.extend(found.into_iter().chain(wrong).map(|it| item.locate(it)));
             notes.extend(doubtful.into_iter().map(|it| item.locate(it)));
@@ -182,6 +184,21 @@ impl Draft<'_> {
             Some(remark(&[field, &link.name], why))
         });
         mistakes.collect()
+    }
+
+    fn check_dialects(&self, item: &Item, fields: &Fields) -> Result<(), Remark> {
+        if !self.has_changed(item, "notifications") {
+            return Ok(());
+        }
+        let (settings, _) = Settings::read((&item.account, &item.name), &typed(fields)?);
+        for name in settings.notifications.targets() {
+            if let Some(target) = self.goal.get(&Item::new(Kind::Target, "", name)) {
+                let format = typed::<Target>(target)?.format;
+                let checked = settings.check_dialect(name, format.unwrap_or(MessageFormat::Auto));
+                checked.at(&["notifications"])?;
+            }
+        }
+        Ok(())
     }
 
     /// The accounts of a definition, and the buckets of a key.

@@ -118,6 +118,7 @@ users: {{ann: }}
 buckets: {{locked: {{versioning: enabled, object_lock: true}}}}
 accounts: {{acme: {{buckets: {{theirs: }}}}}}"
     );
+    let wildcard = "{QueueArn: 'arn:aws:sqs:::hook', Events: 's3:ObjectCreated:*', Filter: {Key: {FilterRules: {Name: suffix, Value: '*.jpg'}}}}";
     let principal = "{Effect: Allow, Action: 's3:*', Resource: 'arn:aws:s3:::new/*', Principal: {AWS: 'arn:aws:iam::root:user/bob'}}";
     #[rustfmt::skip]
     let cases = [
@@ -133,6 +134,7 @@ accounts: {{acme: {{buckets: {{theirs: }}}}}}"
         ("buckets: {locked: {shards: 4}}".into(), "cannot change"),
         ("buckets: {new: {encryption: 'aws:kms:k'}}".into(), "no KMS key k"),
         ("buckets: {new: {replication: far/copy}}".into(), "no remote far"),
+        (format!("{HOOK}\nbuckets: {{new: {{notifications: [{wildcard}]}}}}"), "format: minio"),
         ("buckets: {new: {acl: public-read}}".into(), "ownership"),
         ("buckets: {new: {policy: public, public_access_block: {BlockPublicPolicy: true}}}".into(), "refuses"),
         (format!("buckets: {{new: {{policy: {{Statement: {principal}}}}}}}"), "bob"),
