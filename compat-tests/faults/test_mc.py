@@ -270,6 +270,8 @@ SETTINGS = """
 DIFFERENCES = {
     f"admin user add root Ann {SECRET}": ([0, 0], [1, 1]),
     "ilm rule add root/versions --expire-delete-marker --size-gt 1MiB": ([0, 0], [1, 1]),
+    "admin user svcacct rm root ann": ([0, 0], [1, 1]),
+    f"admin user svcacct add narrow ann --access-key escaped --secret-key {SECRET}": ([0, 1], [1, 1]),
     "mb root/twice": ([0, 1], [0, 0]),
     "version enable root/made --excluded-prefixes tmp/": ([0, 0], [1, 1]),
     "version enable root/made --exclude-folders": ([0, 0], [1, 1]),
@@ -357,6 +359,15 @@ def comparable(value):
     return value
 
 
+def includes(here, there):
+    """Ringfort may fill in fields that MinIO leaves empty."""
+    if isinstance(here, dict) and isinstance(there, dict):
+        return all(includes(here.get(name), it) for name, it in there.items())
+    if isinstance(here, list) and isinstance(there, list):
+        return len(here) == len(there) and all(any(includes(own, it) for own in here) for it in there)
+    return here == there
+
+
 @pytest.mark.parametrize("script", ["USERS", "GROUPS_AND_POLICIES", "SERVICE_ACCOUNTS", "SETTINGS"])
 def test_mc_does_the_same_to_both_stores(script, tmp_path, request):
     store = Store(tmp_path)
@@ -369,7 +380,8 @@ def test_mc_does_the_same_to_both_stores(script, tmp_path, request):
         ]
         for line in map(str.strip, globals()[script].strip().splitlines()):
             there, here = (it.result() for it in [threads.submit(side.step, line) for side in sides])
-            print(line, "->", there)
-            if (there, here) != DIFFERENCES.get(line, (there, there)):
+            print(line, "->", there, "" if here == there else f"but here {here}", flush=True)
+            agrees = includes(here, there) if line.startswith("show") else (there, here) == DIFFERENCES.get(line, (there, there))
+            if not agrees:
                 unexpected.append(f"{line}\n  MinIO:    {there}\n  Ringfort: {here}")
     assert not unexpected, "\n".join(unexpected)

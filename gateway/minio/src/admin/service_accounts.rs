@@ -403,7 +403,10 @@ pub(super) async fn list_by_user(call: &mut Call) -> AdminResult {
         return Err(AdminError::invalid("There is no such type of list"));
     }
     if call.parameter("all") == "true" {
-        call.require(&["iam:ListUsers"], &call.arn("*"), &call.context)?;
+        if !call.may("iam:ListUsers", &call.arn("*"), &call.context) {
+            // After exactly these words, `mc` asks for the caller's own keys instead.
+            return Err(AdminError::denied("Access Denied."));
+        }
         let mut users = call.catalog.identities(call.account(), KIND).await?;
         users.retain(|user| call.require_on(&[LIST], user, KIND).is_ok());
         parents.extend(users.into_iter().map(|it| Parent::User(Box::new(it))));
