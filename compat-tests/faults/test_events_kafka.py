@@ -118,7 +118,7 @@ def test_batches_shrink_to_the_limit_of_the_topic(sender, kafka):
 
 
 def test_a_quota_slows_delivery_and_repeats_nothing(sender, kafka):
-    kafka.configure("users", USER, "producer_byte_rate=5000")
+    kafka.configure("users", USER, "producer_byte_rate=2000")
     try:
         sender.write_backlog()
         sender.write()
