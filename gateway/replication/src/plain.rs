@@ -314,7 +314,11 @@ impl KeyTask<'_> {
     /// is gone here, it is deleted there again.
     #[boxed]
     async fn delete_again(&self) -> Result<(), ReplicationError> {
-        let listed = self.listed_there().await?;
+        let listed = match self.listed_there().await {
+            // The store takes no such key, so it has no copy.
+            Err(RemoteError::Refused { status: 400, .. }) => return Ok(()),
+            listed => listed?,
+        };
         let Some(marker) = listed.iter().rposition(|it| it.is_delete_marker) else {
             return Ok(());
         };
