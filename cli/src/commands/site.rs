@@ -11,8 +11,9 @@ use crate::secrets;
 use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::site::{
-    AddSite, DeleteSite, DifferenceKind, ExistingItems, GetSite, InviteSite, PostSiteInvitation,
-    PostSiteSync, PutSite, SiteDifference, SiteInfo, SiteOptions, SiteRole, SiteStatus, SyncSite,
+    AddSite, DeleteSite, ExistingItems, GetSite, InviteSite, PostSiteInvitation, PostSiteSync,
+    PutSite, SiteDifference, SiteDifferenceKind, SiteInfo, SiteOptions, SiteRole, SiteStatus,
+    SyncSite,
 };
 use ringfort_wire::task::boxed;
 use std::path::PathBuf;
@@ -298,11 +299,11 @@ fn describe(site: &SiteInfo) -> Vec<String> {
 
 fn row(difference: &SiteDifference) -> Vec<String> {
     let what = match difference.kind {
-        DifferenceKind::Conflict => "the follower has something else under this name",
-        DifferenceKind::Changed => "changed at the follower",
-        DifferenceKind::Refused => &difference.detail,
-        DifferenceKind::Closed => "closed at the follower",
-        DifferenceKind::Own => "only at the follower",
+        SiteDifferenceKind::Conflict => "the follower has something else under this name",
+        SiteDifferenceKind::Changed => "changed at the follower",
+        SiteDifferenceKind::Refused => &difference.detail,
+        SiteDifferenceKind::Closed => "closed at the follower",
+        SiteDifferenceKind::Own => "only at the follower",
     };
     vec![
         printable(&difference.name).into_owned(),

@@ -149,7 +149,7 @@ pub struct SiteInfo {
 /// Why the follower differs. Its layout is on disk.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "kebab-case")]
-pub enum DifferenceKind {
+pub enum SiteDifferenceKind {
     /// The follower has something else under this name, which must stay.
     Conflict,
     /// It was changed at the follower, perhaps while that site still led.
@@ -162,7 +162,7 @@ pub enum DifferenceKind {
     Own,
 }
 
-impl DifferenceKind {
+impl SiteDifferenceKind {
     /// Whether clients would miss something at the follower.
     #[must_use]
     pub const fn is_problem(self) -> bool {
@@ -174,7 +174,7 @@ impl DifferenceKind {
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, ToSchema)]
 pub struct SiteDifference {
     /// Why it differs.
-    pub kind: DifferenceKind,
+    pub kind: SiteDifferenceKind,
     /// Such as `key/ID`, `identity/ACCOUNT/user/NAME`, `account/NAME`, `bucket/NAME` or `settings/BUCKET`.
     pub name: String,
     /// The reason for a refusal; otherwise empty.

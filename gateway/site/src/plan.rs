@@ -4,7 +4,7 @@
 //! grant by looking at a policy, so a change at the follower stays until the leader changes the same item.
 
 use crate::inventory::{BUCKET, Entry, SETTINGS, State};
-use ringfort_admin_api::site::DifferenceKind;
+use ringfort_admin_api::site::SiteDifferenceKind;
 
 const KEY: &str = "key/";
 
@@ -31,7 +31,7 @@ pub(crate) enum Verdict {
     Ignore,
     Copy,
     Remove,
-    Differs(DifferenceKind),
+    Differs(SiteDifferenceKind),
 }
 
 pub(crate) fn judge(name: &str, facts: Facts) -> Verdict {
@@ -42,11 +42,11 @@ pub(crate) fn judge(name: &str, facts: Facts) -> Verdict {
             None | Some(State::Local) => Verdict::Ignore,
             // Its removal may have stopped halfway.
             Some(State::Closed) if facts.is_pending => Verdict::Remove,
-            Some(State::Closed) => Verdict::Differs(DifferenceKind::Closed),
+            Some(State::Closed) => Verdict::Differs(SiteDifferenceKind::Closed),
             Some(_) if facts.agreed.is_some() || facts.is_pending || facts.removes_own => {
                 Verdict::Remove
             }
-            Some(_) => Verdict::Differs(DifferenceKind::Own),
+            Some(_) => Verdict::Differs(SiteDifferenceKind::Own),
         },
     }
 }
@@ -60,16 +60,16 @@ fn judge_offered(name: &str, leader: Entry, facts: Facts) -> Verdict {
         && agreed.is_some()
         && follower.is_none_or(|it| it.state == State::Inactive && Some(it.digest) != agreed);
     if leader.state == State::Unreadable {
-        Verdict::Differs(DifferenceKind::Refused)
+        Verdict::Differs(SiteDifferenceKind::Refused)
     } else if state == Some(State::Local) {
-        Verdict::Differs(DifferenceKind::Conflict)
+        Verdict::Differs(SiteDifferenceKind::Conflict)
     } else if facts.is_pending || is_other_bucket || needs_role || state == Some(State::Unreadable)
     {
         Verdict::Copy
     } else if follower.is_some_and(|it| it.digest == leader.digest) {
         Verdict::Same(leader.digest)
     } else if !facts.overwrites && (agreed == Some(leader.digest) || is_revoked_key) {
-        Verdict::Differs(DifferenceKind::Changed)
+        Verdict::Differs(SiteDifferenceKind::Changed)
     } else {
         Verdict::Copy
     }
@@ -98,7 +98,7 @@ pub(crate) fn stage(name: &str, verdict: Verdict) -> u8 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use DifferenceKind::{Changed, Closed, Conflict, Own};
+    use SiteDifferenceKind::{Changed, Closed, Conflict, Own};
     use Verdict::{Copy, Differs, Ignore, Remove, Same};
     use ringfort_types::id::BucketId;
 

@@ -4,7 +4,7 @@ use crate::inventory::{BUCKET, Inventory, Item, SETTINGS, bucket_of, digest};
 use crate::plan::{Facts, Verdict, judge, stage};
 use crate::protocol::{Offer, Outcome};
 use crate::record::{Pair, Report};
-use ringfort_admin_api::site::{DifferenceKind, ExistingItems, SiteDifference};
+use ringfort_admin_api::site::{ExistingItems, SiteDifference, SiteDifferenceKind};
 use std::collections::{BTreeMap, BTreeSet};
 
 /// How many items one offer changes. It must be answered within a minute.
@@ -113,7 +113,7 @@ impl<'a> Work<'a> {
             Verdict::Ignore => None,
             Verdict::Differs(kind) => {
                 let detail = match kind {
-                    DifferenceKind::Refused => "the leading site cannot read it",
+                    SiteDifferenceKind::Refused => "the leading site cannot read it",
                     _ => "",
                 };
                 self.differs(difference(kind, name, detail.to_owned()));
@@ -169,16 +169,21 @@ impl<'a> Work<'a> {
             }
             Written::Closed => (
                 None,
-                Some(difference(DifferenceKind::Closed, name, String::new())),
+                Some(difference(SiteDifferenceKind::Closed, name, String::new())),
             ),
             Written::Conflict => (
                 None,
-                Some(difference(DifferenceKind::Conflict, name, String::new())),
+                Some(difference(
+                    SiteDifferenceKind::Conflict,
+                    name,
+                    String::new(),
+                )),
             ),
             // With the follower's own digest, the leader offers them again, and a switch takes nothing away from the old leader.
-            Written::Partly(digest, why) => {
-                (digest, Some(difference(DifferenceKind::Refused, name, why)))
-            }
+            Written::Partly(digest, why) => (
+                digest,
+                Some(difference(SiteDifferenceKind::Refused, name, why)),
+            ),
         };
         self.agree(name, agreed);
         if let Some(difference) = difference {
@@ -225,7 +230,7 @@ impl<'a> Work<'a> {
     fn differs(&mut self, difference: SiteDifference) {
         if matches!(
             difference.kind,
-            DifferenceKind::Conflict | DifferenceKind::Refused
+            SiteDifferenceKind::Conflict | SiteDifferenceKind::Refused
         ) && let Some(bucket) = difference.name.strip_prefix(BUCKET)
         {
             self.conflicts.insert(bucket.to_owned());
@@ -246,7 +251,7 @@ impl<'a> Work<'a> {
     }
 }
 
-fn difference(kind: DifferenceKind, name: &str, detail: String) -> SiteDifference {
+fn difference(kind: SiteDifferenceKind, name: &str, detail: String) -> SiteDifference {
     let name = name.to_owned();
     SiteDifference { kind, name, detail }
 }

@@ -6,7 +6,7 @@ use crate::figures::span;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::{LinkInfo, LinkProblem};
-use crate::site::{DifferenceKind, SITE_REMOTE, SiteInfo, SiteRole};
+use crate::site::{SITE_REMOTE, SiteDifferenceKind, SiteInfo, SiteRole};
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
 const ABOUT: &str = "the site";
@@ -135,7 +135,7 @@ impl SiteInfo {
         self.compare_every_ms.saturating_mul(2) + GRACE_MS
     }
 
-    fn names_of(&self, kind: DifferenceKind) -> Option<String> {
+    fn names_of(&self, kind: SiteDifferenceKind) -> Option<String> {
         let found = self.differences.iter().filter(|it| it.kind == kind);
         let mut names: Vec<_> = found.map(|it| it.name.as_str()).collect();
         if names.len() > NAMES_MAX {
@@ -147,27 +147,27 @@ impl SiteInfo {
 }
 
 /// The kind, its code, what has happened, and the remedy.
-const DIFFERENCES: [(DifferenceKind, &str, &str, &str); 4] = [
+const DIFFERENCES: [(SiteDifferenceKind, &str, &str, &str); 4] = [
     (
-        DifferenceKind::Conflict,
+        SiteDifferenceKind::Conflict,
         "site-conflict",
         "These do not follow, because the follower has something else under their names",
         "Save what you need from the follower's, and delete it there. Then run `ringfort site sync` at the leading site.",
     ),
     (
-        DifferenceKind::Changed,
+        SiteDifferenceKind::Changed,
         "site-changed",
         "These were changed at the follower, and the leading site lacks the change",
         "Repeat the change at the leading site, or undo it from there with `ringfort site sync --overwrite`.",
     ),
     (
-        DifferenceKind::Refused,
+        SiteDifferenceKind::Refused,
         "site-refused",
         "The follower lacks all or part of these",
         "`ringfort site status` gives the reasons. Define the missing targets, tiers or KMS keys at the follower, then run `ringfort site sync` at the leading site.",
     ),
     (
-        DifferenceKind::Closed,
+        SiteDifferenceKind::Closed,
         "site-buckets-closed",
         "The follower keeps these buckets closed, because they no longer follow but still hold objects",
         "At the follower, delete each one's bucket policy with an admin key. Then save or delete its objects, and delete it.",

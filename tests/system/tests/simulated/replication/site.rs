@@ -49,7 +49,7 @@ impl Site {
         self.gateway().sites().status().await.unwrap().site.unwrap()
     }
 
-    async fn problems(&self) -> Vec<(site::DifferenceKind, String)> {
+    async fn problems(&self) -> Vec<(site::SiteDifferenceKind, String)> {
         let differences = self.pairing().await.differences.into_iter();
         let problems = differences.filter(|it| it.kind.is_problem());
         problems.map(|it| (it.kind, it.name)).collect()
@@ -207,7 +207,7 @@ fn the_old_sites_return_undoes_no_revocation() {
         let changed = ["bucket/bucket".to_owned(), format!("key/{revoked_here}")];
         assert_eq!(
             here.problems().await,
-            changed.map(|it| (site::DifferenceKind::Changed, it))
+            changed.map(|it| (site::SiteDifferenceKind::Changed, it))
         );
     });
 }
@@ -225,7 +225,10 @@ fn a_deleted_buckets_copy_is_closed_and_never_reused() {
         }
         here.send("PUT /bucket?policy", PUBLIC).await;
         here.sync().await;
-        let conflict = (site::DifferenceKind::Conflict, "bucket/bucket".to_owned());
+        let conflict = (
+            site::SiteDifferenceKind::Conflict,
+            "bucket/bucket".to_owned(),
+        );
         assert_eq!(here.problems().await, [conflict]);
         assert_eq!(
             there.ask("GET /empty", &[], "").await.code(),
