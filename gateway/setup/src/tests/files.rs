@@ -83,7 +83,7 @@ fn anchors_share_settings() {
     let same =
         "buckets: {one: {versioning: enabled, shards: 2}, two: {versioning: enabled, shards: 4}}";
     assert_eq!(parse(text).setup, parse(same).setup);
-    let mut bomb = "x-0: &a0 [x, x, x, x, x, x, x, x]\n".to_owned();
+    let mut bomb = format!("x-0: &a0 {}\n", "x".repeat(10_000));
     for level in 1..12 {
         let items = vec![format!("*a{}", level - 1); 8].join(", ");
         bomb += &format!("x-{level}: &a{level} [{items}]\n");
@@ -117,7 +117,7 @@ fn a_mistake_names_its_line_and_no_secret() {
         ("keys:\n  key:\n    secret: {env: UNSET} # here".into(), "UNSET"),
         ("groups:\n  g:\n    groups: [g] # here".into(), "only a user"),
         ("users:\n  Ann: {}\n  ann: {} # here".into(), "same name"),
-        (format!("{statement}          Resource: '*'\n          Actoin: s3:* # here"), "Act"),
+        (format!("{statement}          Resource: '*'\n          Action: s3:*\n          Conditon: {{}} # here"), "Conditon"),
         (format!("{statement}          Action: s3:*\n          Resource:\n            - '*'\n            - nonsense # here"), ""),
         (lifecycle("      - Status: Enabled\n        Filter: {}\n        Expiraton: {Days: 1} # here\n"), "unknown"),
         (lifecycle("      - Filter: {} # here\n        Expiration: {Days: 1}\n"), "Status"),

@@ -106,6 +106,7 @@ fn a_stored_secret_goes_to_no_new_address() {
     let usual = PlanOptions::default();
     assert_eq!(changes(HOOK, "targets: {hook: {}}", &usual), [""; 0]);
     let plan = plan_for(HOOK, "targets: {hook: {url: 'http://two/'}}", &usual);
+    assert_eq!(plan.mistakes, []);
     assert!(!plan.changes[0].goal.contains_key("token"));
     assert!(!format!("{:?}", plan.report()).contains("the-token"));
 }
@@ -118,7 +119,7 @@ users: {{ann: }}
 buckets: {{locked: {{versioning: enabled, object_lock: true}}}}
 accounts: {{acme: {{buckets: {{theirs: }}}}}}"
     );
-    let wildcard = "{QueueArn: 'arn:aws:sqs:::hook', Events: 's3:ObjectCreated:*', Filter: {Key: {FilterRules: {Name: suffix, Value: '*.jpg'}}}}";
+    let wildcard = "{QueueArn: 'arn:minio:sqs::hook:webhook', Events: 's3:ObjectCreated:*', Filter: {Key: {FilterRules: {Name: suffix, Value: '*.jpg'}}}}";
     let principal = "{Effect: Allow, Action: 's3:*', Resource: 'arn:aws:s3:::new/*', Principal: {AWS: 'arn:aws:iam::root:user/bob'}}";
     #[rustfmt::skip]
     let cases = [
