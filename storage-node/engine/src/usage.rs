@@ -102,7 +102,7 @@ struct KeyUsage {
     size: Option<u64>,
     /// `None` if there are no rows for older versions.
     versions: Option<Versions>,
-    /// Removed versions whose rows may still exist.
+    /// The rows that may exist but do not count: those of removed versions, and one that is still being inserted.
     removed: Vec<Ballot>,
     uploads: BTreeSet<UploadId>,
 }
@@ -112,10 +112,12 @@ impl KeyUsage {
         let Some(Ok(state)) = row.map(|row| KeyState::decode(&row.state)) else {
             return Self::default();
         };
+        let mut removed = state.removed_versions();
+        removed.extend(state.merges().reserved);
         Self {
             size: state.head.as_ref().map(|head| head.size),
             versions: state.has_noted_versions().then(|| state.versions()),
-            removed: state.removed_versions(),
+            removed,
             uploads: state.uploads.iter().map(|upload| upload.id).collect(),
         }
     }

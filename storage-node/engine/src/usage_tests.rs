@@ -11,6 +11,7 @@ use ringfort_ring::id::Epoch;
 use ringfort_ring::register::versions::Version;
 use ringfort_types::id::{ObjectKey, OperationId};
 use ringfort_types::manifest::{BodyOwner, BodyPlace, ObjectHead, OpenUpload, PartHead};
+use ringfort_types::merge::Merges;
 use std::collections::HashMap;
 
 const PARTITION: PartitionId = PartitionId(3);
@@ -71,7 +72,7 @@ impl Model {
         }
         for ((key, id), size) in &self.versions {
             let state = self.keys.get(key);
-            if state.is_some_and(|it| it.has_noted_versions() && it.versions().counts_row(*id)) {
+            if state.is_some_and(|it| it.has_noted_versions() && it.counts_row(*id)) {
                 add(1, *size);
             }
         }
@@ -136,6 +137,10 @@ impl Model {
                         removed: random.chance(1, 2).then(|| at(1 + random.below(6))),
                     });
                 }
+                state.set_merges(&Merges {
+                    reserved: random.chance(1, 3).then(|| at(1 + random.below(6))),
+                    ..Merges::default()
+                });
                 self.keys.insert(key.clone(), state.clone());
                 (RowKey::object(BUCKET, key), state.encode())
             }
