@@ -87,6 +87,13 @@ pub(crate) struct PendingChunks {
     pub(crate) list: Option<PlacedBody>,
 }
 
+impl PendingChunks {
+    /// Whether earlier requests have stored the body in pieces, which can serve the sender's next try.
+    pub(crate) const fn is_resumable(&self) -> bool {
+        self.body.is_none() && self.list.is_some()
+    }
+}
+
 impl ObjectHandle<'_> {
     /// Applies a mutation if the condition holds. If the bucket has changed, authorizes the actor again and goes on.
     ///

@@ -33,8 +33,7 @@ impl ObjectHandle<'_> {
         if let Some(BodyOwner::Operation(id)) = owner {
             operation.id = id;
         }
-        // Pieces that earlier requests have stored can serve the sender's next try.
-        let is_resumable = chunks.body.is_none() && chunks.list.is_some();
+        let is_resumable = chunks.is_resumable();
         let committed = self.commit(&operation, &WriteCondition::None, mutation, chunks);
         let outcome = committed.await.map(|it| it.outcome);
         if let Some(owner @ BodyOwner::Upload(_)) = owner

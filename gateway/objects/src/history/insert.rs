@@ -38,7 +38,9 @@ impl ObjectHandle<'_> {
     ) -> Result<Ballot, OperationError> {
         let owner = replica.object.as_ref().map(|it| it.head.owner);
         let reserved = self.reserve(place).await;
-        if let (Err(_), Some(owner @ BodyOwner::Upload(_))) = (&reserved, owner) {
+        if let (Err(_), Some(owner @ BodyOwner::Upload(_))) = (&reserved, owner)
+            && !chunks.is_resumable()
+        {
             self.abort(owner).await;
         }
         let mut insert = Insert {

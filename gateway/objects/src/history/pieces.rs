@@ -231,7 +231,8 @@ impl ObjectHandle<'_> {
         let list = BodyList { chunks, parts };
         let placed = self.coordinator().body_place(&owner, list, upload.key());
         let placed = placed.await?;
-        let mut head = upload.head(object, placed.place().clone());
+        let body = placed.place().clone();
+        let mut head = upload.head(object, body.clone());
         (head.checksums, head.extensions) = (checksums, object.labels.clone());
         let label = upload.header.extensions.bytes(ExtensionTag::KMS_LABEL);
         head.extensions
@@ -247,7 +248,11 @@ impl ObjectHandle<'_> {
             list: Some(placed),
         };
         let position = history.commit::<OperationError>(append, chunks).await?;
-        self.free_parts(upload.id, used);
+        // Another request may have appended the version, with other pieces of this upload.
+        let stored = history.head(position).await?;
+        if stored.is_some_and(|it| it.body == body) {
+            self.free_parts(upload.id, used);
+        }
         Ok(Some(position))
     }
 

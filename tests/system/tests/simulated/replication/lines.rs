@@ -3,8 +3,9 @@
 use super::*;
 use ringfort_admin_api::replication::LinkState;
 use ringfort_catalog::DefinitionKind as _;
-use ringfort_objects::history::{ForeignVersion, PieceStatus};
+use ringfort_objects::history::{ForeignVersion, Insertion, Merge, PieceStatus};
 use ringfort_objects::{StreamSource, System};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 
@@ -158,6 +159,45 @@ fn pieces_that_are_not_the_object_never_become_visible() {
         assert!(offer().await.is_err());
         assert!(matches!(offer().await, Ok(PieceStatus::Missing(other, _)) if other != upload));
         assert_eq!(here.read("copy").await, "NoSuchKey");
+    });
+}
+
+#[test]
+fn verified_pieces_outlast_an_insertion_that_gets_no_id() {
+    on_sites(false, async |here, _| {
+        let (body, gateway) = (text(1_100_000), here.gateway());
+        here.send("PUT /bucket/key", &body).await;
+        let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+        let key = ObjectKey::parse("key").unwrap();
+        let object = gateway.objects().object(&System, &bucket, &key);
+        let mut found = object.find(None, true).await.unwrap();
+        let replica = object.describe_replica(&mut found).await.unwrap();
+        let insertion = Some(Insertion {
+            below: None,
+            above: Ballot::ZERO,
+            after: None,
+        });
+        let version = ForeignVersion {
+            id: VersionId::parse("one").unwrap(),
+            modified_ms: 0,
+            after: None,
+            merge: Some(Box::new(Merge {
+                insertion,
+                ..Merge::default()
+            })),
+        };
+        let offer = async || object.offer_pieces(&version, &replica, 1).await.unwrap();
+        let PieceStatus::Missing(upload, _) = offer().await else {
+            panic!("nothing was sent yet");
+        };
+        let bytes = [Ok(Bytes::from(body))];
+        let mut source = StreamSource(Box::pin(futures_util::stream::iter(bytes)));
+        let received = object.receive_piece(upload, 0..1, replica.size, &mut source);
+        received.await.unwrap();
+        assert_eq!(offer().await, PieceStatus::Verified);
+        let inserted = object.receive_object(&version, &replica, &mut source);
+        assert!(inserted.await.is_err());
+        assert_eq!(offer().await, PieceStatus::Verified);
     });
 }
 
