@@ -11,6 +11,7 @@ use ringfort_admin_api::failover::{
     UnsentBytes, UnsentPage,
 };
 use ringfort_admin_api::rights::Right;
+use ringfort_admin_api::site::SiteRole;
 use ringfort_replication::SITE_REMOTE;
 
 pub(crate) async fn list(
@@ -38,8 +39,15 @@ pub(crate) async fn stand_by(
 pub(crate) async fn hand_over(
     state: AdminState,
     caller: Caller,
-    PostHandover { body: request }: PostHandover,
+    PostHandover { body: mut request }: PostHandover,
 ) -> Result<Handover, ApiError> {
+    // A paired site switches to its peer. Another destination, such as a backup store, must not take a bucket over by default.
+    if is_of_site(&request)
+        && let Some(site) = state.sites.status().await?.site
+        && site.role != SiteRole::Invited
+    {
+        request.peer = Some(SITE_REMOTE.to_owned());
+    }
     let unlinked = match is_of_site(&request) {
         true => state.sites.prepare_handover().await?,
         false => 0,

@@ -73,6 +73,18 @@ pub struct SiteOptions {
     pub exclude: Vec<String>,
 }
 
+impl SiteOptions {
+    /// Whether a bucket is left out.
+    #[must_use]
+    pub fn excludes(&self, bucket: &str) -> bool {
+        let mut patterns = self.exclude.iter();
+        patterns.any(|pattern| match pattern.strip_suffix('*') {
+            Some(prefix) => bucket.starts_with(prefix),
+            None => bucket == pattern,
+        })
+    }
+}
+
 /// Pairs this site with a follower.
 #[derive(Clone, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

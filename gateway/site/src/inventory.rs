@@ -11,6 +11,7 @@ use ringfort_kms::{Fingerprint, SecretKey};
 use ringfort_replication::site_destination;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::BucketName;
+use ringfort_s3::versioning::Versioning;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
@@ -39,7 +40,7 @@ pub(crate) enum State {
     Plain,
     /// A key that is switched off.
     Inactive,
-    /// A bucket with neither a role nor a link to the other site.
+    /// A bucket with neither a role nor a link to the other site, or a copy whose versioning was suspended.
     Loose,
     /// A bucket that no longer follows.
     Closed,
@@ -288,11 +289,13 @@ impl Sites {
         let Some((bucket, access)) = self.catalog.bucket_access(&name).await? else {
             return Ok(None);
         };
+        let is_loose = (bucket.role.is_none() && !is_linked(&bucket))
+            || (bucket.is_demoted() && bucket.versioning != Versioning::Enabled);
         let state = if bucket.owner == OPERATORS_ACCOUNT || bucket.is_closed() {
             State::Local
         } else if access.is_closed {
             State::Closed
-        } else if !wants_settings && bucket.role.is_none() && !is_linked(&bucket) {
+        } else if !wants_settings && is_loose {
             State::Loose
         } else {
             State::Plain

@@ -153,6 +153,10 @@ impl Pairing {
         }
         self.is_rolled_back |= peer.peer_revision > self.revision;
         self.peer_revision = self.peer_revision.max(peer.revision);
+        if peer.is_rolled_back {
+            // It may have lost revocations, so the gate must not go by the last comparison.
+            self.sending.sent = None;
+        }
         if peer.term > self.term {
             self.term = peer.term;
             self.follow();
@@ -178,11 +182,7 @@ impl Pairing {
 
     /// Whether a bucket is left out.
     pub(crate) fn excludes(&self, bucket: &str) -> bool {
-        let mut patterns = self.options.exclude.iter();
-        patterns.any(|pattern| match pattern.strip_suffix('*') {
-            Some(prefix) => bucket.starts_with(prefix),
-            None => bucket == pattern,
-        })
+        self.options.excludes(bucket)
     }
 }
 
@@ -357,6 +357,19 @@ mod tests {
         assert!(!flows(&mut old_first, &mut second.clone()) && old_first.is_rolled_back);
         assert!(!flows(&mut first.clone(), &mut old_second) && old_second.is_rolled_back);
         assert!(flows(&mut first, &mut second));
+    }
+
+    #[test]
+    fn what_was_sent_to_a_follower_ends_with_its_rollback() {
+        let (mut first, mut second) = paired();
+        let mut old_second = second.clone();
+        first.sending.sent = Some(Sent {
+            round: 1,
+            rights_digest: [0; 32],
+            listing_digest: [0; 32],
+        });
+        assert!(flows(&mut first, &mut second) && first.sending.sent.is_some());
+        assert!(!flows(&mut first, &mut old_second) && first.sending.sent.is_none());
     }
 
     #[test]

@@ -8,7 +8,7 @@ use ringfort_admin_api::replication::LinkAction;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{
-    Bucket, BucketAccess, CatalogError, IdentityRecord, MirrorWrite, SITE_KEY_ID,
+    Bucket, BucketAccess, CatalogError, IdentityRecord, MirrorWrite, RoleState, SITE_KEY_ID,
 };
 use ringfort_coordinator::{AfterVersion, VersionQuery};
 use ringfort_replication::site_destination;
@@ -22,8 +22,8 @@ pub(crate) enum Step<'a> {
     /// There is nothing to write.
     Over(Written),
     Identity(MirrorWrite, Written),
-    /// With whether the bucket becomes a secondary, unless it has a role.
-    Bucket(MirrorWrite, Written, bool),
+    /// With the role that the bucket gets, unless it has one.
+    Bucket(MirrorWrite, Written, Option<RoleState>),
     /// Closes a bucket, and deletes it if it is empty. With whether the leader has another of that name.
     Retire(MirrorWrite, Arc<Bucket>, bool),
     Settings(&'a str, u64),
@@ -76,16 +76,26 @@ impl Sites {
                 .catalog
                 .prepare_bucket((name, None), access, shards)
                 .await?;
-            return Ok(Step::Bucket(write, Written::Created(digest), true));
+            let role = Some(RoleState::Secondary);
+            return Ok(Step::Bucket(write, Written::Created(digest), role));
         };
         let is_copy = own.origin == access.origin;
         if own.owner == access.owner && (is_copy || change.may_adopt) {
             let place = (name, Some(found.reference.id));
             let write = self.catalog.prepare_bucket(place, access, shards).await?;
+            // A copy without a role has accepted writes, which the leader may lack.
+            let role = Some(match is_copy {
+                true => RoleState::Deposed,
+                false => RoleState::Secondary,
+            });
             return Ok(match is_copy && was_followed {
                 // An old leader's bucket learns its role through its link, which also finds what it never sent.
-                true => Step::Bucket(write, Written::Copied(digest), !is_linked(&found)),
-                false => Step::Bucket(write, Written::Created(digest), true),
+                true => Step::Bucket(
+                    write,
+                    Written::Copied(digest),
+                    role.filter(|_| !is_linked(&found)),
+                ),
+                false => Step::Bucket(write, Written::Created(digest), role),
             });
         }
         // Its objects must not appear in the new bucket, under another policy or owner.
@@ -107,13 +117,17 @@ impl Sites {
                 self.catalog.commit_mirrored(write).await?;
                 written
             }
-            Step::Bucket(write, written, stands_by) => {
+            Step::Bucket(write, written, role) => {
                 self.catalog.commit_mirrored(write).await?;
-                if stands_by {
+                if let Some(role) = role {
                     let bucket = self.catalog.bucket_fresh(&bucket_name(name)?).await?;
                     let bucket = bucket.ok_or(CatalogError::Busy)?;
                     self.replicator
-                        .follow_peer(&bucket, &site_destination(&bucket))
+                        .follow_peer(
+                            &bucket,
+                            &site_destination(&bucket),
+                            role == RoleState::Deposed,
+                        )
                         .await?;
                 }
                 written

@@ -128,7 +128,23 @@ impl SiteInfo {
                 false => note(code, ABOUT, what, *remedy),
             })
         });
-        stuck.into_iter().chain(differences).collect()
+        let findings = stuck.into_iter().chain(differences);
+        findings.chain(self.unsent_buckets()).collect()
+    }
+
+    /// After a switch, the follower has led. So a bucket that only it has was never sent, or was created at the wrong site.
+    fn unsent_buckets(&self) -> Option<Finding> {
+        let differences = self.differences.iter();
+        let own = differences.filter(|it| it.kind == SiteDifferenceKind::Own);
+        let buckets = own.filter_map(|it| it.name.strip_prefix("bucket/"));
+        let unsent = buckets.filter(|it| self.term > 1 && !self.options.excludes(it));
+        let what = format!(
+            "Only the follower has these buckets, and it accepts writes to them: {}.",
+            some_of(unsent.collect())?
+        );
+        let remedy = "They follow after a switch back. Otherwise, save their objects and delete them there, or repeat `ringfort site add` with `--exclude`.";
+        let risk = "Clients of the leading site lack their objects, which have no copy.";
+        Some(problem("site-buckets-unsent", ABOUT, what, remedy).risking(risk))
     }
 
     fn grace_ms(&self) -> u64 {
@@ -137,13 +153,16 @@ impl SiteInfo {
 
     fn names_of(&self, kind: SiteDifferenceKind) -> Option<String> {
         let found = self.differences.iter().filter(|it| it.kind == kind);
-        let mut names: Vec<_> = found.map(|it| it.name.as_str()).collect();
-        if names.len() > NAMES_MAX {
-            names.truncate(NAMES_MAX);
-            names.push("and more");
-        }
-        (!names.is_empty()).then(|| names.join(", "))
+        some_of(found.map(|it| it.name.as_str()).collect())
     }
+}
+
+fn some_of(mut names: Vec<&str>) -> Option<String> {
+    if names.len() > NAMES_MAX {
+        names.truncate(NAMES_MAX);
+        names.push("and more");
+    }
+    (!names.is_empty()).then(|| names.join(", "))
 }
 
 /// The kind, its code, what has happened, and the remedy.

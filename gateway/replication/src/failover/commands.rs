@@ -85,18 +85,24 @@ impl Replicator {
         self.finish(&buckets, changes).await
     }
 
-    /// Makes a bucket without a role a secondary, without asking its peer. Any other stays as it is.
+    /// Makes a bucket without a role a secondary without asking its peer, or deposes it if it may hold unsent changes. Any other stays
+    /// as it is.
     #[boxed]
     pub async fn follow_peer(
         &self,
         bucket: &Bucket,
         peer: &ReplicationDestination,
+        may_have_unsent: bool,
     ) -> Result<(), ReplicationError> {
         if bucket.role.is_some() {
             return Ok(());
         }
         let changed = self.change_role(bucket, |seat, current| match current.role {
-            None => seat.stand_by(peer, Term::default(), has_rule(current, peer)),
+            None => seat.stand_by(
+                peer,
+                Term::default(),
+                may_have_unsent || has_rule(current, peer),
+            ),
             Some(_) => current.role.clone(),
         });
         changed.await.map(drop)

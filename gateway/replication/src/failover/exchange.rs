@@ -27,7 +27,7 @@ use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 const EXCHANGE_MAX: Duration = Duration::from_secs(10);
 /// A higher number is not believed, so no report can use up the terms.
@@ -146,6 +146,11 @@ impl Replicator {
             reached = self.ask_partners(&bucket).await;
             bucket = self.same_bucket(asked).await?;
         }
+        // A switch back need not wait for the job to find that a small bucket has sent everything.
+        if report.wants_proof && bucket.role_state() == Some(RoleState::Deposed) {
+            self.count_unsent(&bucket, Instant::now()).await?;
+            bucket = self.same_bucket(asked).await?;
+        }
         let (incarnation, now_ms) = (incarnation(&self.catalog, &bucket), self.now_ms());
         // A primary keeps the time that it had when it took over.
         let is_copy = bucket.role.is_none() || bucket.is_demoted();
@@ -157,6 +162,11 @@ impl Replicator {
                     record.heard_term = record.heard_term.max(report.term);
                 }
                 let Some(link) = link else { return };
+                // A bucket that has sent nothing, such as one from a backup, must not erase the lost primary's time.
+                let is_new = record.sender.is_some_and(|it| it.0 != report.sender);
+                if is_new && link.incarnation.is_none() && record.coverage.is_some() {
+                    return;
+                }
                 let earlier = record.sender.replace((report.sender, now_ms));
                 let is_same_sender = earlier.is_some_and(|it| it.0 == report.sender);
                 // A link that looks at every key again names no time, but what had arrived is still here.

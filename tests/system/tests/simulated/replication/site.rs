@@ -4,6 +4,7 @@ use super::*;
 use ringfort_admin_api::failover::RoleChange;
 use ringfort_admin_api::site::{self, AddSite, InviteSite, SiteInfo, SiteOptions, SiteRole};
 use ringfort_catalog::{NewKey, Role};
+use ringfort_s3::versioning::Versioning;
 
 const ROUTE: &str = "/_ringfort/site";
 const PUBLIC: &str = r#"{"Version":"2012-10-17","Statement":{"Effect":"Allow","Principal":"*","Action":"s3:GetObject","Resource":"arn:aws:s3:::bucket/*"}}"#;
@@ -209,6 +210,47 @@ fn the_old_sites_return_undoes_no_revocation() {
             here.problems().await,
             changed.map(|it| (site::SiteDifferenceKind::Changed, it))
         );
+    });
+}
+
+#[test]
+fn writes_to_an_old_leaders_buckets_without_a_link_are_reported() {
+    on_pair(async |here, there| {
+        here.sync().await;
+        here.wire.cut();
+        here.send("DELETE /bucket?replication", "").await;
+        here.send("PUT /bucket/lost", "unsent").await;
+        here.send("PUT /later", "").await;
+        there.gateway().sites().promote().await.unwrap();
+        let all = RoleChange {
+            all: true,
+            ..RoleChange::default()
+        };
+        there.replicator().promote(&all).await.unwrap();
+        there.sync().await;
+        here.wire.mend();
+        let is_counted = async || {
+            let role = here.replicator().roles().await.unwrap().pop();
+            let unsent = role.and_then(|it| it.unsent);
+            unsent.is_some_and(|it| it.changes == 1)
+        };
+        eventually("the count", is_counted).await;
+        let findings = there.pairing().await.findings();
+        assert!(findings.iter().any(|it| it.code == "site-buckets-unsent"));
+    });
+}
+
+#[test]
+fn a_copy_gets_its_versioning_back() {
+    on_pair(async |here, there| {
+        let suspended =
+            "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>";
+        here.send("PUT /later", "").await;
+        here.sync().await;
+        there.send("PUT /later?versioning", suspended).await;
+        here.sync().await;
+        let copy = there.gateway().catalog().require_bucket("later").await;
+        assert_eq!(copy.unwrap().versioning, Versioning::Enabled);
     });
 }
 
