@@ -81,7 +81,12 @@ impl Catalog {
                 }
                 (record.created_ms, record.extensions) = (known.created_ms, known.extensions);
                 // No decision depends on the notes, so a set-up does not declare them.
-                let notes = record.terms().ok().and_then(|it| it.notes);
+                let old = record.terms().unwrap_or_default();
+                let mut notes = old.notes;
+                if let Some(notes) = notes.as_mut().filter(|_| old.policy != terms.policy) {
+                    // MinIO's clients would go on showing a limit that the key no longer has.
+                    notes.source = None;
+                }
                 record.set_terms(&KeyTerms {
                     notes,
                     ..terms.clone()

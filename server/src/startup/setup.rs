@@ -6,6 +6,7 @@ use crate::failure::Failure;
 use crate::input::setup_file::LoadedSetup;
 use crate::secrets;
 use crate::settings::gateway::GatewayFlags;
+use ringfort_admin_api::setup::Remark;
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report;
 use ringfort_setup::{Author, PlanOptions, Store};
@@ -79,7 +80,8 @@ async fn until_applied(
     verdict: watch::Sender<Option<Failure>>,
 ) {
     let (mut pause, mut failed_passes, mut last) = (FIRST_PAUSE, 0, String::new());
-    while let Err(setback) = pass(&store, &file).await {
+    let mut failures = Vec::new();
+    while let Err(setback) = pass(&store, &file, &mut failures).await {
         let why = match setback {
             Setback::Unreadable(why) => why,
             Setback::Mistakes { why, is_store_new } => {
@@ -107,10 +109,15 @@ async fn until_applied(
     verdict.send_replace(None);
 }
 
+/// `failures`: those of the last run, if any. Only they are repeated, because a webhook can be down for days.
 #[boxed]
-async fn pass(store: &Store, file: &LoadedSetup) -> Result<(), Setback> {
+async fn pass(
+    store: &Store,
+    file: &LoadedSetup,
+    failures: &mut Vec<Remark>,
+) -> Result<(), Setback> {
     let plan = store.plan(file.setup(), PlanOptions::default()).await;
-    let plan = plan.map_err(|error| Setback::Unreadable(error.to_string()))?;
+    let mut plan = plan.map_err(|error| Setback::Unreadable(error.to_string()))?;
     if !plan.mistakes.is_empty() {
         let buckets = store.catalog.list_buckets().await;
         return Err(Setback::Mistakes {
@@ -123,9 +130,12 @@ async fn pass(store: &Store, file: &LoadedSetup) -> Result<(), Setback> {
         name: &path,
         address: None,
     };
-    let failures = store.apply(&plan, &author).await;
     if !failures.is_empty() {
-        return Err(Setback::Failures(file.explain(&failures)));
+        plan.keep_only(failures);
+    }
+    *failures = store.apply(&plan, &author).await;
+    if !failures.is_empty() {
+        return Err(Setback::Failures(file.explain(failures)));
     }
     for note in file.explain(&plan.notes).lines() {
         tracing::info!("{note}");

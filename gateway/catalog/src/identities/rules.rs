@@ -25,6 +25,9 @@ pub(super) const VERSIONS_MAX: usize = 5;
 pub const POLICIES_MAX: usize = 1_500;
 /// The longest name of a policy.
 pub const POLICY_NAME_BYTES_MAX: usize = 128;
+/// The inline policy that denies everything to a user or a group that `mc` has disabled. Unlike switching keys off, this covers future
+/// keys, and leaves each service account its own status.
+pub const DISABLED_POLICY: &str = "minio-disabled";
 const DESCRIPTION_BYTES_MAX: usize = 1_000;
 const TAGS_MAX: usize = 50;
 const PATH_BYTES_MAX: usize = 512;

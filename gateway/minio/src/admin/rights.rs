@@ -6,6 +6,7 @@ use super::call::Call;
 use super::policies::{linked, shown};
 use crate::identities::{DISABLED_GROUP_SID, INLINE_POLICY, PATH_PREFIX};
 use crate::policy::{INITIATOR_SID, Listings, Translation, document, initiator_denials};
+use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use ringfort_catalog::{
     CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights,
 };
@@ -13,9 +14,6 @@ use ringfort_wire::task::boxed;
 use serde_json::Value;
 use std::collections::BTreeMap;
 
-/// Denies a disabled user or group everything. Unlike switching keys off, this covers future keys, and leaves each service account
-/// its own status.
-const DISABLED_POLICY: &str = "minio-disabled";
 const ROUNDS_MAX: usize = 8;
 
 pub(super) fn is_enabled(identity: &Identity) -> bool {

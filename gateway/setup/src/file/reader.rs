@@ -2,7 +2,7 @@
 
 use super::tree::{Content, Node};
 use super::{FileError, Sources};
-use crate::item::secret_context;
+use crate::item::{Kind, secret_context};
 use crate::values::boolean;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
@@ -71,6 +71,16 @@ impl<'a> Reader<'a> {
 
     fn wrong(self, why: impl Display) -> FileError {
         FileError::new(self.node.line, format!("`{}`: {why}", self.keys.1))
+    }
+
+    /// Whether the key of this member may be the end of a secret: within braces, a comma ends a value.
+    fn may_have_split_secret(self, member: &Node) -> bool {
+        let is_secret = |key: &str| {
+            let kinds = [Kind::Key, Kind::Target, Kind::Remote];
+            kinds.iter().any(|it| it.secret_fields().contains(&key))
+        };
+        let mut members = self.node.members().unwrap_or_default().iter();
+        members.any(|(key, it)| it.line == member.line && is_secret(key)) && member.is_blank()
     }
 
     /// The kind and the argument of a reference such as `{env: NAME}`.
@@ -268,7 +278,14 @@ impl<'de> MapAccess<'de> for Children<'_, (String, Node)> {
             return Ok(None);
         };
         let read = seed.deserialize(StrDeserializer::new(key));
-        read.map(Some).map_err(|error| located(error, node))
+        read.map(Some)
+            .map_err(|error| match self.parent.may_have_split_secret(node) {
+                true => FileError::new(
+                    node.line,
+                    "a key has no value: put a secret with a comma in quotes",
+                ),
+                false => located(error, node),
+            })
     }
 
     fn next_value_seed<S: DeserializeSeed<'de>>(&mut self, seed: S) -> Result<S::Value, FileError> {

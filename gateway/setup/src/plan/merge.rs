@@ -5,6 +5,7 @@ use crate::error::remark;
 use crate::item::{Fields, Item, Kind, fields, is_webhook, typed, without_defaults};
 use crate::model::{BUILT_IN_POLICY, RateLimit};
 use ringfort_catalog::aws_policies;
+use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -92,6 +93,15 @@ impl Draft<'_> {
             if let Some(value) = before.get(name) {
                 given.entry(name).or_insert_with(|| value.clone());
             }
+        }
+        // This policy is a status, which the file leaves out. Without it, a disabled user's service accounts would work again.
+        let inline = before.get("inline_policies").filter(|_| !prunes);
+        if let Some(denial) = inline.and_then(|it| it.get(DISABLED_POLICY))
+            && let Some(Value::Object(policies)) = given.get_mut("inline_policies")
+        {
+            policies
+                .entry(DISABLED_POLICY)
+                .or_insert_with(|| denial.clone());
         }
         if item.kind == Kind::Bucket {
             let default = self.options.default_ownership.name();

@@ -147,6 +147,11 @@ impl<'a> Draft<'a> {
     fn changes(&self) -> Vec<Change> {
         let claims: BTreeSet<Item> = self.goal.keys().map(Item::claim).collect();
         let declared = references::principals(&self.declared);
+        let buckets = self.goal.keys().filter(|it| it.kind == Kind::Bucket);
+        let new_buckets: BTreeMap<&str, &Item> = buckets
+            .filter(|it| !self.before.contains_key(it))
+            .map(|it| (it.name.as_str(), it))
+            .collect();
         let items: BTreeSet<&Item> = self.before.keys().chain(self.goal.keys()).collect();
         let mut changes = Vec::new();
         for item in items {
@@ -154,6 +159,7 @@ impl<'a> Draft<'a> {
             let mut fields =
                 goal.map_or_else(Vec::new, |goal| differences(item.kind, before, goal));
             fields.extend(self.rebinding(item, &declared));
+            fields.extend(self.regranting(item, &new_buckets));
             let action = match (before, goal) {
                 (None, _) => SetupAction::Create,
                 (_, None) => SetupAction::Remove,
@@ -173,6 +179,18 @@ impl<'a> Draft<'a> {
             });
         }
         changes
+    }
+
+    /// Writes a key's unchanged list again if it names a new bucket of another account: a list is bound to its buckets' owners.
+    fn regranting(&self, item: &Item, new_buckets: &BTreeMap<&str, &Item>) -> Option<FieldChange> {
+        let listed = self.declared.get(item)?.get("buckets")?.as_array()?;
+        let mut named = listed.iter().filter_map(|it| new_buckets.get(it.as_str()?));
+        let bucket = named.find(|it| it.account != item.account)?;
+        (!self.has_changed(item, "buckets")).then(|| FieldChange {
+            name: "buckets".to_owned(),
+            from: None,
+            to: Some(format!("also the new {bucket}")),
+        })
     }
 
     /// Sets an unchanged policy again if it is bound to a former holder of a name that the set-up declares.
@@ -235,6 +253,31 @@ impl Plan {
             notes: self.notes.clone(),
             ..SetupReport::default()
         }
+    }
+
+    /// Drops the changes that an earlier run with these failures has made. What somebody has revoked since then stays revoked.
+    pub fn keep_only(&mut self, failures: &[Remark]) {
+        let failed: BTreeSet<&Vec<String>> = failures.iter().map(|it| &it.path).collect();
+        // Policies that name a user or a role can be bound to it only once it exists.
+        let mut principals = self
+            .changes
+            .iter()
+            .filter(|it| matches!(it.item.kind, Kind::User | Kind::Role));
+        if principals.any(|it| failed.contains(&it.item.path())) {
+            return;
+        }
+        self.changes.retain_mut(|change| {
+            let path = change.item.path();
+            if failed.contains(&path) {
+                return true;
+            }
+            change.fields.retain(|field| {
+                let mut path = path.clone();
+                path.push(field.name.clone());
+                failed.contains(&path)
+            });
+            change.action == SetupAction::Update && !change.fields.is_empty()
+        });
     }
 
     /// The rights that its changes would need one by one.

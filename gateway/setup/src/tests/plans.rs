@@ -1,6 +1,7 @@
 //! Plans, without a store.
 
 use super::{in_words, parse, pruning};
+use crate::error::remark;
 use crate::{Plan, PlanOptions, Snapshot, plan};
 use ringfort_admin_api::rights::Right;
 
@@ -182,4 +183,32 @@ fn a_plan_needs_the_rights_of_its_single_changes() {
             .rights_to_compare(),
         []
     );
+}
+
+#[test]
+fn new_inline_policies_do_not_enable_a_disabled_user() {
+    let denial = ALLOW.replace("Allow", "Deny");
+    let store = format!("users: {{ann: {{inline_policies: {{minio-disabled: {denial}}}}}}}");
+    let file = "users: {ann: {inline_policies: {}}}";
+    assert_eq!(changes(&store, file, &PlanOptions::default()), [""; 0]);
+    assert_eq!(
+        changes(&store, file, &pruning()),
+        ["update user ann: inline_policies"]
+    );
+}
+
+#[test]
+fn a_retry_repeats_only_what_has_failed() {
+    let file = format!(
+        "{HOOK}\nkeys: {{revoked: {{role: admin, secret: 12345678}}}}\nbuckets: {{one: {{policy: download, tags: {{a: b}}}}, gone: {{tags: {{a: b}}}}}}"
+    );
+    let mut plan = plan_for("buckets: {one: }", &file, &PlanOptions::default());
+    plan.keep_only(&[
+        remark(&["targets", "hook"], "down"),
+        remark(&["accounts", "root", "buckets", "one", "tags"], "refused"),
+        remark(&["accounts", "root", "buckets", "gone", "tags"], "refused"),
+    ]);
+    let left = in_words(&plan.report());
+    assert!(left[0].starts_with("create target hook"), "{left:?}");
+    assert_eq!(left[1..], ["update bucket one: tags"]);
 }

@@ -3,8 +3,8 @@
 use super::{EVERYTHING, apply, key, parse, pruning, store, try_apply};
 use crate::item::fields;
 use crate::{BucketSetting, PlanOptions, Store, file};
-use ringfort_catalog::IdentityKind;
 use ringfort_catalog::testing::OneNode;
+use ringfort_catalog::{IdentityKind, KeyTerms};
 use ringfort_s3::settings::Setting;
 use std::collections::BTreeSet;
 
@@ -141,4 +141,33 @@ async fn ten_times_the_users_and_buckets_take_ten_times_the_requests() {
     };
     let (few, many) = (cost(10).await, cost(100).await);
     assert!(many <= 10 * few, "{few} {many}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_gets_a_listed_bucket_in_the_run_that_creates_it() {
+    let store = store(&OneNode::default());
+    let key = "keys: {reader: {role: read-only, secret: 12345678, buckets: [later]}}";
+    apply(&store, key, PlanOptions::default()).await;
+    let both = format!("{key}\naccounts: {{acme: {{users: {{ann: }}, buckets: {{later: }}}}}}");
+    apply(&store, &both, PlanOptions::default()).await;
+    assert_eq!(apply(&store, &both, PlanOptions::default()).await, [""; 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_with_another_policy_forgets_the_one_that_mc_wrote() {
+    let store = store(&OneNode::default());
+    let file = "keys: {svc: {role: admin, secret: 12345678, policy: {file: read.json}}}";
+    apply(&store, file, PlanOptions::default()).await;
+    let key = store.catalog.stored_key("svc").await.unwrap().unwrap();
+    let note = |terms: &mut KeyTerms| {
+        terms.notes.get_or_insert_default().source = Some("{}".to_owned());
+    };
+    store
+        .catalog
+        .edit_key(&key, None, None, &note)
+        .await
+        .unwrap();
+    apply(&store, "keys: {svc: {policy: {}}}", PlanOptions::default()).await;
+    let key = store.catalog.stored_key("svc").await.unwrap().unwrap();
+    assert_eq!(key.terms.notes.and_then(|it| it.source), None);
 }
