@@ -163,11 +163,11 @@ mod tests {
         let objects = Objects::new(node.catalog());
         let bucket = new_bucket(objects.catalog(), Versioning::Unversioned).await;
         for (key, colour) in [
-            ("a.jpg/b.txt", "red"),
-            ("a/1.jpg", "red"),
-            ("a/2.jpg", "blue"),
-            ("a/secret.jpg", "red"),
-            ("b.jpg", "rose"),
+            ("x.jpg/b.txt", "red"),
+            ("x/1.jpg", "red"),
+            ("x/2.jpg", "blue"),
+            ("x/secret.jpg", "red"),
+            ("xy.jpg", "rose"),
         ] {
             let mut options = PutOptions::default();
             labels::set_tags(&mut options.labels, &vec![("colour".into(), colour.into())]);
@@ -176,6 +176,8 @@ mod tests {
             put_text(object, "body", options).await.unwrap();
         }
         let mut request = SearchRequest {
+            // The test's node also lists the catalog's rows.
+            prefix: "x".into(),
             name: Some("*.jpg".into()),
             tags: vec![WantedTag {
                 key: "colour".into(),
@@ -194,6 +196,6 @@ mod tests {
             pages.push(format!("{keys:?} {} {}", page.examined, page.withheld));
             request.after = page.next;
         }
-        assert_eq!(pages, [r#"["a/1.jpg"] 2 0"#, "[] 2 1", r#"["b.jpg"] 1 0"#]);
+        assert_eq!(pages, [r#"["x/1.jpg"] 2 0"#, "[] 2 1", r#"["xy.jpg"] 1 0"#]);
     }
 }
