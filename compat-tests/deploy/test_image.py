@@ -71,6 +71,12 @@ def test_root_can_stay(engine, how):
     assert (engine.server_user(), owners(engine, "/srv")) == (0, {0})
 
 
+def test_root_without_capabilities_names_the_user_of_a_closed_folder(engine):
+    engine.run("install -d -o 10001 -g 10001 -m 700 /srv/data")
+    engine.start(options=f"--cap-drop ALL {HOST_FOLDER}")
+    engine.wait_for_log("--user 10001:10001")
+
+
 def test_only_root_needs_to_read_the_password(engine):
     engine.run("echo long-enough | install -D -m 600 /dev/stdin /srv/secrets/password")
     engine.start("server /data", "-v /srv/secrets:/run/secrets", MINIO_ROOT_USER="admin", MINIO_ROOT_PASSWORD_FILE="password")

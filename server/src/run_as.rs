@@ -114,10 +114,15 @@ fn parse_user(written: &str) -> Result<Option<User>, Failure> {
 }
 
 fn user_of_store(folder: &Path) -> Option<User> {
-    MARKERS.iter().find_map(|name| {
-        let found = folder.join(name).symlink_metadata().ok()?;
-        found.is_file().then(|| owner(&found))
-    })
+    let user_of = |name: &&str| match folder.join(name).symlink_metadata() {
+        Ok(found) => found.is_file().then(|| owner(&found)),
+        // Root without capabilities cannot look into another user's store.
+        Err(error) if error.kind() == io::ErrorKind::PermissionDenied => {
+            Some(owner(&folder.metadata().ok()?))
+        }
+        Err(_) => None,
+    };
+    MARKERS.iter().find_map(user_of)
 }
 
 fn owner(found: &std::fs::Metadata) -> User {
