@@ -202,9 +202,12 @@ impl Round<'_> {
         let mut unsent: Vec<usize> = (0..self.messages.len()).collect();
         for _ in 0..2 {
             for (places, result) in self.pass(std::mem::take(&mut unsent)).await {
-                if result.as_ref().is_err_and(|it| it.is_stale) {
+                if let Err(failure) = &result {
+                    // A leader that is cut off from its cluster does not know of its successor, and only says that replicas are missing.
                     self.producer.forget_leaders();
-                    unsent.extend(&places);
+                    if failure.is_stale {
+                        unsent.extend(&places);
+                    }
                 }
                 for place in places {
                     outcomes[place] = result.clone().map_err(|it| it.error);

@@ -22,6 +22,8 @@ const REPLICAS_TIMEOUT_MS: i32 = 7_000;
 const CORRELATION_ID: i32 = 1;
 const RECORD_FORMAT: u8 = 2;
 const ID_HEADER: &str = "id";
+/// As in DNS. Each partition gets a copy of its leader's name, so a longer one could multiply an answer's size.
+const HOST_BYTES_MAX: usize = 255;
 
 /// Kafka's code for the outcome of a request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,6 +119,9 @@ pub(super) fn read_metadata(mut answer: Answer) -> Result<Leaders, SendError> {
         let (id, host, port) = (it.0.try_get_i32()?, it.string()?, it.0.try_get_i32()?);
         let _rack = it.string()?;
         let port = u16::try_from(port).map_err(|_| malformed())?;
+        if host.len() > HOST_BYTES_MAX {
+            return Err(malformed());
+        }
         Ok((id, Server { host, port }))
     })?;
     let brokers = BTreeMap::from_iter(brokers);
@@ -331,5 +336,23 @@ mod tests {
         );
         assert!((0..whole.len()).all(|length| read(&whole[..length]).is_err()));
         assert!(read(&i32::MAX.to_be_bytes()).is_err());
+    }
+
+    #[test]
+    fn a_broker_with_an_overlong_name_is_refused() {
+        let read = |host_bytes: usize| {
+            let mut whole: Vec<u8> = Vec::new();
+            // No throttle, one broker, and its id.
+            for number in [0, 1, 7] {
+                whole.put_i32(number);
+            }
+            put_string(&mut whole, &"h".repeat(host_bytes));
+            whole.put_i32(9092);
+            // No rack, cluster, controller or topic.
+            whole.put_bytes(0, 12);
+            read_metadata(Answer(whole.into()))
+        };
+        assert!(read(HOST_BYTES_MAX).is_ok());
+        assert!(read(HOST_BYTES_MAX + 1).is_err());
     }
 }
