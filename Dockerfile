@@ -44,7 +44,7 @@ CMD ["server", "--listen", ":9000", "--admin-listen", ":9001"]
 FROM base AS standard
 COPY --from=binary --chmod=755 /ringfort /usr/bin/ringfort
 RUN --mount=source=deploy/packages/image-files.sh,target=/image-files.sh sh /image-files.sh standard /
-LABEL org.opencontainers.image.title="Ringfort" org.opencontainers.image.licenses="Apache-2.0"
+LABEL org.opencontainers.image.title="Ringfort" org.opencontainers.image.licenses="Apache-2.0 AND GPL-2.0-only"
 # The binary starts as root, takes over its empty volumes, and goes on as this user.
 ENV RINGFORT_DATA=/data RINGFORT_RUN_AS=10001:10001
 WORKDIR /data

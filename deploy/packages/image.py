@@ -90,6 +90,8 @@ def add_busybox(archive, package, arch):
         link(archive, f"usr/bin/{name}", "busybox")
     notice = package / "usr/share/doc/busybox-static/copyright"
     add(archive, "etc/busybox-copyright", notice.read_bytes())
+    # The notice only refers to this file, and the GPL asks for its whole text.
+    add(archive, "etc/busybox-license", Path("/usr/share/common-licenses/GPL-2").read_bytes())
 
 
 def layer(binary, busybox, arch):
@@ -110,7 +112,7 @@ def image_config(arch, version, revision, diff_id, is_minimal):
     labels = {
         "org.opencontainers.image.title": "Ringfort",
         "org.opencontainers.image.description": "S3-compatible, replicated object store",
-        "org.opencontainers.image.licenses": "Apache-2.0",
+        "org.opencontainers.image.licenses": "Apache-2.0" if is_minimal else "Apache-2.0 AND GPL-2.0-only",
         "org.opencontainers.image.version": version,
         "org.opencontainers.image.created": created,
         **({"org.opencontainers.image.revision": revision} if revision else {}),

@@ -1,6 +1,6 @@
 # The image, without a tag: the tag is the chart's version.
 image: ringfort
-# Where the start script gets its shell from. The image of Ringfort has neither a shell nor libraries, so this /bin/busybox must be
+# Where the start script gets its shell from. Ringfort's images have no libraries that it can rely on, so this /bin/busybox must be
 # static: the plain tag `1.36` is not.
 shellImage: busybox:1.36-musl
 imagePullSecrets: []
