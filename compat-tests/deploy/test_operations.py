@@ -100,9 +100,13 @@ def create_cluster(hosts, init, starts):
     return [hosts.start(*parse(line)) for line in starts]
 
 
-@pytest.mark.parametrize("section", [("Create a cluster on several machines", "cluster.md"), ("Three machines", "../../README.md")])
+@pytest.mark.parametrize(
+    "section",
+    [blocks("Create a cluster on several machines", "cluster.md"), blocks("Three machines", "../../README.md")],
+    ids=["guide", "readme"],
+)
 def test_a_cluster_on_several_machines(hosts, section):
-    init, *starts = blocks(*section)[0].splitlines()
+    init, *starts = section[0].splitlines()
     create_cluster(hosts, init, starts)
     for host in ("H1", "H2", "H3"):
         hosts.wait_for("H4", f"curl -fs http://{host}:9000/health/ready")
