@@ -6,6 +6,7 @@ use crate::error::ApiError;
 use axum::http::StatusCode;
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{ExportedSetup, GetSetup, PostSetup, SetupReport};
+use ringfort_admin_api::site::SiteRole;
 use ringfort_setup::{Author, PlanOptions, Setup, SetupError, Store};
 use serde_json::Value;
 
@@ -46,6 +47,14 @@ pub(crate) async fn apply(
         ApiError::invalid(format!("this release cannot read the set-up: {error}"))
     })?;
     require_all(&caller, wanted.rights_to_compare())?;
+    if request.prune {
+        let site = state.sites.status().await?.site;
+        if site.is_some_and(|it| it.role == SiteRole::Following) {
+            return Err(ApiError::invalid(
+                "this site follows another, so --prune would remove what came from there: run it at the leading site",
+            ));
+        }
+    }
     let store = store(&state);
     let plan = store.plan(&wanted, options(&caller, request.prune)).await?;
     let mut report = plan.report();

@@ -112,6 +112,30 @@ impl Catalog {
         .await
     }
 
+    /// Whether the quota of `bucket` is one that its account has set.
+    ///
+    /// # Errors
+    /// If the register cannot be read.
+    #[boxed]
+    pub async fn has_own_quota(&self, bucket: &Bucket) -> Result<bool, CatalogError> {
+        if bucket.quota.is_none() {
+            return Ok(false);
+        }
+        let found = self.settled_bucket(&bucket.name).await?;
+        let (record, quota) = (found.record.as_ref(), encode(&bucket.quota));
+        Ok(record.and_then(|it| it.extensions.bytes(OWN_QUOTA_TAG)) == Some(quota.as_slice()))
+    }
+
+    /// Records whether the quota of `bucket` is its account's or an operator's.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_bucket_quota`].
+    #[boxed]
+    pub async fn mark_own_quota(&self, bucket: &Bucket, is_own: bool) -> Result<(), CatalogError> {
+        let encoded = (is_own && !bucket.quota.is_none()).then(|| encode(&bucket.quota));
+        self.set_setting(bucket, OWN_QUOTA_TAG, encoded).await
+    }
+
     /// An account's quota, read fresh from its register.
     ///
     /// # Errors

@@ -5,6 +5,7 @@ use ringfort_catalog::Bucket;
 use ringfort_s3::names::BucketName;
 use ringfort_setup::{BucketSetting, BucketSetup, match_bucket};
 use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
 
 /// Those that are part of the bucket's access, and those that each site has for itself.
 const LEFT_OUT: [BucketSetting; 6] = [
@@ -20,6 +21,15 @@ const ENDED_IF_REFUSED: [BucketSetting; 2] =
     [BucketSetting::Lifecycle, BucketSetting::Notifications];
 const REFUSAL_CHARS_MAX: usize = 500;
 
+/// What travels.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SentSettings {
+    setup: BucketSetup,
+    /// Whether the bucket's account has set the quota, and so may change it. A set-up does not say that.
+    has_own_quota: bool,
+}
+
 impl Sites {
     pub(crate) async fn export_settings(&self, bucket: &Bucket) -> Result<String, SiteError> {
         let setup = BucketSetup {
@@ -32,7 +42,11 @@ impl Sites {
             replication: None,
             ..BucketSetup::of(bucket, &self.catalog.bucket_tags(bucket).await?)
         };
-        serde_json::to_string(&setup).map_err(|why| SiteError::Failed(why.to_string()))
+        let sent = SentSettings {
+            setup,
+            has_own_quota: self.catalog.has_own_quota(bucket).await?,
+        };
+        serde_json::to_string(&sent).map_err(|why| SiteError::Failed(why.to_string()))
     }
 
     /// Returns which settings were refused, and why. All others are set.
@@ -42,14 +56,14 @@ impl Sites {
         bucket: &BucketName,
         settings: &str,
     ) -> Result<Option<String>, SiteError> {
-        let Ok(wanted) = serde_json::from_str::<BucketSetup>(settings) else {
+        let Ok(sent) = serde_json::from_str::<SentSettings>(settings) else {
             return Ok(Some(
                 "the follower's release does not know them: upgrade it".to_owned(),
             ));
         };
         let mut followed = BucketSetting::ALL.to_vec();
         followed.retain(|it| !LEFT_OUT.contains(it));
-        let refusals = self.match_settings(bucket, &wanted, &followed).await?;
+        let refusals = self.match_settings(bucket, &sent.setup, &followed).await?;
         let mut ended = ENDED_IF_REFUSED.to_vec();
         ended.retain(|it| refusals.iter().any(|(setting, _)| setting == it));
         if !ended.is_empty()
@@ -59,6 +73,12 @@ impl Sites {
                 .pop()
         {
             return Err(SiteError::Failed(why));
+        }
+        if refusals.iter().all(|(it, _)| *it != BucketSetting::Quota) {
+            let bucket = self.catalog.require_bucket(bucket.as_str()).await?;
+            self.catalog
+                .mark_own_quota(&bucket, sent.has_own_quota)
+                .await?;
         }
         let reasons: Vec<_> = refusals.into_iter().map(|(_, why)| why).collect();
         Ok((!reasons.is_empty())

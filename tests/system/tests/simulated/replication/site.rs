@@ -2,6 +2,7 @@
 
 use super::*;
 use ringfort_admin_api::failover::RoleChange;
+use ringfort_admin_api::setup::{ApplySetup, PostSetup};
 use ringfort_admin_api::site::{self, AddSite, InviteSite, SiteInfo, SiteOptions, SiteRole};
 use ringfort_catalog::{NewKey, Role};
 use ringfort_s3::versioning::Versioning;
@@ -286,5 +287,47 @@ fn a_deleted_buckets_copy_is_closed_and_never_reused() {
         here.sync().await;
         assert_eq!(here.setting("policy").await, there.setting("policy").await);
         assert_eq!(here.problems().await, []);
+    });
+}
+
+#[test]
+fn a_quota_stays_its_accounts_or_an_operators() {
+    on_pair(async |here, there| {
+        let (leader, follower) = (here.gateway(), there.gateway());
+        let (leader, follower) = (leader.catalog(), follower.catalog());
+        let quota = ringfort_catalog::Quota {
+            bytes: Some(1 << 30),
+            objects: None,
+        };
+        for is_own in [true, false] {
+            let bucket = leader.require_bucket("bucket").await.unwrap();
+            match is_own {
+                true => leader.set_own_bucket_quota(&bucket, quota).await.unwrap(),
+                false => leader.set_bucket_quota(&bucket, quota).await.unwrap(),
+            }
+            here.sync().await;
+            let copy = follower.require_bucket("bucket").await.unwrap();
+            assert_eq!(copy.quota, quota);
+            assert_eq!(follower.has_own_quota(&copy).await.unwrap(), is_own);
+        }
+    });
+}
+
+#[test]
+fn only_the_leader_prunes() {
+    on_pair(async |here, there| {
+        let request = |prune| PostSetup {
+            body: ApplySetup {
+                setup: serde_json::json!({}),
+                prune,
+                dry_run: true,
+                agreed: None,
+            },
+        };
+        let (leader, follower) = (here.cluster.admin(0), there.cluster.admin(0));
+        leader.call(request(true)).await.unwrap();
+        follower.call(request(false)).await.unwrap();
+        let refused = follower.call(request(true)).await.unwrap_err();
+        assert!(refused.to_string().contains("at the leading site"));
     });
 }
