@@ -18,12 +18,11 @@ pub use boundary::correct_boundaries;
 use existing::Existing;
 pub(crate) use keys::expiry_ms;
 use plan::Plan;
+pub(crate) use ringfort_catalog::identity_rules::MINIO_POLICY as INLINE_POLICY;
 use ringfort_catalog::{Catalog, CatalogError};
 use std::collections::BTreeSet;
 
 pub(crate) const PATH_PREFIX: &str = "/minio/";
-/// The inline policy for what MinIO did without a policy.
-pub(crate) const INLINE_POLICY: &str = "minio";
 /// Marks the statement in it that stands for a group's being disabled.
 pub(crate) const DISABLED_GROUP_SID: &str = "DisabledGroup";
 

@@ -28,6 +28,10 @@ pub const POLICY_NAME_BYTES_MAX: usize = 128;
 /// The inline policy that denies everything to a user or a group that `mc` has disabled. Unlike switching keys off, this covers future
 /// keys, and leaves each service account its own status.
 pub const DISABLED_POLICY: &str = "minio-disabled";
+/// The inline policy for what MinIO does without a policy.
+pub const MINIO_POLICY: &str = "minio";
+/// How the names of the policies begin that keep imported users out of the buckets that were not MinIO's.
+pub const BOUNDARY_POLICY: &str = "minio-other-buckets";
 const DESCRIPTION_BYTES_MAX: usize = 1_000;
 const TAGS_MAX: usize = 50;
 const PATH_BYTES_MAX: usize = 512;

@@ -11,7 +11,7 @@ use ringfort_policy::{Context, POLICY_BYTES_MAX, Policy, Request, Verdict};
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
 
-pub(crate) const NAME: &str = "minio-other-buckets";
+pub(crate) const NAME: &str = ringfort_catalog::identity_rules::BOUNDARY_POLICY;
 /// The elements with which it names the buckets that it denies, or those that it does not.
 pub(super) const ONLY: &str = "Resource";
 pub(super) const ALL_BUT: &str = "NotResource";

@@ -5,7 +5,7 @@ use crate::error::remark;
 use crate::item::{Fields, Item, Kind, fields, is_webhook, typed, without_defaults};
 use crate::model::{BUILT_IN_POLICY, RateLimit};
 use ringfort_catalog::aws_policies;
-use ringfort_catalog::identity_rules::DISABLED_POLICY;
+use ringfort_catalog::identity_rules::{BOUNDARY_POLICY, DISABLED_POLICY, MINIO_POLICY};
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -94,14 +94,8 @@ impl Draft<'_> {
                 given.entry(name).or_insert_with(|| value.clone());
             }
         }
-        // This policy is a status, which the file leaves out. Without it, a disabled user's service accounts would work again.
-        let inline = before.get("inline_policies").filter(|_| !prunes);
-        if let Some(denial) = inline.and_then(|it| it.get(DISABLED_POLICY))
-            && let Some(Value::Object(policies)) = given.get_mut("inline_policies")
-        {
-            policies
-                .entry(DISABLED_POLICY)
-                .or_insert_with(|| denial.clone());
+        if !prunes {
+            keep_denials(&mut given, before);
         }
         if item.kind == Kind::Bucket {
             let default = self.options.default_ownership.name();
@@ -159,6 +153,44 @@ impl Draft<'_> {
             };
         }
     }
+}
+
+/// Keeps the denials that `mc` and the import have set. The file's author does not know them, and does not mean to lift them.
+fn keep_denials(given: &mut Fields, before: &Fields) {
+    if let Some(Value::Object(policies)) = given.get_mut("inline_policies") {
+        for name in [DISABLED_POLICY, MINIO_POLICY] {
+            let stored = before.get("inline_policies").and_then(|it| it.get(name));
+            if let Some(denials) = stored.and_then(denials_of) {
+                policies.entry(name).or_insert(denials);
+            }
+        }
+    }
+    if let Some(Value::Array(names)) = given.get_mut("policies") {
+        let stored = before.get("policies").and_then(Value::as_array);
+        for name in stored.into_iter().flatten() {
+            let is_boundary = name
+                .as_str()
+                .is_some_and(|it| it.starts_with(BOUNDARY_POLICY));
+            if is_boundary && !names.contains(name) {
+                names.push(name.clone());
+            }
+        }
+        names.sort_by(|one, other| one.as_str().cmp(&other.as_str()));
+    }
+}
+
+/// A policy without the statements that allow something, if it has others.
+fn denials_of(policy: &Value) -> Option<Value> {
+    let denies = |statement: &Value| statement["Effect"] == "Deny";
+    let mut policy = policy.clone();
+    let has_denials = match policy.get_mut("Statement")? {
+        Value::Array(statements) => {
+            statements.retain(denies);
+            !statements.is_empty()
+        }
+        statement => denies(statement),
+    };
+    has_denials.then_some(policy)
 }
 
 /// A definition is given whole, except for these fields. Its secrets are never sent to a new recipient: the caller may not know them.

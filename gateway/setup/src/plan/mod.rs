@@ -11,7 +11,7 @@ mod references;
 use crate::error::remark;
 use crate::item::{Fields, Item, Items, Kind, add_rights, without_defaults};
 use crate::model::Setup;
-use crate::read::Snapshot;
+use crate::read::{Snapshot, principal_key, principal_of};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_admin_api::setup::{FieldChange, Remark, SetupAction, SetupChange, SetupReport};
 use ringfort_s3::ownership::ObjectOwnership;
@@ -52,6 +52,10 @@ pub(crate) struct Change {
     pub(crate) goal: Fields,
     /// Whether a removal must wait until all identities and keys of the goal exist.
     pub(crate) is_late: bool,
+    /// Its fields in the store.
+    before: Fields,
+    /// The paths of the users and roles for whose sake its unchanged policy is set again.
+    rebinds: Vec<Vec<String>>,
 }
 
 /// A plan in the making.
@@ -158,7 +162,12 @@ impl<'a> Draft<'a> {
             let (before, goal) = (self.before.get(item), self.goal.get(item));
             let mut fields =
                 goal.map_or_else(Vec::new, |goal| differences(item.kind, before, goal));
-            fields.extend(self.rebinding(item, &declared));
+            let rebinding = self.rebinding(item, &declared);
+            let rebinds = match rebinding {
+                Some(_) => self.unbound_principals(item),
+                None => Vec::new(),
+            };
+            fields.extend(rebinding);
             fields.extend(self.regranting(item, &new_buckets));
             let action = match (before, goal) {
                 (None, _) => SetupAction::Create,
@@ -176,9 +185,21 @@ impl<'a> Draft<'a> {
                 fields,
                 goal: goal.cloned().unwrap_or_default(),
                 is_late: waits && !claims.contains(&item.claim()),
+                before: before.cloned().unwrap_or_default(),
+                rebinds,
             });
         }
         changes
+    }
+
+    /// The paths of the declared users and roles that an item's policy names, but is not bound to.
+    fn unbound_principals(&self, item: &Item) -> Vec<Vec<String>> {
+        let stale = self.snapshot.stale.get(item);
+        let unbound = self.declared.keys().filter(|declared| {
+            let both = principal_of(declared).zip(stale);
+            both.is_some_and(|(principal, stale)| stale.contains(&principal_key(&principal)))
+        });
+        unbound.map(Item::path).collect()
     }
 
     /// Writes a key's unchanged list again if it names a new bucket of another account: a list is bound to its buckets' owners.
@@ -258,23 +279,25 @@ impl Plan {
     /// Drops the changes that an earlier run with these failures has made. What somebody has revoked since then stays revoked.
     pub fn keep_only(&mut self, failures: &[Remark]) {
         let failed: BTreeSet<&Vec<String>> = failures.iter().map(|it| &it.path).collect();
-        // Policies that name a user or a role can be bound to it only once it exists.
-        let mut principals = self
-            .changes
-            .iter()
-            .filter(|it| matches!(it.item.kind, Kind::User | Kind::Role));
-        if principals.any(|it| failed.contains(&it.item.path())) {
-            return;
-        }
         self.changes.retain_mut(|change| {
             let path = change.item.path();
             if failed.contains(&path) {
                 return true;
             }
-            change.fields.retain(|field| {
+            // A policy can be bound to a user or a role only once that exists.
+            let rebinds = change.rebinds.iter().any(|it| failed.contains(it));
+            change.fields.retain(|FieldChange { name, .. }| {
                 let mut path = path.clone();
-                path.push(field.name.clone());
-                failed.contains(&path)
+                path.push(name.clone());
+                let is_policy = matches!(name.as_str(), "policy" | "trust");
+                let is_left = failed.contains(&path) || rebinds && is_policy;
+                if !is_left {
+                    // A role is written whole.
+                    change.goal.remove(name);
+                    let stored = change.before.get(name).cloned();
+                    change.goal.extend(stored.map(|it| (name.clone(), it)));
+                }
+                is_left
             });
             change.action == SetupAction::Update && !change.fields.is_empty()
         });

@@ -59,6 +59,24 @@ fn names<'a>(fields: &'a Fields, field: &str) -> impl Iterator<Item = &'a str> +
     list.into_iter().flatten().filter_map(Value::as_str)
 }
 
+/// What to write instead of one of MinIO's built-in policies.
+fn instead_of_minio_policy(link: &Item) -> Option<&'static str> {
+    match (link.kind, link.name.as_str()) {
+        (Kind::Policy, "readwrite") => Some("use AmazonS3FullAccess"),
+        (Kind::Policy, "readonly") => {
+            Some("use AmazonS3ReadOnlyAccess, which also allows listings")
+        }
+        (Kind::Policy, "consoleAdmin") => Some("use AdministratorAccess"),
+        (Kind::Policy, "writeonly") => {
+            Some("declare one that allows s3:PutObject under `policies`")
+        }
+        (Kind::Policy, "diagnostics") => {
+            Some("declare an operator who is allowed admin:ReadCluster")
+        }
+        _ => None,
+    }
+}
+
 /// The name by which policies know a key without a user.
 fn user_name<'a>(item: &'a Item, fields: &'a Fields) -> Option<&'a str> {
     let name = fields.get("name").and_then(Value::as_str);
@@ -179,7 +197,12 @@ impl Draft<'_> {
                 {
                     return None;
                 }
-                (None, None) => format!("there is no {link}: declare it under `{key}`"),
+                (None, None) => match instead_of_minio_policy(&link) {
+                    Some(advice) => {
+                        format!("there is no {link}, which is one of MinIO's: {advice}")
+                    }
+                    None => format!("there is no {link}: declare it under `{key}`"),
+                },
             };
             Some(remark(&[field, &link.name], why))
         });

@@ -2,6 +2,8 @@
 
 use super::{in_words, parse, pruning};
 use crate::error::remark;
+use crate::item::{Item, Kind};
+use crate::read::{principal_key, principal_of};
 use crate::{Plan, PlanOptions, Snapshot, plan};
 use ringfort_admin_api::rights::Right;
 
@@ -125,6 +127,7 @@ accounts: {{acme: {{buckets: {{theirs: }}}}}}"
     #[rustfmt::skip]
     let cases = [
         ("users: {bob: {policies: [q]}}".to_owned(), "no policy q"),
+        ("users: {bob: {policies: [readwrite]}}".into(), "use AmazonS3FullAccess"),
         ("users: {bob: {groups: [g]}}".into(), "no group g"),
         ("users: {Ann: }".into(), "the store has the user ann"),
         ("users: {bob: {keys: {bob-key: }}}".into(), "`secret`"),
@@ -211,4 +214,47 @@ fn a_retry_repeats_only_what_has_failed() {
     let left = in_words(&plan.report());
     assert!(left[0].starts_with("create target hook"), "{left:?}");
     assert_eq!(left[1..], ["update bucket one: tags"]);
+}
+
+#[test]
+fn new_policies_keep_the_denials_of_an_import_but_not_its_rights() {
+    let (denial, usual) = (ALLOW.replace("Allow", "Deny"), PlanOptions::default());
+    let store = format!(
+        "policies: {{minio-other-buckets: {{document: {denial}}}}}
+users:
+  ann: {{policies: [minio-other-buckets], inline_policies: {{minio: {denial}}}}}
+  bob: {{inline_policies: {{minio: {ALLOW}}}}}"
+    );
+    let file = "users: {ann: {policies: [], inline_policies: {}}, bob: {inline_policies: {}}}";
+    assert_eq!(
+        changes(&store, file, &usual),
+        ["update user bob: inline_policies"]
+    );
+    let pruned = changes(&store, file, &pruning());
+    assert!(
+        pruned.contains(&"update user ann: inline_policies policies".to_owned()),
+        "{pruned:?}"
+    );
+}
+
+#[test]
+fn a_retry_for_a_user_repeats_only_the_policies_that_wait_for_it() {
+    let policy = "{Statement: {Effect: Allow, Action: 's3:*', Resource: 'arn:aws:s3:::one/*', Principal: {AWS: 'arn:aws:iam::root:user/bob'}}}";
+    let bob = Item::new(Kind::User, "root", "bob");
+    let unbound = principal_key(&principal_of(&bob).unwrap());
+    let stored = format!("{{policy: {policy}, ownership: BucketOwnerEnforced}}");
+    let snapshot = Snapshot {
+        setup: parse(&format!("buckets: {{one: {stored}}}")).setup,
+        stale: [(Item::new(Kind::Bucket, "root", "one"), [unbound].into())].into(),
+        ..Snapshot::default()
+    };
+    let file = format!(
+        "users: {{bob: }}\nkeys: {{revoked: {{role: admin, secret: 12345678}}}}\nbuckets: {{one: {stored}}}"
+    );
+    let mut plan = plan(&snapshot, &parse(&file).setup, &PlanOptions::default());
+    assert_eq!(plan.mistakes, []);
+    plan.keep_only(&[bob.locate(remark(&[], "refused"))]);
+    let mut left = in_words(&plan.report());
+    left.sort();
+    assert_eq!(left, ["create user bob:", "update bucket one: policy"]);
 }
