@@ -8,7 +8,7 @@
 //! - [`feature`]: which features it uses; [`part`]: how their workloads and checks join a run;
 //! - [`objects`]: clients that use all of a seed's features on the same objects, and their model;
 //! - [`health`]: the health report against the truth, and the faults that really lose something;
-//! - [`admin`]: the admin API of a gateway;
+//! - [`admin`]: the admin API of a gateway; `views`: its exports and searches against the truth;
 //! - [`trace`]: what happened, as a hash and, if asked for, in words;
 //! - [`clock`]: time and randomness of a process;
 //! - [`network`]: what carries requests between processes, late, or not at all; `link`: a narrow part of it;
@@ -63,4 +63,5 @@ pub mod shrink;
 pub mod stores;
 pub mod theme;
 pub mod trace;
+mod views;
 pub mod workload;

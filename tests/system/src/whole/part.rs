@@ -7,6 +7,7 @@ use super::settings::Settings;
 use crate::clients::cluster::Cluster as Clients;
 use futures_util::future::{LocalBoxFuture, join_all};
 use ringfort_gateway::config::GatewayConfig;
+use ringfort_ring::level::Level;
 use tokio::sync::watch;
 
 /// What the parts of a run share.
@@ -70,6 +71,9 @@ impl Parts {
         if !settings.features.is_empty() {
             parts.push(Box::new(super::objects::Objects::new(cluster, settings)));
             parts.extend(super::stores::parts(cluster, settings));
+            if settings.level == Level::NEWEST {
+                parts.push(Box::new(super::views::Views));
+            }
         }
         if !parts.is_empty() || settings.faults.iter().any(|it| it.is_staged()) {
             parts.push(Box::new(super::health::Health::new(
