@@ -41,13 +41,7 @@ pub(crate) async fn hand_over(
     caller: Caller,
     PostHandover { body: mut request }: PostHandover,
 ) -> Result<Handover, ApiError> {
-    // A paired site switches to its peer. Another destination, such as a backup store, must not take a bucket over by default.
-    if is_of_site(&request)
-        && let Some(site) = state.sites.status().await?.site
-        && site.role != SiteRole::Invited
-    {
-        request.peer = Some(SITE_REMOTE.to_owned());
-    }
+    name_paired_site(&state, &mut request).await?;
     let unlinked = match is_of_site(&request) {
         true => state.sites.prepare_handover().await?,
         false => 0,
@@ -80,8 +74,9 @@ pub(crate) async fn hand_over(
 pub(crate) async fn promote(
     state: AdminState,
     caller: Caller,
-    PostPromotion { body: request }: PostPromotion,
+    PostPromotion { body: mut request }: PostPromotion,
 ) -> Result<BucketRoleList, ApiError> {
+    name_paired_site(&state, &mut request).await?;
     if is_of_site(&request) {
         state.sites.promote().await?;
     }
@@ -135,6 +130,17 @@ pub(crate) async fn keep(
     let roles = state.replicator.keep_unsent(&bucket).await?;
     caller.changed("", "KeepUnsent", &bucket, "");
     Ok(BucketRoleList { roles })
+}
+
+/// A paired site switches with its peer. Its links with others, such as a backup store, must not change hands by default.
+async fn name_paired_site(state: &AdminState, request: &mut RoleChange) -> Result<(), ApiError> {
+    if is_of_site(request)
+        && let Some(site) = state.sites.status().await?.site
+        && site.role != SiteRole::Invited
+    {
+        request.peer = Some(SITE_REMOTE.to_owned());
+    }
+    Ok(())
 }
 
 /// Whether it switches a paired site as a whole, and so reverses the flow of identities and settings too.

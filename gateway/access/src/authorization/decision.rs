@@ -9,7 +9,10 @@ use super::identity::{self, GrantScope, IdentityDecision, StatementPosition};
 use ringfort_catalog::{AccessKey, Bucket, Role};
 use ringfort_policy::{Audience, Grant, Permission, Verdict};
 
-/// What the paired site may do to every bucket, whatever its policy says: a policy that follows must not stop its own bucket's copy.
+/// The remote that leads to the paired site. The admin API, which this crate does not depend on, has the same name for it.
+const SITE_REMOTE: &str = "peer-site";
+
+/// What the paired site may do to a shared bucket, whatever its policy says: a policy that follows must not stop its own bucket's copy.
 const PEER_SITE: [Permission; 8] = [
     Permission::GetBucketVersioning,
     Permission::GetBucketObjectLockConfiguration,
@@ -88,7 +91,7 @@ impl Decision {
 pub fn decide(asked: &AccessRequest<'_>) -> Decision {
     let (bucket, owner) = (asked.bucket, asked.access_list.owner);
     if asked.requester.is_some_and(AccessKey::is_of_peer_site) {
-        return match PEER_SITE.contains(&asked.permission) {
+        return match PEER_SITE.contains(&asked.permission) && is_shared_with_peer(bucket) {
             true => Decision::AllowedByKey,
             false => Decision::DeniedByKey,
         };
@@ -145,6 +148,14 @@ pub fn decide(asked: &AccessRequest<'_>) -> Decision {
     }
 }
 
+/// Whether the bucket follows the paired site, or is followed by it. A copy's role names that site, and an original has a link there.
+fn is_shared_with_peer(bucket: &Bucket) -> bool {
+    let peer = bucket.role.as_ref().and_then(|it| it.peer.as_ref());
+    let rules = bucket.settings.replication.iter();
+    let mut partners = rules.flat_map(|it| it.destinations()).chain(peer);
+    partners.any(|it| it.remote == SITE_REMOTE)
+}
+
 /// Whether this is a request about the bucket's policy, from a key that can always change it.
 fn undoes_policy(key: &AccessKey, asked: &AccessRequest<'_>) -> bool {
     let is_owners = key.owner == asked.bucket.owner
@@ -167,10 +178,11 @@ fn is_restricted(bucket: &Bucket) -> bool {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use ringfort_catalog::BucketPolicy;
     use ringfort_catalog::testing::{bucket, key};
+    use ringfort_catalog::{BucketPolicy, BucketRole, RoleState, SITE_KEY_ID, Term};
     use ringfort_policy::Policy;
     use ringfort_s3::public_access_block::PublicAccessBlock;
+    use ringfort_s3::replication::ReplicationDestination;
     use std::sync::Arc;
 
     const GET: Permission = Permission::GetObject;
@@ -198,6 +210,40 @@ mod tests {
                 granted: granted.to_vec(),
             },
         })
+    }
+
+    #[test]
+    fn the_paired_site_reaches_only_buckets_that_follow() {
+        let mut peer = key(SITE_KEY_ID, Role::ReadOnly, Some(&[]));
+        SITE_KEY_ID.clone_into(&mut peer.id);
+        for (remote, expected) in [
+            (None, false),
+            (Some("dr"), false),
+            (Some(SITE_REMOTE), true),
+        ] {
+            let mut copy = bucket("theirs", "b");
+            copy.role = remote.map(|remote| BucketRole {
+                state: RoleState::Secondary,
+                term: Term::default(),
+                peer: Some(ReplicationDestination {
+                    remote: remote.to_owned(),
+                    bucket: "theirs".to_owned(),
+                }),
+                since_ms: 0,
+            });
+            let decision = decide(&AccessRequest {
+                requester: Some(&peer),
+                permission: Permission::DeleteObjectVersion,
+                bucket: &copy,
+                policy: Verdict::Silent,
+                own: IdentityDecision::ByRole,
+                access_list: &AccessList {
+                    owner: "b",
+                    granted: Vec::new(),
+                },
+            });
+            assert_eq!(decision.is_allowed(), expected, "{remote:?}");
+        }
     }
 
     #[test]

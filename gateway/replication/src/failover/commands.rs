@@ -2,7 +2,7 @@
 
 use super::run_all;
 use crate::configure::with_rule;
-use crate::{ReplicationError, Replicator};
+use crate::{ReplicationError, Replicator, SITE_REMOTE};
 use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use ringfort_admin_api::failover::{BucketRoleInfo, RoleChange};
@@ -114,7 +114,10 @@ impl Replicator {
         &self,
         request: &RoleChange,
     ) -> Result<Vec<BucketRoleInfo>, ReplicationError> {
+        let is_of_site = request.peer.as_deref() == Some(SITE_REMOTE);
         let applies = |it: &Bucket| match it.role_state() {
+            // The role of each of the paired site's copies names that site.
+            _ if is_of_site && peer_of(it).is_none() => false,
             None => it.has_replicas,
             Some(state) => state != RoleState::Retired && is_meant(it, request),
         };
