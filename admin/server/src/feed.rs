@@ -191,12 +191,12 @@ fn subscription_info(status: SubscriptionStatus) -> SubscriptionInfo {
 fn event_info((KeyEvent { key, event }, cursor): (KeyEvent, Cursor)) -> EventInfo {
     EventInfo {
         name: event_name(&event).to_owned(),
+        sequencer: ringfort_feed::sequencer(&event),
         time_ms: event.time_ms,
         key: key.into(),
         version_id: event.version_id,
         size: event.object.as_ref().map(|it| it.size),
         etag: event.object.map(|it| it.etag),
-        sequencer: event.id.sequencer(),
         principal: event.source.principal,
         address: event.source.address,
         request_id: event.source.request_id,

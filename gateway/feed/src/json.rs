@@ -7,7 +7,7 @@ use ringfort_catalog::Bucket;
 use ringfort_s3::event::event_name;
 use ringfort_s3::form::encoded_key;
 use ringfort_s3::time::iso8601;
-use ringfort_types::event::{Cause, EventKind, KeyEvent};
+use ringfort_types::event::{Cause, Event, EventId, EventKind, KeyEvent};
 use ringfort_types::labels::storage_class;
 use ringfort_types::manifest::ObjectHead;
 use serde_json::{Map, Value, json};
@@ -18,6 +18,21 @@ const SERVICE: &str = "s3.amazonaws.com";
 const MARKER_ETAG: &str = "d41d8cd98f00b204e9800998ecf8427e";
 const DEFAULT_CONTENT_TYPE: &str = "binary/octet-stream";
 
+/// An event's `sequencer`. A creation sorts where its version does, so a version that is inserted late does not pass for the current
+/// one. Any other version has the ballot of its event.
+#[must_use]
+pub fn sequencer(event: &Event) -> String {
+    let ballot = match event.kind {
+        EventKind::Put
+        | EventKind::Post
+        | EventKind::Copy
+        | EventKind::CompleteMultipartUpload
+        | EventKind::DeleteMarkerCreated => event.id.ballot.min(event.version),
+        _ => event.id.ballot,
+    };
+    EventId { ballot, ..event.id }.sequencer()
+}
+
 /// One element of AWS's `Records`. `configuration_id` names the rule that has selected the event.
 #[must_use]
 pub fn s3_record(
@@ -26,8 +41,7 @@ pub fn s3_record(
     KeyEvent { key, event }: &KeyEvent,
     head: Option<&ObjectHead>,
 ) -> Value {
-    let mut object =
-        json!({ "key": form_encoded(key.as_str()), "sequencer": event.id.sequencer() });
+    let mut object = json!({ "key": form_encoded(key.as_str()), "sequencer": sequencer(event) });
     match (&event.object, event.kind) {
         (_, EventKind::DeleteMarkerCreated) => object["eTag"] = MARKER_ETAG.into(),
         (None, _) | (_, EventKind::Delete) => {}
@@ -133,7 +147,7 @@ pub fn minio_record(
 /// MinIO encodes slashes too, and leaves out a size of 0 and the null version's id.
 fn minio_object(KeyEvent { key, event }: &KeyEvent, head: Option<&ObjectHead>) -> Value {
     let key = form_encoded(key.as_str()).replace('/', "%2F");
-    let mut object = json!({ "key": key, "sequencer": event.id.sequencer() });
+    let mut object = json!({ "key": key, "sequencer": sequencer(event) });
     if let Some(known) = &event.object
         && event.kind != EventKind::Delete
     {
@@ -188,7 +202,7 @@ pub(crate) mod tests {
     use super::*;
     use ringfort_catalog::testing::bucket;
     use ringfort_ring::ballot::Ballot;
-    use ringfort_types::event::{Event, EventId, EventObject};
+    use ringfort_types::event::EventObject;
     use ringfort_types::id::ObjectKey;
 
     pub(crate) fn event(key: &str) -> KeyEvent {
@@ -211,6 +225,21 @@ pub(crate) mod tests {
                 source: Cause::Client.into(),
             },
         }
+    }
+
+    #[test]
+    fn a_late_version_sorts_before_the_current_one() {
+        let at = |time| {
+            let mut ballot = Ballot::ZERO;
+            ballot.time.0 = time;
+            ballot
+        };
+        let (mut current, mut late) = (event("key").event, event("key").event);
+        (current.id.ballot, current.version) = (at(2), at(2));
+        (late.id.ballot, late.version) = (at(3), at(1));
+        assert!(sequencer(&late) < sequencer(&current));
+        late.kind = EventKind::Delete;
+        assert!(sequencer(&late) > sequencer(&current));
     }
 
     #[test]

@@ -22,7 +22,7 @@ mod upkeep;
 mod watch;
 
 pub use consumer::{Consumer, Delivery};
-pub use json::{minio_record, s3_record};
+pub use json::{minio_record, s3_record, sequencer};
 pub use reader::Gap;
 pub use recorder::{OUTBOX_MAX, OutboxFull, Recorder};
 pub use search::FoundSubscriptions;

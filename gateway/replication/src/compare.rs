@@ -200,7 +200,7 @@ impl KeyTask<'_> {
         for (index, (entry, version)) in source.iter().zip(&history.versions).enumerate() {
             if present.contains(&summary(entry)) {
                 common.push(summary(entry));
-            } else if Some(entry.position.time.ms()) >= floor_ms {
+            } else if Some(entry.position.time.ms().max(entry.modified_ms)) >= floor_ms {
                 let head = self.head(version).await?;
                 let is_owed = match head.as_deref() {
                     Some(head) => !self.is_skipped(head),

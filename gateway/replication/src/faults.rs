@@ -297,7 +297,7 @@ impl KeyTask<'_> {
         is_newest: bool,
     ) -> Result<Option<Box<ObjectHead>>, ReplicationError> {
         let floor_ms = self.link.rules_of(self.key()).map(|it| it.floor_ms()).min();
-        if Some(version.position.time.ms()) < floor_ms {
+        if Some(version.position.time.ms().max(version.modified_ms)) < floor_ms {
             return Ok(None);
         }
         let head = self.head(version).await?;

@@ -269,8 +269,8 @@ impl KeyTask<'_> {
         let fails_back = self.work.reason == SyncReason::Copy && self.link.bucket.has_replicas;
         let starts_over = exchange.present.is_empty() && (self.refills() || fails_back);
         let is_wanted = match head.map(|it| (self.is_skipped(it), self.delivery(it))) {
-            // A marker does not record its delivery.
-            None => !is_gap || self.refills(),
+            // A marker does not record its delivery. Only its event shows that it was inserted below what had been sent.
+            None => !is_gap || self.refills() || (held.origin.is_some() && self.has_event(version)),
             Some((true, _)) => starts_over,
             Some((false, None)) => true,
             Some((false, Some(delivery))) => match delivery.version_id.as_deref() {
@@ -282,6 +282,13 @@ impl KeyTask<'_> {
             return Ok(false);
         }
         Ok(!is_gap || !self.link.expires_older_versions(self.key()).await?)
+    }
+
+    /// Whether the work stems from an event of this version. A queued key remembers only its first new version.
+    fn has_event(&self, version: &HistoryEntry) -> bool {
+        let changed = self.work.changed.as_ref();
+        self.work.first_new == Some(version.position)
+            || changed.is_some_and(|it| it.contains(&version.position))
     }
 
     /// Sends a version to its place among its rivals, and returns whether it has.

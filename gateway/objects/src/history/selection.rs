@@ -60,7 +60,14 @@ impl Candidate<'_> {
             }
             Some(_) => true,
         };
-        let is_recent = self.is_new || self.position.time.ms() >= rule.floor_ms();
+        // The stored id of an inserted replica has its older neighbour's time.
+        let is_recent_replica = |head: &ObjectHead| {
+            head.modified_ms >= rule.floor_ms()
+                && ReplicationState::of(&head.extensions).received.is_some()
+        };
+        let is_recent = self.is_new
+            || self.position.time.ms() >= rule.floor_ms()
+            || self.head.is_some_and(is_recent_replica);
         (is_selected && is_recent).then_some(rule)
     }
 }
