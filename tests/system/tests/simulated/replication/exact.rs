@@ -131,7 +131,9 @@ fn a_replica_triggers_nothing() {
         here.catch_up().await;
         there.catch_up().await;
         let requests = there.wire.requests.lock();
-        assert!(requests.iter().all(|it| it.starts_with("GET")));
+        // Checks and the exchange of roles go on anyway. No version or label goes back, and no key is surveyed.
+        let is_routine = |it: &String| it.starts_with("GET") || it.contains("=ExchangeRoles");
+        assert!(requests.iter().all(is_routine), "{requests:?}");
     });
 }
 

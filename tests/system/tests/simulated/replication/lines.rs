@@ -232,7 +232,12 @@ fn an_upload_to_another_store_resumes_and_is_aborted_with_its_link() {
         pass_seconds(5).await;
         assert_eq!(there.open_uploads().await, 1);
         here.act(LinkAction::Remove).await;
-        pass_seconds(30).await;
+        for _ in 0..15 {
+            if there.open_uploads().await == 0 {
+                break;
+            }
+            pass_seconds(2).await;
+        }
         assert_eq!(there.open_uploads().await, 0);
     });
 }

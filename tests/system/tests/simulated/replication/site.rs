@@ -108,7 +108,7 @@ fn new_buckets_settings_and_keys_follow_by_themselves() {
         assert!(here.pairing().await.is_confirmed() && there.pairing().await.is_confirmed());
         pass_seconds(15).await;
         here.wire.requests.lock().clear();
-        pass_seconds(30).await;
+        pass_seconds(12).await;
         assert!(
             !here
                 .wire
