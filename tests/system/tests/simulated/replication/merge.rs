@@ -1,6 +1,11 @@
 //! Clients write at the destination too, and nobody has run a command for that.
 
 use super::*;
+use ringfort_objects::System;
+use ringfort_objects::history::{ForeignVersion, Insertion, Merge};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
 
 const LOCK_HOLD: &str = "x-amz-object-lock-legal-hold";
 
@@ -84,6 +89,38 @@ fn late_versions_go_below_and_are_never_current() {
         }
         here.act(LinkAction::Remove).await;
         there.send("DELETE /bucket", "").await;
+    });
+}
+
+/// The second insertion reserves an id, and only then finds that the key has this version.
+#[test]
+fn an_abandoned_insertion_never_counts_and_takes_no_version_along() {
+    on_sites(false, async |here, _| {
+        let (current, gateway) = (here.send("PUT /bucket/key", "x").await, here.gateway());
+        let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+        let key = ObjectKey::parse("key").unwrap();
+        let history = gateway.objects().history(&bucket, &key);
+        let above = history.newest_versions(1).await.unwrap()[0].position;
+        let object = gateway.objects().object(&System, &bucket, &key);
+        let marker = |id: &str, below: Option<Ballot>| ForeignVersion {
+            id: VersionId::parse(id).unwrap(),
+            modified_ms: 0,
+            after: None,
+            merge: Some(Box::new(Merge {
+                insertion: Some(Insertion {
+                    below,
+                    above,
+                    after: below,
+                }),
+                ..Merge::default()
+            })),
+        };
+        let first = object.receive_marker(&marker("one", None)).await.unwrap();
+        let (again, next) = (marker("one", Some(first)), marker("two", Some(first)));
+        assert!(object.receive_marker(&again).await.is_err());
+        assert_eq!(here.ids("key").await, ["one", current.as_str()]);
+        object.receive_marker(&next).await.unwrap();
+        assert_eq!(here.ids("key").await, ["one", "two", current.as_str()]);
     });
 }
 
