@@ -126,28 +126,24 @@ fn a_removal_that_is_paused_at_any_step_takes_no_body_with_it() {
 #[test]
 fn a_removal_notices_a_body_that_arrives_after_its_first_look() {
     on_store(LONG_DAY_S, async |store| {
-        let (tiers, began) = (store.tiers(), Instant::now());
-        tiers.definitions().open(TIER).await.unwrap();
-        let read = began.elapsed();
-        let mut has_reopened = false;
-        for reads in 2..5 {
+        let tiers = store.tiers();
+        // The body arrives later in each round, until it falls between the two looks.
+        for pause_ms in (2..).step_by(2) {
             let (before, _) = tiers.definitions().open(TIER).await.unwrap();
             let mut removal = tiers.remove_definition(TIER);
-            assert!(timeout(read * reads, &mut removal).await.is_err());
+            let pause = Duration::from_millis(pause_ms);
+            assert!(timeout(pause, &mut removal).await.is_err());
             let version = store.put("k", 100, &[IN_TIER]).await;
             pass_seconds(3).await;
             let outcome = removal.await;
-            let is_removed = outcome.is_ok();
-            has_reopened |= matches!(outcome, Err(DefinitionError::InUse(_)))
-                && tiers.definitions().open(TIER).await.unwrap().0 != before;
+            assert!(matches!(outcome, Err(DefinitionError::InUse(_))));
             store.check(&version).await;
-            store.delete(&version).await;
-            if is_removed {
-                store.define(TIER, definition()).await.unwrap();
+            if tiers.definitions().open(TIER).await.unwrap().0 != before {
+                break;
             }
+            store.delete(&version).await;
             store.await_empty_tier().await;
         }
-        assert!(has_reopened);
     });
 }
 
