@@ -117,22 +117,18 @@ impl Pair {
     /// Leaves the first site as it was before. The second one's clocks would not follow the jumps that end a run.
     pub(super) async fn unlink(&self, run: Run<'_>) -> Result<(), String> {
         let first = self.end(run, 0)?;
-        if self.mode == Mode::Site {
-            first.admins.insist(|| DeleteSite {}).await?;
-        }
         for host in HOSTS {
             run.cluster.outside.close(host);
         }
         self.second.shut_down();
-        let body = || RoleChange {
-            bucket: Some(BUCKET.to_owned()),
-            ..RoleChange::default()
-        };
-        if self.mode != Mode::BothWays {
-            first
-                .admins
-                .insist(|| PostRoleRemoval { body: body() })
-                .await?;
+        if self.mode == Mode::Site {
+            return first.admins.insist(|| DeleteSite {}).await.map(drop);
+        }
+        if self.mode == Mode::Standby {
+            let request = || PostRoleRemoval {
+                body: self.change(),
+            };
+            first.admins.insist(request).await?;
         }
         first.admins.change_link(BUCKET, LinkAction::Remove).await
     }
