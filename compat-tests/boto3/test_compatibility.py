@@ -16,6 +16,7 @@ HEAD = """# Compatibility
 
 Every operation of S3's API, and whether Ringfort supports it. `compat-tests/boto3/test_compatibility.py` calls each of them and
 writes this page. [S3 behaviour](s3.md) has the details and the differences from AWS.
+[Differences from MinIO](minio.md) covers `mc` and MinIO's admin API.
 
 | Operation | Supported |
 |---|---|
