@@ -30,6 +30,9 @@ struct SentSettings {
     has_own_quota: bool,
 }
 
+#[cfg(test)]
+ringfort_pins::pin_json!(SentSettings);
+
 impl Sites {
     pub(crate) async fn export_settings(&self, bucket: &Bucket) -> Result<String, SiteError> {
         let setup = BucketSetup {

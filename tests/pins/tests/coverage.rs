@@ -22,6 +22,8 @@ const UNPINNED: &[&str] = &[
     "server/src/server/settings.rs",
     "server/src/settings.rs",
     "server/src/settings/gateway.rs",
+    // The set-up file, of which `everything.yaml` there has every key.
+    "gateway/setup/src/",
     // What other programs write.
     "gateway/access/src/oidc/",
     "gateway/import/src/hidden_keys.rs",
