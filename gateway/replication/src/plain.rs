@@ -286,7 +286,7 @@ impl KeyTask<'_> {
                 continue;
             };
             let is_same = ((current.length, &current.etag) == (head.size, &head.etag)
-                || self.is_cut_copy(entry, current).await?)
+                || self.is_reshaped_copy(entry, current).await?)
                 && (head.body.envelope().is_none() || current.headers.contains_key(SSE_HEADER))
                 && ObjectHeaders::from_request(&current.headers)
                     .is_ok_and(|it| it.headers == head.headers && it.metadata == head.metadata);

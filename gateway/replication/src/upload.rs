@@ -103,22 +103,29 @@ impl KeyTask<'_> {
         }
     }
 
-    /// Whether the destination's object is a version of ours that was cut, and so has another ETag.
+    /// Whether the destination's object is a version of ours with another ETag: it was cut, or its parts went in one request.
     #[boxed]
-    pub(crate) async fn is_cut_copy(
+    pub(crate) async fn is_reshaped_copy(
         &self,
         entry: &HistoryEntry,
         there: &RemoteHead,
     ) -> Result<bool, ReplicationError> {
-        let size = entry.object.as_ref().map(|it| it.size);
-        let parts = cut_parts(size.unwrap_or(0));
-        if size != Some(there.length) || !there.etag.ends_with(&format!("-{}", parts.len())) {
+        let Some(object) = entry.object.as_ref().filter(|it| it.size == there.length) else {
+            return Ok(false);
+        };
+        let parts = cut_parts(object.size);
+        let is_joined = object.etag.contains('-') && !there.etag.contains('-');
+        if !is_joined && !there.etag.ends_with(&format!("-{}", parts.len())) {
             return Ok(false);
         }
         self.mode.admit(there.length > WHOLE_BYTES)?;
         let Some(version) = self.find(entry).await? else {
             return Ok(false);
         };
+        if is_joined {
+            let md5 = self.md5_of(&version, 0..object.size).await?;
+            return Ok(ETag::from_md5(md5).as_str() == there.etag);
+        }
         let mut md5s = Vec::new();
         for range in parts {
             md5s.push(self.md5_of(&version, range).await?);
