@@ -33,13 +33,16 @@ pub struct Stamp {
     seen: Vec<(u64, SiteId)>,
     /// The date of the change that has set the label.
     at_ms: u64,
+    /// Which change that is. After a merge, `seen` also has those that lost.
+    set_by: Option<(u64, SiteId)>,
 }
 
 impl Stamp {
     fn advance(&mut self, site: SiteId, now_ms: u64) {
         let highest = self.seen.iter().map(|it| it.0).max().unwrap_or(0);
-        self.include(&[(highest.saturating_add(1), site)]);
-        self.at_ms = now_ms;
+        let change = (highest.saturating_add(1), site);
+        self.include(&[change]);
+        (self.at_ms, self.set_by) = (now_ms, Some(change));
     }
 
     fn include(&mut self, changes: &[(u64, SiteId)]) {
@@ -51,13 +54,24 @@ impl Stamp {
         self.seen.truncate(SITES_MAX);
     }
 
+    fn contains(&self, change: (u64, SiteId)) -> bool {
+        self.seen
+            .iter()
+            .any(|it| it.1 == change.1 && it.0 >= change.0)
+    }
+
     fn has_seen(&self, other: &Self) -> bool {
-        let is_seen = |change: &(u64, SiteId)| {
-            self.seen
-                .iter()
-                .any(|it| it.1 == change.1 && it.0 >= change.0)
-        };
-        other.seen.iter().all(is_seen)
+        other.seen.iter().all(|it| self.contains(*it))
+    }
+
+    /// Whether this label has seen the change that has set the other.
+    fn has_seen_value(&self, other: &Self) -> bool {
+        other.set_by.is_some_and(|it| self.contains(it))
+    }
+
+    /// Orders stamps in the same way at every site.
+    const fn rank(&self) -> (u64, Option<(u64, SiteId)>) {
+        (self.at_ms, self.set_by)
     }
 
     fn follows(&self, other: &Self) -> bool {
@@ -67,7 +81,7 @@ impl Stamp {
     fn join(&mut self, sent: &Self, is_taken: bool) {
         self.include(&sent.seen);
         if is_taken {
-            self.at_ms = sent.at_ms;
+            (self.at_ms, self.set_by) = (sent.at_ms, sent.set_by);
         }
     }
 }
@@ -163,13 +177,18 @@ impl LabelMerge {
             skew_ms: self.skew_ms,
             receiver_ms: now_ms,
         };
-        match (ours.has_seen(theirs), theirs.has_seen(ours)) {
+        let seen = match (ours.has_seen(theirs), theirs.has_seen(ours)) {
+            // A change that has lost must not make the winner seem concurrent with its own successor.
+            (false, false) => (ours.has_seen_value(theirs), theirs.has_seen_value(ours)),
+            seen => seen,
+        };
+        match seen {
             (false, true) => true,
             (true, false) => false,
             (false, false) => !clocks.keeps(dated(ours, 0), dated(theirs, 1), is_two_way),
             // Without stamps, an earlier release has changed them. Otherwise the sites have ordered the same changes differently.
             (true, true) => {
-                ours.seen.is_empty() || (theirs.at_ms, &names[1]) > (ours.at_ms, &names[0])
+                ours.seen.is_empty() || (theirs.rank(), &names[1]) > (ours.rank(), &names[0])
             }
         }
     }
@@ -180,7 +199,7 @@ impl LabelMerge {
             return held.legal_hold != Some(true) || self.may_release;
         }
         // `Some(true)` is the greatest.
-        let is_stronger = (self.labels.legal_hold, theirs.at_ms) > (held.legal_hold, ours.at_ms);
+        let is_stronger = (self.labels.legal_hold, theirs.rank()) > (held.legal_hold, ours.rank());
         theirs.follows(ours) || (!ours.follows(theirs) && is_stronger)
     }
 }
@@ -318,6 +337,21 @@ mod tests {
         assert!(!send(&first, &mut second, 0));
         send(&second, &mut first, 0);
         assert_eq!(shown(&first), ("100".to_owned(), Some(false)));
+    }
+
+    /// The second site's clock is an hour behind, so the tags that it took have a date in its future.
+    #[test]
+    fn tags_that_won_a_merge_yield_to_their_successor() {
+        let (mut first, mut second) = (Extensions::new(), Extensions::new());
+        change(&mut second, 2, 1_000, false);
+        change(&mut first, 1, 3_602_000, false);
+        send(&first, &mut second, -3_600_000);
+        let delayed = second.clone();
+        change(&mut first, 1, 3_603_000, false);
+        send(&first, &mut second, -3_600_000);
+        send(&delayed, &mut first, 3_600_000);
+        assert_eq!(shown(&first).0, "3603000");
+        assert_eq!(shown(&second).0, "3603000");
     }
 
     /// The skews make both sides keep their tags, take the other's, or agree.
