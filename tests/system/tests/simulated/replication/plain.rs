@@ -39,6 +39,25 @@ fn a_lost_answer_does_not_double_a_version() {
 }
 
 #[test]
+fn a_copy_with_another_etag_is_recognised_after_a_lost_answer() {
+    on_sites(true, async |here, there| {
+        for gateway in &here.cluster.gateways.0 {
+            gateway.lock().config.part_bytes_min = 1;
+        }
+        here.restart_gateways().await;
+        here.replicate(rule()).await;
+        here.send("PUT /bucket/key", "first").await;
+        here.catch_up().await;
+        here.wire.once("PUT /bucket/key", Fate::Unanswered);
+        // S3 would refuse these parts, so they go in one request.
+        here.upload("key", &["small ", "parts"]).await;
+        here.catch_up().await;
+        assert_eq!(there.read("key").await, "small parts");
+        assert_eq!(there.history().await.len(), 2);
+    });
+}
+
+#[test]
 fn a_write_that_lands_late_is_put_right() {
     on_sites(true, async |here, there| {
         here.wire.pass_for_old();
