@@ -12,7 +12,9 @@ export function Findings({ report }: { report: Report }) {
           <p>
             <strong>{is_problem ? "Problem" : "Note"}:</strong> <Prose text={withLocalTimes(what)} />
           </p>
-          {consequences.length > 0 && <Detail label="Also" text={consequences.map(({ summary }) => `${summary}.`).join(" ")} />}
+          {consequences.length > 0 && (
+            <Detail label="Also" text={consequences.map(({ summary }) => `${summary}.`).join(" ")} />
+          )}
           {risk && <Detail label="At risk" text={risk} />}
           <Detail label="To do" text={remedy} />
         </Notice>

@@ -8,7 +8,6 @@ export type Node = Received<"NodeState">;
 export type Disk = Received<"DiskState">;
 
 export type Report = Received<"Diagnosis">;
-type Finding = Received<"Finding">;
 
 type Verdict = [tone: Tone, label: string];
 
