@@ -115,4 +115,6 @@ def test_small_objects_beside_two_minios(tmp_path):
         one.mc("replicate", "add", "peer/line", "--remote-bucket", f"http://{two.access_key}:{two.secret_key}@{line.address}/line")
         theirs = seconds_for_small_objects(one.client(), two.client())
     for name, (whole, tail) in {"Ringfort": ours, "MinIO": theirs}.items():
-        print(f"\n{name}: {SMALL_OBJECTS} objects of 4 KiB in {whole:.1f} s ({SMALL_OBJECTS / whole:.0f}/s), {tail:.2f} s after the last write")
+        print(
+            f"\n{name}: {SMALL_OBJECTS} objects of 4 KiB in {whole:.1f} s ({SMALL_OBJECTS / whole:.0f}/s), {tail:.2f} s after the last write"
+        )
