@@ -2,7 +2,7 @@
 
 import asyncio
 import threading
-from collections.abc import Iterator
+from collections.abc import Callable, Coroutine, Iterable, Iterator
 from contextlib import contextmanager, suppress
 
 # How much one connection has in flight, as a TCP window would limit it.
@@ -48,9 +48,12 @@ class LongLine:
             client.close()
             store.close()
 
-    def pipe(self, source, sink, count):
+    def pipe(
+        self, source: asyncio.StreamReader, sink: asyncio.StreamWriter, count: Callable[[int], None]
+    ) -> list[Coroutine[None, None, None]]:
         """One coroutine that reads, and one that writes what it has read a delay later."""
-        loop, under_way = asyncio.get_running_loop(), asyncio.Queue(BLOCKS)
+        loop = asyncio.get_running_loop()
+        under_way: asyncio.Queue[tuple[float, bytes]] = asyncio.Queue(BLOCKS)
 
         async def read() -> None:
             with suppress(OSError):
@@ -69,9 +72,9 @@ class LongLine:
                     sink.write(data)
                     await sink.drain()
 
-        return read(), write()
+        return [read(), write()]
 
-    def cut(self, connections) -> None:
+    def cut(self, connections: Iterable[Iterable[asyncio.StreamWriter]]) -> None:
         self.break_count += 1
         for ends in connections:
             for end in ends:

@@ -4,7 +4,9 @@ import select
 import socket
 import socketserver
 import threading
+from collections.abc import Iterator
 from contextlib import contextmanager, suppress
+from typing import Any
 
 from .process import wait_until
 
@@ -14,11 +16,11 @@ class Line(socketserver.ThreadingTCPServer):
 
     daemon_threads, request_queue_size = True, 256
 
-    def __init__(self, port):
-        super().__init__(("127.0.0.1", 0), None)
+    def __init__(self, port: int) -> None:
+        super().__init__(("127.0.0.1", 0), socketserver.BaseRequestHandler)
         self.port, self.address, self.is_cut = port, f"127.0.0.1:{self.server_address[1]}", False
 
-    def finish_request(self, client, _):
+    def finish_request(self, client: Any, _: Any) -> None:
         with suppress(OSError), socket.create_connection(("127.0.0.1", self.port)) as store:
             while not self.is_cut:
                 for side in select.select([client, store], [], [], 0.1)[0]:
@@ -29,7 +31,7 @@ class Line(socketserver.ThreadingTCPServer):
 
 
 @contextmanager
-def line_to(address):
+def line_to(address: str) -> Iterator[Line]:
     with Line(int(address.rpartition(":")[2])) as line:
         threading.Thread(target=line.serve_forever).start()
         try:
@@ -39,7 +41,7 @@ def line_to(address):
             line.shutdown()
 
 
-def add_remote(store, name, address, keys, *more):
+def add_remote(store: Any, name: str, address: str, keys: Any, *more: str) -> Any:
     secret = store.folder / f"{name}.secret"
     secret.write_text(keys.secret_key)
     return store.ringfort(
