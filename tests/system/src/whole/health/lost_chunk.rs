@@ -16,6 +16,7 @@ use ringfort_admin_api::message::GetStatus;
 use ringfort_engine::disk::Disk as _;
 use ringfort_engine::{ChunkFacts, Mutation};
 use ringfort_ring::id::NodeId;
+use ringfort_ring::quorum::QuorumRule;
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkRef;
 use ringfort_wire::message::{StoreChunkReply, StoreChunkRequest};
@@ -41,6 +42,17 @@ struct Saved {
     held: Held,
     facts: ChunkFacts,
     data: Bytes,
+}
+
+impl Saved {
+    fn is_on_member(&self, cluster: &Cluster) -> bool {
+        let node = cluster.machines[self.held.machine].lock().id;
+        cluster.layout().is_some_and(|layout| {
+            let rule = layout.rule(self.facts.partition);
+            let mut members = rule.iter().flat_map(QuorumRule::members);
+            members.any(|it| layout.node_of(it.disk).is_some_and(|it| it.id == node))
+        })
+    }
 }
 
 impl Stage<'_> {
@@ -111,7 +123,9 @@ impl Stage<'_> {
             harmed.push(pieces.swap_remove(self.random.index(pieces.len())));
         }
         self.note(&format!("{harm:?} of chunk {chunk}: {harmed:?}"));
-        let saved = try_join_all(harmed.iter().map(|it| save(cluster, *it))).await?;
+        let mut saved = try_join_all(harmed.iter().map(|it| save(cluster, *it))).await?;
+        // The first piece is the one that a disk can miss. A copy that a move has left behind is nobody's to repair.
+        saved.sort_by_key(|it| !it.is_on_member(cluster));
         // Nothing waits from here on, or a repair could get in between.
         let mut deletions = Vec::new();
         for (number, piece) in saved.iter().enumerate() {
