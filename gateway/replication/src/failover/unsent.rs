@@ -1,6 +1,6 @@
 //! What a deposed bucket never sent: finding it, counting it, reading it, and giving it up.
 //!
-//! A change is unsent only if the primary lacks it, and it does not record its arrival. So what the primary has deleted since is not.
+//! A change is unsent only if the primary lacks it, and it does not record its arrival there. So what the primary has deleted since is not.
 
 use super::commands::{peer_of, rules_with};
 use super::record::UnsentScan;
@@ -212,14 +212,23 @@ impl KeyTask<'_> {
         for (version, entry) in history.versions.iter().zip(&here).rev() {
             let is_there = present.contains(&summary(entry));
             let kind = if version.object.is_none() {
-                let is_owed =
-                    !version.has_original_id && self.rule(version.position, None).is_some();
-                (is_owed && !is_there && !has_later_arrived).then_some(UnsentKind::DeleteMarker)
+                let is_owed = !is_there
+                    && !has_later_arrived
+                    && self.rule(version.position, None).is_some()
+                    && (!version.has_original_id || self.is_from_elsewhere(version).await?);
+                is_owed.then_some(UnsentKind::DeleteMarker)
             } else if let Some(head) = self.head(version).await? {
                 let state = ReplicationState::of(&head.extensions);
-                let delivered = state.delivery(self.link.id()).and_then(|it| it.labels);
+                // A primary that was rebuilt has nothing of what its predecessor got or sent.
+                let delivered = state.delivery(self.link.id()).filter(|it| {
+                    it.version_id.is_none() || it.version_id.as_deref() == self.link.incarnation()
+                });
+                let mut received = state.received;
+                if received.is_some() && !is_there && self.is_from_elsewhere(version).await? {
+                    received = None;
+                }
                 let labels = ReplicaLabels::of(&head.extensions).digest();
-                match delivered.or(state.received) {
+                match delivered.and_then(|it| it.labels).or(received) {
                     Some(known) => (is_there && known != labels).then_some(UnsentKind::Labels),
                     None if is_there || self.is_skipped(&head) => None,
                     None => self
@@ -234,6 +243,13 @@ impl KeyTask<'_> {
         }
         unsent.reverse();
         Ok(unsent)
+    }
+
+    /// Whether a version is a replica that has not come through the primary.
+    async fn is_from_elsewhere(&self, version: &HistoryEntry) -> Result<bool, ReplicationError> {
+        let origin = self.version_state(version.position).await?.origin();
+        let sites = origin.zip(self.link.site_there());
+        Ok(sites.is_some_and(|(origin, primary)| !origin.sites.contains(&primary)))
     }
 
     /// Returns why the version stays, such as its lock.
