@@ -15,6 +15,7 @@ from harness import peers
 from harness.imports import running_target, version_differences
 from harness.long_line import long_line
 from harness.process import wait_until
+from harness.sites import add_remote
 
 MIB = 1 << 20
 LARGE_MIB = int(os.environ.get("RINGFORT_LINE_MIB", "128"))
@@ -23,10 +24,8 @@ BUCKET = {"Bucket": "line"}
 
 
 def replicate(first, address, keys):
-    secret = first.folder / "remote.secret"
-    secret.write_text(keys.secret_key)
     first.s3().create_bucket(**BUCKET)
-    first.ringfort("remote", "add", "far", f"http://{address}", "--remote-access-key", keys.access_key, "--remote-secret-key-file", secret)
+    add_remote(first, "far", address, keys)
     first.ringfort("replication", "add", "line", "--to", "far")
     first.ringfort("replication", "status", "--wait")
 
