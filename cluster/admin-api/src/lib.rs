@@ -39,6 +39,7 @@ pub mod role;
 pub mod search;
 pub mod setup;
 pub mod site;
+pub mod snapshot;
 pub mod target;
 pub mod tier;
 pub mod verify;

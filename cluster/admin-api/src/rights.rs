@@ -37,6 +37,10 @@ rights! {
     InspectObjects,
     /// Put any versioned bucket back to a point in time, and see the names of its objects.
     RestoreObjects,
+    /// Take snapshots of any bucket.
+    CreateSnapshots,
+    /// Delete any bucket's snapshots, set their schedule, and let its older versions expire.
+    ManageSnapshots,
     /// Start scrubs, repairs and other jobs, and turn change feeds on and off.
     Maintain,
     /// Add, drain and remove nodes and disks, and raise the feature level.
