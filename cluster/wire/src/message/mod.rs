@@ -5,6 +5,7 @@
 
 mod backlog;
 mod chunk;
+mod chunk_link;
 mod compare_list;
 mod control;
 mod feed;
@@ -28,6 +29,7 @@ mod versions;
 
 pub use backlog::*;
 pub use chunk::*;
+pub use chunk_link::*;
 pub use compare_list::*;
 pub use control::*;
 pub use feed::*;
@@ -200,6 +202,8 @@ requests! {
     16 VerifyChunk(VerifyChunkRequest) -> VerifyChunkReply;
     /// List the fragments and whole copies of a chunk. Requires feature level 3.
     17 FindPieces(FindPiecesRequest) -> FindPiecesReply;
+    /// Store a chunk as a link to an equal one. Requires feature level 4.
+    140 LinkChunk(LinkChunkRequest) -> LinkChunkReply;
     /// How large are the partitions on a node's disks? Requires feature level 4.
     18 PartitionSizes(PartitionSizesRequest) -> PartitionSizesReply;
     /// What has a node left to repair? Requires feature level 4.

@@ -25,6 +25,7 @@ impl Request {
             | Self::FetchSealedChunk(_)
             | Self::VerifyChunk(_)
             | Self::FindPieces(_)
+            | Self::LinkChunk(_)
             | Self::DeleteChunks(_)
             | Self::NoteChunks(_)
             | Self::Ping(_)

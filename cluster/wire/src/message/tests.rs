@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 61] = [
+const KINDS: [(u16, &str); 62] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -338,6 +338,7 @@ const KINDS: [(u16, &str); 61] = [
     (15, "FetchChunk"),
     (16, "VerifyChunk"),
     (17, "FindPieces"),
+    (140, "LinkChunk"),
     (20, "Ping"),
     (21, "GetLayout"),
     (22, "NodeStatus"),

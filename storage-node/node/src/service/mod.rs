@@ -20,10 +20,10 @@ use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
-    GetLayoutReply, LeafSet, NodeStatusReply, NoteChunksReply, PingReply, PrepareRequest,
-    RaiseReply, RaiseRequest, ReadRequest, ReportTrafficReply, Request, Response, ScrubStatusReply,
-    StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest, SurveyRecoveryReply,
-    SyncStatusReply, VerifyChunkReply, WithdrawReply, WithdrawRequest,
+    GetLayoutReply, LeafSet, LinkChunkReply, LinkObstacle, NodeStatusReply, NoteChunksReply,
+    PingReply, PrepareRequest, RaiseReply, RaiseRequest, ReadRequest, ReportTrafficReply, Request,
+    Response, ScrubStatusReply, StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest,
+    SurveyRecoveryReply, SyncStatusReply, VerifyChunkReply, WithdrawReply, WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
@@ -99,6 +99,9 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             let reply = store_chunk(node, peer, request, payload).await?;
             plain(Response::StoreSealedChunk(reply))
         }
+        Request::LinkChunk(_) => plain(Response::LinkChunk(LinkChunkReply::Declined(
+            LinkObstacle::Missing,
+        ))),
         Request::FetchSealedChunk(request) => {
             let disk = node.disk(request.range.to.disk)?;
             let (reply, data) = disk.fetch_sealed_chunk(request).await?;

@@ -87,7 +87,7 @@ impl Filling {
                     },
                 )],
             }),
-            Request::StoreSealedChunk(StoreSealedChunkRequest(store)),
+            Request::StoreSealedChunk(StoreSealedChunkRequest(store.clone())),
             Request::FetchSealedChunk(fetch.into()),
             Request::VerifyChunk(VerifyChunkRequest {
                 to: self.to(),
@@ -98,6 +98,14 @@ impl Filling {
                 partition: self.partition(),
                 epoch: Epoch(self.number),
                 chunk: ChunkId(self.id),
+            }),
+            Request::LinkChunk(LinkChunkRequest {
+                to: self.to(),
+                partition: self.partition(),
+                epoch: self.epoch(),
+                source: store.chunk,
+                id: ChunkId(self.id),
+                owner: store.owner,
             }),
             Request::Ping(PingRequest {}),
             Request::GetLayout(GetLayoutRequest {

@@ -51,6 +51,9 @@ impl Filling {
             Response::VerifyChunk(VerifyChunkReply { is_damaged: true }),
             Response::FindPieces(FindPiecesReply::Held(Vec::new())),
             Response::FindPieces(FindPiecesReply::Refused(refusal)),
+            Response::LinkChunk(LinkChunkReply::Linked),
+            Response::LinkChunk(LinkChunkReply::Refused(refusal)),
+            Response::LinkChunk(LinkChunkReply::Declined(LinkObstacle::Compacting)),
             Response::Ping(PingReply {
                 clock_ms: self.number,
                 layout_version: self.number,
