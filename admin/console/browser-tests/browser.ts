@@ -98,7 +98,7 @@ export async function choose(subject: string, action: string) {
 
 /** Signs in with an access key, or else with the admin token. */
 export async function signIn(key?: [string, string]) {
-  if (page.url() === "about:blank") await page.goto(`${base}/console`);
+  if (page.url() === "about:blank") await page.goto(`${base}/console${process.env.CONSOLE_DIST ? "/" : ""}`);
   if (!key) await page.getByRole("tab", { name: "Admin token" }).click();
   await fill(key ? { "Access key ID": key[0], "Secret key": key[1] } : { Token: setup.token });
   await page.keyboard.press("Enter");

@@ -9,8 +9,12 @@ const LOOKS = [
   ["light", 1280],
 ] as const;
 
-/** Checks the view narrow and wide, light and dark. Saves screenshots if CONSOLE_SCREENSHOTS names a folder. */
+/**
+ * Checks the view narrow and wide, light and dark. Saves screenshots if CONSOLE_SCREENSHOTS names a folder.
+ * CONSOLE_VIEWS selects views by a regular expression.
+ */
 export async function inspect(name: string) {
+  if (!new RegExp(process.env.CONSOLE_VIEWS ?? "").test(name)) return;
   await page.getByRole("status", { name: "Loading" }).first().waitFor({ state: "detached" });
   if (!(await page.evaluate("'axe' in window"))) await page.evaluate(axe.source);
   for (const [colorScheme, width] of LOOKS) {
@@ -29,6 +33,6 @@ export async function inspect(name: string) {
       .toEqual([]);
     expect.soft(await page.evaluate(() => document.documentElement.scrollWidth), look).toBeLessThanOrEqual(width);
     const folder = process.env.CONSOLE_SCREENSHOTS;
-    if (folder) await page.screenshot({ path: `${folder}/${look}.png`, caret: "initial" });
+    if (folder) await page.screenshot({ path: `${folder}/${look}.png`, caret: "initial", fullPage: true });
   }
 }

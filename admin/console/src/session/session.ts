@@ -7,7 +7,7 @@ import { resumable, type Sessions } from "./resume";
 
 export type Session = Received<"SessionInfo">;
 
-type Right =
+export type Right =
   | "ReadCluster"
   | "ReadAccounts"
   | "InspectObjects"

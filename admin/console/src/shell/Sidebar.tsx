@@ -1,21 +1,5 @@
 import { useQuery } from "@tanstack/react-query";
-import {
-  Activity,
-  CircleHelp,
-  Database,
-  IdCard,
-  KeyRound,
-  LogOut,
-  type LucideIcon,
-  Menu,
-  ScrollText,
-  Server,
-  ShieldCheck,
-  SunMoon,
-  Terminal,
-  User,
-  Users,
-} from "lucide-react";
+import { ChevronRight, LogOut, Menu, SunMoon } from "lucide-react";
 import { useState } from "react";
 import { useMayList } from "../access/iam";
 import { admin, unwrap } from "../api/admin";
@@ -28,6 +12,7 @@ import { Select } from "../ui/fields";
 import { toast } from "../ui/Toast";
 import { Brand } from "./Brand";
 import { useSection } from "./Routes";
+import { GROUPS, type Group } from "./sections";
 import { toggleTheme } from "./theme";
 import { cancelWork, useUnfinishedWork } from "./work";
 
@@ -35,12 +20,6 @@ export function Sidebar() {
   const { can, kind, name, account } = useSession();
   const current = useSection();
   const [isOpen, setOpen] = useState(false);
-  const link = (section: string, label: string, Icon: LucideIcon) => (
-    <a href={href([section])} aria-current={section === current ? "page" : undefined} onClick={() => setOpen(false)}>
-      <Icon />
-      {label}
-    </a>
-  );
   return (
     <header className="sidebar" data-open={isOpen}>
       <div className="row spread">
@@ -50,28 +29,9 @@ export function Sidebar() {
         </div>
       </div>
       <nav className="stack grow" aria-label="Main">
-        {can("ReadCluster") && (
-          <div>
-            <small>Cluster</small>
-            {link("overview", "Overview", ShieldCheck)}
-            {link("nodes", "Nodes", Server)}
-            {link("jobs", "Jobs", Activity)}
-          </div>
-        )}
-        <div>
-          <small>Storage</small>
-          {link("buckets", "Buckets", Database)}
-          {link("connect", "Connect", Terminal)}
-        </div>
-        <div>
-          <small>Access</small>
-          {link("keys", "Access keys", KeyRound)}
-          {useMayList("Users") && link("users", "Users", User)}
-          {useMayList("Groups") && link("groups", "Groups", Users)}
-          {useMayList("Roles") && link("roles", "Roles", IdCard)}
-          {useMayList("Policies") && link("policies", "Policies", ScrollText)}
-          {link("explain", "Why denied?", CircleHelp)}
-        </div>
+        {GROUPS.map((group) => (
+          <Links key={group.title} group={group} onFollow={() => setOpen(false)} />
+        ))}
         {kind === "token" && <AccountPicker account={account} section={current} />}
         {!can("ReadCluster") && account === "root" && (
           <small>To see the cluster, sign in with the admin token or as an operator.</small>
@@ -88,6 +48,35 @@ export function Sidebar() {
         <SignOutButton />
       </div>
     </header>
+  );
+}
+
+function Links({ group, onFollow }: { group: Group; onFollow: () => void }) {
+  const { can } = useSession();
+  const current = useSection();
+  const mayList = {
+    Users: useMayList("Users"),
+    Groups: useMayList("Groups"),
+    Roles: useMayList("Roles"),
+    Policies: useMayList("Policies"),
+  };
+  const sections = group.sections.filter(({ right, lists }) => (!right || can(right)) && (!lists || mayList[lists]));
+  if (sections.length === 0) return null;
+  return (
+    <details open={!group.isFolded || sections.some(({ path }) => path === current)}>
+      <summary>
+        {group.title}
+        <ChevronRight />
+      </summary>
+      <div>
+        {sections.map(({ path, label, icon: Icon }) => (
+          <a key={path} href={href([path])} aria-current={path === current ? "page" : undefined} onClick={onFollow}>
+            <Icon />
+            {label}
+          </a>
+        ))}
+      </div>
+    </details>
   );
 }
 

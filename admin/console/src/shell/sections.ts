@@ -1,0 +1,68 @@
+// The navigation, and the page behind each link. A page's code is loaded when it is first shown.
+
+import {
+  Activity,
+  CircleHelp,
+  Database,
+  IdCard,
+  KeyRound,
+  type LucideIcon,
+  ScrollText,
+  Server,
+  ShieldCheck,
+  Terminal,
+  User,
+  Users,
+} from "lucide-react";
+import { type ComponentType, lazy } from "react";
+import type { Right } from "../session/session";
+
+export interface Section {
+  /** The first part of the address. */
+  path: string;
+  label: string;
+  icon: LucideIcon;
+  /** Reads the rest of the address with `useRoute`. */
+  Page: ComponentType;
+  /** Without this right there is neither link nor page. */
+  right?: Right;
+  /** The link is offered only to those who may list these. */
+  lists?: "Users" | "Groups" | "Roles" | "Policies";
+}
+
+export interface Group {
+  title: string;
+  /** Folded until it is opened, or holds the current page. */
+  isFolded?: boolean;
+  sections: Section[];
+}
+
+const page = <Name extends string>(load: () => Promise<Record<NoInfer<Name>, ComponentType>>, name: Name) =>
+  lazy<ComponentType>(async () => ({ default: (await load())[name] }));
+
+const access = () => import("../access/routes");
+
+// biome-ignore format: One line per page.
+export const GROUPS: Group[] = [
+  { title: "Cluster", sections: [
+    { path: "overview", label: "Overview", icon: ShieldCheck, right: "ReadCluster", Page: page(() => import("../cluster/OverviewPage"), "OverviewPage") },
+    { path: "nodes", label: "Nodes", icon: Server, right: "ReadCluster", Page: page(() => import("../cluster/NodesPage"), "NodesPage") },
+    { path: "jobs", label: "Jobs", icon: Activity, right: "ReadCluster", Page: page(() => import("../cluster/JobsPage"), "JobsPage") },
+  ] },
+  { title: "Storage", sections: [
+    { path: "buckets", label: "Buckets", icon: Database, Page: page(() => import("../buckets/routes"), "BucketRoutes") },
+    { path: "connect", label: "Connect", icon: Terminal, Page: page(access, "ConnectPage") },
+  ] },
+  { title: "Data services", sections: [
+  ] },
+  { title: "Access", sections: [
+    { path: "keys", label: "Access keys", icon: KeyRound, Page: page(access, "KeysPage") },
+    { path: "users", label: "Users", icon: User, lists: "Users", Page: page(access, "UserRoutes") },
+    { path: "groups", label: "Groups", icon: Users, lists: "Groups", Page: page(access, "GroupRoutes") },
+    { path: "roles", label: "Roles", icon: IdCard, lists: "Roles", Page: page(access, "RoleRoutes") },
+    { path: "policies", label: "Policies", icon: ScrollText, lists: "Policies", Page: page(access, "PolicyRoutes") },
+    { path: "explain", label: "Why denied?", icon: CircleHelp, Page: page(access, "ExplainPage") },
+  ] },
+  { title: "Administration", isFolded: true, sections: [
+  ] },
+];
