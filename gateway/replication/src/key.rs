@@ -13,7 +13,7 @@ use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::replication::ReplicationRule;
-use ringfort_s3::versioning::id_text;
+use ringfort_s3::versioning::{id_text, stored_id};
 use ringfort_types::event::{Cause, Event, EventKind};
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::{KeyState, ObjectHead};
@@ -109,9 +109,10 @@ impl KeyWork {
         }
     }
 
-    /// Whether a client has just deleted an object with this ETag for good.
-    pub(crate) fn has_purged(&self, etag: &str) -> bool {
-        self.removed.values().flatten().any(|it| it == etag)
+    /// Whether a client has just deleted an object with this ETag for good. Only versions above `after` count.
+    pub(crate) fn has_purged(&self, etag: &str, after: Option<Ballot>) -> bool {
+        let mut removed = self.removed.iter();
+        removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) > after)
     }
 
     /// Adds the work that a queued key has left.

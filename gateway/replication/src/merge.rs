@@ -7,12 +7,12 @@ use crate::capability::Capability;
 use crate::key::KeyTask;
 use crate::placement::{self, Contest, Ranks};
 use crate::plan::{SyncReason, rename_null};
-use crate::protocol::{Message, SITES_MAX, VERSIONS_MAX, VersionEntry, VersionPosition};
+use crate::protocol::{Message, VERSIONS_MAX, VersionEntry, VersionPosition};
 use crate::survey::KeySurvey;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{
-    Clocks, HistoryEntry, Insertion, LabelMerge, Merge, ReplicaLabels, ReplicationState,
+    Clocks, HistoryEntry, Insertion, LabelMerge, Merge, ReplicaLabels, ReplicationState, SITES_MAX,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;

@@ -331,7 +331,7 @@ impl KeyTask<'_> {
         if current
             .etag
             .as_deref()
-            .is_some_and(|it| self.work.has_purged(it))
+            .is_some_and(|it| self.work.has_purged(it, None))
         {
             self.write_marker(Ballot::ZERO, &mut self.cursor().await?, &mut current)
                 .await?;

@@ -182,6 +182,11 @@ impl KeyTask<'_> {
                     return Ok(Writer::Earlier);
                 }
             }
+            // A crash or a full disk has kept the copy from being recorded, and its version is gone before a retry could adopt it.
+            let recorded = memory.cursor.top.as_ref().map(|it| it.through);
+            if self.work.has_purged(&there.etag, recorded) {
+                return Ok(Writer::Link);
+            }
         }
         if memory.cursor.top.is_none()
             && self.resembles_own(top, versions, memory, pending.first().copied())
@@ -242,9 +247,7 @@ impl KeyTask<'_> {
         let next = next.and_then(|it| it.object.as_ref());
         let is_encrypted_next = there.headers.contains_key(SSE_HEADER)
             && next.is_some_and(|it| it.size == there.length);
-        self.work.has_purged(&there.etag)
-            || (!self.link.has_cursors()
-                && (is_encrypted_next || objects.any(|it| it.etag == there.etag)))
+        !self.link.has_cursors() && (is_encrypted_next || objects.any(|it| it.etag == there.etag))
     }
 }
 

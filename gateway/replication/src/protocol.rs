@@ -19,7 +19,7 @@ use futures_util::stream::{self, StreamExt as _};
 use ringfort_catalog::Catalog;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::history::{
-    ForeignVersion, HistoryEntry, LabelMerge, Merge, ReplicaLabels, ReplicaObject,
+    ForeignVersion, HistoryEntry, LabelMerge, Merge, ReplicaLabels, ReplicaObject, SITES_MAX,
 };
 use ringfort_objects::{BodySource, ObjectHandle, Objects};
 use ringfort_remote::{Payload, RemoteError};
@@ -40,8 +40,6 @@ const MALFORMED: &str = "The message is malformed.";
 const MESSAGE_BYTES_MAX: usize = 2 << 20;
 /// The most versions of a key that are listed.
 pub(crate) const VERSIONS_MAX: usize = 500_000;
-/// The most sites that a replica records.
-pub(crate) const SITES_MAX: usize = 8;
 
 /// A request.
 #[derive(Serialize, Deserialize)]

@@ -33,5 +33,5 @@ pub use replica::{
 pub use selection::{
     Candidate, awaits_replication, destination_id, incarnation, replication_status, site_id,
 };
-pub use stamps::{LabelMerge, LabelStamps, Stamp, TagsThere};
+pub use stamps::{LabelMerge, LabelStamps, SITES_MAX, Stamp, TagsThere};
 pub(crate) use verification::Verifications;

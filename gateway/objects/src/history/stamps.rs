@@ -22,8 +22,9 @@ const EARLIER_TAGS: Extension<Vec<u64>> = Extension::new(ExtensionTag::EARLIER_T
 #[cfg(test)]
 ringfort_pins::pin!("replication-stamps", types: [LabelMerge], extensions: [TAG_STAMP, HOLD_STAMP, EARLIER_TAGS]);
 
-/// A stamp forgets the site that made no change for longest. That site's changes then seem concurrent.
-const SITES_MAX: usize = 8;
+/// The most sites that a replica or a stamp records. A stamp forgets the site that made no change for longest, whose changes then
+/// seem concurrent.
+pub const SITES_MAX: usize = 8;
 const EARLIER_MAX: usize = 16;
 
 /// Which changes a label has seen. It is empty until the first.

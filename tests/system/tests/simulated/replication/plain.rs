@@ -58,6 +58,29 @@ fn a_copy_with_another_etag_is_recognised_after_a_lost_answer() {
 }
 
 #[test]
+fn an_unrecorded_copy_of_a_deleted_version_is_covered() {
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        here.send("PUT /bucket/unrecorded", "old").await;
+        here.send("PUT /bucket/recorded", "old").await;
+        let recorded = here.send("PUT /bucket/recorded", "new").await;
+        here.catch_up().await;
+        here.wire.cut();
+        let unrecorded = here.send("PUT /bucket/unrecorded", "new").await;
+        for (key, id) in [("unrecorded", unrecorded), ("recorded", recorded)] {
+            there.send(&format!("PUT /bucket/{key}"), "new").await;
+            here.send(&format!("DELETE /bucket/{key}?versionId={id}"), "")
+                .await;
+        }
+        here.wire.mend();
+        pass_seconds(120).await;
+        assert_eq!(there.read("unrecorded").await, "old");
+        // The link has recorded its own copy, so a client has written this one.
+        assert_eq!(there.read("recorded").await, "new");
+    });
+}
+
+#[test]
 fn a_write_that_lands_late_is_put_right() {
     on_sites(true, async |here, there| {
         here.wire.pass_for_old();

@@ -1,7 +1,7 @@
 //! The clients of a pair. Each site has a writer and a reader, whichever role it has.
 
 use super::ends::End;
-use super::history::{Ack, Read, Register, Write};
+use super::history::{Ack, DATES_DECIDE_AFTER, Read, Register, Write};
 use super::{BUCKET, KEYS, LABELLED, ONE_WRITER, Pair};
 use crate::clients::body;
 use crate::clients::client::{Answer, Client, Conditional, Request};
@@ -78,11 +78,25 @@ impl Pair {
         let registers = &registers[..3 + usize::from(run.settings.has(Feature::Locks))];
         loop {
             sleep(Duration::from_millis(random.between(1, pause_max_ms))).await;
-            if let Some(end) = self.end(run, side).ok().filter(|_| self.is_linked.get()) {
+            let is_writing = self.is_linked.get() && self.silent.get() != Some(side);
+            if let Some(end) = self.end(run, side).ok().filter(|_| is_writing) {
                 self.write(run, &end, random.pick(registers), &mut random)
                     .await;
             }
         }
+    }
+
+    /// Clients leave a site, and write the same key at the other once the dates must decide. A broken line makes the first write late.
+    pub(super) async fn move_clients(
+        &self,
+        run: Run<'_>,
+        (old, new): (&End, &End),
+        random: &mut Random,
+    ) {
+        self.silent.set(Some(old.side));
+        self.write(run, old, Register::Key(KEYS[0]), random).await;
+        sleep(Duration::from_nanos(DATES_DECIDE_AFTER) + Duration::from_secs(1)).await;
+        self.write(run, new, Register::Key(KEYS[0]), random).await;
     }
 
     async fn write(&self, run: Run<'_>, end: &End, register: Register, random: &mut Random) {

@@ -4,7 +4,7 @@
 pub(super) type SiteId = u64;
 
 /// Writes at different sites are ordered by their dates if they are this far apart, in nanoseconds.
-const DATES_DECIDE_AFTER: u64 = 6_000_000_000;
+pub(super) const DATES_DECIDE_AFTER: u64 = 6_000_000_000;
 
 /// What a write sets.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

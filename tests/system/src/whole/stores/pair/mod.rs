@@ -71,6 +71,8 @@ pub(super) struct Pair {
     second: Arc<Site>,
     /// Clients stay away from a site that is being set up.
     is_linked: Cell<bool>,
+    /// A side whose writer has fallen silent.
+    silent: Cell<Option<usize>>,
     history: RefCell<History>,
     /// For each side, since when it is known to be read-only.
     refuses_since: [Cell<Option<u64>>; 2],
@@ -95,6 +97,7 @@ impl Pair {
             has_steady_clocks: !has_jumps && settings.theme != Theme::WrongDate,
             second: Arc::new(Site::new("second", cluster).sending(cluster, error_ms)),
             is_linked: Cell::new(false),
+            silent: Cell::new(None),
             history: RefCell::default(),
             refuses_since: Default::default(),
             reported: RefCell::default(),
@@ -157,7 +160,11 @@ impl Pair {
         if self.mode == Mode::Site {
             key = Some(Self::grant(old, new).await?);
         }
+        self.silent.set(None);
         self.break_line(run, random);
+        if self.mode == Mode::BothWays && random.chance(500) {
+            self.move_clients(run, (old, new), random).await;
+        }
         if let Some(key) = key {
             self.revoke(run, old, key).await;
         }
