@@ -180,7 +180,7 @@ pub struct KeyDifference {
     /// The key.
     pub key: String,
     /// What happened to it.
-    pub kind: DifferenceKind,
+    pub kind: KeyChangeKind,
     /// Its object at the first point.
     pub from: Option<ShownVersion>,
     /// Its object at the second point.
@@ -190,7 +190,7 @@ pub struct KeyDifference {
 /// What happened to a key between two points.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(rename_all = "snake_case")]
-pub enum DifferenceKind {
+pub enum KeyChangeKind {
     /// Only the second point has an object.
     Added,
     /// They have different versions, possibly with the same content.
@@ -244,5 +244,5 @@ pub struct PastObject {
     /// Its version of that time.
     pub version: ShownVersion,
     /// What has happened to it since; `None` if that version is still current.
-    pub since: Option<DifferenceKind>,
+    pub since: Option<KeyChangeKind>,
 }
