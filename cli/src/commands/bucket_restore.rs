@@ -83,6 +83,7 @@ async fn rewind_pages(
     let mut request = BucketRestoreRequest {
         bucket: args.name.clone(),
         to_ms: args.to,
+        snapshot: None,
         prefix: args.prefix.clone().unwrap_or_default(),
         is_preview: args.preview,
         after: None,

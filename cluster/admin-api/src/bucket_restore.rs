@@ -1,4 +1,4 @@
-//! Rewinds a versioned bucket to a point in time, a page of keys at a time.
+//! Rewinds a versioned bucket to a point in time or to a snapshot, a page of keys at a time.
 
 use crate::endpoints;
 use serde::{Deserialize, Serialize};
@@ -6,7 +6,7 @@ use std::time::Duration;
 use utoipa::ToSchema;
 
 endpoints! {
-    /// Rewinds a page of a bucket's keys to a point in time.
+    /// Rewinds a page of a bucket's keys to a point in time, or to a snapshot.
     pub PostBucketRewind: POST "/admin/v1/bucket-restore",
         body: BucketRestoreRequest, response: BucketRestorePage, timeout: BUCKET_RESTORE_TIMEOUT;
 }
@@ -20,8 +20,12 @@ pub const BUCKET_RESTORE_TIMEOUT: Duration = Duration::from_hours(48);
 pub struct BucketRestoreRequest {
     /// The bucket.
     pub bucket: String,
-    /// Milliseconds since 1970. Versions of exactly this time count.
+    /// Milliseconds since 1970. Versions of exactly this time count. Leave it out with `snapshot`.
+    #[serde(default)]
     pub to_ms: u64,
+    /// The snapshot to return to, instead of a time.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub snapshot: Option<String>,
     /// Only keys that begin with this.
     #[serde(default)]
     pub prefix: String,

@@ -10,6 +10,7 @@ pub mod capacity;
 pub mod change;
 pub mod claim;
 pub mod client;
+pub mod clone;
 pub mod damage;
 pub mod doctor;
 pub mod endpoint;
