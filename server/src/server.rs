@@ -266,7 +266,13 @@ impl ProcessKind for ServerProcess {
         // The key may wait for a quorum or for the master key, and an operator needs the admin API to find out why.
         process.admin.show(admin_routes.clone());
         let gateway = &parts.gateway;
-        first_key::propose(&process.plan.data, self.key.as_ref(), gateway.catalog()).await?;
+        first_key::propose(
+            &process.plan.data,
+            self.key.as_ref(),
+            true,
+            gateway.catalog(),
+        )
+        .await?;
         self.is_prepared.send_replace(true);
         first_bucket::create(gateway, std::mem::take(&mut self.buckets), &process.stops).await;
         if self.args.has_minio_defaults || self.is_minio && run_as::is_set() {

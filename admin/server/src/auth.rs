@@ -24,7 +24,7 @@ pub(crate) async fn authenticate(state: &AdminState, client: Client) -> Result<C
         return session::resume(state, client).await;
     };
     if state.access.accepts(bearer) {
-        return Ok(Caller::with_token(client));
+        return Ok(Caller::with_token(state, client));
     }
     let (id, secret) = bearer.split_once(':').ok_or_else(ApiError::unauthorised)?;
     let key = verify_key(state, id, secret)

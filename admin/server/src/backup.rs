@@ -12,7 +12,7 @@ use ringfort_admin_api::backup::{
 };
 use ringfort_catalog::{
     BackupEntry, Bucket, BucketBackup, Catalog, CatalogError, CreateOutcome, IdentityError,
-    IdentityKind, KeyTerms, KnownIds, NewKey, ROOT_ACCOUNT, RateLimit,
+    IdentityKind, KeyTerms, KnownIds, NewKey, Quota, ROOT_ACCOUNT, RateLimit,
 };
 use ringfort_coordinator::{
     AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionQuery,
@@ -223,6 +223,28 @@ fn note_made(
     None
 }
 
+/// Sets the limits that an account had.
+async fn load_saved_account(
+    catalog: &Catalog,
+    caller: &Caller,
+    account: &str,
+    quota: Quota,
+    limit: RateLimit,
+) -> Result<(), CatalogError> {
+    quotas::check_level(catalog)?;
+    if !quota.is_none() {
+        catalog.set_account_quota(account, quota).await?;
+        let value = quotas::in_words(quota.objects, "objects", quota.bytes);
+        caller.changed(account, "SetAccountQuota", account, &value);
+    }
+    if !limit.is_none() {
+        catalog.set_account_rate_limit(account, limit).await?;
+        let value = quotas::in_words(limit.requests, "requests", limit.bytes);
+        caller.changed(account, "SetAccountLimit", account, &value);
+    }
+    Ok(())
+}
+
 /// Recreates an access key with its terms and its rate limit. Returns the reason if that fails.
 async fn load_saved_key(
     catalog: &Catalog,
@@ -361,17 +383,10 @@ pub(crate) async fn restore(
                     None => problem,
                 }
             }
-            Ok(BackupEntry::Account(account, quota)) => match quotas::check_level(catalog) {
-                Ok(()) => match catalog.set_account_quota(&account, quota).await {
-                    Ok(()) => {
-                        let value = quotas::in_words(quota.objects, "objects", quota.bytes);
-                        caller.changed(&account, "SetAccountQuota", &account, &value);
-                        None
-                    }
-                    Err(error) => Some(error.to_string()),
-                },
-                Err(refusal) => Some(refusal.to_string()),
-            },
+            Ok(BackupEntry::Account(account, quota, limit)) => {
+                let loaded = load_saved_account(catalog, &caller, &account, quota, limit).await;
+                loaded.err().map(|error| error.to_string())
+            }
             Ok(BackupEntry::Key(key, terms, limit)) => {
                 load_saved_key(catalog, &caller, (*key, terms, limit), &mut restored).await
             }

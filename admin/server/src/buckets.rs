@@ -1,10 +1,10 @@
 //! The operator's view of the buckets of all accounts.
 
-use crate::AdminState;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
 use crate::quotas::{self, usage_of};
 use crate::rate_limits;
+use crate::{AdminState, bucket_traits};
 use axum::http::StatusCode;
 use ringfort_admin_api::message::{BucketInfo, BucketList, GetBucket, GetBuckets, PostBucket};
 use ringfort_admin_api::quota::UsageInfo;
@@ -24,7 +24,9 @@ pub(crate) async fn list(
     let usage = usage_of(&state.coordinator, &references).await;
     let buckets = buckets.iter().zip(usage);
     Ok(BucketList {
-        buckets: buckets.map(|(it, usage)| to_info(it, usage)).collect(),
+        buckets: buckets
+            .map(|(it, usage)| to_info(&state, &caller, it, usage))
+            .collect(),
     })
 }
 
@@ -48,7 +50,7 @@ pub(crate) async fn create(
         .catalog
         .create_sharded_bucket(&name, owner, request.shards, &sharing);
     match created.await? {
-        CreateOutcome::New(bucket) => Ok(to_info(&bucket, None)),
+        CreateOutcome::New(bucket) => Ok(to_info(&state, &caller, &bucket, None)),
         CreateOutcome::AlreadyYours(_) | CreateOutcome::Exists => Err(ApiError::new(
             StatusCode::CONFLICT,
             "BucketAlreadyExists",
@@ -59,12 +61,17 @@ pub(crate) async fn create(
 
 pub(crate) async fn info(
     state: AdminState,
-    _: Caller,
+    caller: Caller,
     GetBucket { name }: GetBucket,
 ) -> Result<BucketInfo, ApiError> {
     let bucket = find(&state, &name).await?;
     let usage = usage_of(&state.coordinator, &[bucket.reference]).await;
-    Ok(to_info(&bucket, usage.into_iter().next().flatten()))
+    Ok(to_info(
+        &state,
+        &caller,
+        &bucket,
+        usage.into_iter().next().flatten(),
+    ))
 }
 
 pub(crate) async fn find(state: &AdminState, name: &str) -> Result<Arc<Bucket>, ApiError> {
@@ -83,7 +90,12 @@ pub(crate) async fn lookup(
     Ok(state.catalog.bucket_fresh(&name).await?)
 }
 
-fn to_info(bucket: &Bucket, usage: Option<UsageInfo>) -> BucketInfo {
+fn to_info(
+    state: &AdminState,
+    caller: &Caller,
+    bucket: &Bucket,
+    usage: Option<UsageInfo>,
+) -> BucketInfo {
     BucketInfo {
         name: bucket.name.as_str().to_owned(),
         id: bucket.reference.id.to_string(),
@@ -94,5 +106,6 @@ fn to_info(bucket: &Bucket, usage: Option<UsageInfo>) -> BucketInfo {
         usage,
         quota: quotas::to_info(bucket.quota),
         rate_limit: rate_limits::to_info(bucket.rate_limit),
+        traits: bucket_traits::visible(state, caller, bucket),
     }
 }

@@ -9,7 +9,7 @@ use axum::http::{HeaderMap, Method};
 use ringfort_access::authorization::RequestFacts;
 use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
-use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::audit::{AuditEvent, AuditLog};
 use ringfort_catalog::{AccessKey, Role, SharedLimit};
 use ringfort_policy::{Request, account_id};
 use ringfort_s3::origin::{Origin, Peer};
@@ -93,6 +93,7 @@ pub(crate) struct Caller {
     /// `None`: the credentials came in a header.
     pub(crate) session: Option<Arc<Session>>,
     pub(crate) rights: Vec<Right>,
+    audit_log: AuditLog,
 }
 
 impl<S: Send + Sync> FromRequestParts<S> for Caller {
@@ -108,12 +109,13 @@ impl<S: Send + Sync> FromRequestParts<S> for Caller {
 }
 
 impl Caller {
-    pub(crate) fn with_token(client: Client) -> Self {
+    pub(crate) fn with_token(state: &AdminState, client: Client) -> Self {
         Self {
             client,
             key: None,
             session: None,
             rights: Right::ALL.to_vec(),
+            audit_log: state.catalog.audit_log().clone(),
         }
     }
 
@@ -129,7 +131,9 @@ impl Caller {
             ));
         }
         let mut rights = Vec::new();
-        if key.owner == OPERATORS_ACCOUNT {
+        if key.is_operator() {
+            rights.extend(Right::ALL);
+        } else if key.owner == OPERATORS_ACCOUNT {
             let context = client.facts(state, &key).context_in(&key.owner);
             rights.extend(Right::ALL.iter().copied().filter(|right| {
                 let request = Request {
@@ -146,6 +150,7 @@ impl Caller {
             key: Some(key),
             session: None,
             rights,
+            audit_log: state.catalog.audit_log().clone(),
         })
     }
 
@@ -235,7 +240,7 @@ impl Caller {
 
     /// Writes a change to the audit log.
     pub(crate) fn changed(&self, account: &str, action: &str, what: &str, value: &str) {
-        AuditEvent {
+        self.audit_log.record(&AuditEvent {
             by: &self.audit_name(),
             client: self.client.origin.address,
             account,
@@ -243,7 +248,6 @@ impl Caller {
             what,
             value,
             ..AuditEvent::default()
-        }
-        .write();
+        });
     }
 }

@@ -226,6 +226,7 @@ fn to_info(key: AccessKey) -> KeyInfo {
     let limit_holder = holder.map(str::to_owned);
     KeyInfo {
         limit_holder,
+        is_operator: key.is_operator(),
         role: of_role(key.role),
         access_key: key.id,
         name: key.name,

@@ -4,12 +4,14 @@
 //! only when the key is created and in a backup. Not included: the listener, `/metrics` and `/health`, which the process mounts
 //! alongside these routes.
 
+mod audit;
 mod auth;
 mod backlog;
 mod backup;
 mod backup_tiered;
 mod bad_disks;
 mod bucket_restore;
+mod bucket_traits;
 mod buckets;
 mod caller;
 mod console;
@@ -31,6 +33,7 @@ mod layers;
 mod layout;
 mod lifecycle;
 mod openapi;
+mod permissions;
 mod policy;
 mod policy_validation;
 mod quotas;

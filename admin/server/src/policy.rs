@@ -120,6 +120,19 @@ pub(crate) fn allows_request(
     evaluate(facts, bucket, request, false, &[]).is_ok_and(|explanation| explanation.is_allowed)
 }
 
+/// Whether the request is allowed, or can be with the right headers, tags or object ACL.
+pub(crate) fn can_allow(
+    facts: &RequestFacts<'_>,
+    bucket: &Bucket,
+    request: &ExplainRequest,
+) -> bool {
+    let is_by_acl = bucket.sharing.has_lists()
+        && request.key.is_some()
+        && is_by_object(request.action.trim_start_matches("s3:"));
+    let explained = evaluate(facts, bucket, request, false, &[]);
+    is_by_acl || explained.is_ok_and(|it| it.is_allowed || !it.depends_on.is_empty())
+}
+
 /// What any plain access key of the user would be.
 async fn key_of_user(
     state: &AdminState,

@@ -3,9 +3,11 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
+use crate::rate_limits;
 use ringfort_admin_api::quota::{
     AccountInfo, AccountList, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
 };
+use ringfort_admin_api::rate_limit::RateLimitInfo;
 use ringfort_catalog::{Catalog, Quota};
 use ringfort_coordinator::{BucketRef, Coordinator};
 use ringfort_ring::level::LevelTooLow;
@@ -65,6 +67,7 @@ pub(crate) async fn accounts(
             buckets: 0,
             usage: Some(UsageInfo::default()),
             quota: QuotaInfo::default(),
+            rate_limit: RateLimitInfo::default(),
         };
         accounts
             .entry(name.to_owned())
@@ -74,10 +77,13 @@ pub(crate) async fn accounts(
     for key in catalog.list_keys().await? {
         of(&mut accounts, &key.owner);
     }
-    for (name, quota) in catalog.account_quotas().await? {
-        let account = of(&mut accounts, &name);
-        let quota = to_info(quota);
-        accounts.insert(name, AccountInfo { quota, ..account });
+    for (name, quota, limit) in catalog.account_limits().await? {
+        let account = AccountInfo {
+            quota: to_info(quota),
+            rate_limit: rate_limits::to_info(limit),
+            ..of(&mut accounts, &name)
+        };
+        accounts.insert(name, account);
     }
     for name in catalog.accounts_with_identities().await? {
         of(&mut accounts, &name);

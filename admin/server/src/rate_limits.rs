@@ -1,13 +1,27 @@
-//! The rate limits of access keys and buckets.
+//! The rate limits of accounts, access keys and buckets.
 
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::quotas::in_words;
-use ringfort_admin_api::rate_limit::{PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo};
+use ringfort_admin_api::rate_limit::{
+    PutAccountRateLimit, PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo,
+};
 use ringfort_catalog::{Catalog, RateLimit};
 use ringfort_ring::level::LevelTooLow;
 use ringfort_types::form::ExtensionTag;
+
+pub(crate) async fn set_of_account(
+    state: AdminState,
+    caller: Caller,
+    PutAccountRateLimit { name, body }: PutAccountRateLimit,
+) -> Result<RateLimitInfo, ApiError> {
+    let limit = of_info(body);
+    state.catalog.set_account_rate_limit(&name, limit).await?;
+    let value = in_words(limit.requests, "requests", limit.bytes);
+    caller.changed(&name, "SetAccountLimit", &name, &value);
+    Ok(body)
+}
 
 pub(crate) async fn set_of_bucket(
     state: AdminState,

@@ -23,6 +23,8 @@ pub(crate) fn table() -> RouteTable {
         .add(SignedIn, openapi::operations)
         .add(SignedIn, policy_validation::validate)
         .add(SignedIn, policy::explain_self)
+        .add(SignedIn, permissions::in_bucket)
+        .add(SignedIn, permissions::places)
 
         // The gateway applies the caller's policies to these.
         .add_plain(SignedIn, routes!(proxy::list_buckets))
@@ -58,6 +60,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadCluster), health::doctor)
         .add(Operator(Right::ReadCluster), jobs::list)
         .add(Operator(Right::ReadCluster), traffic::show)
+        .add(Operator(Right::InspectAudit), audit::list)
         .add(Operator(Right::ReadCluster), layout::show)
         .add(Operator(Right::ReadCluster), layout::plan)
         .add(Operator(Right::ChangeLayout), layout::change)
@@ -133,6 +136,7 @@ pub(crate) fn table() -> RouteTable {
 
         .add(Operator(Right::SetLimits), quotas::set_of_account)
         .add(Operator(Right::SetLimits), quotas::set_of_bucket)
+        .add(Operator(Right::SetLimits), rate_limits::set_of_account)
         .add(Operator(Right::SetLimits), rate_limits::set_of_bucket)
         .add(Operator(Right::SetLimits), rate_limits::set_of_key)
 

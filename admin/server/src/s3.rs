@@ -37,6 +37,7 @@ pub(crate) fn token_key(account: Option<&str>) -> Arc<AccessKey> {
         buckets: None,
         created_ms: 0,
         rate_limit: RateLimit::default(),
+        account_limit: RateLimit::default(),
         terms: KeyTerms::default(),
         principal: None,
         session: None,

@@ -2,6 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, print_json, print_table, printable};
+use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::message::GetBucket;
@@ -17,6 +18,8 @@ pub(crate) enum AccountCommand {
     List(AdminArgs),
     /// Show or set the quota for all buckets of an account together
     Quota(QuotaArgs),
+    /// Show or set the rate limit that all keys and sessions of an account share
+    Limit(RateLimitArgs),
 }
 
 /// Whose quota, and what it becomes.
@@ -42,6 +45,7 @@ pub(crate) struct Limit(pub(crate) Option<u64>);
 pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
     match command {
         AccountCommand::List(admin) => list(&admin).await?,
+        AccountCommand::Limit(args) => rate_limit::run_of_account(&args).await?,
         AccountCommand::Quota(args) => {
             let client = args.admin.client()?;
             let accounts = client.call(GetAccounts {}).await.map_err(Failure::failed)?;
@@ -88,11 +92,19 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
             buckets,
             usage,
             quota,
+            rate_limit,
         } = account;
         let [objects, size] = usage_in_words(usage);
-        vec![name, buckets.to_string(), objects, size, in_words(&quota)]
+        vec![
+            name,
+            buckets.to_string(),
+            objects,
+            size,
+            in_words(&quota),
+            rate_limit::in_words(&rate_limit),
+        ]
     });
-    let header = ["ACCOUNT", "BUCKETS", "OBJECTS", "SIZE", "QUOTA"];
+    let header = ["ACCOUNT", "BUCKETS", "OBJECTS", "SIZE", "QUOTA", "LIMIT"];
     print_table(&header, rows.collect());
     Ok(())
 }

@@ -1,17 +1,21 @@
-//! `ringfort key limit` and `ringfort bucket limit`: rate limits.
+//! `ringfort account limit`, `ringfort key limit` and `ringfort bucket limit`: rate limits.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{bytes, print_json, printable};
 use crate::commands::quota::{Limit, count, size};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::message::{GetBucket, GetKeys};
-use ringfort_admin_api::rate_limit::{PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo};
+use ringfort_admin_api::quota::GetAccounts;
+use ringfort_admin_api::rate_limit::{
+    PutAccountRateLimit, PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo,
+};
 
 /// Whose limit, and what it becomes.
 #[derive(Args)]
 pub(crate) struct RateLimitArgs {
-    /// The access key id, or the bucket's name
+    /// The access key id, or the name of the bucket or the account
     name: String,
     /// Requests per second through each gateway, or `none` for no limit [default: unchanged]
     #[arg(long, value_name = "COUNT", value_parser = count)]
@@ -24,6 +28,22 @@ pub(crate) struct RateLimitArgs {
     none: bool,
     #[command(flatten)]
     admin: AdminArgs,
+}
+
+/// Runs `ringfort account limit`.
+pub(crate) async fn run_of_account(args: &RateLimitArgs) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    let list = client.call(GetAccounts {}).await.map_err(Failure::failed)?;
+    let account = list.accounts.iter().find(|it| it.name == args.name);
+    let now = account
+        .map(|it| it.rate_limit)
+        .ok_or_else(|| Failure::failed("there is no such account: `ringfort account list`"))?;
+    if let Some(body) = args.wanted(now) {
+        let name = args.name.clone();
+        let set = client.call(PutAccountRateLimit { name, body }).await;
+        set.map_err(needs_upgrade)?;
+    }
+    show(args, now)
 }
 
 /// Runs `ringfort key limit`.

@@ -4,6 +4,7 @@
 //! [`endpoints!`], beside their types. Every refusal is a [`message::Problem`]. Left out: the handlers (admin/server) and how a
 //! table looks (cli).
 
+pub mod audit;
 pub mod backup;
 pub mod bucket_restore;
 pub mod capacity;

@@ -1,6 +1,7 @@
 //! The usage and quotas of buckets and accounts.
 
 use crate::endpoints;
+use crate::rate_limit::RateLimitInfo;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -50,6 +51,9 @@ pub struct AccountInfo {
     pub usage: Option<UsageInfo>,
     /// How much they may hold together.
     pub quota: QuotaInfo,
+    /// The rate limit that all its keys and sessions share.
+    #[serde(default)]
+    pub rate_limit: RateLimitInfo,
 }
 
 /// The accounts.

@@ -5,6 +5,10 @@ use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
 endpoints! {
+    /// Sets the rate limit that all keys and sessions of an account share.
+    pub PutAccountRateLimit(name): PUT "/admin/v1/accounts/{name}/limit",
+        body: RateLimitInfo, response: RateLimitInfo;
+
     /// Sets a bucket's rate limit.
     pub PutBucketRateLimit(name): PUT "/admin/v1/buckets/{name}/limit",
         body: RateLimitInfo, response: RateLimitInfo;

@@ -67,6 +67,8 @@ rights! {
     ManageReplication,
     /// Define tiers, and bring their objects home.
     ManageTiers,
+    /// See recent changes from the audit log, which name objects and quote policies.
+    InspectAudit,
     /// Give up lost data.
     Recover,
 }

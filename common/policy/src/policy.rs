@@ -110,6 +110,18 @@ impl fmt::Display for Mismatch {
 }
 
 impl Policy {
+    /// The resources that its Allow statements name, with variables resolved and wildcards as they were written.
+    pub fn allowed_resources<'a>(
+        &'a self,
+        context: &'a Context,
+    ) -> impl Iterator<Item = String> + 'a {
+        let statements = self.statements.iter();
+        statements
+            .filter(|it| it.effect == Effect::Allow && !it.resources.is_negated)
+            .flat_map(|it| &it.resources.any_of)
+            .filter_map(|it| it.text(context))
+    }
+
     /// Decides a request: a statement that denies it overrides all others.
     #[must_use]
     pub fn judge(&self, request: &Request<'_>) -> Verdict {

@@ -75,6 +75,8 @@ extension_tags! {
     QUOTA = 1 / 70;
     /// The rate limit of a bucket or an access key.
     RATE_LIMIT = 1 / 71;
+    /// The rate limit of an account.
+    ACCOUNT_RATE_LIMIT = 4 / 71;
     /// The terms of an access key: its owner, its expiry and its restrictions.
     KEY_TERMS = 1 / 90;
     /// Who may assume a role, and for how long.

@@ -38,6 +38,8 @@ pub struct AccessKey {
     pub created_ms: u64,
     /// Its limits per second.
     pub rate_limit: RateLimit,
+    /// The limits per second of its whole account. Only the lookups for a request fill this in.
+    pub account_limit: RateLimit,
     /// The terms on which it is valid.
     pub terms: KeyTerms,
     /// Its user as policies see it; `None`: only the role and the buckets decide.
@@ -70,6 +72,16 @@ impl AccessKey {
     pub fn is_of_session_token(&self) -> bool {
         let session = self.session.as_ref();
         session.is_some_and(|session| session.role.is_none())
+    }
+
+    /// Whether it has every right over the cluster: it is a server's first key itself, and nothing restricts it.
+    #[must_use]
+    pub fn is_operator(&self) -> bool {
+        self.terms.is_operator
+            && self.session.is_none()
+            && self.role == Role::Admin
+            && self.buckets.is_none()
+            && self.terms.are_plain()
     }
 
     /// The ARN by which policies know its user.
@@ -139,18 +151,27 @@ impl Catalog {
 
     /// Creates a cluster's first access key. A gateway may already have chosen an external master key that this process has no
     /// settings for. The key is then stored unsealed, and the first gateway that reads it seals it.
+    /// A key that exists already gains no right.
     ///
     /// # Errors
     /// As [`Catalog::create_key`].
     #[boxed]
-    pub async fn create_first_key(&self, spec: NewKey) -> Result<(), CatalogError> {
-        match self.create_key(spec.clone()).await {
+    pub async fn create_first_key(
+        &self,
+        spec: NewKey,
+        is_operator: bool,
+    ) -> Result<(), CatalogError> {
+        let terms = KeyTerms {
+            is_operator,
+            ..KeyTerms::default()
+        };
+        match self.create_key_with(spec.clone(), terms.clone()).await {
             Err(CatalogError::Kms(KmsError::KeyMissing(why))) if !self.kms.is_external() => {
                 tracing::warn!(why, "storing the first access key unsealed");
             }
             created => return created.map(drop),
         }
-        let record = self.new_key(spec, &KeyTerms::default())?;
+        let record = self.new_key(spec, &terms)?;
         let register = register_name(&record.id)?;
         let found: RegisterValue<KeyRecord> = self.registers.read(&register).await?;
         let swapping = self.registers.swap(&register, &found, Some(&record));
@@ -305,6 +326,8 @@ impl Catalog {
                 terms.limit_holder = Some(shared.holder.clone());
             }
             record.secret = secret.unwrap_or(&old.secret).to_owned();
+            // Whoever may choose a secret must not become an operator by that.
+            terms.is_operator &= record.secret == old.secret;
             if terms == old.terms && record.secret == old.secret {
                 return Ok(());
             }
@@ -371,6 +394,7 @@ pub(super) fn to_key(record: KeyRecord) -> Result<AccessKey, CatalogError> {
     })?;
     Ok(AccessKey {
         rate_limit,
+        account_limit: RateLimit::default(),
         terms: terms_of(&record)?,
         principal: None,
         session: None,
@@ -406,6 +430,7 @@ mod tests {
             buckets: None,
             created_ms: 0,
             rate_limit: RateLimit::default(),
+            account_limit: RateLimit::default(),
             terms: KeyTerms::default(),
             principal: None,
             session: None,

@@ -3,11 +3,17 @@
 //!
 //! What somebody chose is written as a string value, which the log's form quotes.
 
+use parking_lot::Mutex;
 use ringfort_types::id::ObjectKey;
+use ringfort_wire::environment::Environment;
+use std::collections::VecDeque;
 use std::net::IpAddr;
+use std::sync::Arc;
 
 /// What is written of a text that somebody chose and nobody has checked.
 const EXCERPT_CHARS: usize = 256;
+/// How many changes a process remembers.
+const RECENT_MAX: usize = 1_000;
 
 /// A change that was made, or refused.
 #[derive(Clone, Copy, Debug, Default)]
@@ -31,7 +37,7 @@ pub struct AuditEvent<'a> {
 }
 
 impl AuditEvent<'_> {
-    /// Writes the line.
+    /// Writes the line. This alone suits routine events, which would crowd the rest out of the [`AuditLog`].
     pub fn write(&self) {
         tracing::info!(
             target: "ringfort::audit",
@@ -45,6 +51,81 @@ impl AuditEvent<'_> {
             code = self.code,
             "change"
         );
+    }
+}
+
+/// Writes changes to the log, and remembers the latest ones of this process. Cheap to clone.
+#[derive(Clone)]
+pub struct AuditLog {
+    environment: Environment,
+    recent: Arc<Mutex<RecentChanges>>,
+}
+
+/// Every change that a process has recorded since some time.
+#[derive(Clone, Debug)]
+pub struct RecentChanges {
+    /// When the process started, or made the last change that it has forgotten.
+    pub since_ms: u64,
+    /// Oldest first.
+    pub changes: VecDeque<RecordedChange>,
+}
+
+/// An [`AuditEvent`] with its time. Long texts are cut.
+#[derive(Clone, Debug)]
+#[allow(missing_docs, reason = "the fields are those of `AuditEvent`")]
+pub struct RecordedChange {
+    pub at_ms: u64,
+    pub by: String,
+    pub client: Option<IpAddr>,
+    pub account: String,
+    pub action: String,
+    pub what: String,
+    pub value: String,
+    pub code: String,
+}
+
+impl AuditLog {
+    pub(crate) fn new(environment: Environment) -> Self {
+        let recent = RecentChanges {
+            since_ms: environment.now_ms(),
+            changes: VecDeque::new(),
+        };
+        Self {
+            environment,
+            recent: Arc::new(Mutex::new(recent)),
+        }
+    }
+
+    /// Writes the event's line, and remembers it.
+    pub fn record(&self, event: &AuditEvent<'_>) {
+        event.write();
+        let cut = |text: &str| match shortened(text) {
+            start if start.len() < text.len() => format!("{start}…"),
+            whole => whole.to_owned(),
+        };
+        let change = RecordedChange {
+            at_ms: self.environment.now_ms(),
+            by: cut(event.by),
+            client: event.client,
+            account: cut(event.account),
+            action: cut(event.action),
+            what: cut(event.what),
+            value: cut(event.value),
+            code: cut(event.code),
+        };
+        let mut recent = self.recent.lock();
+        if recent.changes.len() >= RECENT_MAX
+            && let Some(forgotten) = recent.changes.pop_front()
+        {
+            recent.since_ms = forgotten.at_ms;
+        }
+        recent.changes.push_back(change);
+    }
+
+    /// What this process remembers.
+    #[must_use]
+    pub fn recent(&self) -> RecentChanges {
+        self.recent.lock().clone()
     }
 }
 

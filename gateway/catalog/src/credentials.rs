@@ -357,13 +357,13 @@ mod tests {
         };
         assert!(node.catalog().create_key(first.clone()).await.is_err());
         node.catalog()
-            .create_first_key(first.clone())
+            .create_first_key(first.clone(), false)
             .await
             .unwrap();
         assert!(gateway.access_key("first").await.unwrap().is_some());
         assert!(gateway.has_unsealed.load(Ordering::Relaxed));
         gateway.reseal_credentials().await.unwrap();
-        node.catalog().create_first_key(first).await.unwrap();
+        node.catalog().create_first_key(first, false).await.unwrap();
         assert!(!is_in_the_clear(&gateway, b"the-first-secret").await);
         assert!(node.catalog().save_registers(None, 100).await.is_err());
     }

@@ -79,6 +79,12 @@ impl Catalog {
                 if known.owner != record.owner {
                     return Err(CatalogError::KeyExists);
                 }
+                // Whoever may choose a secret must not become an operator by that.
+                let is_operator = known.terms().is_ok_and(|it| it.is_operator)
+                    && match self.unseal(name, known.clone()).await {
+                        Err(error) if error.is_secret_lost() => false,
+                        opened => opened?.secret == record.secret,
+                    };
                 (record.created_ms, record.extensions) = (known.created_ms, known.extensions);
                 // No decision depends on the notes, so a set-up does not declare them.
                 let old = record.terms().unwrap_or_default();
@@ -89,6 +95,7 @@ impl Catalog {
                 }
                 record.set_terms(&KeyTerms {
                     notes,
+                    is_operator,
                     ..terms.clone()
                 });
             }

@@ -142,6 +142,7 @@ mod tests {
             buckets: None,
             created_ms: 0,
             rate_limit: Default::default(),
+            account_limit: Default::default(),
             terms: Default::default(),
             principal: None,
             session: None,

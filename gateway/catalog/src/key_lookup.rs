@@ -79,7 +79,8 @@ impl Catalog {
             return Ok(None);
         };
         // Like the key itself, its policies are read after the turn was taken.
-        let key = to_key(self.unseal(register, record).await?)?;
+        let mut key = to_key(self.unseal(register, record).await?)?;
+        key.account_limit = self.account_rate_limit(&key.owner).await?;
         self.with_principal(key).await
     }
 

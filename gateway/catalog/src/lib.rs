@@ -130,6 +130,7 @@ const REMOVALS_REMEMBERED: usize = 1_000;
 pub struct Catalog {
     registers: Registers,
     kms: Kms,
+    audit_log: audit::AuditLog,
     /// Whether a request has read a credential that is not sealed.
     has_unsealed: Arc<AtomicBool>,
     coordinator: Arc<Coordinator>,
@@ -164,6 +165,7 @@ impl Catalog {
         Self {
             registers,
             kms: Kms::new(Arc::clone(&coordinator), registry, kms),
+            audit_log: audit::AuditLog::new(coordinator.environment().clone()),
             has_unsealed: Arc::default(),
             coordinator,
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
@@ -191,6 +193,12 @@ impl Catalog {
     #[must_use]
     pub fn kms(&self) -> &Kms {
         &self.kms
+    }
+
+    /// Where this process records changes.
+    #[must_use]
+    pub fn audit_log(&self) -> &audit::AuditLog {
+        &self.audit_log
     }
 
     /// The coordinator that it reads and writes through.

@@ -71,15 +71,21 @@ impl IdentityRecord {
     ///
     /// # Errors
     /// `Invalid`, or `Record`.
-    pub fn parse(register: &str, bytes: Vec<u8>) -> Result<Self, CatalogError> {
+    pub fn parse(register: &str, mut bytes: Vec<u8>) -> Result<Self, CatalogError> {
         let corrupt = |source| corrupt(register, source);
         let mut is_inactive_key = false;
         let (account, is_in_place) = if let Some(id) = register.strip_prefix(access_keys::PREFIX) {
-            let key: KeyRecord = record::decode(&bytes).map_err(corrupt)?;
-            is_inactive_key = key.terms().map_err(corrupt)?.is_inactive;
+            let mut key: KeyRecord = record::decode(&bytes).map_err(corrupt)?;
+            let mut terms = key.terms().map_err(corrupt)?;
+            is_inactive_key = terms.is_inactive;
+            // Each site has its own operators, so the mark is neither sent nor accepted.
+            if std::mem::take(&mut terms.is_operator) {
+                key.set_terms(&terms);
+                bytes = record::encode(&key);
+            }
             (key.owner, key.id == id && !key.secret.is_empty())
         } else if quota::is_of_account(register) {
-            let (account, _) = quota::read_saved(&bytes).map_err(corrupt)?;
+            let (account, ..) = quota::read_saved(&bytes).map_err(corrupt)?;
             let is_in_place = register.strip_prefix("account/") == Some(account.as_str());
             (account, is_in_place)
         } else if let Some(entity) = Entity::read(register, &bytes) {

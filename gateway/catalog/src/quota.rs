@@ -1,4 +1,4 @@
-//! Quotas: a bucket's is stored in its record, an account's in a separate register.
+//! Quotas: a bucket's is stored in its record, an account's in a separate register, beside its rate limit.
 //!
 //! Changing a bucket's quota raises the generation, so every later write is checked against it. Gateways look up an account's
 //! quota every few seconds.
@@ -8,6 +8,7 @@ use super::bucket_register::raising;
 use super::buckets::Bucket;
 use super::error::CatalogError;
 use super::key_rules::check_owner;
+use super::rate_limit::RateLimit;
 use super::record::{BucketRecord, Record, RecordError, read_extension};
 use super::registers::{RegisterValue, Update};
 use ringfort_types::extensions::{Extension, encode};
@@ -20,6 +21,7 @@ const QUOTA: Extension<Quota> = Extension::new(ExtensionTag::QUOTA);
 /// The quota that the bucket's own account has set. Any other is an operator's.
 const OWN_QUOTA: Extension<Quota> = Extension::new(OWN_QUOTA_TAG);
 const OWN_QUOTA_TAG: ExtensionTag = ExtensionTag::optional(54);
+const ACCOUNT_LIMIT: Extension<RateLimit> = Extension::new(ExtensionTag::ACCOUNT_RATE_LIMIT);
 
 const PREFIX: &str = "account/";
 
@@ -54,6 +56,21 @@ ringfort_pins::pin!("catalog-quota", types: [AccountRecord], extensions: [QUOTA]
 impl Record for AccountRecord {
     fn extensions(&self) -> &Extensions {
         &self.extensions
+    }
+}
+
+impl AccountRecord {
+    fn rate_limit(&self) -> Result<RateLimit, RecordError> {
+        let limit = read_extension(&self.extensions, ACCOUNT_LIMIT, "its rate limit")?;
+        Ok(limit.unwrap_or_default())
+    }
+
+    fn limits(self) -> Result<(String, Quota, RateLimit), CatalogError> {
+        let limit = self.rate_limit().map_err(|source| CatalogError::Record {
+            register: register_of(&self.name),
+            source,
+        })?;
+        Ok((self.name, self.quota, limit))
     }
 }
 
@@ -151,40 +168,90 @@ impl Catalog {
     /// # Errors
     /// `Invalid` if no account can have that name; or if the register could not be read or changed.
     pub async fn set_account_quota(&self, account: &str, quota: Quota) -> Result<(), CatalogError> {
-        check_owner(account)?;
-        let register = register_of(account);
-        let set = |found: Option<AccountRecord>| {
-            if found.map(|record| record.quota).unwrap_or_default() == quota {
-                return Ok(Update::Keep(()));
-            }
-            if quota.is_none() {
-                return Ok(Update::Remove(()));
-            }
-            let record = AccountRecord {
-                name: account.to_owned(),
-                quota,
-                extensions: Extensions::new(),
-            };
-            Ok(Update::Set(record, ()))
-        };
-        self.registers.update(&register, set).await
+        self.change_account(account, &|it| it.quota = quota).await
     }
 
-    /// The accounts that have a quota, by name.
+    /// An account's rate limit, read fresh from its register.
+    ///
+    /// # Errors
+    /// If the register could not be read.
+    #[boxed]
+    pub async fn account_rate_limit(&self, account: &str) -> Result<RateLimit, CatalogError> {
+        // No account can have a limit yet, and each lookup of a key would pay for the read.
+        let level = ExtensionTag::ACCOUNT_RATE_LIMIT.level();
+        if self.level().is_some_and(|it| it < level) {
+            return Ok(RateLimit::default());
+        }
+        let found: RegisterValue<AccountRecord> =
+            self.registers.read(&register_of(account)).await?;
+        let limits = found.record.map(AccountRecord::limits).transpose()?;
+        Ok(limits.map(|(.., limit)| limit).unwrap_or_default())
+    }
+
+    /// Replaces the rate limit that all keys and sessions of an account share. Gateways notice within a second.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_account_quota`], or if the feature level is too low. After a failure, repeat the call.
+    #[boxed]
+    pub async fn set_account_rate_limit(
+        &self,
+        account: &str,
+        limit: RateLimit,
+    ) -> Result<(), CatalogError> {
+        limit.check()?;
+        let wanted = (!limit.is_none()).then_some(&limit);
+        if wanted.is_some() {
+            self.require(ExtensionTag::ACCOUNT_RATE_LIMIT, "an account's rate limit")?;
+        }
+        let set = |it: &mut AccountRecord| it.extensions.set(ACCOUNT_LIMIT, wanted);
+        self.change_account(account, &set).await?;
+        self.forget_keys().await
+    }
+
+    /// The accounts that have a quota or a rate limit, by name.
     ///
     /// # Errors
     /// If a register could not be read.
     #[boxed]
-    pub async fn account_quotas(&self) -> Result<Vec<(String, Quota)>, CatalogError> {
+    pub async fn account_limits(&self) -> Result<Vec<(String, Quota, RateLimit)>, CatalogError> {
         let records: Vec<AccountRecord> = self.registers.all_records(PREFIX).await?;
-        Ok(records.into_iter().map(|it| (it.name, it.quota)).collect())
+        records.into_iter().map(AccountRecord::limits).collect()
+    }
+
+    /// An account without limits has no record.
+    async fn change_account(
+        &self,
+        account: &str,
+        change: &(dyn Fn(&mut AccountRecord) + Send + Sync),
+    ) -> Result<(), CatalogError> {
+        check_owner(account)?;
+        let register = register_of(account);
+        let unlimited = AccountRecord {
+            name: account.to_owned(),
+            quota: Quota::default(),
+            extensions: Extensions::new(),
+        };
+        let set = |found: Option<AccountRecord>| {
+            let before = found.unwrap_or_else(|| unlimited.clone());
+            let mut record = before.clone();
+            change(&mut record);
+            if record == before {
+                return Ok(Update::Keep(()));
+            }
+            if record == unlimited {
+                return Ok(Update::Remove(()));
+            }
+            Ok(Update::Set(record, ()))
+        };
+        self.registers.update(&register, set).await
     }
 }
 
-/// Decodes the account and quota from a register in a backup.
-pub(super) fn read_saved(value: &[u8]) -> Result<(String, Quota), RecordError> {
+/// Decodes the account and its limits from a register in a backup.
+pub(super) fn read_saved(value: &[u8]) -> Result<(String, Quota, RateLimit), RecordError> {
     let record: AccountRecord = super::record::decode(value)?;
-    Ok((record.name, record.quota))
+    let limit = record.rate_limit()?;
+    Ok((record.name, record.quota, limit))
 }
 
 /// Whether a register is an account's.
@@ -201,4 +268,11 @@ mod own_pin {
     use super::OWN_QUOTA;
 
     ringfort_pins::pin!("catalog-own-quota", extensions: [OWN_QUOTA]);
+}
+
+#[cfg(test)]
+mod limit_pin {
+    use super::ACCOUNT_LIMIT;
+
+    ringfort_pins::pin!("catalog-account-limit", extensions: [ACCOUNT_LIMIT]);
 }

@@ -21,8 +21,8 @@ const READS_AT_ONCE: usize = 16;
 pub enum BackupEntry {
     /// A bucket, empty and with a new id.
     Bucket(Box<BucketBackup>),
-    /// The quota of an account.
-    Account(String, Quota),
+    /// The limits of an account.
+    Account(String, Quota, RateLimit),
     /// An access key, unchanged, with its terms and its rate limit.
     Key(Box<NewKey>, KeyTerms, RateLimit),
     /// A user, a group or a role.
@@ -66,8 +66,9 @@ impl BackupEntry {
             })));
         }
         if quota::is_of_account(name) {
-            let (account, quota) = quota::read_saved(value).map_err(|why| why.to_string())?;
-            return Ok(Self::Account(account, quota));
+            let (account, quota, limit) =
+                quota::read_saved(value).map_err(|why| why.to_string())?;
+            return Ok(Self::Account(account, quota, limit));
         }
         if name.starts_with("key/") {
             let record: KeyRecord = record::decode(value).map_err(|why| why.to_string())?;

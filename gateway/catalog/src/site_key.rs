@@ -81,6 +81,7 @@ impl Catalog {
             buckets: Some(Vec::new()),
             created_ms: 0,
             rate_limit: Default::default(),
+            account_limit: Default::default(),
             terms: Default::default(),
             principal: None,
             session: None,

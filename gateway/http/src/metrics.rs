@@ -108,7 +108,7 @@ pub fn describe() {
     );
     describe_counter!(
         RATE_LIMITED,
-        "Requests that a rate limit refused with `503 SlowDown`, or whose body it slowed down. Labels: `of` (`key`, \
+        "Requests that a rate limit refused with `503 SlowDown`, or whose body it slowed down. Labels: `of` (`account`, `key`, \
          `bucket`), `effect` (`refused`, `slowed`)."
     );
     ringfort_coordinator::metrics::describe();
@@ -162,6 +162,8 @@ fn begin_at_zero() {
         counter!(QUOTA_EXCEEDED, "of" => whose).increment(0);
     }
     for (whose, effect) in [
+        ("account", "refused"),
+        ("account", "slowed"),
         ("key", "refused"),
         ("key", "slowed"),
         ("bucket", "refused"),

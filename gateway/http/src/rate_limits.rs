@@ -1,4 +1,4 @@
-//! Enforces the rate limits of access keys and buckets, on each gateway separately.
+//! Enforces the rate limits of accounts, access keys and buckets, on each gateway separately.
 //!
 //! An excess request is refused before it does anything. Bytes are never refused: bodies are slowed down, in both directions. A
 //! slowed request holds its permit for longer, so a limited holder gets only a share of the permits.
@@ -30,6 +30,7 @@ const REMEMBERED: usize = 10_000;
 /// Who has a limit.
 #[derive(Clone, PartialEq, Eq, Hash, Debug)]
 enum LimitScope {
+    Account(String),
     Key(String),
     Bucket(BucketId),
 }
@@ -43,6 +44,7 @@ impl LimitScope {
     /// Its kind, for metrics and for people.
     fn kind(&self) -> (&'static str, &'static str) {
         match self {
+            Self::Account(_) => ("account", "account"),
             Self::Key(_) => ("key", "access key"),
             Self::Bucket(_) => ("bucket", "bucket"),
         }
@@ -129,9 +131,7 @@ impl RateLimits {
         key: &AccessKey,
         operation: Operation,
     ) -> Result<(), S3Error> {
-        self.enter(pace, key.rate_limit, moves_object(operation), || {
-            LimitScope::of_key(key)
-        })
+        self.enter_signed(pace, key, moves_object(operation))
     }
 
     /// Admits a request to IAM or STS.
@@ -139,8 +139,26 @@ impl RateLimits {
     /// # Errors
     /// `SlowDown`.
     pub(crate) fn enter_query(&self, key: &AccessKey) -> Result<(), S3Error> {
-        let mut pace = Throttle::default();
-        self.enter(&mut pace, key.rate_limit, false, || LimitScope::of_key(key))
+        self.enter_signed(&mut Throttle::default(), key, false)
+    }
+
+    /// The key comes first, so that requests beyond its own limit do not use up the account's.
+    fn enter_signed(
+        &self,
+        pace: &mut Throttle,
+        key: &AccessKey,
+        is_transfer: bool,
+    ) -> Result<(), S3Error> {
+        self.enter(pace, key.rate_limit, is_transfer, || {
+            LimitScope::of_key(key)
+        })?;
+        // The admin token's stand-in key knows no limit, and must not reset the account's allowance.
+        if key.account_limit.is_none() {
+            return Ok(());
+        }
+        self.enter(pace, key.account_limit, is_transfer, || {
+            LimitScope::Account(key.owner.clone())
+        })
     }
 
     /// Admits a request to a bucket.

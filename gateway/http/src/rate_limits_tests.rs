@@ -124,3 +124,18 @@ fn without_limits_nothing_is_remembered() {
     assert!(pace.is_unlimited());
     assert!(!limits.is_used.load(Ordering::Relaxed));
 }
+
+#[tokio::test(start_paused = true)]
+async fn all_keys_of_an_account_share_its_limit() {
+    let limits = RateLimits::new(1024);
+    let is_admitted = |account: &str, id: u32| {
+        let key = AccessKey {
+            id: id.to_string(),
+            account_limit: limit(Some(3), None),
+            ..key(account, Role::Admin, None)
+        };
+        limits.enter_query(&key).is_ok()
+    };
+    assert_eq!((0..10).filter(|id| is_admitted("a", *id)).count(), 3);
+    assert!(is_admitted("b", 10));
+}

@@ -29,6 +29,7 @@ pub(crate) enum Kind {
     Key,
     Role,
     Quota,
+    RateLimit,
     Target,
     Remote,
     Tier,
@@ -46,6 +47,7 @@ impl Kind {
             Self::Key => ("key", "keys"),
             Self::Role => ("role", "roles"),
             Self::Quota => ("quota", "quota"),
+            Self::RateLimit => ("rate limit", "rate_limit"),
             Self::Target => ("target", "targets"),
             Self::Remote => ("remote", "remotes"),
             Self::Tier => ("tier", "tiers"),
@@ -65,6 +67,11 @@ impl Kind {
     /// Whether items of this kind decide what access keys may do. They also make an account exist.
     pub(crate) const fn is_access(self) -> bool {
         matches!(self, Self::Policy | Self::Key) || self.identity().is_some()
+    }
+
+    /// Whether an account has at most one, without a name.
+    pub(crate) const fn is_limit(self) -> bool {
+        matches!(self, Self::Quota | Self::RateLimit)
     }
 
     pub(crate) const fn is_definition(self) -> bool {
@@ -104,7 +111,7 @@ pub(crate) struct Item {
     pub(crate) account: String,
     /// The user of an access key.
     pub(crate) user: Option<String>,
-    /// Empty for an account's quota.
+    /// Empty for an account's quota or rate limit.
     pub(crate) name: String,
 }
 
@@ -128,7 +135,7 @@ impl Item {
             path.extend(["users", user.as_str()]);
         }
         path.push(self.kind.words().1);
-        if self.kind != Kind::Quota {
+        if !self.kind.is_limit() {
             path.push(&self.name);
         }
         path.into_iter().map(str::to_owned).collect()
@@ -157,7 +164,7 @@ impl Item {
     pub(crate) fn rights(&self) -> &'static [Right] {
         match self.kind {
             Kind::KmsKey => &[Right::ManageKms],
-            Kind::Quota => &[Right::SetLimits],
+            Kind::Quota | Kind::RateLimit => &[Right::SetLimits],
             Kind::Target => &[Right::ManageTargets],
             Kind::Remote => &[Right::ManageReplication],
             Kind::Tier => &[Right::ManageTiers],
@@ -171,8 +178,8 @@ impl Item {
 
 impl fmt::Display for Item {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if self.kind == Kind::Quota {
-            return write!(f, "quota of the account {}", self.account);
+        if self.kind.is_limit() {
+            return write!(f, "{} of the account {}", self.kind.words().0, self.account);
         }
         write!(f, "{} {}", self.kind.words().0, self.name)?;
         if let Some(user) = &self.user {
@@ -233,6 +240,9 @@ impl Setup {
         for (name, account) in &self.accounts {
             if let Some(quota) = &account.quota {
                 items.insert(Item::new(Kind::Quota, name, ""), fields(quota));
+            }
+            if let Some(limit) = &account.rate_limit {
+                items.insert(Item::new(Kind::RateLimit, name, ""), fields(limit));
             }
             add(&mut items, Kind::Policy, name, &account.policies);
             add(&mut items, Kind::Group, name, &account.groups);

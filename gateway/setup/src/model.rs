@@ -31,6 +31,8 @@ pub struct Setup {
 pub struct Account {
     /// How much all its buckets may hold.
     pub quota: Option<Quota>,
+    /// The limits that all its keys and sessions share.
+    pub rate_limit: Option<RateLimit>,
     /// Its managed policies.
     pub policies: BTreeMap<String, ManagedPolicy>,
     /// Its groups.

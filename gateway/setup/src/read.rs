@@ -75,8 +75,10 @@ impl Store {
         for account in catalog.accounts_with_identities().await? {
             reader.read_identities(catalog, &account).await?;
         }
-        for (account, quota) in catalog.account_quotas().await? {
-            reader.account(&account).quota = Some(quota.into());
+        for (name, quota, limit) in catalog.account_limits().await? {
+            let account = reader.account(&name);
+            account.quota = (!quota.is_none()).then(|| quota.into());
+            account.rate_limit = (!limit.is_none()).then(|| RateLimit::of(limit, None));
         }
         let buckets = catalog.list_buckets().await?;
         let tags = buckets.iter().map(|it| catalog.bucket_tags(it).boxed());

@@ -6,7 +6,7 @@ use crate::work::{Change, Written};
 use crate::{SiteError, Sites};
 use ringfort_admin_api::replication::LinkAction;
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
-use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::audit::{AuditEvent, AuditLog};
 use ringfort_catalog::{
     Bucket, BucketAccess, CatalogError, IdentityRecord, MirrorWrite, RoleState, SITE_KEY_ID,
 };
@@ -160,7 +160,7 @@ impl Sites {
                 }
             }
         };
-        audit(name, &written);
+        audit(self.catalog.audit_log(), name, &written);
         Ok(written)
     }
 
@@ -218,7 +218,7 @@ fn refuse_operators(account: &str) -> Result<(), SiteError> {
     }
 }
 
-fn audit(name: &str, written: &Written) {
+fn audit(log: &AuditLog, name: &str, written: &Written) {
     let value = match written {
         Written::Copied(_) | Written::Created(_) => "copied",
         Written::Removed | Written::MadeRoom => "removed",
@@ -232,5 +232,5 @@ fn audit(name: &str, written: &Written) {
         value,
         ..AuditEvent::default()
     };
-    event.write();
+    log.record(&event);
 }

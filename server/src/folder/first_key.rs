@@ -26,18 +26,19 @@ pub(crate) fn is_made(folder: &Path) -> Result<bool, Failure> {
     Ok(made.is_some())
 }
 
-/// As [`propose`], with the key that the folder keeps.
+/// As [`propose`], with the key that the folder keeps. A cluster's first key is no operator.
 pub(crate) async fn propose_kept(folder: &Path, catalog: &Catalog) -> Result<(), Failure> {
     if is_made(folder)? {
         return Ok(());
     }
-    propose(folder, folder::root_key(folder)?.as_ref(), catalog).await
+    propose(folder, folder::root_key(folder)?.as_ref(), false, catalog).await
 }
 
 /// Proposes the folder's first key until a quorum has it; it is safe to cancel: the next start continues.
 pub(crate) async fn propose(
     folder: &Path,
     key: Option<&RootKey>,
+    is_operator: bool,
     catalog: &Catalog,
 ) -> Result<(), Failure> {
     let (Some(key), false) = (key, is_made(folder)?) else {
@@ -45,7 +46,7 @@ pub(crate) async fn propose(
     };
     let mut last = String::new();
     loop {
-        match catalog.create_first_key(spec(key)).await {
+        match catalog.create_first_key(spec(key), is_operator).await {
             Ok(()) => break,
             Err(error @ (CatalogError::KeyExists | CatalogError::Invalid(_))) => {
                 return Err(Failure::failed(format!(
@@ -76,15 +77,14 @@ pub(crate) async fn propose(
     }
     let mark = folder.join("root-key.made");
     file::write_durably(&mark, b"", Secrecy::Plain).map_err(Failure::failed)?;
-    AuditEvent {
+    catalog.audit_log().record(&AuditEvent {
         by: "first start",
         account: ROOT_ACCOUNT,
         action: "CreateAccessKey",
         what: &key.access_key,
         value: Role::Admin.name(),
         ..AuditEvent::default()
-    }
-    .write();
+    });
     Ok(())
 }
 

@@ -51,7 +51,7 @@ impl Credential {
             Self::AdminToken(token) => Ok(state
                 .access
                 .accepts(token)
-                .then(|| Caller::with_token(client))),
+                .then(|| Caller::with_token(state, client))),
             Self::Key {
                 id,
                 sts_token,

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 
 const PUBLIC: &str = "GET sign-in, POST session, DELETE session, POST oidc";
 const SIGNED_IN: &str = "GET session, GET openapi.json, GET operations, POST policy/validate, POST buckets/mine/policy/explain-self, \
-    GET s3, GET s3/mine, HEAD s3/mine, PUT s3/mine, POST s3/mine, DELETE s3/mine, POST iam, POST share, POST buckets/mine/search";
+    GET s3, GET s3/mine, HEAD s3/mine, PUT s3/mine, POST s3/mine, DELETE s3/mine, POST iam, POST share, GET buckets/mine/permissions, GET session/places, POST buckets/mine/search";
 /// `an_administrator_stays_in_its_account` covers what these handlers do.
 const ANY_ADMINISTRATOR: &str =
     "GET accounts, GET buckets, GET keys, POST keys, PUT keys/mine, DELETE keys/mine";

@@ -44,6 +44,10 @@ pub struct BucketInfo {
     /// Rate limits.
     #[serde(default)]
     pub rate_limit: RateLimitInfo,
+    /// What is special about it, as far as the caller may read its settings: `public`, `website`, `versioned`, `locked`,
+    /// `encrypted`, `replicated`, `has-replicas`, `sends-events`, `importing`, `read-only`.
+    #[serde(default)]
+    pub traits: Vec<String>,
 }
 
 /// The buckets.

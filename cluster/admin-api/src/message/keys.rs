@@ -133,6 +133,9 @@ pub struct KeyInfo {
     /// The key, possibly deleted, whose allowance it shares; `None`: its limit is its own.
     #[serde(default)]
     pub limit_holder: Option<String>,
+    /// Whether it has every right over the cluster, as the first key of a server.
+    #[serde(default)]
+    pub is_operator: bool,
     /// The user whose key it is.
     #[serde(default)]
     pub user: Option<String>,

@@ -220,7 +220,7 @@ fn new_value(form: &QueryParameters) -> &str {
 
 fn note(call: &QueryRequest, action: &str, what: &str, value: &str, code: &str) {
     let key = call.key.as_deref();
-    AuditEvent {
+    call.service.catalog().audit_log().record(&AuditEvent {
         by: key.map_or("", |key| &key.id),
         client: call.origin.address,
         request_id: &call.request_id,
@@ -229,8 +229,7 @@ fn note(call: &QueryRequest, action: &str, what: &str, value: &str, code: &str) 
         what,
         value,
         code,
-    }
-    .write();
+    });
 }
 
 impl From<IdentityError> for QueryError {

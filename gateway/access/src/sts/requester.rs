@@ -182,6 +182,7 @@ async fn of_role(
         ..KeyTerms::default()
     };
     let (terms, rate_limit) = SharedLimit::apply(shared, terms);
+    let account_limit = catalog.account_rate_limit(&source.account).await;
     let key = AccessKey {
         id: String::new(),
         secret: String::new(),
@@ -191,6 +192,7 @@ async fn of_role(
         buckets: None,
         created_ms: 0,
         rate_limit,
+        account_limit: account_limit.map_err(|error| refusal(&error.into()))?,
         terms,
         principal: Some(Arc::new(principal)),
         session: None,
@@ -249,6 +251,7 @@ mod tests {
             buckets: None,
             created_ms: 0,
             rate_limit: RateLimit::default(),
+            account_limit: RateLimit::default(),
             terms: KeyTerms::default(),
             principal: None,
             session: None,

@@ -17,6 +17,8 @@ const BUCKET_OWNERS: Extension<BTreeMap<String, String>> =
 const LIMIT_HOLDER: Extension<String> = Extension::new(ExtensionTag::optional(80));
 /// What MinIO's clients have said about an access key. No decision depends on it.
 const KEY_NOTES: Extension<KeyNotes> = Extension::new(ExtensionTag::optional(52));
+/// Marks a server's first key. A release that skips this gives the key no right over the cluster.
+const OPERATOR: Extension<()> = Extension::new(ExtensionTag::optional(82));
 /// The number and the creation time of a policy's version, and the document that it was translated from.
 const POLICY_SOURCE: Extension<(u32, u64, String)> = Extension::new(ExtensionTag::optional(53));
 
@@ -218,6 +220,9 @@ pub struct KeyTerms {
     /// Set for a service account of MinIO. Stored in an extension of its own.
     #[serde(skip)]
     pub notes: Option<Box<KeyNotes>>,
+    /// Whether it is a server's first key, and still has its first secret. Stored in an extension of its own.
+    #[serde(skip)]
+    pub is_operator: bool,
 }
 
 /// What MinIO's clients set on a service account, and expect to read back.
@@ -259,6 +264,7 @@ impl KeyTerms {
         extensions.set(BUCKET_OWNERS, self.bucket_owners.as_ref());
         extensions.set(LIMIT_HOLDER, self.limit_holder.as_ref());
         extensions.set(KEY_NOTES, self.notes.as_deref());
+        extensions.set(OPERATOR, self.is_operator.then_some(&()));
         extensions.set(KEY_TERMS, (!self.are_plain()).then_some(self));
     }
 }
@@ -274,6 +280,7 @@ impl KeyRecord {
             bucket_owners: read_extension(&self.extensions, BUCKET_OWNERS, "its buckets")?,
             limit_holder: read_extension(&self.extensions, LIMIT_HOLDER, "its rate limit")?,
             notes: read_extension(&self.extensions, KEY_NOTES, "its notes")?.map(Box::new),
+            is_operator: read_extension(&self.extensions, OPERATOR, "its rights")?.is_some(),
             ..terms.unwrap_or_default()
         })
     }
@@ -289,6 +296,13 @@ impl KeyRecord {
 }
 
 records!(Identity, ManagedPolicy);
+
+#[cfg(test)]
+mod operator_pin {
+    use super::OPERATOR;
+
+    ringfort_pins::pin!("catalog-operator-key", extensions: [OPERATOR]);
+}
 
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]

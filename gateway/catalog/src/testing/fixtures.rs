@@ -19,6 +19,7 @@ pub fn key(owner: &str, role: Role, buckets: Option<&[&str]>) -> AccessKey {
         buckets: buckets.map(|names| names.iter().map(ToString::to_string).collect()),
         created_ms: 0,
         rate_limit: Default::default(),
+        account_limit: Default::default(),
         terms: Default::default(),
         principal: None,
         session: None,

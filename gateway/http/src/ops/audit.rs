@@ -66,7 +66,7 @@ impl RequestContext {
     }
 
     fn note(&self, what: &str, value: &str) {
-        AuditEvent {
+        self.gateway.catalog().audit_log().record(&AuditEvent {
             by: self.key.as_ref().map_or("", |key| &key.id),
             client: self.origin.address,
             request_id: &self.request_id,
@@ -75,8 +75,7 @@ impl RequestContext {
             what,
             value,
             ..AuditEvent::default()
-        }
-        .write();
+        });
     }
 }
 

@@ -271,7 +271,7 @@ impl Call {
 
     pub(super) fn audit(&self, error: Option<&AdminError>) {
         let (what, value) = &self.change;
-        AuditEvent {
+        self.catalog.audit_log().record(&AuditEvent {
             by: &self.key().id,
             client: self.request.origin.address,
             request_id: &self.request.request_id,
@@ -280,8 +280,7 @@ impl Call {
             what,
             value: if error.is_none() { value } else { "" },
             code: error.map_or("", |it| it.code),
-        }
-        .write();
+        });
     }
 }
 

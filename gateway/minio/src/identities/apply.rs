@@ -216,13 +216,12 @@ impl Writer<'_> {
     }
 
     fn audit(&self, action: &str, what: &str) {
-        AuditEvent {
+        self.catalog.audit_log().record(&AuditEvent {
             by: "import",
             account: self.account,
             action,
             what,
             ..AuditEvent::default()
-        }
-        .write();
+        });
     }
 }

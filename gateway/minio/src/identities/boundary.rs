@@ -224,13 +224,12 @@ async fn replace(
         Err(IdentityError::Catalog(error)) => return Err(error),
         Err(error) => return Err(CatalogError::Invalid(error.to_string())),
     }
-    AuditEvent {
+    catalog.audit_log().record(&AuditEvent {
         by: "import",
         account: &policy.account,
         action: "ImportPolicy",
         what: &policy.name,
         ..AuditEvent::default()
-    }
-    .write();
+    });
     Ok(())
 }

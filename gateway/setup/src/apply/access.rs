@@ -154,6 +154,7 @@ pub(super) async fn put_key(
         }),
         limit_holder: rate_limit.shared_with,
         notes: None,
+        is_operator: false,
     };
     if let Some(user) = &item.user {
         let (whose, key) = ((&*item.account, &**user), (&*item.name, &*secret.0));

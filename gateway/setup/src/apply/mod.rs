@@ -9,7 +9,7 @@ use crate::Store;
 use crate::bucket::{BucketSetting, BucketSetup, change_bucket, create_bucket};
 use crate::error::{SetupError, remark};
 use crate::item::{Kind, typed};
-use crate::model::{Quota, Setup};
+use crate::model::{Quota, RateLimit, Setup};
 use crate::plan::{Change, Plan, PlanOptions, plan};
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _};
@@ -112,11 +112,14 @@ impl Store {
             let why = format!("some gateways may still use the old keys and rights: {error}");
             failures.push(remark(&[], why));
         }
-        let others = [KmsKey, Quota, Target, Remote, Tier, Bucket];
+        let others = [KmsKey, Quota, Kind::RateLimit, Target, Remote, Tier, Bucket];
         failures.extend(run.steps(Step::Put, &others).await);
         failures.extend(
-            run.steps(Step::Remove, &[Bucket, Tier, Remote, Target, Quota])
-                .await,
+            run.steps(
+                Step::Remove,
+                &[Bucket, Tier, Remote, Target, Quota, Kind::RateLimit],
+            )
+            .await,
         );
         failures
     }
@@ -226,6 +229,10 @@ impl Run<'_> {
                 let quota = typed::<Quota>(&change.goal)?.into();
                 catalog.set_account_quota(&item.account, quota).await?;
             }
+            Kind::RateLimit => {
+                let limit = typed::<RateLimit>(&change.goal)?.limit();
+                catalog.set_account_rate_limit(&item.account, limit).await?;
+            }
             Kind::Target | Kind::Remote | Kind::Tier if removes => {
                 store.remove_definition(item).await?
             }
@@ -310,7 +317,7 @@ impl Run<'_> {
         let fields = change.fields.iter();
         let fields =
             fields.map(|it| format!(" {}={}", it.name, it.to.as_deref().unwrap_or("none")));
-        AuditEvent {
+        self.store.catalog.audit_log().record(&AuditEvent {
             by: self.author.name,
             client: self.author.address,
             account: &change.item.account,
@@ -319,8 +326,7 @@ impl Run<'_> {
             value: &format!("{}{}", change.action, String::from_iter(fields)),
             code: if has_succeeded { "" } else { "Failed" },
             ..AuditEvent::default()
-        }
-        .write();
+        });
     }
 }
 

@@ -18,8 +18,15 @@ use serde::Deserialize as _;
 use tree::{Content, Node};
 
 const STORE_KEYS: [&str; 5] = ["kms_keys", "targets", "remotes", "tiers", "accounts"];
-const ACCOUNT_KEYS: [&str; 7] = [
-    "quota", "policies", "groups", "users", "roles", "keys", "buckets",
+const ACCOUNT_KEYS: [&str; 8] = [
+    "quota",
+    "rate_limit",
+    "policies",
+    "groups",
+    "users",
+    "roles",
+    "keys",
+    "buckets",
 ];
 
 /// Where the values come from that a file only refers to. An error is a sentence without the value.

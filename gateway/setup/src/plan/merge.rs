@@ -67,7 +67,7 @@ impl Draft<'_> {
                     }
                 },
             };
-            match item.kind == Kind::Quota && goal.is_empty() {
+            match item.kind.is_limit() && goal.is_empty() {
                 true => self.goal.remove(&item),
                 false => self.goal.insert(item, goal),
             };
@@ -79,7 +79,7 @@ impl Draft<'_> {
         let (none, prunes) = (Fields::new(), self.options.prunes);
         let before = self.before.get(item).unwrap_or(&none);
         let kept: Vec<&str> = match item.kind {
-            Kind::Quota => Vec::new(),
+            Kind::Quota | Kind::RateLimit => Vec::new(),
             kind if kind.is_definition() => kept_of_definition(&given, before, prunes),
             _ if !prunes => before.keys().map(String::as_str).collect(),
             _ => vec!["secret", "shards", "versioning", "object_lock"],

@@ -81,6 +81,11 @@ fn values(item: &Item, given: &Fields) -> Result<Fields, Remark> {
         (_, Some(kind)) => fields(&identity(item, kind, given)?),
         (Kind::Policy, _) => fields(&managed_policy(item, typed(given)?)?),
         (Kind::Key, _) => fields(&key(item, given)?),
+        (Kind::RateLimit, _) => {
+            refuse_fields(given, &["shared_with"], "a key or a role")?;
+            typed::<RateLimit>(given)?.limit().check().at(&[])?;
+            given.clone()
+        }
         _ => given.clone(),
     })
 }

@@ -1,0 +1,157 @@
+//! What the caller may do, so that a client offers nothing else. These answers grant nothing: each request is still checked.
+
+use crate::caller::Caller;
+use crate::error::ApiError;
+use crate::s3::token_key;
+use crate::{AdminState, buckets, policy};
+use ringfort_access::authorization::{Permission, RequestFacts, identity};
+use ringfort_admin_api::endpoints;
+use ringfort_admin_api::policy::ExplainRequest;
+use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_policy::{Context, ResourceType};
+use serde::{Deserialize, Serialize};
+use std::collections::BTreeSet;
+use utoipa::{IntoParams, ToSchema};
+
+const S3_ARN: &str = "arn:aws:s3:::";
+/// How many keys are tried for each action on objects.
+const SAMPLES_MAX: usize = 16;
+/// How many places are looked up.
+const PLACES_MAX: usize = 100;
+
+endpoints! {
+    /// Lists the S3 actions that the caller can be allowed in a bucket.
+    pub(crate) GetPermissions(name): GET "/admin/v1/buckets/{name}/permissions",
+        query: PermissionsQuery, response: Permissions;
+
+    /// Lists the buckets and folders that the caller's own key or policies name, and that it may list.
+    pub(crate) GetPlaces: GET "/admin/v1/session/places",
+        response: Places;
+}
+
+#[derive(Serialize, Deserialize, IntoParams)]
+#[into_params(parameter_in = Query)]
+pub(crate) struct PermissionsQuery {
+    /// The folder or the object that actions on objects are tried on.
+    #[serde(default)]
+    prefix: String,
+}
+
+/// What the caller can be allowed.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Permissions {
+    /// Such as `s3:PutObject`. It includes actions that hold only for some keys, headers or tags.
+    actions: Vec<String>,
+}
+
+/// Where a caller who may not list all buckets can start.
+#[derive(Serialize, ToSchema)]
+pub(crate) struct Places {
+    /// Such as `photos/` or `homes/alice/`; at most 100.
+    places: Vec<String>,
+}
+
+pub(crate) async fn in_bucket(
+    state: AdminState,
+    caller: Caller,
+    GetPermissions { name, query }: GetPermissions,
+) -> Result<Permissions, ApiError> {
+    if query.prefix.len() > 1024 {
+        return Err(ApiError::invalid("a prefix has at most 1,024 bytes"));
+    }
+    let bucket = buckets::find(&state, &name).await?;
+    let key = caller.key.clone();
+    let key = key.unwrap_or_else(|| token_key(Some(&bucket.owner)));
+    let facts = caller.client.facts(&state, &key);
+    let samples = sample_keys(&facts, &key, &bucket, &query.prefix);
+    let actions = Permission::ALL.iter().filter_map(|permission| {
+        let action = format!("s3:{}", permission.name());
+        let can_allow = |key: Option<&String>| {
+            let request = ExplainRequest {
+                action: action.clone(),
+                key: key.cloned(),
+                ..ExplainRequest::default()
+            };
+            policy::can_allow(&facts, &bucket, &request)
+        };
+        let is_possible = match permission.resource() {
+            ResourceType::Object => samples.iter().map(Some).any(can_allow),
+            _ => can_allow(None),
+        };
+        is_possible.then_some(action)
+    });
+    Ok(Permissions {
+        actions: actions.collect(),
+    })
+}
+
+/// Keys that stand for all with this prefix. A pattern such as `*.jpg` matches its own text, so it stands for itself.
+fn sample_keys(
+    facts: &RequestFacts<'_>,
+    key: &AccessKey,
+    bucket: &Bucket,
+    prefix: &str,
+) -> Vec<String> {
+    let context = facts.context(bucket);
+    let mut named = own_resources(key, &context);
+    if let Some(policy) = &bucket.policy {
+        named.extend(policy.rules.allowed_resources(&context));
+    }
+    let patterns = named.iter().filter_map(|it| Some(it.split_once('/')?.1));
+    let patterns = patterns.filter_map(|it| match it.starts_with(prefix) {
+        true => Some(it.to_owned()),
+        false => it.rfind('*').map(|at| format!("{prefix}{}", &it[at..])),
+    });
+    let mut samples = vec![format!("{prefix}*")];
+    samples.extend(Some(prefix.to_owned()).filter(|it| !it.is_empty()));
+    samples.extend(patterns.take(SAMPLES_MAX));
+    samples
+}
+
+pub(crate) async fn places(
+    state: AdminState,
+    caller: Caller,
+    _: GetPlaces,
+) -> Result<Places, ApiError> {
+    let mut places = Vec::new();
+    let Some(key) = caller.key.as_deref() else {
+        return Ok(Places { places });
+    };
+    let facts = caller.client.facts(&state, key);
+    let resources = own_resources(key, &facts.context_in(&key.owner));
+    let named = resources.iter().filter_map(|it| it.strip_prefix(S3_ARN));
+    let named = named.chain(key.buckets.iter().flatten().map(String::as_str));
+    let named: BTreeSet<_> = named.map(split_place).collect();
+    for (name, folder) in named.into_iter().take(PLACES_MAX) {
+        // A name with a wildcard is no bucket's, so this reveals no name that the policies do not spell out.
+        let Some(bucket) = buckets::lookup(&state, name).await? else {
+            continue;
+        };
+        let conditions = [("s3:prefix", folder), ("s3:delimiter", "/")];
+        let listing = ExplainRequest {
+            action: "s3:ListBucket".to_owned(),
+            conditions: conditions
+                .map(|(key, value)| (key.to_owned(), value.to_owned()))
+                .into(),
+            ..ExplainRequest::default()
+        };
+        if policy::allows_request(&facts, &bucket, &listing) {
+            places.push(format!("{name}/{folder}"));
+        }
+    }
+    Ok(Places { places })
+}
+
+/// The bucket of a pattern, and the folder before its first wildcard.
+fn split_place(pattern: &str) -> (&str, &str) {
+    let (bucket, key) = pattern.split_once('/').unwrap_or((pattern, ""));
+    let fixed = &key[..key.find(['*', '?']).unwrap_or(key.len())];
+    (bucket, &fixed[..fixed.rfind('/').map_or(0, |at| at + 1)])
+}
+
+fn own_resources(key: &AccessKey, context: &Context) -> BTreeSet<String> {
+    let own = identity::principal_of(key).into_iter();
+    own.flat_map(|it| it.policies.iter().chain(&it.limits))
+        .flat_map(|it| it.rules.allowed_resources(context))
+        .collect()
+}
