@@ -12,6 +12,7 @@ mod clocks;
 mod coded;
 mod congestion;
 mod destination;
+mod downloads;
 #[cfg(test)]
 mod fake;
 mod fanout;
@@ -117,7 +118,8 @@ pub struct CoordinatorOptions {
     pub operation_timeout: Duration,
     /// How long a replica may work on one request, and how long its link may stand still.
     pub call_timeout: Duration,
-    /// How long the chunks of a replaced object are kept for reads in progress.
+    /// How long the chunks of a replaced object are kept for reads in progress, and how long a download's hold lasts unless it
+    /// is renewed.
     pub delete_grace: Duration,
     /// How many read repairs run at once; any more are left to the next reader.
     pub repairs_max: usize,
@@ -174,6 +176,7 @@ struct Inner {
     rechecks: RecheckQueue,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
+    downloads: Arc<Mutex<downloads::Downloads>>,
     suspects: tiered::Suspects,
     suspicions: suspicions::Suspicions,
     flows: chunks::Flows,
@@ -218,6 +221,7 @@ impl Coordinator {
                 version_cache: owners::VersionCache::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),
                 rechecks: RecheckQueue::default(),
+                downloads: Arc::default(),
                 suspects: tiered::Suspects::default(),
                 suspicions: suspicions::Suspicions::default(),
                 straggling: Arc::new(Semaphore::new(

@@ -101,18 +101,18 @@ impl ObjectHandle<'_> {
     ) -> BodyStream {
         let Some(body) = head.only_tiered() else {
             let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
-            return coordinator.read_body_with_key(
-                bucket,
-                &self.row(),
-                head,
-                inline,
-                range,
-                unwrapped,
-            );
+            let row = self.row();
+            let bytes =
+                coordinator.read_body_with_key(bucket, &row, head, inline, range, unwrapped);
+            if head.body.is_inline() {
+                return bytes;
+            }
+            return coordinator.holding(head.owner, head.size, bytes);
         };
         let bare = head.body.key().and_then(StoredKey::bare);
         let key = bare.map(|it| it.data_key().clone()).or(unwrapped);
         let (stores, size) = (self.objects.tier_stores().clone(), head.size);
+        let name = BodyOwner::Upload(body.name.id);
         let start = async move {
             let wrapped = || ReadError::Corrupt("the body's key was not unwrapped".to_owned());
             let remote = stores.open_body(&body, size).await?;
@@ -122,7 +122,8 @@ impl ObjectHandle<'_> {
                 range,
             ))
         };
-        self.watched(head, Box::pin(stream::once(start).try_flatten()))
+        let bytes = self.watched(head, Box::pin(stream::once(start).try_flatten()));
+        self.coordinator().holding(name, size, bytes)
     }
 
     /// The chunks and parts of a body, wherever it is.

@@ -10,6 +10,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::SuspectBody;
 use ringfort_jobs::report;
 use ringfort_objects::tier_store::Piece;
+use ringfort_types::manifest::BodyOwner;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -97,6 +98,10 @@ impl Tiers {
                 sleep(POLL_EVERY).await;
                 continue;
             }
+            let due = self.postpone_held(tier, due).await;
+            if due.is_empty() {
+                continue;
+            }
             let deletions: Vec<_> = due.iter().map(|it| self.delete(tier, it).boxed()).collect();
             let results = futures_util::future::join_all(deletions).await;
             let has_all_failed = results.iter().all(Result::is_err);
@@ -111,6 +116,18 @@ impl Tiers {
                 sleep(RETRY_AFTER).await;
             }
         }
+    }
+
+    /// Puts those back that are being downloaded, and returns the others.
+    async fn postpone_held(&self, tier: &str, due: Vec<GarbageBody>) -> Vec<GarbageBody> {
+        let name = |it: &GarbageBody| BodyOwner::Upload(it.entry.name.id);
+        let names = due.iter().map(name).collect();
+        let held = self.coordinator().held_bodies(names).await;
+        let (held, free): (Vec<_>, _) = due.into_iter().partition(|it| held.contains(&name(it)));
+        for body in held {
+            self.discard(tier, body.entry, body.size);
+        }
+        free
     }
 
     fn take_due(&self, tier: &str) -> Vec<GarbageBody> {

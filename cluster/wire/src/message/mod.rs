@@ -8,6 +8,7 @@ mod chunk;
 mod chunk_link;
 mod compare_list;
 mod control;
+mod download;
 mod feed;
 mod garbage;
 mod health;
@@ -32,6 +33,7 @@ pub use chunk::*;
 pub use chunk_link::*;
 pub use compare_list::*;
 pub use control::*;
+pub use download::*;
 pub use feed::*;
 pub use garbage::*;
 pub use health::*;
@@ -278,6 +280,10 @@ requests! {
     130 SurveyFeeds(SurveyFeedsRequest) -> SurveyFeedsReply;
     /// List the keys of a bucket that have unpublished events.
     131 ListOutboxes(ListOutboxesRequest) -> ListOutboxesReply;
+    /// Keep the chunks of bodies that are being downloaded. Requires feature level 4, as does the next.
+    150 HoldBodies(HoldBodiesRequest) -> HoldBodiesReply;
+    /// Which of these bodies are being downloaded?
+    151 HeldBodies(HeldBodiesRequest) -> HeldBodiesReply;
     /// Are you there, and what time is it?
     20 Ping(PingRequest) -> PingReply;
     /// The layout that a process knows.

@@ -28,6 +28,8 @@ impl Request {
             | Self::LinkChunk(_)
             | Self::DeleteChunks(_)
             | Self::NoteChunks(_)
+            | Self::HoldBodies(_)
+            | Self::HeldBodies(_)
             | Self::Ping(_)
             | Self::GetLayout(_)
             | Self::ChangeLayout(_)

@@ -323,7 +323,7 @@ fn plain() -> Filling {
 }
 
 /// A number here is never changed and never given to another kind; new kinds are added.
-const KINDS: [(u16, &str); 62] = [
+const KINDS: [(u16, &str); 64] = [
     (1, "Prepare"),
     (2, "Accept"),
     (3, "Read"),
@@ -339,6 +339,8 @@ const KINDS: [(u16, &str); 62] = [
     (16, "VerifyChunk"),
     (17, "FindPieces"),
     (140, "LinkChunk"),
+    (150, "HoldBodies"),
+    (151, "HeldBodies"),
     (20, "Ping"),
     (21, "GetLayout"),
     (22, "NodeStatus"),

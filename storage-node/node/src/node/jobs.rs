@@ -30,6 +30,9 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::{Notify, watch};
 
+/// How long a stopping node spends on the deletions that wait.
+const LAST_DELETIONS: Duration = Duration::from_secs(2);
+
 impl Node {
     /// Follows the layout and maintains the disks until `shutdown` turns true. Run it once. Repairs propose through
     /// `coordinator`. Boxed so that it is compiled once, here, and not in each program that runs a node.
@@ -155,7 +158,10 @@ impl Node {
     /// Finishes what is queued and writes a checkpoint, so that the next start is quick. Gives up on a disk that hangs.
     pub async fn shutdown(&self) {
         let disks = self.inner.disks.iter().map(|disk| async {
-            disk.deletions().run_due(true);
+            let deleted = tokio::time::timeout(LAST_DELETIONS, disk.deletions().run_due(true));
+            if deleted.await.is_err() {
+                tracing::debug!(disk = %disk.id(), "leaving some deletions to garbage collection");
+            }
             let written = disk.engine().while_available(disk.checkpoint()).await;
             if let Err(error) = written.and_then(|it| it.map_err(|error| error.to_string())) {
                 tracing::warn!(%error, disk = %disk.id(), "cannot write a checkpoint at shutdown; the next start has to replay the log");
@@ -407,7 +413,7 @@ impl Node {
 async fn run_deletions(disk: &DiskReplica, pulse: Pulse) {
     loop {
         if disk.engine().unavailable().is_none() {
-            disk.deletions().run_due(false);
+            disk.deletions().run_due(false).await;
         }
         report::progress(disk.deletions().len() as u64, None, "chunks waiting");
         report::pass_finished();

@@ -26,8 +26,11 @@ impl<'a> OwnerCache<'a> {
         }
     }
 
-    /// Whether an object or an open upload may need a chunk or piece; `None` if that cannot be determined now.
+    /// Whether an object, an open upload or a download may need a chunk or piece; `None` if that cannot be determined now.
     pub(super) async fn is_wanted(&mut self, chunk: ChunkId, owner: &ChunkOwner) -> Option<bool> {
+        if self.disk.deletions().held_until(owner.owner).is_some() {
+            return Some(true);
+        }
         Some(is_spared(self.owned(owner).await?, chunk))
     }
 

@@ -1,39 +1,50 @@
-//! Chunks that will be deleted once reads in progress have had time to finish.
+//! Chunks that will be deleted once reads in progress have had time to finish, and the bodies that downloads hold.
 //!
-//! Kept only in memory: a chunk forgotten in a crash is garbage that names its owner, which is how it is found.
+//! Kept only in memory: a chunk forgotten in a crash is garbage that names its owner, which is how it is found. A hold that is
+//! forgotten is renewed within seconds.
 
 use parking_lot::Mutex;
 use ringfort_engine::{Engine, Mutation};
 use ringfort_types::id::ChunkId;
-use ringfort_wire::task::spawn_boxed;
-use std::collections::BTreeMap;
+use ringfort_types::manifest::BodyOwner;
+use ringfort_wire::task::{boxed, spawn_boxed};
+use std::collections::{BTreeSet, HashMap};
+use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// The maximum number of pending deletions; beyond it, the oldest run early.
 const WAITING_MAX: usize = 1_000_000;
+/// Far more than all gateways have connections.
+const HOLDS_MAX: usize = 1_000_000;
 
+#[derive(Clone)]
 pub(crate) struct Deletions {
     engine: Engine,
-    waiting: Mutex<BTreeMap<(Instant, ChunkId), ()>>,
+    waiting: Arc<Mutex<BTreeSet<(Instant, ChunkId)>>>,
+    /// When each hold lapses.
+    holds: Arc<Mutex<HashMap<BodyOwner, Instant>>>,
 }
 
 impl Deletions {
     pub(super) fn new(engine: Engine) -> Self {
         Self {
             engine,
-            waiting: Mutex::default(),
+            waiting: Arc::default(),
+            holds: Arc::default(),
         }
     }
 
     pub(crate) fn add(&self, chunk: ChunkId, grace: Duration) {
         let mut waiting = self.waiting.lock();
-        waiting.insert((Instant::now() + grace, chunk), ());
+        waiting.insert((Instant::now() + grace, chunk));
         if waiting.len() > WAITING_MAX
-            && let Some(((_, oldest), ())) = waiting.pop_first()
+            && let Some((_, oldest)) = waiting.pop_first()
         {
             drop(waiting);
-            self.delete(oldest);
+            let deletions = self.clone();
+            // If it is held, it is left to garbage collection.
+            spawn_boxed(async move { deletions.delete_unless_held(oldest).await });
         }
     }
 
@@ -41,29 +52,72 @@ impl Deletions {
         self.waiting.lock().len()
     }
 
-    /// Runs the deletions that are due, or all of them if the node is stopping and its readers are gone.
-    pub(crate) fn run_due(&self, is_stopping: bool) {
-        let now = Instant::now();
-        loop {
-            let due = {
-                let mut waiting = self.waiting.lock();
-                match waiting.first_key_value() {
-                    Some(((at, _), ())) if *at <= now || is_stopping => waiting.pop_first(),
-                    _ => None,
-                }
-            };
-            let Some(((_, chunk), ())) = due else { return };
-            self.delete(chunk);
+    /// Postpones the deletion of these bodies' chunks, whether it was requested already or not.
+    pub(crate) fn hold(&self, bodies: &[BodyOwner], length: Duration) {
+        let (mut holds, until) = (self.holds.lock(), Instant::now() + length);
+        for body in bodies {
+            if holds.len() < HOLDS_MAX || holds.contains_key(body) {
+                let known = holds.entry(*body).or_insert(until);
+                *known = until.max(*known);
+            }
         }
     }
 
-    fn delete(&self, chunk: ChunkId) {
-        match self.engine.pieces_of(chunk) {
-            Ok(pieces) => pieces.into_iter().for_each(|id| self.delete_record(id)),
-            Err(error) => {
-                tracing::warn!(%error, %chunk, "cannot find a chunk's pieces; garbage collection will");
+    /// When the hold on a body lapses, if it has one.
+    pub(crate) fn held_until(&self, body: BodyOwner) -> Option<Instant> {
+        let until = self.holds.lock().get(&body).copied();
+        until.filter(|until| *until > Instant::now())
+    }
+
+    /// Runs the deletions that are due, or all of them if the node is stopping. Held chunks stay even then, because their
+    /// downloads may run through other gateways.
+    #[boxed]
+    pub(crate) async fn run_due(&self, is_stopping: bool) {
+        let now = Instant::now();
+        self.holds.lock().retain(|_, until| *until > now);
+        while let Some(chunk) = self.take_due(now, is_stopping) {
+            if let Some(until) = self.delete_unless_held(chunk).await
+                && !is_stopping
+            {
+                self.waiting.lock().insert((until, chunk));
             }
         }
+    }
+
+    fn take_due(&self, now: Instant, is_stopping: bool) -> Option<ChunkId> {
+        let mut waiting = self.waiting.lock();
+        let (at, _) = waiting.first()?;
+        if *at > now && !is_stopping {
+            return None;
+        }
+        waiting.pop_first().map(|(_, chunk)| chunk)
+    }
+
+    /// Returns when its hold lapses, if it has one.
+    async fn delete_unless_held(&self, chunk: ChunkId) -> Option<Instant> {
+        let pieces = match self.engine.pieces_of(chunk) {
+            Ok(pieces) => pieces,
+            Err(error) => {
+                tracing::warn!(%error, %chunk, "cannot find a chunk's pieces; garbage collection will");
+                return None;
+            }
+        };
+        for id in pieces {
+            if let Some(until) = self.hold_on(id).await {
+                return Some(until);
+            }
+            self.delete_record(id);
+        }
+        None
+    }
+
+    async fn hold_on(&self, piece: ChunkId) -> Option<Instant> {
+        if self.holds.lock().is_empty() {
+            return None;
+        }
+        // A piece whose owner cannot be read serves no download either.
+        let facts = self.engine.chunk_facts(piece).await.ok()??;
+        self.held_until(facts.owner.owner)
     }
 
     fn delete_record(&self, chunk: ChunkId) {

@@ -1,5 +1,6 @@
 //! Dispatches each request to the disk that handles it, in one exhaustive match.
 
+mod downloads;
 mod feeds;
 mod forms;
 mod health;
@@ -123,6 +124,10 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         Request::DeleteChunks(request) => {
             plain(Response::DeleteChunks(delete_chunks(node, &request)))
         }
+        Request::HoldBodies(request) => {
+            plain(Response::HoldBodies(downloads::hold(node, &request)))
+        }
+        Request::HeldBodies(request) => plain(Response::HeldBodies(downloads::held(node, request))),
         Request::NoteChunks(request) => {
             let mut noted = 0;
             for (replica, chunk, owner) in request.chunks {

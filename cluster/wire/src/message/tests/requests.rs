@@ -107,6 +107,13 @@ impl Filling {
                 id: ChunkId(self.id),
                 owner: store.owner,
             }),
+            Request::HoldBodies(HoldBodiesRequest {
+                hold_ms: self.u32(),
+                bodies: vec![self.owner()],
+            }),
+            Request::HeldBodies(HeldBodiesRequest {
+                bodies: vec![self.owner()],
+            }),
             Request::Ping(PingRequest {}),
             Request::GetLayout(GetLayoutRequest {
                 have_version: self.number,

@@ -54,6 +54,10 @@ impl Filling {
             Response::LinkChunk(LinkChunkReply::Linked),
             Response::LinkChunk(LinkChunkReply::Refused(refusal)),
             Response::LinkChunk(LinkChunkReply::Declined(LinkObstacle::Compacting)),
+            Response::HoldBodies(HoldBodiesReply {}),
+            Response::HeldBodies(HeldBodiesReply {
+                held: vec![self.owner()],
+            }),
             Response::Ping(PingReply {
                 clock_ms: self.number,
                 layout_version: self.number,

@@ -159,7 +159,7 @@ impl Collected {
             tokio::time::sleep(Duration::from_millis(1)).await;
         }
         for disk in self.disks() {
-            disk.deletions().run_due(true);
+            disk.deletions().run_due(true).await;
             disk.checkpoint().await.unwrap();
         }
     }

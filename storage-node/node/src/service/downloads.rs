@@ -1,0 +1,24 @@
+//! The holds of downloads. Every disk gets them, because a body's chunks may be on any.
+
+use crate::node::Node;
+use ringfort_wire::message::{
+    HeldBodiesReply, HeldBodiesRequest, HoldBodiesReply, HoldBodiesRequest,
+};
+use std::time::Duration;
+
+pub(super) fn hold(node: &Node, request: &HoldBodiesRequest) -> HoldBodiesReply {
+    let length = Duration::from_millis(u64::from(request.hold_ms));
+    for disk in node.disks_open() {
+        disk.deletions().hold(&request.bodies, length);
+    }
+    HoldBodiesReply {}
+}
+
+pub(super) fn held(node: &Node, request: HeldBodiesRequest) -> HeldBodiesReply {
+    let (disks, mut held) = (node.disks_open(), request.bodies);
+    held.retain(|body| {
+        let mut all = disks.iter();
+        all.any(|disk| disk.deletions().held_until(*body).is_some())
+    });
+    HeldBodiesReply { held }
+}
