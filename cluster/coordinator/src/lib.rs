@@ -310,6 +310,7 @@ impl Coordinator {
             },
             invocation,
             bypasses_governance: false,
+            snapshots: Vec::new(),
             is_recorded: true,
             deadline: Instant::now() + self.inner.options.operation_timeout,
         }

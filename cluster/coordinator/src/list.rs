@@ -13,6 +13,7 @@ mod compared;
 mod merge;
 mod page_size;
 mod plan;
+mod snapshot;
 mod versions;
 
 use super::view::{ClusterView, Place};
@@ -254,6 +255,7 @@ impl Coordinator {
             versions: state.versions(),
             overrides: VersionsSummary::from(&state).overrides,
             original_id: state.original_id().map(str::to_owned),
+            stamp: state.stamp(),
             owner: state.head.map(|head| head.owner),
         }))
     }

@@ -41,6 +41,7 @@ const BUCKET: BucketRef = BucketRef {
     generation: Generation(0),
     shard_count: 1,
     partition: None,
+    latest_snapshot: None,
 };
 
 struct Rig {
@@ -127,6 +128,7 @@ impl Rig {
             ballot: self.coordinator.environment().ballot_past(Ballot::ZERO),
             accepted: Ballot::ZERO,
             rows: &[],
+            generation: None,
         };
         ObjectHead {
             body,

@@ -6,6 +6,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Generation, PartitionId};
 use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::operations::{OperationRecord, RecentOperations};
+use ringfort_ring::register::stamp::Stamp;
 use ringfort_ring::register::versions::Version;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::{BucketId, InvocationDigest, OperationId, RowKey, UploadId};
@@ -28,6 +29,8 @@ pub struct BucketRef {
     pub shard_count: u16,
     /// Overrides the partition that K would give. Used by repair, which knows a row's partition but not its bucket.
     pub partition: Option<PartitionId>,
+    /// Its newest snapshot. While it has one, versions are stamped.
+    pub latest_snapshot: Option<Generation>,
 }
 
 impl BucketRef {
@@ -37,6 +40,7 @@ impl BucketRef {
         generation: Generation(0),
         shard_count: 1,
         partition: None,
+        latest_snapshot: None,
     };
 
     /// The bucket of a row as a replica knows it: by the row's partition and the generation that it holds.
@@ -47,6 +51,7 @@ impl BucketRef {
             generation,
             shard_count: 1,
             partition: Some(partition),
+            latest_snapshot: None,
         }
     }
 }
@@ -69,6 +74,8 @@ pub struct OperationContext {
     pub invocation: Option<InvocationDigest>,
     /// Whether it may remove versions under governance retention.
     pub bypasses_governance: bool,
+    /// The bucket's snapshots, in ascending order. If they do not match the bucket, no version can be removed.
+    pub snapshots: Vec<Generation>,
     /// Whether the value remembers it for retries. Bookkeeping that is safe to repeat must not push out the records of clients.
     pub is_recorded: bool,
     /// The deadline for the answer.
@@ -101,6 +108,10 @@ pub trait RegisterState: Clone + Default + Send + Sync + 'static {
     /// # Errors
     /// If the write would remove a locked version.
     fn keep_lock(&mut self, before: &Self, now_ms: u64, may_bypass: bool) -> Result<(), Held>;
+    /// Whether it loses what the snapshot shows of the value that it replaces.
+    fn drops_from(&self, _snapshot: Generation, _before: &Self) -> bool {
+        false
+    }
 }
 
 impl RegisterState for KeyState {
@@ -162,6 +173,10 @@ impl RegisterState for KeyState {
             set_lock(&mut head.extensions, &left);
         }
         Self::keep_lock(self, &before, now_ms)
+    }
+
+    fn drops_from(&self, snapshot: Generation, before: &Self) -> bool {
+        Self::drops_from(self, snapshot, before)
     }
 }
 
@@ -238,6 +253,8 @@ pub struct Seen<'a, S> {
     pub rows: &'a [FoundRow],
     /// The time by the replicas' clocks. Unknown in the system bucket, where nothing expires.
     pub clocks: ClockBounds,
+    /// The generation with which this attempt stamps versions; `None` if the bucket has no snapshots.
+    pub generation: Option<Generation>,
 }
 
 impl<S> Seen<'_, S> {
@@ -563,9 +580,21 @@ pub enum ListedVersion {
         is_latest: bool,
         /// The object's summary and the owner of its chunks. `None` for a delete marker.
         object: Option<(ObjectSummary, BodyOwner)>,
+        /// Which snapshots hold it.
+        stamp: Stamp,
     },
     /// Keys folded by the delimiter.
     Prefix(String),
+}
+
+impl ListedVersion {
+    /// What a page that ends with it continues after.
+    pub(crate) fn position(&self) -> (String, Option<Ballot>) {
+        match self {
+            Self::Version { key, version, .. } => (key.clone(), Some(version.id)),
+            Self::Prefix(prefix) => (prefix.clone(), None),
+        }
+    }
 }
 
 /// A page of versions, each as consistent as a GET.

@@ -11,16 +11,26 @@ use super::{
     Seen, VersionQuery,
 };
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::Generation;
+use ringfort_ring::register::stamp::Stamp;
 use ringfort_ring::register::versions::{self, Version, Versions};
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use ringfort_wire::message::ObjectSummary;
 use ringfort_wire::task::boxed;
 
-/// An older version and its object's summary, which is `None` for a delete marker.
-pub type OlderVersion = (Version, Option<(ObjectSummary, BodyOwner)>);
+/// An older version, as a listing shows it.
+#[derive(Clone, Debug)]
+pub struct OlderVersion {
+    /// The version.
+    pub version: Version,
+    /// Its object's summary and the owner of its chunks. `None` for a delete marker.
+    pub object: Option<(ObjectSummary, BodyOwner)>,
+    /// Which snapshots hold it.
+    pub stamp: Stamp,
+}
 
-/// Combines a key's write with the version rows that `change` requires to be written first.
+/// Stamps a key's new version, and combines its write with the version rows that `change` requires to be written first.
 #[must_use]
 pub fn behind_rows<R>(
     key: &RowKey,
@@ -33,7 +43,7 @@ pub fn behind_rows<R>(
         && let Some(newest) = state.versions().newest
         && change.keeps == Some(newest.id)
     {
-        rows.push(row_of_newest(key, state, newest));
+        rows.push(row_of_newest(key, state, newest, seen.generation));
         rows.extend(state.alias().map(|it| bare_row(key, it.row, &it.state())));
     }
     rows.extend(change.drops.map(|id| tombstone(key, id)));
@@ -47,6 +57,13 @@ pub fn behind_rows<R>(
         state.set_overrides(overrides);
         rows.extend(alias_tombstones(key, before));
         state.set_removed_aliases(Vec::new());
+    }
+    if let Change::Write { state, .. } = &mut write {
+        let before = seen.state.map(KeyState::stamp).unwrap_or_default();
+        let stamp = seen
+            .generation
+            .map(|it| Stamp::on_top(seen.ballot, it, before));
+        state.set_stamp(stamp.unwrap_or_default());
     }
     match rows.is_empty() {
         true => write,
@@ -63,19 +80,31 @@ pub fn behind_rows<R>(
 #[must_use]
 pub fn inserted_rows(
     key: &RowKey,
-    (id, version): (Ballot, &KeyState),
+    seen: &Seen<'_, KeyState>,
+    (id, mut version): (Ballot, KeyState),
     body: InlineBody,
 ) -> Vec<RowWrite> {
+    // However old its date and its id, it arrives after every snapshot.
+    version.set_stamp(Stamp {
+        generation: seen.generation.unwrap_or_default(),
+        ..Stamp::default()
+    });
     let row = RowWrite {
         body,
-        ..bare_row(key, id, version)
+        ..bare_row(key, id, &version)
     };
     let alias = version.alias().map(|it| bare_row(key, it.row, &it.state()));
     [row].into_iter().chain(alias).collect()
 }
 
-/// Copies the newest version of the value seen to its row.
-fn row_of_newest(key: &RowKey, state: &KeyState, newest: Version) -> RowWrite {
+/// Copies the newest version of the value seen to its row. Every copy records `until`, because it may overwrite the one of a rival
+/// whose new version is yet chosen.
+fn row_of_newest(
+    key: &RowKey,
+    state: &KeyState,
+    newest: Version,
+    until: Option<Generation>,
+) -> RowWrite {
     let mut kept = KeyState {
         head: state.head.clone(),
         ..KeyState::default()
@@ -87,6 +116,7 @@ fn row_of_newest(key: &RowKey, state: &KeyState, newest: Version) -> RowWrite {
     kept.set_predecessor(state.predecessor());
     kept.set_original_id(state.original_id());
     kept.set_origin(state.origin().as_ref());
+    kept.set_stamp(state.stamp().replaced(until.unwrap_or_default()));
     RowWrite {
         row: row_key(key, newest.id),
         state: kept.encode(),
@@ -181,7 +211,7 @@ impl Coordinator {
         id: Ballot,
     ) -> Result<Option<Ballot>, ReadError> {
         let page = self.older_versions(bucket, key, id, 1).await?;
-        Ok(page.first().map(|(version, _)| version.id))
+        Ok(page.first().map(|it| it.version.id))
     }
 
     /// Versions of one key that are older than `id`, the newest first, at most 1,000: only the replicas of the key are asked. The
@@ -218,8 +248,15 @@ impl Coordinator {
             let page = self.list_versions(of_key, &query).await?;
             found.extend(page.entries.into_iter().filter_map(|entry| match entry {
                 ListedVersion::Version {
-                    version, object, ..
-                } => Some((version, object)),
+                    version,
+                    object,
+                    stamp,
+                    ..
+                } => Some(OlderVersion {
+                    version,
+                    object,
+                    stamp,
+                }),
                 ListedVersion::Prefix(_) => None,
             }));
             match page.next {

@@ -111,6 +111,10 @@ extension_tags! {
     EARLIER_TAGS = 4 / 204;
     /// What was last written under a key in stores that are no Ringforts.
     COPY_CURSORS = 4 / 205;
+    /// The snapshots of a bucket.
+    BUCKET_SNAPSHOTS = 4 / 230;
+    /// The generations under which a version was written and replaced.
+    VERSION_STAMP = 4 / 231;
     /// How a client named the KMS key of an object or an upload.
     KMS_LABEL = 3 / 70;
     /// The default encryption of a bucket.

@@ -21,5 +21,6 @@ mod overrides;
 mod pin_tests;
 pub mod rewrites;
 pub mod sealed;
+mod stamp;
 pub mod tier;
 pub mod versions;

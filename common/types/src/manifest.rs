@@ -318,6 +318,7 @@ impl HasExtensions for KeyState {
         self.extensions.get(crate::rewrites::REWRITES)?;
         self.read_outbox()?;
         self.read_merges()?;
+        self.read_stamp()?;
         self.noted_versions().map(drop)
     }
 }

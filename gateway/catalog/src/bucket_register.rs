@@ -12,6 +12,7 @@ use ringfort_coordinator::{BucketRef, ReadError, WriteError};
 use ringfort_ring::id::{Era, Generation};
 use ringfort_s3::names::BucketName;
 use ringfort_types::catalog::{GENERATIONS_OF_AN_ERA, first_generation};
+use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 
 /// The result of trying to advance a register by one step.
@@ -42,6 +43,7 @@ pub(super) fn reference(record: &BucketRecord) -> BucketRef {
         generation: record.generation,
         shard_count: record.shard_count,
         partition: None,
+        latest_snapshot: None,
     }
 }
 
@@ -149,7 +151,10 @@ impl Catalog {
             let Some(record) = &found.record else {
                 return Ok(false);
             };
-            let next = overtaking(record, self.era());
+            let mut next = overtaking(record, self.era());
+            if self.supports(ExtensionTag::BUCKET_SNAPSHOTS) {
+                next = next.with_recovery_hold(record.generation);
+            }
             if next.had_feed() {
                 // The recovery may have lost that register.
                 self.register_feed(&next).await?;

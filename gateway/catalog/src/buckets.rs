@@ -12,9 +12,11 @@ use super::rate_limit::RateLimit;
 use super::record::{BucketPhase, BucketRecord, RecordError};
 use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
 use super::sharing::Sharing;
+use super::snapshots::{KEEPS_BUCKET, Snapshots};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
+use ringfort_ring::id::Generation;
 use ringfort_ring::level::{self, Level, LevelTooLow};
 use ringfort_s3::lifecycle::Lifecycle;
 use ringfort_s3::names::BucketName;
@@ -84,6 +86,10 @@ pub struct Bucket {
     pub import: Option<BucketImport>,
     /// Its change feed.
     pub feed: FeedState,
+    /// Its snapshots.
+    pub snapshots: Arc<Snapshots>,
+    /// Set if this value stands for one of them: see [`Bucket::at_snapshot`].
+    pub as_of: Option<Generation>,
 }
 
 impl Bucket {
@@ -227,6 +233,9 @@ impl Catalog {
             if record.is_closed() {
                 return Err(CatalogError::InvalidState(CLOSED));
             }
+            if record.has_snapshots() {
+                return Err(CatalogError::InvalidState(KEEPS_BUCKET));
+            }
             match self.holds_objects(record).await {
                 Ok(true) => return Err(CatalogError::BucketNotEmpty),
                 Ok(false) => {}
@@ -341,9 +350,14 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         register: bucket_register::register_name(name),
         source,
     };
+    let snapshots = record.snapshots().map_err(corrupt)?;
+    let latest_snapshot = snapshots.generations().next_back();
     Ok(Bucket {
         name: name.clone(),
-        reference: bucket_register::reference(record),
+        reference: BucketRef {
+            latest_snapshot,
+            ..bucket_register::reference(record)
+        },
         owner: record.owner.clone(),
         region: record.region.clone(),
         created_ms: record.created_ms,
@@ -367,6 +381,8 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         sharing: record.sharing().map_err(corrupt)?,
         import: record.import().map_err(corrupt)?,
         feed: record.feed().map_err(corrupt)?,
+        snapshots: Arc::new(snapshots),
+        as_of: None,
     })
 }
 

@@ -156,6 +156,7 @@ impl Catalog {
             generation: Generation(0),
             shard_count: SHARD_COUNT,
             partition: None,
+            latest_snapshot: None,
         };
         FeedLog {
             registers: self.registers.in_bucket(bucket),

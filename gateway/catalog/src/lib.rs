@@ -50,6 +50,7 @@ mod shared_limit;
 mod sharing;
 mod sign_outs;
 mod site_key;
+mod snapshots;
 mod strangers;
 mod subscriptions;
 #[allow(clippy::unwrap_used, reason = "test code")]
@@ -96,6 +97,10 @@ pub use session::{Session, SessionRole};
 pub use shared_limit::SharedLimit;
 pub use sharing::Sharing;
 pub use site_key::{SITE_KEY_ID, site_key_secret};
+pub use snapshots::{
+    RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, Snapshots,
+    check_snapshot_name,
+};
 pub use tier_ledger::{LedgerRecord, LedgerRegister};
 
 pub use key_cache::CacheGeneration;

@@ -172,6 +172,7 @@ impl Catalog {
             let Some(next) = change(record)? else {
                 return Ok(());
             };
+            next.check_snapshots()?;
             if next.settings_bytes() > SETTINGS_BYTES_MAX.max(record.settings_bytes()) {
                 return Err(CatalogError::InvalidState(TOO_MANY_SETTINGS));
             }

@@ -18,6 +18,7 @@ const LEDGER: BucketRef = BucketRef {
     generation: Generation(0),
     shard_count: 16,
     partition: None,
+    latest_snapshot: None,
 };
 
 /// A value in the ledger.

@@ -368,6 +368,7 @@ mod tests {
                     generation: Generation(1),
                     shard_count: 1,
                     partition: None,
+                    latest_snapshot: None,
                 },
                 owner: String::new(),
                 region: String::new(),
@@ -384,6 +385,8 @@ mod tests {
                 role: None,
                 import: None,
                 feed: Default::default(),
+                snapshots: Default::default(),
+                as_of: None,
                 sharing: Sharing::new(ObjectOwnership::default(), ""),
             };
             (Ok(Some(Arc::new(bucket))), name(text))

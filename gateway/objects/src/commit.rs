@@ -142,11 +142,12 @@ impl ObjectHandle<'_> {
     /// rounds. `edit` checks the condition against the version that it changes.
     pub async fn commit_edit<R: Send>(
         &self,
-        operation: OperationContext,
+        mut operation: OperationContext,
         condition: &WriteCondition,
         edit: impl Fn(&mut VersionEdit<'_>) -> Result<R, Missing> + Send + Sync,
     ) -> Result<Edited<R>, OperationError> {
-        self.actor.check_writable(self.bucket)?;
+        self.check_writable()?;
+        operation.snapshots = self.bucket.snapshots.generations().collect();
         let row = self.row();
         for _ in 0..ATTEMPTS_MAX {
             let recorder = self.recorder();
@@ -195,7 +196,7 @@ impl ObjectHandle<'_> {
         for _ in 0..ATTEMPTS_MAX {
             let object = self.in_bucket(reloaded.as_deref());
             let (bucket, now_ms) = (object.bucket, self.now_ms());
-            self.actor.check_writable(bucket)?;
+            object.check_writable()?;
             let reservation = &if mutation.needs_quota() {
                 quotas.reservation(bucket).await
             } else {
@@ -282,6 +283,14 @@ impl ObjectHandle<'_> {
             return Ok(CommitResult { outcome, reloaded });
         }
         Err(ErrorCode::SlowDown.into())
+    }
+
+    fn check_writable(&self) -> Result<(), OperationError> {
+        if self.bucket.as_of.is_some() {
+            let why = "A snapshot is read-only.";
+            return Err(S3Error::with_message(ErrorCode::AccessDenied, why).into());
+        }
+        Ok(self.actor.check_writable(self.bucket)?)
     }
 
     /// Refuses a write that exceeds a quota before its body is read. Passing here decides nothing: the commit does.

@@ -11,7 +11,6 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
-use ringfort_s3::object_lock::refuse_held;
 use ringfort_s3::versioning::Versioning;
 use ringfort_types::id::{InvocationDigest, ObjectKey};
 use ringfort_types::manifest::ObjectHead;
@@ -250,7 +249,8 @@ fn remove(
     if removed.is_marker {
         edit.set_answer(WAS_MARKER.to_vec());
     }
-    Ok(edit.remove(id)?.map(|()| removed).map_err(refuse_held))
+    let outcome = edit.remove(id)?.map(|()| removed);
+    Ok(outcome.map_err(|held| object.bucket.refuse_held(held)))
 }
 
 #[cfg(test)]

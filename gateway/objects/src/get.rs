@@ -5,11 +5,13 @@ use crate::{ATTEMPTS_MAX, ObjectHandle};
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::RegisterState as _;
+use ringfort_ring::id::Generation;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::not_found::no_such_key;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::{KeyState, ObjectHead, PartSummary};
+use ringfort_wire::task::boxed;
 
 /// A version that is an object. [`ObjectHandle::read`] reads its body.
 pub struct ObjectVersion {
@@ -26,7 +28,8 @@ pub struct ObjectVersion {
 }
 
 impl ObjectHandle<'_> {
-    /// The newest version, or the named one, by a linearizable read. Set `wants_body` to read its body afterwards.
+    /// The newest version, or the named one, by a linearizable read. Set `wants_body` to read its body afterwards. A snapshot has only
+    /// the version that it shows.
     ///
     /// # Errors
     /// `NoSuchKey`, `NoSuchVersion`, or S3's error for a delete marker.
@@ -36,7 +39,11 @@ impl ObjectHandle<'_> {
         wants_body: bool,
     ) -> Result<ObjectVersion, OperationError> {
         for _ in 0..ATTEMPTS_MAX {
-            if let Some(found) = self.try_find(named, wants_body).await? {
+            let found = match self.bucket.as_of {
+                Some(snapshot) => self.try_find_in(snapshot, named, wants_body).await?,
+                None => self.try_find(named, wants_body).await?,
+            };
+            if let Some(found) = found {
                 return Ok(found);
             }
         }
@@ -65,6 +72,46 @@ impl ObjectHandle<'_> {
             version.cipher.open_checksums(&mut part.checksums)?;
         }
         Ok(parts)
+    }
+
+    /// `None`: the key has changed between two reads.
+    #[boxed]
+    async fn try_find_in(
+        &self,
+        snapshot: Generation,
+        named: Option<&VersionId>,
+        wants_body: bool,
+    ) -> Result<Option<ObjectVersion>, OperationError> {
+        let (coordinator, bucket) = (self.coordinator(), self.bucket.reference);
+        let absent = || self.missing(None, named);
+        let (mut row, mut inline) = (self.row(), Bytes::new());
+        let mut state = self.state().await?;
+        let shown = coordinator.version_as_of(bucket, (self.key, &state), snapshot);
+        let id = shown.await?.ok_or_else(absent)?;
+        let holds_it = |state: &KeyState| state.versions().newest.is_some_and(|it| it.id == id);
+        if !holds_it(&state) {
+            row.key = self.key.row_of(id);
+            let read = coordinator.read(bucket, &row, wants_body).await?;
+            state = state.resolve_row(id, read.state).unwrap_or_default();
+            inline = read.body;
+        } else if wants_body && state.inline_len() > 0 {
+            // Only now, so that a snapshot stays readable if the body of a later version is lost.
+            let read = coordinator.read::<KeyState>(bucket, &row, true).await?;
+            (state, inline) = (read.state.unwrap_or_default(), read.body);
+        }
+        if !holds_it(&state) {
+            return Ok(None);
+        }
+        let version =
+            VersionId::of_state(&state).filter(|_| named.is_none_or(|it| it.names(&state)));
+        let (head, version) = state.head.zip(version).ok_or_else(absent)?;
+        Ok(Some(ObjectVersion {
+            head,
+            row,
+            inline,
+            cipher: BodyCipher::default(),
+            version,
+        }))
     }
 
     ///  `None`: another null version has replaced the one being looked up.

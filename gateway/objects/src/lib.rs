@@ -20,6 +20,7 @@ mod hidden_upload;
 pub mod history;
 mod invocation;
 pub mod limits;
+mod list;
 pub mod list_position;
 pub mod metrics;
 pub mod multipart;

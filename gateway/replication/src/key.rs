@@ -11,6 +11,7 @@ use ringfort_objects::history::{
 };
 use ringfort_objects::{ObjectHandle, ObjectVersion, System};
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::stamp::Stamp;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::replication::ReplicationRule;
 use ringfort_s3::versioning::{id_text, stored_id};
@@ -192,6 +193,7 @@ impl<'a> KeyTask<'a> {
             modified_ms,
             has_original_id: false,
             object: None,
+            stamp: Stamp::default(),
         })
     }
 

@@ -163,11 +163,12 @@ pub fn begin(default: &DefaultRetention, made_ms: u64) -> Retention {
 
 /// `AccessDenied`. S3 does not say what holds the version.
 #[must_use]
-pub fn refuse_held(_: Held) -> S3Error {
-    S3Error::with_message(
-        ErrorCode::AccessDenied,
-        "Access Denied because object protected by object lock.",
-    )
+pub fn refuse_held(held: Held) -> S3Error {
+    let why = match held {
+        Held::Hold | Held::Retention(_) => "Access Denied because object protected by object lock.",
+        Held::Snapshot(_) => "Access Denied because a snapshot holds this version.",
+    };
+    S3Error::with_message(ErrorCode::AccessDenied, why)
 }
 
 /// S3's error for locks in a bucket without object lock.

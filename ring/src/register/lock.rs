@@ -4,6 +4,7 @@
 //! any value. So a change that is allowed because a retention has expired carries the expiry time, and each acceptor waits for
 //! that time by its own clock ([`super::acceptor::await_time`]).
 
+use crate::id::Generation;
 use serde::{Deserialize, Serialize};
 
 /// How strict a retention is.
@@ -40,6 +41,8 @@ pub enum Held {
     Hold,
     /// By a retention.
     Retention(Mode),
+    /// By the snapshot with this generation.
+    Snapshot(Generation),
 }
 
 impl Lock {

@@ -8,7 +8,8 @@
 //! - [`collect`]: when a tombstone may be dropped;
 //! - [`bound`]: when the chunks of an operation that never took effect may be deleted;
 //! - [`versions`]: what a key's register records about its versions;
-//! - [`overrides`]: changes to older versions that their rows may not show yet.
+//! - [`overrides`]: changes to older versions that their rows may not show yet;
+//! - [`stamp`]: which snapshots show a version.
 
 pub mod acceptor;
 pub mod bound;
@@ -19,4 +20,5 @@ pub mod operations;
 pub mod overrides;
 pub mod proposer;
 pub mod reader;
+pub mod stamp;
 pub mod versions;

@@ -6,6 +6,7 @@ use ringfort_ring::id::Shard;
 use ringfort_ring::placement;
 use ringfort_ring::quorum::Replica;
 use ringfort_ring::register::overrides::Overrides;
+use ringfort_ring::register::stamp::Stamp;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::ObjectKey;
 use ringfort_types::manifest::BodyOwner;
@@ -84,6 +85,7 @@ pub(super) struct LiveRow {
     pub(super) overrides: Overrides<AmendedSummary>,
     pub(super) original_id: Option<String>,
     pub(super) owner: Option<BodyOwner>,
+    pub(super) stamp: Stamp,
 }
 
 type FoundRow = (ObjectKey, Ballot, Option<LiveRow>);
@@ -118,6 +120,7 @@ pub(super) fn found_in(entry: ListEntry) -> Result<FoundRow, (String, ObjectKey,
                 versions: versions.versions,
                 overrides: versions.overrides,
                 original_id: versions.original_id,
+                stamp: versions.stamp,
                 ..LiveRow::default()
             };
             Ok((key, accepted, (!found.versions.is_empty()).then_some(found)))

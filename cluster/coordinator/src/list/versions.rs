@@ -215,10 +215,7 @@ impl Page<'_> {
         self.entries.truncate(self.query.limit);
         let last = self.entries.last().filter(|_| is_truncated);
         VersionPage {
-            next: last.map(|last| match last {
-                ListedVersion::Version { key, version, .. } => (key.clone(), Some(version.id)),
-                ListedVersion::Prefix(prefix) => (prefix.clone(), None),
-            }),
+            next: last.map(ListedVersion::position),
             entries: self.entries,
         }
     }
@@ -260,6 +257,7 @@ impl Page<'_> {
                 original_id: found.original_id,
                 is_latest: older.is_none(),
                 object,
+                stamp: older.map_or(found.stamp.current(), |_| found.stamp),
             }),
         }
     }

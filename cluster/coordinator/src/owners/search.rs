@@ -88,7 +88,7 @@ impl Coordinator {
             let page = self.older_versions(bucket, key, from, limit).await?;
             self.match_owners(&page, owners, &mut found);
             match page.last() {
-                Some((last, _)) if page.len() == limit => from = last.id,
+                Some(last) if page.len() == limit => from = last.version.id,
                 _ => break,
             }
         }
@@ -102,7 +102,10 @@ impl Coordinator {
         owners: &HashSet<BodyOwner>,
         found: &mut HashMap<BodyOwner, Ballot>,
     ) {
-        for (version, object) in page {
+        for OlderVersion {
+            version, object, ..
+        } in page
+        {
             let Some((_, owner)) = object else {
                 continue;
             };

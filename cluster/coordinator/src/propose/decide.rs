@@ -63,6 +63,7 @@ impl<S: RegisterState> Round<'_, S> {
             accepted,
             rows: &self.lookups.rows,
             clocks: self.clocks,
+            generation: self.bucket.latest_snapshot.map(|_| self.bucket.generation),
         });
         let mut recorded = (self.operation.id.id, self.operation.invocation);
         let (rows, needs_room, change) = match change {
@@ -126,7 +127,7 @@ impl<S: RegisterState> Round<'_, S> {
         }
     }
 
-    /// Refuses a value that breaks a lock, does not match its body, or does not fit.
+    /// Refuses a value that breaks a lock or a snapshot, does not match its body, or does not fit.
     fn check_write(
         &self,
         next: &mut S,
@@ -138,6 +139,11 @@ impl<S: RegisterState> Round<'_, S> {
         let may_bypass = self.operation.bypasses_governance;
         if let Some(before) = seen
             && next.keep_lock(before, now_ms, may_bypass).is_err()
+        {
+            return Err(WriteError::Locked);
+        }
+        if let Some((snapshot, before)) = self.bucket.latest_snapshot.zip(seen)
+            && next.drops_from(snapshot, before)
         {
             return Err(WriteError::Locked);
         }

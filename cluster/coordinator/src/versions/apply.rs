@@ -157,6 +157,8 @@ impl Coordinator {
                 bypasses_governance: operation.bypasses_governance,
                 removals_max: removals_max(may_override, attempts.len()),
                 listed,
+                snapshots: &operation.snapshots,
+                latest_snapshot: bucket.latest_snapshot,
             };
             let mut edit = VersionEdit::new(context, seen);
             let result = match decide(&mut edit) {
@@ -276,7 +278,7 @@ impl Coordinator {
         Ok(IdsBelow {
             inserted,
             from,
-            ids: page.iter().map(|(version, _)| version.id).collect(),
+            ids: page.iter().map(|it| it.version.id).collect(),
             is_complete: page.len() < limit,
         })
     }

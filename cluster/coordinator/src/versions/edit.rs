@@ -8,6 +8,7 @@ use crate::types::change_needs_room;
 use crate::{BodyNeed, Change, FoundRow, InlineBody, RowRead, RowWrite, Seen};
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::Generation;
 use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::alias::Alias;
@@ -49,6 +50,8 @@ pub(super) struct EditContext<'a> {
     pub(super) bypasses_governance: bool,
     pub(super) removals_max: usize,
     pub(super) listed: Option<&'a IdsBelow>,
+    pub(super) snapshots: &'a [Generation],
+    pub(super) latest_snapshot: Option<Generation>,
 }
 
 /// A version that an edit amends or removes.
@@ -59,7 +62,8 @@ pub struct VersionChange {
     pub after: Option<ObjectHead>,
 }
 
-/// One proposal's changes to the versions of a key: one amendment, or some removals. It enforces their locks.
+/// One proposal's changes to the versions of a key: one amendment, or some removals. It enforces their locks and
+/// the snapshots that hold them.
 pub struct VersionEdit<'a> {
     context: EditContext<'a>,
     seen: Seen<'a, KeyState>,
@@ -225,7 +229,7 @@ impl<'a> VersionEdit<'a> {
     /// Removes a version, unless it is gone. If it is the newest, the one before it takes its place.
     ///
     /// # Errors
-    /// What has not been read. The inner error is the lock that forbids the removal.
+    /// What has not been read. The inner error is the lock or snapshot that forbids the removal.
     pub fn remove(&mut self, id: Ballot) -> Result<Result<(), Held>, Missing> {
         let Some(version) = self.version(id)? else {
             return Ok(Ok(()));
@@ -239,6 +243,9 @@ impl<'a> VersionEdit<'a> {
             Ok(ended_ms) => ended_ms,
             Err(held) => return Ok(Err(held)),
         };
+        if let Some(snapshot) = self.holder(id, &version) {
+            return Ok(Err(Held::Snapshot(snapshot)));
+        }
         self.state.record_removal(&version, self.context.now_ms);
         let (versions, mut overrides) = (self.state.versions(), self.state.overrides());
         let mut merges = self.state.merges();
@@ -252,6 +259,7 @@ impl<'a> VersionEdit<'a> {
             self.body = body.map_or(InlineBody::None, InlineBody::New);
             self.state.set_original_id(next.original_id());
             self.state.set_origin(next.origin().as_ref());
+            self.state.set_stamp(next.stamp().replaced(Generation(0)));
             self.state.head = next.head;
             (promoted, predecessor)
         } else {
@@ -282,6 +290,19 @@ impl<'a> VersionEdit<'a> {
         });
         self.is_changed = true;
         Ok(Ok(()))
+    }
+
+    /// The oldest snapshot that holds a version, given a state whose newest version it is.
+    fn holder(&self, id: Ballot, version: &KeyState) -> Option<Generation> {
+        let (snapshots, latest) = (self.context.snapshots, self.context.latest_snapshot);
+        if snapshots.last().copied() != latest {
+            return latest;
+        }
+        let stamp = match self.is_newest(id) {
+            true => version.stamp().current(),
+            false => version.stamp(),
+        };
+        stamp.holder(snapshots.iter().copied())
     }
 
     /// Hides the row `id` until a version is inserted there. That ends an earlier reservation, whose row is then removed.
@@ -359,8 +380,12 @@ impl<'a> VersionEdit<'a> {
     /// hide the version from readers that still take it for an older one. The edit must change nothing else.
     pub(crate) fn refresh_row(&mut self, id: Ballot) -> Result<(), Missing> {
         if let Some(newest) = self.state.versions().newest.filter(|it| it.id == id) {
-            self.rows
-                .push(row_of_newest(self.context.key, &self.state, newest));
+            self.rows.push(row_of_newest(
+                self.context.key,
+                &self.state,
+                newest,
+                self.seen.generation,
+            ));
         }
         self.is_changed = true;
         self.copy_amendments(None)

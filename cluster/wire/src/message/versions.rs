@@ -1,11 +1,12 @@
 //! What a listing says of a key's versions.
 //!
-//! It is encoded as plain [`Versions`], unless it has overrides or an original id. Those use further discriminants of the first
-//! field's `Option`. No process receives one that it cannot read, because both need feature level 3.
+//! It is encoded as plain [`Versions`], unless it has overrides, an original id or a stamp. Those use further discriminants of the
+//! first field's `Option`. No process receives one that it cannot read, because they need feature level 3, and stamps level 4.
 
 use super::summary::{self, ObjectSummary};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
+use ringfort_ring::register::stamp::Stamp;
 use ringfort_ring::register::versions::{Version, Versions};
 use ringfort_types::manifest::{BodyOwner, KeyState};
 use serde::{Deserialize, Serialize};
@@ -20,6 +21,8 @@ pub struct VersionsSummary {
     pub overrides: Overrides<AmendedSummary>,
     /// The id that the newest version had in another store.
     pub original_id: Option<String>,
+    /// The stamp of the newest version.
+    pub stamp: Stamp,
 }
 
 /// The fields of a row's listing entry that an amendment replaces.
@@ -33,14 +36,15 @@ pub struct AmendedSummary {
 }
 
 impl VersionsSummary {
-    /// An upper bound on the encoded size of the overrides and the original id.
+    /// An upper bound on the encoded size of the overrides, the original id and the stamp.
     pub(super) fn extra_bytes_at_most(&self) -> usize {
         /// An id, an owner, tags and numbers, at their longest.
         const ENTRY: usize = 96;
         let objects = self.overrides.amended().flat_map(|(_, it)| &it.object);
         let amended: usize = objects.map(|it| ENTRY + it.bytes_at_most()).sum();
         let id = self.original_id.as_ref().map_or(0, |id| 8 + id.len());
-        id + amended + ENTRY * self.overrides.removed().count()
+        let stamps = usize::from(self.stamp != Stamp::default());
+        id + amended + ENTRY * (self.overrides.removed().count() + stamps)
     }
 }
 
@@ -57,6 +61,7 @@ impl From<&KeyState> for VersionsSummary {
         Self {
             versions: state.versions(),
             original_id: state.original_id().map(str::to_owned),
+            stamp: state.stamp(),
             overrides,
         }
     }
@@ -75,6 +80,12 @@ enum Newest {
     Some(Version),
     WithOverrides(Option<Version>, Overrides<AmendedSummary>),
     WithOriginalId(Option<Version>, Overrides<AmendedSummary>, String),
+    WithStamp(
+        Option<Version>,
+        Overrides<AmendedSummary>,
+        Option<String>,
+        Stamp,
+    ),
 }
 
 impl From<VersionsSummary> for Sent {
@@ -84,7 +95,14 @@ impl From<VersionsSummary> for Sent {
             null,
             removed,
         } = summary.versions;
-        let newest = if let Some(id) = summary.original_id {
+        let newest = if summary.stamp != Stamp::default() {
+            Newest::WithStamp(
+                newest,
+                summary.overrides,
+                summary.original_id,
+                summary.stamp,
+            )
+        } else if let Some(id) = summary.original_id {
             Newest::WithOriginalId(newest, summary.overrides, id)
         } else if summary.overrides.is_empty() {
             newest.map_or(Newest::None, Newest::Some)
@@ -101,11 +119,16 @@ impl From<VersionsSummary> for Sent {
 
 impl From<Sent> for VersionsSummary {
     fn from(sent: Sent) -> Self {
+        let mut stamp = Stamp::default();
         let (newest, overrides, original_id) = match sent.newest {
             Newest::None => (None, Overrides::default(), None),
             Newest::Some(newest) => (Some(newest), Overrides::default(), None),
             Newest::WithOverrides(newest, overrides) => (newest, overrides, None),
             Newest::WithOriginalId(newest, overrides, id) => (newest, overrides, Some(id)),
+            Newest::WithStamp(newest, overrides, id, sent) => {
+                stamp = sent;
+                (newest, overrides, id)
+            }
         };
         let versions = Versions {
             newest,
@@ -116,6 +139,7 @@ impl From<Sent> for VersionsSummary {
             versions,
             overrides,
             original_id,
+            stamp,
         }
     }
 }

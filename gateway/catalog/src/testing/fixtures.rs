@@ -71,6 +71,8 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         role: None,
         import: None,
         feed: Default::default(),
+        snapshots: Default::default(),
+        as_of: None,
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),
     }
 }

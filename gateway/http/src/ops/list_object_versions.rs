@@ -132,6 +132,7 @@ async fn add_versions(
                 original_id,
                 is_latest,
                 object,
+                ..
             } => page.versions.push(VersionEntry {
                 id: VersionId::of(version, original_id.as_deref())
                     .as_str()

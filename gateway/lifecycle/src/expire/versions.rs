@@ -6,7 +6,7 @@
 use super::{Expiry, is_due, is_removable};
 use ringfort_catalog::Removed;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Edited, Missing, REMOVALS_MAX, VersionEdit, WriteError};
+use ringfort_coordinator::{Edited, Missing, OlderVersion, REMOVALS_MAX, VersionEdit, WriteError};
 use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_objects::history::awaits_replication;
 use ringfort_ring::ballot::Ballot;
@@ -33,6 +33,8 @@ struct ScannedVersion {
     size: Option<u64>,
     /// Since when the versions below it have been noncurrent.
     since_ms: u64,
+    /// Whether it stays for a snapshot.
+    is_held: bool,
 }
 
 /// A position in the walk from a key's newest version to its oldest.
@@ -117,7 +119,12 @@ impl Expiry<'_> {
                 break;
             }
         }
-        if last == newest.id && state.is_marked() {
+        let is_held = state
+            .stamp()
+            .current()
+            .holder(self.bucket.snapshots.generations())
+            .is_some();
+        if last == newest.id && state.is_marked() && !is_held {
             let id = VersionId::of(newest, state.original_id());
             removed.delete_markers += u64::from(self.expire_marker(key, newest, &id).await?);
         }
@@ -139,6 +146,7 @@ impl Expiry<'_> {
                 version,
                 size,
                 since_ms,
+                is_held: false,
             },
             behind: NoncurrentPosition::newest(since_ms),
             kept: VecDeque::new(),
@@ -155,7 +163,12 @@ impl Expiry<'_> {
         let reference = self.bucket.reference;
         let found = coordinator.older_versions(reference, key, id, VERSIONS_PER_PAGE);
         let mut page = Vec::new();
-        for (version, object) in found.await? {
+        for OlderVersion {
+            version,
+            object,
+            stamp,
+        } in found.await?
+        {
             let since_ms = coordinator
                 .noncurrent_since_ms(reference, key, version)
                 .await?;
@@ -164,6 +177,7 @@ impl Expiry<'_> {
                 version,
                 size,
                 since_ms,
+                is_held: self.bucket.snapshots.prevent_expiry(stamp),
             });
         }
         Ok(page)
@@ -223,7 +237,7 @@ impl Expiry<'_> {
     ) -> Result<bool, OperationError> {
         let now_ms = self.now_ms();
         let expiry = self.noncurrent_expiry(key, listed, None, behind);
-        if expiry.is_none_or(|expiry| expiry.at_ms > now_ms) {
+        if listed.is_held || expiry.is_none_or(|expiry| expiry.at_ms > now_ms) {
             return Ok(false);
         }
         let found =
@@ -265,7 +279,9 @@ impl Expiry<'_> {
             };
             let id = VersionId::of(listed.version, found.original_id());
             let head = found.head.as_deref();
-            if head.is_some_and(|head| awaits_replication(self.bucket, key.as_str(), head)) {
+            if listed.is_held
+                || head.is_some_and(|head| awaits_replication(self.bucket, key.as_str(), head))
+            {
                 position.pass(listed, true);
                 continue;
             }

@@ -171,7 +171,7 @@ impl HistoryHandle<'_> {
             Ok(edit.remove(position)?.map(|()| head))
         });
         if let Edited::Done(removed) = edited.await?
-            && let Some(head) = removed.map_err(refuse_held)?
+            && let Some(head) = removed.map_err(|held| handle.bucket.refuse_held(held))?
         {
             handle
                 .objects

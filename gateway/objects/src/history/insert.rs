@@ -141,7 +141,12 @@ impl Insert<'_> {
         state.record_arrival(version);
         let body = object.map_or(InlineBody::None, NewObject::inline_body);
         Ok(Change::WriteBehind {
-            rows: inserted_rows(round.row, (self.id, &self.row_state(version)), body),
+            rows: inserted_rows(
+                round.row,
+                round.seen,
+                (self.id, self.row_state(version)),
+                body,
+            ),
             is_in_place: false,
             needs_room: object.is_some(),
             then: Box::new(Change::Write {

@@ -8,6 +8,8 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
+use ringfort_ring::id::Generation;
+use ringfort_ring::register::stamp::Stamp;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, ObjectSummary};
@@ -25,6 +27,8 @@ pub struct HistoryEntry {
     pub has_original_id: bool,
     /// `None` for a delete marker.
     pub object: Option<ObjectSummary>,
+    /// Which snapshots hold it.
+    pub stamp: Stamp,
 }
 
 /// A key with all its versions.
@@ -34,6 +38,14 @@ pub struct KeyHistory {
     pub key: ObjectKey,
     /// Oldest first; never empty.
     pub versions: Vec<HistoryEntry>,
+}
+
+impl KeyHistory {
+    /// The version that a snapshot shows. It may be a delete marker.
+    #[must_use]
+    pub fn shown_in(&self, snapshot: Generation) -> Option<&HistoryEntry> {
+        self.versions.iter().rfind(|it| it.stamp.precedes(snapshot))
+    }
 }
 
 /// Consecutive keys of a bucket.
@@ -118,6 +130,7 @@ impl Objects {
                 version,
                 original_id,
                 object,
+                stamp,
                 ..
             } = entry
             else {
@@ -129,6 +142,7 @@ impl Objects {
                 has_original_id: original_id.is_some(),
                 modified_ms: version.made_ms,
                 object: object.map(|(summary, _)| summary),
+                stamp,
             };
             match keys.last_mut() {
                 Some(last) if last.key.as_str() == key => last.versions.push(entry),

@@ -75,6 +75,8 @@ impl Settings {
             has_replicas: _,
             role: _,
             import: _,
+            snapshots: _,
+            as_of: _,
         } = bucket;
         let mut table = settings.clone();
         if let Some(rules) = &mut table.replication {

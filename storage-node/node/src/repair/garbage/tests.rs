@@ -40,6 +40,7 @@ const BUCKET: BucketRef = BucketRef {
     generation: Generation(0),
     shard_count: 1,
     partition: None,
+    latest_snapshot: None,
 };
 
 struct HandClock(AtomicU64);

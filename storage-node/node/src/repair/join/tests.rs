@@ -40,6 +40,7 @@ const BUCKET: BucketRef = BucketRef {
     generation: Generation(0),
     shard_count: 4,
     partition: None,
+    latest_snapshot: None,
 };
 
 /// Disks by index and the epochs at which they joined.

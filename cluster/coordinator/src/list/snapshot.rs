@@ -1,0 +1,248 @@
+//! Reads and lists a bucket as a snapshot shows it: each key's newest version that precedes the snapshot.
+//!
+//! Both walk the listing of versions, and skip what cannot matter: the versions of one generation, the rest of a key whose version
+//! is found, and the rest of a folder that is shown already. Nodes fold no folders here, because their witness may be too new.
+
+use super::found_or_done;
+use crate::{
+    AfterVersion, BucketRef, Coordinator, ListPage, ListQuery, Listed, ListedVersion, ReadError,
+    VersionPage, VersionQuery,
+};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::Generation;
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::{After, common_prefix};
+use ringfort_wire::task::boxed;
+use tokio::time::Instant;
+
+/// The fewest versions that are asked for at once.
+const VERSIONS_MIN: usize = 16;
+
+/// What a snapshot shows of the versions that have been listed so far. Pure.
+struct Cut<'a> {
+    snapshot: Generation,
+    query: &'a VersionQuery,
+    entries: Vec<ListedVersion>,
+    /// The last key whose version was found, even if that is a delete marker.
+    found: Option<String>,
+    /// Where the run of the last version begins, if that version was too new.
+    run_start: Option<(String, Ballot)>,
+}
+
+impl Cut<'_> {
+    /// Returns whether the version had to be looked at.
+    fn take(&mut self, mut listed: ListedVersion) -> bool {
+        let ListedVersion::Version {
+            key,
+            is_latest,
+            object,
+            stamp,
+            ..
+        } = &mut listed
+        else {
+            return false;
+        };
+        if self.rest_of(key).is_some() {
+            return false;
+        }
+        if !stamp.precedes(self.snapshot) {
+            self.run_start = stamp.run_start.map(|id| (key.clone(), id));
+            return true;
+        }
+        (self.found, *is_latest) = (Some(key.clone()), true);
+        if object.is_some() {
+            let folder = self.folder(key).map(str::to_owned);
+            self.entries
+                .push(folder.map_or(listed, ListedVersion::Prefix));
+        }
+        true
+    }
+
+    fn folder<'k>(&self, key: &'k str) -> Option<&'k str> {
+        common_prefix(key, &self.query.prefix, self.query.delimiter.as_deref())
+    }
+
+    /// The position after this key or its folder, if nothing before that is left to show.
+    fn rest_of(&self, key: &str) -> Option<After> {
+        match self.entries.last() {
+            Some(ListedVersion::Prefix(folder)) if self.folder(key) == Some(folder.as_str()) => {
+                Some(After::Prefix(folder.clone()))
+            }
+            _ => (self.found.as_deref() == Some(key)).then(|| after_versions(key)),
+        }
+    }
+
+    /// Where to go on after a page that ended with this version.
+    fn resume(&self, key: &str, id: Option<Ballot>) -> AfterVersion {
+        if let Some(after) = self.rest_of(key) {
+            return AfterVersion::Key(after);
+        }
+        let run = self.run_start.as_ref().filter(|(of, _)| of == key);
+        match ObjectKey::parse(key).zip(id) {
+            Some((key, id)) => AfterVersion::Version(key, run.map_or(id, |run| id.min(run.1))),
+            None => AfterVersion::Key(after_versions(key)),
+        }
+    }
+}
+
+fn after_versions(key: &str) -> After {
+    After::Prefix(format!("{key}\0"))
+}
+
+/// Why a walk has stopped.
+enum End {
+    Complete,
+    Full,
+    /// At the deadline, having examined everything before this position.
+    Late(After),
+}
+
+impl Coordinator {
+    /// The id of the version that a snapshot shows of a key whose value is `state`. It may be a delete marker.
+    ///
+    /// # Errors
+    /// If the listing of its older versions fails.
+    #[boxed]
+    pub async fn version_as_of(
+        &self,
+        bucket: BucketRef,
+        (key, state): (&ObjectKey, &KeyState),
+        snapshot: Generation,
+    ) -> Result<Option<Ballot>, ReadError> {
+        let Some(newest) = state.versions().newest else {
+            return Ok(None);
+        };
+        let (mut id, mut stamp, mut limit) = (newest.id, state.stamp(), 1);
+        while !stamp.precedes(snapshot) {
+            let below = stamp.run_start.unwrap_or(id);
+            let older = self.older_versions(bucket, key, below, limit).await?;
+            let shown = older.iter().find(|it| it.stamp.precedes(snapshot));
+            let Some(next) = shown.or(older.last()) else {
+                return Ok(None);
+            };
+            (id, stamp) = (next.version.id, next.stamp);
+            limit = (limit * 4).min(self.scan_page());
+        }
+        Ok(Some(id))
+    }
+
+    /// As [`Coordinator::list`], for the objects that a snapshot shows.
+    ///
+    /// # Errors
+    /// As [`Coordinator::list`].
+    pub async fn list_as_of(
+        &self,
+        bucket: BucketRef,
+        query: &ListQuery,
+        snapshot: Generation,
+    ) -> Result<ListPage, ReadError> {
+        found_or_done(self.list_in_pieces_as_of(bucket, query, snapshot).await?)
+    }
+
+    /// As [`Coordinator::list_in_pieces`], for the objects that a snapshot shows.
+    ///
+    /// # Errors
+    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority.
+    #[boxed]
+    pub async fn list_in_pieces_as_of(
+        &self,
+        bucket: BucketRef,
+        query: &ListQuery,
+        snapshot: Generation,
+    ) -> Result<ListPage, ReadError> {
+        let query = VersionQuery {
+            prefix: query.prefix.clone(),
+            after: AfterVersion::Key(query.after.clone()),
+            delimiter: query.delimiter.clone(),
+            limit: query.limit,
+        };
+        let deadline = Instant::now() + self.inner.options.operation_timeout;
+        let walk = self.walk_snapshot(bucket, &query, snapshot, Some(deadline));
+        let (entries, end) = walk.await?;
+        let entries = entries.into_iter().filter_map(|entry| match entry {
+            ListedVersion::Version { key, object, .. } => {
+                object.map(|(summary, _)| Listed::Object { key, summary })
+            }
+            ListedVersion::Prefix(folder) => Some(Listed::Prefix(folder)),
+        });
+        Ok(ListPage {
+            entries: entries.collect(),
+            is_truncated: !matches!(end, End::Complete),
+            next: match end {
+                End::Late(after) => Some(after),
+                End::Complete | End::Full => None,
+            },
+        })
+    }
+
+    /// As [`Coordinator::list_versions`], for the objects that a snapshot shows: one version of each key, and no delete markers.
+    /// Only the last page can be empty, however long that takes.
+    ///
+    /// # Errors
+    /// [`ReadError::NotEnoughReplicas`] if a shard has no majority.
+    #[boxed]
+    pub async fn list_versions_as_of(
+        &self,
+        bucket: BucketRef,
+        query: &VersionQuery,
+        snapshot: Generation,
+    ) -> Result<VersionPage, ReadError> {
+        let (entries, end) = self.walk_snapshot(bucket, query, snapshot, None).await?;
+        let last = entries.last().filter(|_| !matches!(end, End::Complete));
+        Ok(VersionPage {
+            next: last.map(ListedVersion::position),
+            entries,
+        })
+    }
+
+    async fn walk_snapshot(
+        &self,
+        bucket: BucketRef,
+        query: &VersionQuery,
+        snapshot: Generation,
+        deadline: Option<Instant>,
+    ) -> Result<(Vec<ListedVersion>, End), ReadError> {
+        let start = match &query.after {
+            AfterVersion::Key(After::Key(key)) => after_versions(key),
+            AfterVersion::Key(after) => after.clone(),
+            AfterVersion::Version(key, _) => after_versions(key.as_str()),
+        };
+        let mut cut = Cut {
+            snapshot,
+            query,
+            entries: Vec::new(),
+            found: None,
+            run_start: None,
+        };
+        let mut asked = VersionQuery {
+            prefix: query.prefix.clone(),
+            after: AfterVersion::Key(start.clone()),
+            delimiter: None,
+            limit: query.limit.saturating_add(1),
+        };
+        loop {
+            asked.limit = asked.limit.max(VERSIONS_MIN).min(self.scan_page());
+            let page = self.list_versions(bucket, &asked).await?;
+            let needed: usize = (page.entries.into_iter())
+                .map(|it| usize::from(cut.take(it)))
+                .sum();
+            if cut.entries.len() > query.limit {
+                cut.entries.truncate(query.limit);
+                return Ok((cut.entries, End::Full));
+            }
+            let Some((key, id)) = page.next else {
+                return Ok((cut.entries, End::Complete));
+            };
+            // Of a large folder, one key is enough.
+            (asked.after, asked.limit) = (cut.resume(&key, id), needed.saturating_mul(4));
+            let examined = match &asked.after {
+                AfterVersion::Key(after) => after.clone(),
+                AfterVersion::Version(..) => After::At(key),
+            };
+            if examined != start && deadline.is_some_and(|it| Instant::now() >= it) {
+                return Ok((cut.entries, End::Late(examined)));
+            }
+        }
+    }
+}

@@ -1,0 +1,299 @@
+//! A bucket's snapshots, in its record. Taking or deleting one raises the generation, and a snapshot is the generation that it began.
+
+use crate::bucket_register::{raising, register_name};
+use crate::record::{BucketRecord, RecordError, read_extension};
+use crate::{Bucket, Catalog, CatalogError};
+use parking_lot::Mutex;
+use ringfort_ring::id::Generation;
+use ringfort_ring::register::lock::Held;
+use ringfort_ring::register::stamp::Stamp;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::object_lock;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::extensions::Extension;
+use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
+
+const SNAPSHOTS: Extension<Snapshots> = Extension::new(ExtensionTag::BUCKET_SNAPSHOTS);
+
+#[cfg(test)]
+ringfort_pins::pin!("catalog-snapshots", extensions: [SNAPSHOTS]);
+
+/// The most snapshots of a bucket. They are part of its record.
+pub const SNAPSHOTS_MAX: usize = 256;
+/// The longest name of a snapshot.
+pub const SNAPSHOT_NAME_BYTES_MAX: usize = 40;
+
+const KEEPS_VERSIONING: &str = "The bucket has snapshots, so its versioning must stay enabled. \
+    `ringfort snapshot list` shows them.";
+pub(super) const KEEPS_BUCKET: &str =
+    "The bucket has snapshots. Delete them first: `ringfort snapshot list` shows them.";
+
+/// One consistent state of a bucket.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snapshot {
+    /// Unique in its bucket, but free again once it is deleted.
+    pub name: String,
+    /// It shows what was written under earlier generations. No other snapshot of the bucket ever has the same.
+    pub generation: Generation,
+    /// When it was taken, in milliseconds since 1970. For display only.
+    pub created_ms: u64,
+    /// Whether the bucket's schedule took it.
+    pub is_scheduled: bool,
+    /// Whether every write that was under way is decided, so that it can no longer change. A cached bucket may lag behind in this.
+    pub is_final: bool,
+}
+
+/// The generations that a recovery may have made a bucket's record forget, with their snapshots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RecoveryHold {
+    /// The last generation that the record knew.
+    pub after: Generation,
+    /// The first one since the recovery.
+    pub before: Generation,
+}
+
+/// The snapshots of a bucket.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Snapshots {
+    /// Oldest first.
+    pub list: Vec<Snapshot>,
+    /// Set by a recovery in every versioned bucket, until an operator releases it. It affects only versions that were replaced while
+    /// the bucket had snapshots.
+    pub hold: Option<RecoveryHold>,
+}
+
+/// Why a snapshot was not taken or deleted.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SnapshotError {
+    /// The name is not allowed.
+    #[error(
+        "a snapshot's name has 1 to {SNAPSHOT_NAME_BYTES_MAX} lowercase letters and digits, with single hyphens between them"
+    )]
+    InvalidName,
+    /// The name is taken.
+    #[error("the bucket already has a snapshot with this name")]
+    Exists,
+    /// There is no such snapshot.
+    #[error("no such snapshot")]
+    NoSuchSnapshot,
+    /// The bucket has as many as it may.
+    #[error("a bucket may have at most {SNAPSHOTS_MAX} snapshots; delete one first")]
+    TooMany,
+    /// Versioning is off or suspended.
+    #[error("snapshots need versioning; enable it for the bucket first")]
+    NotVersioned,
+    /// The bucket could not be changed.
+    #[error(transparent)]
+    Catalog(#[from] CatalogError),
+}
+
+impl Snapshots {
+    /// The snapshot with this name.
+    #[must_use]
+    pub fn named(&self, name: &str) -> Option<&Snapshot> {
+        self.list.iter().find(|it| it.name == name)
+    }
+
+    /// The snapshot with this generation.
+    #[must_use]
+    pub fn at(&self, generation: Generation) -> Option<&Snapshot> {
+        self.list.iter().find(|it| it.generation == generation)
+    }
+
+    /// Their generations, in ascending order.
+    pub fn generations(&self) -> impl DoubleEndedIterator<Item = Generation> {
+        self.list.iter().map(|it| it.generation)
+    }
+
+    /// Whether lifecycle rules must leave a version alone: a snapshot holds it, or one that a recovery has lost may.
+    #[must_use]
+    pub fn prevent_expiry(&self, stamp: Stamp) -> bool {
+        let may_be_held =
+            |hold: RecoveryHold| hold.after < stamp.until && stamp.precedes(hold.before);
+        stamp.holder(self.generations()).is_some() || self.hold.is_some_and(may_be_held)
+    }
+
+    fn add(&mut self, snapshot: Snapshot) -> Result<(), SnapshotError> {
+        if self.named(&snapshot.name).is_some() {
+            return Err(SnapshotError::Exists);
+        }
+        if self.list.len() >= SNAPSHOTS_MAX {
+            return Err(SnapshotError::TooMany);
+        }
+        self.list.push(snapshot);
+        Ok(())
+    }
+}
+
+/// Checks a snapshot's name. It becomes part of a bucket's name, where `--` precedes it.
+///
+/// # Errors
+/// [`SnapshotError::InvalidName`].
+pub fn check_snapshot_name(name: &str) -> Result<(), SnapshotError> {
+    let is_word = |word: &str| {
+        !word.is_empty()
+            && word
+                .bytes()
+                .all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9'))
+    };
+    match name.len() <= SNAPSHOT_NAME_BYTES_MAX && name.split('-').all(is_word) {
+        true => Ok(()),
+        false => Err(SnapshotError::InvalidName),
+    }
+}
+
+impl Bucket {
+    /// The bucket as one of its snapshots shows it. Reads and listings then use that snapshot, and writes are refused.
+    #[must_use]
+    pub fn at_snapshot(&self, snapshot: &Snapshot) -> Self {
+        Self {
+            as_of: Some(snapshot.generation),
+            ..self.clone()
+        }
+    }
+
+    /// `AccessDenied` for a version that must stay. It names the snapshot, if one is the reason.
+    #[must_use]
+    pub fn refuse_held(&self, held: Held) -> S3Error {
+        let snapshot = match held {
+            Held::Snapshot(generation) => self.snapshots.at(generation),
+            Held::Hold | Held::Retention(_) => None,
+        };
+        snapshot.map_or_else(
+            || object_lock::refuse_held(held),
+            |Snapshot { name, .. }| {
+                let why = format!("Access Denied because the snapshot {name} holds this version.");
+                S3Error::with_message(ErrorCode::AccessDenied, why)
+            },
+        )
+    }
+}
+
+impl BucketRecord {
+    pub(super) fn snapshots(&self) -> Result<Snapshots, RecordError> {
+        read_extension(&self.extensions, SNAPSHOTS, "its snapshots").map(Option::unwrap_or_default)
+    }
+
+    fn with_snapshots(mut self, snapshots: &Snapshots) -> Self {
+        let stored = Some(snapshots).filter(|it| **it != Snapshots::default());
+        self.extensions.set(SNAPSHOTS, stored);
+        self
+    }
+
+    /// Snapshots that cannot be read count.
+    pub(super) fn has_snapshots(&self) -> bool {
+        !self.snapshots().is_ok_and(|it| it.list.is_empty())
+    }
+
+    /// Refuses a record that would let a null version overwrite one that a snapshot shows.
+    pub(super) fn check_snapshots(&self) -> Result<(), CatalogError> {
+        match self.versioning() != Ok(Versioning::Enabled) && self.has_snapshots() {
+            true => Err(CatalogError::InvalidState(KEEPS_VERSIONING)),
+            false => Ok(()),
+        }
+    }
+
+    /// The record that a recovery has found at generation `after`, with a hold for the snapshots that it may have lost.
+    pub(super) fn with_recovery_hold(self, after: Generation) -> Self {
+        match self.snapshots() {
+            Ok(mut snapshots) if self.versioning() != Ok(Versioning::Unversioned) => {
+                snapshots.hold = Some(RecoveryHold {
+                    after: snapshots.hold.map_or(after, |earlier| earlier.after),
+                    before: self.generation,
+                });
+                self.with_snapshots(&snapshots)
+            }
+            _ => self,
+        }
+    }
+}
+
+impl Catalog {
+    /// Takes a snapshot. It holds every write that was acknowledged before this call, and none that begins after it returns.
+    ///
+    /// # Errors
+    /// A refusal; `Invalid` if the feature level is too low; or as [`Catalog::set_setting`].
+    #[boxed]
+    pub async fn create_snapshot(
+        &self,
+        bucket: &Bucket,
+        name: &str,
+        is_scheduled: bool,
+    ) -> Result<Snapshot, SnapshotError> {
+        check_snapshot_name(name)?;
+        let allowed = self.require(ExtensionTag::BUCKET_SNAPSHOTS, "a snapshot");
+        allowed.map_err(CatalogError::from)?;
+        self.change_snapshots(bucket, raising, |record, snapshots| {
+            if record.is_closed() {
+                return Err(CatalogError::InvalidState(crate::closed_buckets::CLOSED).into());
+            }
+            if record.versioning() != Ok(Versioning::Enabled) {
+                return Err(SnapshotError::NotVersioned);
+            }
+            let snapshot = Snapshot {
+                name: name.to_owned(),
+                generation: record.generation,
+                created_ms: self.coordinator.environment().now_ms(),
+                is_scheduled,
+                is_final: false,
+            };
+            snapshots.add(snapshot.clone()).map(|()| snapshot)
+        })
+        .await
+    }
+
+    /// Deletes a snapshot, but not a later one with its name. The versions that it held stay, as ordinary older versions.
+    ///
+    /// # Errors
+    /// `NoSuchSnapshot`; or as [`Catalog::set_setting`].
+    #[boxed]
+    pub async fn delete_snapshot(
+        &self,
+        bucket: &Bucket,
+        generation: Generation,
+    ) -> Result<(), SnapshotError> {
+        self.change_snapshots(bucket, raising, |_, snapshots| {
+            snapshots
+                .at(generation)
+                .ok_or(SnapshotError::NoSuchSnapshot)?;
+            snapshots.list.retain(|it| it.generation != generation);
+            Ok(())
+        })
+        .await
+    }
+
+    /// Lets lifecycle rules expire the versions that a recovery has put on hold. Returns whether there was a hold.
+    ///
+    /// # Errors
+    /// As [`Catalog::set_setting`].
+    #[boxed]
+    pub async fn release_recovery_hold(&self, bucket: &Bucket) -> Result<bool, SnapshotError> {
+        self.change_snapshots(bucket, raising, |_, snapshots| {
+            Ok(snapshots.hold.take().is_some())
+        })
+        .await
+    }
+
+    /// Applies `change` to the snapshots of the record that `begin` derives from the current one.
+    async fn change_snapshots<T: Send>(
+        &self,
+        bucket: &Bucket,
+        begin: fn(&BucketRecord) -> BucketRecord,
+        change: impl Fn(&BucketRecord, &mut Snapshots) -> Result<T, SnapshotError> + Sync,
+    ) -> Result<T, SnapshotError> {
+        let result = Mutex::new(Err(CatalogError::Busy.into()));
+        self.change_rules(bucket, |record| {
+            let before = record.snapshots().map_err(|source| CatalogError::Record {
+                register: register_name(&bucket.name),
+                source,
+            })?;
+            let (next, mut snapshots) = (begin(record), before.clone());
+            *result.lock() = change(&next, &mut snapshots);
+            Ok((snapshots != before).then(|| next.with_snapshots(&snapshots)))
+        })
+        .await?;
+        result.into_inner()
+    }
+}

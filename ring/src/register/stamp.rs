@@ -1,0 +1,91 @@
+//! Which snapshots show a version, and so keep it from being removed.
+//!
+//! A snapshot is a generation of its bucket. It shows each key's newest version that was written under an earlier generation.
+
+use crate::ballot::Ballot;
+use crate::id::Generation;
+use serde::{Deserialize, Serialize};
+
+/// The generations under which a version was written and replaced. Either is 0 if the bucket had no snapshots then: every later
+/// snapshot has a higher generation anyway.
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default, Serialize, Deserialize)]
+pub struct Stamp {
+    /// The generation under which it was written.
+    pub generation: Generation,
+    /// The generation under which it was replaced. A proposal that failed can leave it too high, but never too low.
+    pub until: Generation,
+    /// No version from this id up to this one was written under an earlier generation, so a reader can skip them all.
+    pub run_start: Option<Ballot>,
+}
+
+impl Stamp {
+    /// The stamp of a version that is written on top of one with `before`.
+    #[must_use]
+    pub fn on_top(id: Ballot, generation: Generation, before: Self) -> Self {
+        let run_start = before.run_start.filter(|_| before.generation == generation);
+        Self {
+            generation,
+            until: Generation(0),
+            run_start: run_start.or(Some(id)),
+        }
+    }
+
+    /// The stamp of a version that is replaced under this generation.
+    #[must_use]
+    pub const fn replaced(self, until: Generation) -> Self {
+        Self { until, ..self }
+    }
+
+    /// The stamp of a version that is the newest of its key, and so belongs to every later snapshot.
+    #[must_use]
+    pub const fn current(self) -> Self {
+        self.replaced(Generation(u64::MAX))
+    }
+
+    /// Whether the version was written before a snapshot was taken.
+    #[must_use]
+    pub fn precedes(self, snapshot: Generation) -> bool {
+        self.generation < snapshot
+    }
+
+    /// Whether a snapshot holds the version.
+    #[must_use]
+    pub fn is_held_by(self, snapshot: Generation) -> bool {
+        self.precedes(snapshot) && snapshot <= self.until
+    }
+
+    /// The first of these snapshots that holds the version.
+    pub fn holder(self, snapshots: impl IntoIterator<Item = Generation>) -> Option<Generation> {
+        snapshots.into_iter().find(|it| self.is_held_by(*it))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::hlc::Timestamp;
+
+    fn id(ms: u64) -> Ballot {
+        Ballot::last_at(Timestamp::from_ms(ms))
+    }
+
+    #[test]
+    fn a_version_is_held_from_the_next_generation_to_the_one_that_replaces_it() {
+        let stamp = Stamp::on_top(id(1), Generation(4), Stamp::default());
+        let holder = |stamp: Stamp, snapshot| stamp.holder([Generation(snapshot)]).is_some();
+        let replaced = stamp.replaced(Generation(6));
+        let held = [4, 5, 6, 7].map(|snapshot| holder(replaced, snapshot));
+        assert_eq!(held, [false, true, true, false]);
+        assert!(holder(stamp.current(), 7) && !holder(stamp.current(), 4));
+        assert!(holder(Stamp::default().current(), 1) && !holder(Stamp::default(), 1));
+    }
+
+    #[test]
+    fn a_run_ends_with_its_generation() {
+        let first = Stamp::on_top(id(1), Generation(4), Stamp::default());
+        let second = Stamp::on_top(id(2), Generation(4), first);
+        assert_eq!(second.run_start, Some(id(1)));
+        let third = Stamp::on_top(id(3), Generation(5), second);
+        assert_eq!(third.run_start, Some(id(3)));
+    }
+}
