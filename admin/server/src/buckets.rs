@@ -6,7 +6,9 @@ use crate::quotas::{self, usage_of};
 use crate::rate_limits;
 use crate::{AdminState, bucket_traits};
 use axum::http::StatusCode;
-use ringfort_admin_api::message::{BucketInfo, BucketList, GetBucket, GetBuckets, PostBucket};
+use ringfort_admin_api::message::{
+    BucketInfo, BucketList, DeleteBucket, Deleted, GetBucket, GetBuckets, PostBucket,
+};
 use ringfort_admin_api::quota::UsageInfo;
 use ringfort_admin_api::rights::Right;
 use ringfort_catalog::{Bucket, CatalogError, CreateOutcome, Sharing};
@@ -72,6 +74,18 @@ pub(crate) async fn info(
         &bucket,
         usage.into_iter().next().flatten(),
     ))
+}
+
+pub(crate) async fn delete(
+    state: AdminState,
+    caller: Caller,
+    DeleteBucket { name }: DeleteBucket,
+) -> Result<Deleted, ApiError> {
+    let bucket = find(&state, &name).await?;
+    caller.require_for(Right::ManageAccounts, &bucket.owner)?;
+    state.catalog.delete_bucket(&bucket).await?;
+    caller.changed(&bucket.owner, "DeleteBucket", &name, "");
+    Ok(Deleted { deleted: name })
 }
 
 pub(crate) async fn find(state: &AdminState, name: &str) -> Result<Arc<Bucket>, ApiError> {

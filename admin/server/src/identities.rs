@@ -70,6 +70,7 @@ fn to_info(
     let inline = identity.inline.iter();
     IdentityInfo {
         arn: identity.arn(kind),
+        is_disabled: identity.is_disabled(),
         groups: its_groups
             .filter_map(|link| groups.get(&link.id).cloned())
             .collect(),
@@ -147,6 +148,21 @@ async fn apply(
                 format!("deleted user {name} and its access keys"),
             )
         }
+        IdentityChange::DisableUser { name } => {
+            catalog.set_user_disabled(account, name, true).await?;
+            ("DisableUser", format!("disabled user {name}"))
+        }
+        IdentityChange::EnableUser { name } => {
+            let user = catalog.set_user_disabled(account, name, false).await?;
+            let mut done = format!("enabled user {name}");
+            // `mc` and the import also switch off the key that has the user's name.
+            if let Some(key) = catalog.key_of(&user, &user.name).await?
+                && key.terms.is_inactive
+            {
+                done += ", but not its key of the same name: see `ringfort key enable`";
+            }
+            ("EnableUser", done)
+        }
         IdentityChange::SetUserPolicy {
             user,
             name,
@@ -223,7 +239,10 @@ async fn apply(
 /// The subject of a change, as the audit log names it, and its new value.
 fn in_audit_log(change: &IdentityChange) -> (String, &str) {
     let what = match change {
-        IdentityChange::CreateUser { name } | IdentityChange::DeleteUser { name } => {
+        IdentityChange::CreateUser { name }
+        | IdentityChange::DeleteUser { name }
+        | IdentityChange::DisableUser { name }
+        | IdentityChange::EnableUser { name } => {
             format!("user/{name}")
         }
         IdentityChange::CreateGroup { name } | IdentityChange::DeleteGroup { name } => {

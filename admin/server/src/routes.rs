@@ -56,6 +56,7 @@ pub(crate) fn table() -> RouteTable {
         .add(BucketAdmin(Right::ReadAccounts), policy::explain)
 
         .add(Operator(Right::ManageAccounts), buckets::create)
+        .add(Operator(Right::ManageAccounts), buckets::delete)
         .add(Operator(Right::ReadCluster), status::status)
         .add(Operator(Right::ReadCluster), health::doctor)
         .add(Operator(Right::ReadCluster), jobs::list)

@@ -52,6 +52,9 @@ pub struct IdentityInfo {
     pub inline: Vec<InlinePolicy>,
     /// The ids of a user's access keys.
     pub access_keys: Vec<String>,
+    /// Whether it is disabled.
+    #[serde(default)]
+    pub is_disabled: bool,
 }
 
 /// A policy of a user or a group by itself.
@@ -91,6 +94,16 @@ pub enum IdentityChange {
     },
     /// Delete a user and its access keys.
     DeleteUser {
+        /// Its name.
+        name: String,
+    },
+    /// Refuse a user's access keys and sessions until it is enabled.
+    DisableUser {
+        /// Its name.
+        name: String,
+    },
+    /// Enable a user. Keys that were disabled themselves stay so.
+    EnableUser {
         /// Its name.
         name: String,
     },

@@ -75,7 +75,7 @@ pub use feed_state::{FeedOwner, FeedState, Subscription};
 pub use identities::{DeclaredRole, PrincipalResolver, rules as identity_rules};
 pub use identities::{
     Identity, IdentityError, IdentityKind, IdentityRef, KeyTerms, KnownIds, ManagedPolicy,
-    NamedPolicy, NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies,
+    NamedPolicy, NewIdentity, PolicyVersion, Principal, RoleTerms, aws_policies, mark_disabled,
 };
 pub use identities::{
     IdentityRights, LINKS_MAX, POLICIES_MAX, count_max, is_name_char, name_bytes_max,

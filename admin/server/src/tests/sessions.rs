@@ -195,3 +195,27 @@ async fn requests_from_other_origins_are_refused() {
     ];
     assert_eq!(process.send("POST keys", &own, &body).await.status, 201);
 }
+
+#[tokio::test(start_paused = true)]
+async fn disabling_a_user_ends_its_sessions_and_leaves_each_key_its_status() {
+    let process = Process::new(&OneNode::default());
+    let admin = process.administrator("mine").await;
+    let key = process.user("mine", json!({ "Action": "s3:*" })).await;
+    let cookie = process.sign_in(Some(&key)).await;
+    let status_after = async |change: &str| {
+        let body = json!({ "change": change, "name": key.name });
+        let changed = process.send_as(&admin, "POST identities/mine", &body).await;
+        assert_eq!(changed.status, 200, "{}", changed.body);
+        let by_key = process.send_as(&key, "GET session", &Value::Null).await;
+        (by_key.status, process.status_with(&cookie).await)
+    };
+    assert_eq!(status_after("disable-user").await, (401, 401));
+    assert_eq!(status_after("enable-user").await, (200, 200));
+    process
+        .catalog
+        .set_key_active(&key.id, false)
+        .await
+        .unwrap();
+    status_after("disable-user").await;
+    assert_eq!(status_after("enable-user").await, (401, 401));
+}

@@ -1,5 +1,6 @@
 //! What the admin API says about buckets.
 
+use super::Deleted;
 use crate::endpoints;
 use crate::quota::{QuotaInfo, UsageInfo};
 use crate::rate_limit::RateLimitInfo;
@@ -18,6 +19,10 @@ endpoints! {
     /// Creates a bucket with a chosen number of shards.
     pub PostBucket: POST "/admin/v1/buckets",
         body: CreateBucket, response: BucketInfo, status: CREATED;
+
+    /// Deletes an empty bucket, whatever its policy says.
+    pub DeleteBucket(name): DELETE "/admin/v1/buckets/{name}",
+        response: Deleted;
 }
 
 /// A bucket.

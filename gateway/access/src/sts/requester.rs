@@ -148,6 +148,7 @@ fn of_key(parent: &AccessKey) -> AccessKey {
         tags: Vec::new(),
         policies: Vec::new(),
         limits: Vec::new(),
+        is_disabled: false,
     };
     let principal = parent.principal.clone();
     AccessKey {
@@ -216,7 +217,13 @@ async fn access_key(
 ) -> Result<Arc<AccessKey>, S3Error> {
     let found = catalog.access_key(key_id).await;
     let key = found.map_err(|error| refusal(&error.into()))?;
-    key.ok_or_else(|| no_such_key(shown))
+    let key = key.ok_or_else(|| no_such_key(shown))?;
+    // A disabled user's policies deny everything, but they do not govern the roles that it has assumed.
+    if key.principal.as_ref().is_some_and(|it| it.is_disabled) {
+        let why = "The user of these credentials is disabled.";
+        return Err(S3Error::with_message(ErrorCode::AccessDenied, why));
+    }
+    Ok(key)
 }
 
 fn no_such_key(key_id: &str) -> S3Error {

@@ -25,6 +25,7 @@ mod record;
 mod rename;
 mod role;
 pub mod rules;
+mod status;
 mod store;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
@@ -46,6 +47,7 @@ pub use rules::NewIdentity;
 pub use rules::{
     KEYS_MAX, LINKS_MAX, POLICIES_MAX, QUOTAS, count_max, is_name_char, name_bytes_max,
 };
+pub use status::mark_disabled;
 
 pub(super) use pin::PinnedName;
 pub(super) use store::Entity;

@@ -35,6 +35,8 @@ pub struct Principal {
     pub policies: Vec<NamedPolicy>,
     /// Each of these must allow it as well.
     pub limits: Vec<NamedPolicy>,
+    /// Whether it is a disabled user. Its keys then sign nothing, and start no session.
+    pub is_disabled: bool,
 }
 
 impl Catalog {
@@ -58,6 +60,7 @@ impl Catalog {
                 tags: Vec::new(),
                 policies: Vec::new(),
                 limits,
+                is_disabled: false,
             },
             Some(link) => {
                 let Some(user) = self
@@ -73,6 +76,7 @@ impl Catalog {
                     arn: user.arn(IdentityKind::User),
                     id: user.id.clone(),
                     policies: self.policies_of_user(&user).await?,
+                    is_disabled: user.is_disabled(),
                     tags: user.tags,
                     limits,
                 }

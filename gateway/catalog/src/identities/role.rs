@@ -282,6 +282,7 @@ impl Catalog {
             policies: self.policies_of(IdentityKind::Role, &role).await?,
             limits: Vec::new(),
             tags: role.tags,
+            is_disabled: false,
         };
         Ok(Some((principal, seed, shared)))
     }

@@ -25,8 +25,7 @@ pub(super) const VERSIONS_MAX: usize = 5;
 pub const POLICIES_MAX: usize = 1_500;
 /// The longest name of a policy.
 pub const POLICY_NAME_BYTES_MAX: usize = 128;
-/// The inline policy that denies everything to a user or a group that `mc` has disabled. Unlike switching keys off, this covers future
-/// keys, and leaves each service account its own status.
+/// The inline policy that denies everything to a disabled user or group.
 pub const DISABLED_POLICY: &str = "minio-disabled";
 /// The inline policy for what MinIO does without a policy.
 pub const MINIO_POLICY: &str = "minio";

@@ -44,6 +44,7 @@ pub fn with_policies(owner: &str, policies: &[&str], limits: &[&str]) -> AccessK
         tags: vec![("team".to_owned(), "red".to_owned())],
         policies: policies.iter().map(|it| named(it)).collect(),
         limits: limits.iter().map(|it| named(it)).collect(),
+        is_disabled: false,
     };
     AccessKey {
         principal: Some(Arc::new(principal)),

@@ -6,9 +6,8 @@ use super::call::Call;
 use super::policies::{linked, shown};
 use crate::identities::{DISABLED_GROUP_SID, INLINE_POLICY, PATH_PREFIX};
 use crate::policy::{INITIATOR_SID, Listings, Translation, document, initiator_denials};
-use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use ringfort_catalog::{
-    CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights,
+    CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights, mark_disabled,
 };
 use ringfort_wire::task::boxed;
 use serde_json::Value;
@@ -17,9 +16,8 @@ use std::collections::BTreeMap;
 const ROUNDS_MAX: usize = 8;
 
 pub(super) fn is_enabled(identity: &Identity) -> bool {
-    let inline = &identity.inline;
-    !inline.iter().any(|(name, _)| name == DISABLED_POLICY)
-        && !own_statements(inline).any(|it| it["Sid"] == DISABLED_GROUP_SID)
+    !identity.is_disabled()
+        && !own_statements(&identity.inline).any(|it| it["Sid"] == DISABLED_GROUP_SID)
 }
 
 /// The caller settles the keys.
@@ -30,12 +28,9 @@ pub(super) async fn set_enabled(
     is_enabled: bool,
 ) -> AdminResult<()> {
     let edit = |rights: &mut IdentityRights| {
-        rights.inline.retain(|(name, _)| name != DISABLED_POLICY);
+        mark_disabled(&mut rights.inline, !is_enabled);
         if is_enabled {
             replace_statements(rights, DISABLED_GROUP_SID, &[]);
-        } else {
-            let text = document::write(&[document::deny_all("Disabled")]);
-            rights.inline.push((DISABLED_POLICY.to_owned(), text));
         }
     };
     call.catalog.edit_rights(identity, kind, &edit).await?;
