@@ -1,6 +1,7 @@
 //! The command line, with one module for each command.
 
-mod admin_args;
+mod account;
+pub(crate) mod admin_args;
 mod admin_token;
 mod backup;
 mod bucket;
@@ -25,6 +26,7 @@ mod operator;
 mod order;
 mod output;
 mod policy;
+mod profile;
 mod quota;
 mod rate_limit;
 mod ready;
@@ -42,14 +44,16 @@ mod site;
 mod status;
 mod target;
 mod tier;
+mod tree;
 mod verify;
 mod wait;
 
 use crate::failure::Failure;
 use crate::logging;
-use clap::{CommandFactory, Parser, Subcommand};
+use clap::{Parser, Subcommand};
 use ringfort_server::{gateway, server};
 use std::process::ExitCode;
+pub(crate) use tree::tree;
 
 /// An S3-compatible, replicated object store.
 #[derive(Parser)]
@@ -103,7 +107,7 @@ pub(crate) enum Command {
     Apply(setup::ApplyArgs),
     /// Write the buckets, users, keys and more as a file for `ringfort apply`
     Export(setup::ExportArgs),
-    /// Back up the metadata (not the objects' data), verify a backup, restore buckets, access keys and tiered objects
+    /// Back up and restore the metadata: buckets, keys and tiered objects, but no data
     #[command(subcommand)]
     Backup(backup::BackupCommand),
     /// Move in from MinIO or another S3 store, with versions, locks and users
@@ -133,21 +137,21 @@ pub(crate) enum Command {
     /// Create, list and delete roles, which give temporary credentials
     #[command(subcommand)]
     Role(role::RoleCommand),
-    /// Show buckets, their usage and lifecycle rules; set quotas and rate limits
+    /// Create, show, restore and delete buckets; set quotas and rate limits; watch changes
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
     /// Find a bucket's objects by name, tag, size and date
     Find(find::FindArgs),
-    /// Add, list, test and remove the webhooks and brokers that buckets may send events to
+    /// Define the webhooks and brokers that buckets may send events to
     #[command(subcommand)]
     Target(target::TargetCommand),
-    /// Show accounts and their quotas, and set quotas
+    /// Create accounts for tenants; show their usage and set their quotas
     #[command(subcommand)]
-    Account(quota::AccountCommand),
+    Account(account::AccountCommand),
     /// Grant and revoke rights to run the cluster
     #[command(subcommand)]
     Operator(operator::OperatorCommand),
-    /// Create, list and delete users
+    /// Create, list, disable and delete users
     #[command(subcommand)]
     User(identity::UserCommand),
     /// Create, list and delete groups, and add or remove their users
@@ -156,6 +160,11 @@ pub(crate) enum Command {
     /// Manage the policies of users and groups; explain why a request is allowed or denied
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Save a store's admin endpoint and token under a name, for --profile
+    #[command(subcommand)]
+    Profile(profile::ProfileCommand),
+    /// Print the release
+    Version,
     /// Write the reference of settings, commands and metrics as Markdown
     #[command(hide = true)]
     Reference {
@@ -202,19 +211,19 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Bucket(command) => bucket::run(command).await,
         Command::Find(args) => find::run(args).await,
         Command::Target(command) => target::run(command).await,
-        Command::Account(command) => quota::run(command).await,
+        Command::Account(command) => account::run(command).await,
         Command::Operator(command) => operator::run(command).await,
         Command::User(command) => identity::run_user(command).await,
         Command::Group(command) => identity::run_group(command).await,
         Command::Policy(command) => policy::run(command).await,
-        Command::Reference { folder } => reference::run(&Cli::command(), &folder),
+        Command::Profile(command) => profile::run(command).await,
+        Command::Version => {
+            anstream::print!("{}", tree().render_version());
+            Ok(ExitCode::SUCCESS)
+        }
+        Command::Reference { folder } => reference::run(&tree(), &folder),
         Command::Completions { shell } => {
-            clap_complete::generate(
-                shell,
-                &mut Cli::command(),
-                "ringfort",
-                &mut std::io::stdout(),
-            );
+            clap_complete::generate(shell, &mut tree(), "ringfort", &mut std::io::stdout());
             Ok(ExitCode::SUCCESS)
         }
     }

@@ -6,9 +6,10 @@
 mod commands;
 mod input;
 mod logging;
+mod profiles;
 mod user;
 
-use clap::{CommandFactory, FromArgMatches};
+use clap::FromArgMatches;
 use commands::{Cli, Command};
 use failure::Failure;
 use input::stand_in::Translation;
@@ -35,7 +36,7 @@ fn main() -> ExitCode {
         }
     };
     let variables = std::env::vars_os().collect();
-    let (cli, matches, notes) = input::command_line::parse(&Cli::command(), words, &variables)
+    let (cli, matches, notes) = input::command_line::parse(&commands::tree(), words, &variables)
         .and_then(|(matches, notes)| Ok((Cli::from_arg_matches(&matches)?, matches, notes)))
         .unwrap_or_else(|error| error.exit());
     let started = logging::start(&cli.log);

@@ -55,18 +55,23 @@ def run(binary, *words):
     return end_of(binary, *words).stdout
 
 
-def commands(binary, *command):
-    """The command's flags and variables, and those of all commands below it."""
-    text, name = run(binary, *command, "--help"), " ".join(command)
+def commands(binary, wanted, *command):
+    """The command, its flags and variables, and all commands below it: those in its help, and the wanted ones, which may be hidden."""
+    done, name = end_of(binary, *command, "--help"), " ".join(command)
+    if done.returncode != 0:
+        return
+    if command:
+        yield f"command {name}"
+    text = done.stdout
     for flag in re.findall(r"^\s+(?:-\w, )?(--[a-z0-9-]+)", text, re.MULTILINE):
         yield f"flag {name} {flag}"
     for variable in re.findall(r"\[env: (\w+)", text):
         yield f"variable {name} {variable}"
-    below = re.search(r"^Commands:\n(.*?)(?:\n\n|\Z)", text, re.MULTILINE | re.DOTALL)
-    for word in re.findall(r"^  ([a-z][a-z-]+)", below.group(1), re.MULTILINE) if below else []:
-        if word != "help":
-            yield f"command {' '.join([*command, word])}"
-            yield from commands(binary, *command, word)
+    # The top level lists its commands under several headings.
+    listed = re.findall(r"^  ([a-z][a-z-]+)", text.partition("\nCommands:")[2] if command else text, re.MULTILINE)
+    hidden = [words[-1] for words in wanted if listed and words[:-1] == list(command)]
+    for word in {*listed, *hidden} - {"help"}:
+        yield from commands(binary, wanted, *command, word)
 
 
 def fields(at, value):
@@ -158,7 +163,7 @@ def observe(binary, options, probe, ask, is_enough):
 
 def surface(binary, wanted=frozenset()):
     """All that the binary offers. It stops looking once it has all that is wanted."""
-    seen = set(commands(binary))
+    seen = set(commands(binary, [entry.split()[1:] for entry in wanted if entry.startswith("command ")]))
     of_findings = {entry for entry in wanted if entry.startswith("json doctor.findings[]")}
     if of_findings or not wanted:
         full = ("--disk-reserve-mib", "100000000")

@@ -2,6 +2,7 @@
 
 use crate::failure::Failure;
 use crate::input::text;
+use crate::profiles::{DEFAULT_NAME, Profile, Profiles};
 use crate::secrets;
 use crate::settings::whole_folders;
 use clap::Args;
@@ -18,28 +19,52 @@ use std::path::{Path, PathBuf};
 /// The default admin port of a server or a gateway.
 const DEFAULT_ENDPOINT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9001);
 
+const HEADING: &str = "Which store";
+/// A profile is a whole connection. Mixing it with these options could send a token to another store than its own.
+const REPLACED_BY_PROFILE: [&str; 4] =
+    ["admin_endpoint", "admin_token", "admin_token_file", "data"];
+
+/// Whether the variable of an option counts for nothing, because a flag has chosen the store in the other way.
+pub(crate) fn is_variable_overridden(id: &str, flags: &[&str]) -> bool {
+    match id {
+        "profile" => flags.contains(&"admin_endpoint") || flags.contains(&"data"),
+        _ => flags.contains(&"profile") && (REPLACED_BY_PROFILE.contains(&id) || id == "ca_file"),
+    }
+}
+
 /// Whom to ask, and as whom.
 #[derive(Args, Clone)]
 pub(crate) struct AdminArgs {
-    /// The admin API of any process of the cluster [default: that of the process in --data, or http://127.0.0.1:9001]
-    #[arg(long, env = "RINGFORT_ADMIN_ENDPOINT")]
-    admin_endpoint: Option<String>,
-    /// The admin token, or an operator's ACCESS_KEY:SECRET_KEY
-    #[arg(long, env = "RINGFORT_ADMIN_TOKEN", hide_env_values = true)]
-    admin_token: Option<String>,
-    /// A file that contains the admin token
-    #[arg(long, env = "RINGFORT_ADMIN_TOKEN_FILE")]
-    admin_token_file: Option<PathBuf>,
-    /// The data folder of a server, or of a node of the control set; it replaces the admin token
-    #[arg(long, env = "RINGFORT_DATA", value_delimiter = ',')]
-    data: Vec<PathBuf>,
-    /// The certificate authorities to trust for an https:// --admin-endpoint, in PEM [default: the machine's, and that of
-    /// --tls-self-signed in --data]
-    #[arg(long, env = "RINGFORT_CA_FILE")]
-    ca_file: Option<PathBuf>,
+    /// The endpoint and token that `ringfort profile create` has saved under this name [default: the profile `default`, if nothing
+    /// else names a store]
+    #[arg(long, value_name = "NAME", env = "RINGFORT_PROFILE", help_heading = HEADING, conflicts_with_all = REPLACED_BY_PROFILE)]
+    profile: Option<String>,
+    #[command(flatten)]
+    connection: ConnectionArgs,
     /// Print JSON
     #[arg(long)]
     pub(crate) json: bool,
+}
+
+/// The parts of a connection, one by one.
+#[derive(Args, Clone)]
+pub(crate) struct ConnectionArgs {
+    /// The admin API of any process of the cluster [default: that of the process in --data, or http://127.0.0.1:9001]
+    #[arg(long, env = "RINGFORT_ADMIN_ENDPOINT", help_heading = HEADING)]
+    admin_endpoint: Option<String>,
+    /// The admin token, or an operator's ACCESS_KEY:SECRET_KEY
+    #[arg(long, env = "RINGFORT_ADMIN_TOKEN", help_heading = HEADING, hide_env_values = true)]
+    admin_token: Option<String>,
+    /// A file that contains the admin token
+    #[arg(long, env = "RINGFORT_ADMIN_TOKEN_FILE", help_heading = HEADING)]
+    admin_token_file: Option<PathBuf>,
+    /// The data folder of a server, or of a node of the control set; it replaces the admin token
+    #[arg(long, env = "RINGFORT_DATA", help_heading = HEADING, value_delimiter = ',')]
+    data: Vec<PathBuf>,
+    /// The certificate authorities to trust for an https:// --admin-endpoint, in PEM [default: the machine's, and that of
+    /// --tls-self-signed in --data]
+    #[arg(long, env = "RINGFORT_CA_FILE", help_heading = HEADING)]
+    ca_file: Option<PathBuf>,
 }
 
 impl AdminArgs {
@@ -51,36 +76,85 @@ impl AdminArgs {
         ca_file: Option<PathBuf>,
     ) -> Self {
         Self {
-            admin_endpoint,
-            admin_token,
-            admin_token_file: None,
-            data: Vec::from_iter(data),
-            ca_file,
+            profile: None,
+            connection: ConnectionArgs {
+                admin_endpoint,
+                admin_token,
+                admin_token_file: None,
+                data: Vec::from_iter(data),
+                ca_file,
+            },
             json: false,
         }
     }
 
     /// A client.
     pub(crate) fn client(&self) -> Result<AdminClient, Failure> {
-        let token = self.token()?;
-        let local = self.local_endpoint();
-        let url = self
-            .admin_endpoint
-            .clone()
-            .or(local.as_ref().map(AdminEndpoint::url));
-        let url = url.unwrap_or_else(|| format!("http://{DEFAULT_ENDPOINT}"));
-        // Plain quotes may be part of a token that an older release stored, so the server decides about those.
-        let token = if token.is_ascii() {
-            &token
-        } else {
-            text::unquote(&token)
+        let Some(profile) = self.chosen_profile()? else {
+            return self.connection.client();
         };
-        let client = AdminClient::new(&url, token).map_err(Failure::usage)?;
+        match self.connection.ca_file {
+            Some(_) => Ok(profile.client()?.trusting(self.connection.trust()?)),
+            None => profile.client(),
+        }
+    }
+
+    fn chosen_profile(&self) -> Result<Option<Profile>, Failure> {
+        match (&self.profile, Profiles::find()) {
+            (Some(name), _) => Profiles::of_user()?.require(name).map(Some),
+            (None, Some(profiles)) if !self.connection.names_store() => profiles.read(DEFAULT_NAME),
+            (None, _) => Ok(None),
+        }
+    }
+}
+
+impl ConnectionArgs {
+    /// Copies what the options name, so that the profile outlasts their files.
+    pub(crate) fn to_profile(&self) -> Result<Profile, Failure> {
+        let (token, url) = (self.bearer()?, self.url(self.local_endpoint().as_ref()));
+        let made = self.data().map(|data| tls::authority_path(&data));
+        let ca_file = self.ca_file.clone().or(made.filter(|it| it.exists()));
+        let ca_file = ca_file.filter(|_| url.starts_with("https:"));
+        let ca_pem = ca_file.map(|path| text::read("certificate", &path));
+        Ok(Profile::new(url, token, ca_pem.transpose()?))
+    }
+
+    /// A server that was started in this folder counts, so that the commands which it advises reach it.
+    fn names_store(&self) -> bool {
+        self.admin_endpoint.is_some()
+            || self.admin_token.is_some()
+            || self.admin_token_file.is_some()
+            || !self.data.is_empty()
+            || self.data().is_some()
+            || Path::new(DEFAULT_DATA).exists()
+    }
+
+    fn client(&self) -> Result<AdminClient, Failure> {
+        let token = self.bearer()?;
+        let local = self.local_endpoint();
+        let client = AdminClient::new(&self.url(local.as_ref()), &token).map_err(Failure::usage)?;
         if !client.is_secure() {
             return Ok(client);
         }
         let trust = local.map_or_else(|| self.trust(), |local| local.trust())?;
         Ok(client.trusting(trust))
+    }
+
+    fn url(&self, local: Option<&AdminEndpoint>) -> String {
+        let url = self
+            .admin_endpoint
+            .clone()
+            .or(local.map(AdminEndpoint::url));
+        url.unwrap_or_else(|| format!("http://{DEFAULT_ENDPOINT}"))
+    }
+
+    fn bearer(&self) -> Result<String, Failure> {
+        let token = self.token()?;
+        // Plain quotes may be part of a token that an older release stored, so the server decides about those.
+        Ok(match token.is_ascii() {
+            true => token,
+            false => text::unquote(&token).to_owned(),
+        })
     }
 
     /// Without `--admin-endpoint`, that of `--data`, or of the default folder if the token comes from there.
@@ -133,7 +207,7 @@ impl AdminArgs {
                 None => admin_token::of_folder(DEFAULT_DATA.as_ref()).map_err(|_| {
                     Failure::usage(
                         "no admin token: give --admin-token (or RINGFORT_ADMIN_TOKEN), or --data with the folder of a server \
-                         or of a node of the control set",
+                         or of a node of the control set. `ringfort profile create` saves them for later commands",
                     )
                 }),
             },

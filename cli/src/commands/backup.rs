@@ -34,7 +34,8 @@ use std::process::ExitCode;
 pub(crate) enum BackupCommand {
     /// Write the layout, buckets, access keys and the index of all objects to a file, without the objects' data. The file
     /// contains the SECRETS of all access keys, targets, remotes and tiers: protect it, or seal it with --key-file
-    Metadata(MetadataArgs),
+    #[command(alias = "metadata")]
+    Create(MetadataArgs),
     /// Verify a backup and show its contents
     Show(ShowArgs),
     /// Restore buckets and access keys into a new cluster. The buckets have new ids. The layout, open uploads and all objects
@@ -142,7 +143,7 @@ struct BackupSummary {
 /// Runs the command.
 pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
     match command {
-        BackupCommand::Metadata(args) => metadata(&args).await?,
+        BackupCommand::Create(args) => metadata(&args).await?,
         BackupCommand::Show(args) => show(&args)?,
         BackupCommand::Restore(args) => restore::run(&args).await?,
     }

@@ -3,13 +3,15 @@
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::bucket_restore::{self, BucketRestoreArgs};
 use crate::commands::feed::{self, FeedCommand, WatchArgs};
+use crate::commands::jobs::needs_upgrade;
 use crate::commands::lifecycle::{self, LifecycleArgs};
 use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
-use ringfort_admin_api::message::{CreateBucket, GetBucket, GetBuckets, PostBucket};
+use ringfort_admin_api::client::AdminError;
+use ringfort_admin_api::message::{CreateBucket, DeleteBucket, GetBucket, GetBuckets, PostBucket};
 use std::process::ExitCode;
 
 /// What to do with buckets.
@@ -20,7 +22,9 @@ pub(crate) enum BucketCommand {
     /// List the buckets of all accounts
     List(AdminArgs),
     /// Show one bucket
-    Info(InfoArgs),
+    Show(InfoArgs),
+    /// Delete an empty bucket
+    Delete(InfoArgs),
     /// Show a bucket's lifecycle rules, or what they will delete
     Lifecycle(LifecycleArgs),
     /// Show or set the quota of a bucket
@@ -29,7 +33,7 @@ pub(crate) enum BucketCommand {
     Limit(RateLimitArgs),
     /// Put a versioned bucket back to a point in time, by adding versions
     Restore(BucketRestoreArgs),
-    /// Turn a bucket's change feed on or off, set its retention, or show it
+    /// Enable or disable a bucket's change feed, set its retention, or show it
     #[command(subcommand)]
     Feed(FeedCommand),
     /// Print a bucket's changes as they happen, or from a cursor on
@@ -65,7 +69,8 @@ pub(crate) async fn run(command: BucketCommand) -> Result<ExitCode, Failure> {
     match command {
         BucketCommand::Create(args) => create(args).await?,
         BucketCommand::List(admin) => list(&admin).await?,
-        BucketCommand::Info(args) => info(&args).await?,
+        BucketCommand::Show(args) => info(&args).await?,
+        BucketCommand::Delete(args) => delete(&args).await?,
         BucketCommand::Lifecycle(args) => lifecycle::run(&args).await?,
         BucketCommand::Quota(args) => quota::run_of_bucket(&args).await?,
         BucketCommand::Restore(args) => bucket_restore::run(&args).await?,
@@ -126,6 +131,22 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
         "BUCKET", "ACCOUNT", "CREATED", "OBJECTS", "SIZE", "QUOTA", "LIMIT",
     ];
     print_table(&header, rows.collect());
+    Ok(())
+}
+
+async fn delete(args: &InfoArgs) -> Result<(), Failure> {
+    let name = args.name.clone();
+    let deleted = args.admin.client()?.call(DeleteBucket { name }).await;
+    let deleted = deleted.map_err(|error| match &error {
+        AdminError::Refused { problem, .. } if problem.code == "BucketNotEmpty" => Failure::failed(format!(
+            "{error}: first delete its objects and their versions, in the console or with an S3 client"
+        )),
+        _ => needs_upgrade(error),
+    })?;
+    if args.admin.json {
+        return print_json(&deleted);
+    }
+    anstream::println!("Deleted the bucket {}.", printable(&deleted.deleted));
     Ok(())
 }
 

@@ -77,7 +77,7 @@ fn brief(report: &Diagnosis) -> Vec<String> {
         false => vec![report.headline.clone(), checked(report)],
     };
     let notes = report.causes().filter(|it| !it.is_problem);
-    lines.extend(notes.map(|it| format!("note  {} To do: {}", it.what, it.remedy)));
+    lines.extend(notes.map(one_line));
     let features = &report.features;
     if features.level < features.newest && features.obstacles.is_empty() {
         lines.push(format!("note  Feature level {}.", features.sentence()));
@@ -126,9 +126,22 @@ pub(crate) fn problems(report: &Diagnosis, is_verbose: bool) -> Vec<String> {
         .collect()
 }
 
+/// A finding and its remedy.
+pub(crate) fn one_line(finding: &Finding) -> String {
+    format!("{} To do: {}", headline(finding), finding.remedy)
+}
+
+fn headline(finding: &Finding) -> String {
+    let label = if finding.is_problem {
+        "PROBLEM"
+    } else {
+        "note"
+    };
+    format!("{label}  {}", finding.what)
+}
+
 fn paragraph(report: &Diagnosis, cause: &Finding, is_verbose: bool) -> Vec<String> {
-    let label = if cause.is_problem { "PROBLEM" } else { "note" };
-    let mut lines = vec![format!("{label}  {}", cause.what)];
+    let mut lines = vec![headline(cause)];
     let is_named = |it: &Finding| {
         let mut words = cause.first_clause().split([' ', ',']);
         it.code.starts_with("node-") && words.any(|word| word == it.about)

@@ -20,13 +20,13 @@ use std::time::Duration;
 #[derive(Subcommand)]
 pub(crate) enum FeedCommand {
     /// Record an event for every change from now on
-    On(FeedArgs),
+    Enable(FeedArgs),
     /// Stop recording events, unless a setting of the bucket needs them
-    Off(FeedArgs),
+    Disable(FeedArgs),
     /// Set how long events are kept
     Retention(RetentionArgs),
     /// Show a feed, and how far its consumers have got
-    Status(FeedArgs),
+    Show(FeedArgs),
     /// Accept that events were lost, so that `doctor` no longer reports it
     AcceptGaps(FeedArgs),
 }
@@ -76,12 +76,12 @@ pub(crate) async fn run(command: FeedCommand) -> Result<(), Failure> {
         })
     };
     let (args, change) = match command {
-        FeedCommand::On(args) => (args, change(Some(true), None)),
-        FeedCommand::Off(args) => (args, change(Some(false), None)),
+        FeedCommand::Enable(args) => (args, change(Some(true), None)),
+        FeedCommand::Disable(args) => (args, change(Some(false), None)),
         FeedCommand::Retention(args) => {
             (args.bucket, change(None, Some(args.retention.0.as_secs())))
         }
-        FeedCommand::Status(args) => (args, None),
+        FeedCommand::Show(args) => (args, None),
         FeedCommand::AcceptGaps(args) => return accept_gaps(args).await,
     };
     let client = args.admin.client()?;

@@ -1,15 +1,28 @@
 //! `ringfort user` and `ringfort group`: the users of an account.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::jobs::OLDER_RELEASE;
+use crate::commands::output::{missing, moment, print_json, print_record, print_table, printable};
 use crate::failure::Failure;
 use crate::input::text;
 use clap::{Args, Subcommand};
+use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::identity::{
     GetIdentities, IdentityChange, IdentityInfo, IdentityList, PostIdentityChange,
 };
+use serde_json::json;
 use std::path::Path;
 use std::process::ExitCode;
+
+const USER_HEADER: [&str; 6] = [
+    "USER",
+    "GROUPS",
+    "POLICIES",
+    "ACCESS KEYS",
+    "CREATED",
+    "STATUS",
+];
+const GROUP_HEADER: [&str; 4] = ["GROUP", "USERS", "POLICIES", "CREATED"];
 
 /// Whose users, groups, roles and policies.
 #[derive(Args)]
@@ -28,6 +41,12 @@ pub(crate) enum UserCommand {
     Create(NameArgs),
     /// List the users of an account
     List(AccountArgs),
+    /// Show a user with its groups, policies and access keys
+    Show(NameArgs),
+    /// Disable a user; when the command returns, no gateway accepts its keys or sessions
+    Disable(NameArgs),
+    /// Enable a disabled user. Keys that were disabled themselves stay so
+    Enable(NameArgs),
     /// Delete a user and its access keys; when the command returns, no gateway accepts them
     Delete(NameArgs),
 }
@@ -39,12 +58,16 @@ pub(crate) enum GroupCommand {
     Create(NameArgs),
     /// List the groups of an account
     List(AccountArgs),
+    /// Show a group with its users and policies
+    Show(NameArgs),
     /// Delete a group, but not its users
     Delete(NameArgs),
     /// Add a user to a group
-    Add(MemberArgs),
+    #[command(alias = "add")]
+    AddUser(MemberArgs),
     /// Remove a user from a group
-    Remove(MemberArgs),
+    #[command(alias = "remove")]
+    RemoveUser(MemberArgs),
 }
 
 /// A user, a group, a role or a policy.
@@ -85,19 +108,22 @@ pub(crate) async fn run_user(command: UserCommand) -> Result<ExitCode, Failure> 
         UserCommand::Delete(NameArgs { name, account }) => {
             change(&account, &IdentityChange::DeleteUser { name }).await
         }
-        UserCommand::List(account) => {
+        UserCommand::Disable(NameArgs { name, account }) => {
+            change(&account, &IdentityChange::DisableUser { name }).await
+        }
+        UserCommand::Enable(NameArgs { name, account }) => {
+            change(&account, &IdentityChange::EnableUser { name }).await
+        }
+        UserCommand::List(account) => print_all(
+            &account.admin,
+            &account.list().await?.users,
+            &USER_HEADER,
+            user_row,
+        ),
+        UserCommand::Show(NameArgs { name, account }) => {
             let users = account.list().await?.users;
-            if account.admin.json {
-                print_json(&users)?;
-                return Ok(ExitCode::SUCCESS);
-            }
-            let rows = users.into_iter().map(|user| {
-                let (groups, policies) = (user.groups.join(", "), policies(&user));
-                let keys = user.access_keys.join(", ");
-                vec![user.name, groups, policies, keys, moment(user.created_ms)]
-            });
-            let header = ["USER", "GROUPS", "POLICIES", "ACCESS KEYS", "CREATED"];
-            print_table(&header, rows.collect());
+            let user = find(&users, &name).ok_or_else(|| missing("user", &name))?;
+            print_record(account.admin.json, user, &USER_HEADER, &user_row(user))?;
             Ok(ExitCode::SUCCESS)
         }
     }
@@ -112,34 +138,91 @@ pub(crate) async fn run_group(command: GroupCommand) -> Result<ExitCode, Failure
         GroupCommand::Delete(NameArgs { name, account }) => {
             change(&account, &IdentityChange::DeleteGroup { name }).await
         }
-        GroupCommand::Add(MemberArgs {
+        GroupCommand::AddUser(MemberArgs {
             group,
             user,
             account,
         }) => change(&account, &IdentityChange::AddToGroup { user, group }).await,
-        GroupCommand::Remove(MemberArgs {
+        GroupCommand::RemoveUser(MemberArgs {
             group,
             user,
             account,
         }) => change(&account, &IdentityChange::RemoveFromGroup { user, group }).await,
         GroupCommand::List(account) => {
             let IdentityList { users, groups, .. } = account.list().await?;
-            if account.admin.json {
-                print_json(&groups)?;
-                return Ok(ExitCode::SUCCESS);
-            }
-            let rows = groups.into_iter().map(|group| {
-                let members = users
-                    .iter()
-                    .filter(|user| user.groups.contains(&group.name));
-                let members: Vec<&str> = members.map(|user| user.name.as_str()).collect();
-                let (members, policies) = (members.join(", "), policies(&group));
-                vec![group.name, members, policies, moment(group.created_ms)]
-            });
-            print_table(&["GROUP", "USERS", "POLICIES", "CREATED"], rows.collect());
+            print_all(&account.admin, &groups, &GROUP_HEADER, |it| {
+                group_row(it, &users)
+            })
+        }
+        GroupCommand::Show(NameArgs { name, account }) => {
+            let IdentityList { users, groups, .. } = account.list().await?;
+            let group = find(&groups, &name).ok_or_else(|| missing("group", &name))?;
+            let mut shown = json!(group);
+            shown["users"] = json!(members(group, &users));
+            print_record(
+                account.admin.json,
+                &shown,
+                &GROUP_HEADER,
+                &group_row(group, &users),
+            )?;
             Ok(ExitCode::SUCCESS)
         }
     }
+}
+
+/// As in IAM, the case of a name does not count.
+pub(super) fn find<'a>(all: &'a [IdentityInfo], name: &str) -> Option<&'a IdentityInfo> {
+    all.iter().find(|it| it.name.eq_ignore_ascii_case(name))
+}
+
+pub(super) fn print_all(
+    admin: &AdminArgs,
+    all: &[IdentityInfo],
+    header: &[&str],
+    row: impl Fn(&IdentityInfo) -> Vec<String>,
+) -> Result<ExitCode, Failure> {
+    match admin.json {
+        true => print_json(&all)?,
+        false => print_table(header, all.iter().map(row).collect()),
+    }
+    Ok(ExitCode::SUCCESS)
+}
+
+fn user_row(user: &IdentityInfo) -> Vec<String> {
+    vec![
+        user.name.clone(),
+        user.groups.join(", "),
+        policies(user),
+        user.access_keys.join(", "),
+        moment(user.created_ms),
+        status(user),
+    ]
+}
+
+fn group_row(group: &IdentityInfo, users: &[IdentityInfo]) -> Vec<String> {
+    let members = members(group, users).join(", ");
+    vec![
+        group.name.clone(),
+        members,
+        policies(group),
+        moment(group.created_ms),
+    ]
+}
+
+fn members<'a>(group: &IdentityInfo, users: &'a [IdentityInfo]) -> Vec<&'a str> {
+    let members = users
+        .iter()
+        .filter(|user| user.groups.contains(&group.name));
+    members.map(|user| user.name.as_str()).collect()
+}
+
+pub(super) fn status(user: &IdentityInfo) -> String {
+    if user.is_disabled {
+        "disabled"
+    } else {
+        "enabled"
+    }
+    .to_owned()
 }
 
 /// The names of all policies that a user or a group has.
@@ -162,7 +245,17 @@ pub(crate) async fn change(
             body,
         })
         .await;
-    let changed = changed.map_err(Failure::failed)?;
+    // Release 0.3.0 cannot read these changes.
+    let is_new = matches!(
+        change,
+        IdentityChange::DisableUser { .. } | IdentityChange::EnableUser { .. }
+    );
+    let changed = changed.map_err(|error| match error {
+        AdminError::Refused { problem, .. } if is_new && problem.code == "Malformed" => {
+            Failure::failed(OLDER_RELEASE)
+        }
+        error => Failure::failed(error),
+    })?;
     match account.admin.json {
         true => print_json(&changed)?,
         false => anstream::println!("{}", printable(&changed.done)),

@@ -24,6 +24,7 @@ const PATIENCE: Duration = Duration::from_secs(60);
 #[derive(Subcommand)]
 pub(crate) enum ImportCommand {
     /// Copy another S3 store, which stays in use. The new buckets are read-only until `finish`. Repeat it to change options or keys
+    #[command(alias = "create")]
     Start {
         #[command(flatten)]
         source: Box<start::SourceArgs>,
@@ -40,8 +41,10 @@ pub(crate) enum ImportCommand {
         #[command(flatten)]
         args: PassArgs,
     },
+    /// List the imports
+    List(AdminArgs),
     /// Show an import's progress
-    Status {
+    Show {
         /// Wait for the end of the pass
         #[arg(long)]
         wait: bool,
@@ -89,10 +92,11 @@ pub(crate) struct ImportArgs {
 
 /// Runs the command.
 pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
-    use ImportCommand::{Cancel, Finish, Report, Start, Status, Sync};
+    use ImportCommand::{Cancel, Finish, List, Report, Show, Start, Sync};
     let (args, waits) = match &command {
         Start { args, .. } | Sync(args) | Finish { args, .. } => (&args.import, !args.detach),
-        Status { args, wait } => (args, *wait),
+        List(admin) => return show::list(admin).await,
+        Show { args, wait } => (args, *wait),
         Report(args) => (args, false),
         Cancel { args, .. } => (args, true),
     };
@@ -102,7 +106,7 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
             deletions: args.allow_deletions.clone(),
             public: args.allow_public.clone(),
         },
-        Status { .. } | Report(_) | Cancel { .. } => ImportConsent::default(),
+        List(_) | Show { .. } | Report(_) | Cancel { .. } => ImportConsent::default(),
     };
     let query = ConsentQuery::from(consent);
     let act = |body| {
@@ -123,7 +127,7 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
         }
         Sync(_) => act(ImportAction::Sync).await,
         Finish { force, .. } => act(ImportAction::Finish { force }).await,
-        Status { .. } | Report(_) => client.call(GetImport { name: name.clone() }).await,
+        List(_) | Show { .. } | Report(_) => client.call(GetImport { name: name.clone() }).await,
         Cancel {
             keep_buckets,
             delete_buckets,

@@ -8,6 +8,8 @@ use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::jobs::{GetJobs, JobInfo, JobProgress};
 use std::process::ExitCode;
 
+pub(super) const OLDER_RELEASE: &str = "the process at the admin endpoint runs an older release: upgrade it, or set --admin-endpoint to another";
+
 /// Which jobs to show.
 #[derive(Args)]
 pub(crate) struct JobsArgs {
@@ -63,9 +65,11 @@ pub(crate) async fn run(args: JobsArgs) -> Result<ExitCode, Failure> {
 /// Explains a route that the process at the endpoint lacks.
 pub(super) fn needs_upgrade(error: AdminError) -> Failure {
     match error {
-        AdminError::Refused { problem, .. } if problem.code == "NoSuchRoute" => Failure::failed(
-            "the process at the admin endpoint runs an older release: upgrade it, or set --admin-endpoint to another",
-        ),
+        AdminError::Refused { problem, .. }
+            if ["NoSuchRoute", "MethodNotAllowed"].contains(&problem.code.as_str()) =>
+        {
+            Failure::failed(OLDER_RELEASE)
+        }
         error => Failure::failed(error),
     }
 }

@@ -1,7 +1,7 @@
 //! `ringfort key`: access keys and their rights.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::output::{missing, moment, print_json, print_record, print_table, printable};
 use crate::commands::policy::read_identity_policy;
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
@@ -14,6 +14,17 @@ use ringfort_wire::environment::Environment;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+const HEADER: [&str; 8] = [
+    "ACCESS KEY",
+    "NAME",
+    "ROLE",
+    "ACCOUNT",
+    "BUCKETS",
+    "CREATED",
+    "RESTRICTIONS",
+    "LIMIT",
+];
+
 /// What to do with access keys.
 #[derive(Subcommand)]
 pub(crate) enum KeyCommand {
@@ -21,14 +32,16 @@ pub(crate) enum KeyCommand {
     Create(CreateArgs),
     /// List the keys, without secrets
     List(AdminArgs),
+    /// Show a key, without its secret
+    Show(KeyArgs),
     /// Show or set how many requests and bytes per second a key can use
     Limit(RateLimitArgs),
     /// Disable a key; when the command returns, no gateway accepts it
-    Disable(DeleteArgs),
+    Disable(KeyArgs),
     /// Enable a disabled key
-    Enable(DeleteArgs),
+    Enable(KeyArgs),
     /// Delete a key; when the command returns, no gateway accepts it
-    Delete(DeleteArgs),
+    Delete(KeyArgs),
 }
 
 /// The key to make.
@@ -67,7 +80,7 @@ pub(crate) struct CreateArgs {
 
 /// The key that is meant.
 #[derive(Args)]
-pub(crate) struct DeleteArgs {
+pub(crate) struct KeyArgs {
     /// The access key id
     access_key: String,
     #[command(flatten)]
@@ -86,6 +99,7 @@ pub(crate) async fn run(command: KeyCommand) -> Result<ExitCode, Failure> {
     match command {
         KeyCommand::Create(args) => create(args).await?,
         KeyCommand::List(admin) => list(&admin).await?,
+        KeyCommand::Show(args) => show(&args).await?,
         KeyCommand::Limit(args) => rate_limit::run_of_key(&args).await?,
         KeyCommand::Disable(args) => set_active(&args, false).await?,
         KeyCommand::Enable(args) => set_active(&args, true).await?,
@@ -124,13 +138,16 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
             .map(secrets::read_secret)
             .transpose()?,
     };
-    let created = args
-        .admin
+    create_and_print(&args.admin, wanted).await
+}
+
+pub(super) async fn create_and_print(admin: &AdminArgs, wanted: CreateKey) -> Result<(), Failure> {
+    let created = admin
         .client()?
         .call(PostKey { body: wanted })
         .await
         .map_err(Failure::failed)?;
-    if args.admin.json {
+    if admin.json {
         return print_json(&created);
     }
     anstream::println!("access key  {}", created.access_key);
@@ -157,40 +174,36 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
     if admin.json {
         return print_json(&list);
     }
-    let rows = list.keys.into_iter().map(|key| {
-        let mut limit = rate_limit::in_words(&key.rate_limit);
-        if let Some(holder) = &key.limit_holder {
-            limit = format!("{limit}, shared with {holder}");
-        }
-        let (terms, buckets) = (terms(&key), buckets_of(&key));
-        vec![
-            key.access_key,
-            key.name,
-            key.role.as_str().to_owned(),
-            key.owner,
-            buckets,
-            moment(key.created_ms),
-            terms,
-            limit,
-        ]
-    });
-    print_table(
-        &[
-            "ACCESS KEY",
-            "NAME",
-            "ROLE",
-            "ACCOUNT",
-            "BUCKETS",
-            "CREATED",
-            "RESTRICTIONS",
-            "LIMIT",
-        ],
-        rows.collect(),
-    );
+    print_table(&HEADER, list.keys.iter().map(row).collect());
     Ok(())
 }
 
-async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
+async fn show(args: &KeyArgs) -> Result<(), Failure> {
+    let list = args.admin.client()?.call(GetKeys {}).await;
+    let list = list.map_err(Failure::failed)?;
+    let key = list.keys.iter().find(|it| it.access_key == args.access_key);
+    let key = key.ok_or_else(|| missing("key", &args.access_key))?;
+    print_record(args.admin.json, key, &HEADER, &row(key))
+}
+
+fn row(key: &KeyInfo) -> Vec<String> {
+    let mut limit = rate_limit::in_words(&key.rate_limit);
+    if let Some(holder) = &key.limit_holder {
+        limit = format!("{limit}, shared with {holder}");
+    }
+    vec![
+        key.access_key.clone(),
+        key.name.clone(),
+        key.role.as_str().to_owned(),
+        key.owner.clone(),
+        buckets_of(key),
+        moment(key.created_ms),
+        terms(key),
+        limit,
+    ]
+}
+
+async fn delete(args: &KeyArgs) -> Result<(), Failure> {
     let id = args.access_key.clone();
     let deleted = args
         .admin
@@ -205,7 +218,7 @@ async fn delete(args: &DeleteArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn set_active(args: &DeleteArgs, is_active: bool) -> Result<(), Failure> {
+async fn set_active(args: &KeyArgs, is_active: bool) -> Result<(), Failure> {
     let client = args.admin.client()?;
     let status = KeyStatus { is_active };
     let id = args.access_key.clone();

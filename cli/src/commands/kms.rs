@@ -24,6 +24,13 @@ use std::process::ExitCode;
 pub(crate) enum KmsCommand {
     /// List all keys and their generations, and check that they are available
     List(AdminArgs),
+    /// Show a key's generations, and check that they are available
+    Show {
+        /// The key; `master` for SSE-S3 and credentials
+        name: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
     /// Create a named key for SSE-KMS
     Create(CreateArgs),
     /// Add a generation for new objects. Older generations stay
@@ -107,7 +114,8 @@ pub(crate) struct ImportArgs {
 /// Runs the command.
 pub(crate) async fn run(command: KmsCommand) -> Result<ExitCode, Failure> {
     match command {
-        KmsCommand::List(admin) => list(&admin).await?,
+        KmsCommand::List(admin) => list(&admin, None).await?,
+        KmsCommand::Show { name, admin } => list(&admin, Some(&name)).await?,
         KmsCommand::Create(args) => create(args).await?,
         KmsCommand::Rotate(args) => rotate(args).await?,
         KmsCommand::Usage(args) => return key_usage::run(args).await,
@@ -123,12 +131,21 @@ fn source(text: &str) -> Result<KmsSource, &'static str> {
     found.ok_or("choose built-in, file or vault")
 }
 
-async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin
+async fn list(admin: &AdminArgs, only: Option<&str>) -> Result<(), Failure> {
+    let mut list = admin
         .client()?
         .call(GetKmsKeys {})
         .await
         .map_err(Failure::failed)?;
+    if let Some(name) = only {
+        list.keys.retain(|it| it.key.name == name);
+        if list.keys.is_empty() {
+            let name = printable(name);
+            return Err(Failure::failed(format!(
+                "there is no key {name}: see `ringfort kms list`"
+            )));
+        }
+    }
     if admin.json {
         return print_json(&list);
     }

@@ -2,35 +2,49 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::identity::{self, AccountArgs};
-use crate::commands::output::{print_json, print_table};
+use crate::commands::output::{missing, print_json, print_record};
 use crate::failure::Failure;
-use clap::{Args, Subcommand};
+use clap::{ArgGroup, Args, Subcommand};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::identity::{
-    GetIdentities, IdentityChange, InlinePolicy, PostIdentityChange,
+    GetIdentities, IdentityChange, IdentityInfo, InlinePolicy, PostIdentityChange,
 };
 use ringfort_admin_api::message::{CreateKey, CreatedKey, KeyRole, PostKey};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use serde_json::json;
 use std::process::ExitCode;
 
 /// The inline policy that holds an operator's rights.
 const POLICY_NAME: &str = "operator";
+const HEADER: [&str; 4] = ["OPERATOR", "RIGHTS", "ACCESS KEYS", "STATUS"];
 
 /// What to do with operators.
 #[derive(Subcommand)]
 pub(crate) enum OperatorCommand {
-    /// Create an operator and print its access key, or replace an operator's rights
-    Add(AddArgs),
+    /// Create an operator and print its access key. If it exists, only its rights are replaced
+    Create(AddArgs),
     /// List operators
     List(AdminArgs),
+    /// Show an operator's rights and access keys
+    Show(NameArgs),
+    /// Replace an operator's rights
+    #[command(group = ArgGroup::new("rights").args(["read_only", "right"]).required(true))]
+    Set(AddArgs),
+    /// Disable an operator; its keys and sessions stop working until it is enabled
+    Disable(NameArgs),
+    /// Enable a disabled operator
+    Enable(NameArgs),
     /// Delete an operator; its keys and sessions stop working
-    Remove {
-        /// The operator's name
-        name: String,
-        #[command(flatten)]
-        admin: AdminArgs,
-    },
+    Delete(NameArgs),
+}
+
+#[derive(Args)]
+pub(crate) struct NameArgs {
+    /// The operator's name
+    name: String,
+    #[command(flatten)]
+    admin: AdminArgs,
 }
 
 /// An operator and its rights.
@@ -50,28 +64,69 @@ pub(crate) struct AddArgs {
 
 /// Runs `ringfort operator`.
 pub(crate) async fn run(command: OperatorCommand) -> Result<ExitCode, Failure> {
-    let operators = |admin| AccountArgs {
-        account: OPERATORS_ACCOUNT.to_owned(),
-        admin,
+    let (admin, change) = match command {
+        OperatorCommand::Create(args) => return add(args).await,
+        OperatorCommand::List(admin) => {
+            let users = operators(&admin).list().await?.users;
+            return identity::print_all(&admin, &users, &HEADER, row);
+        }
+        OperatorCommand::Show(NameArgs { name, admin }) => {
+            let operator = find(&admin, &name).await?;
+            print_record(admin.json, &operator, &HEADER, &row(&operator))?;
+            return Ok(ExitCode::SUCCESS);
+        }
+        OperatorCommand::Set(args) => {
+            let user = find(&args.admin, &args.name).await?.name;
+            (args.admin.clone(), set_rights(user, &args.rights()))
+        }
+        OperatorCommand::Disable(NameArgs { name, admin }) => {
+            (admin, IdentityChange::DisableUser { name })
+        }
+        OperatorCommand::Enable(NameArgs { name, admin }) => {
+            (admin, IdentityChange::EnableUser { name })
+        }
+        OperatorCommand::Delete(NameArgs { name, admin }) => {
+            (admin, IdentityChange::DeleteUser { name })
+        }
     };
-    match command {
-        OperatorCommand::Add(args) => add(args).await,
-        OperatorCommand::List(admin) => list(&operators(admin)).await,
-        OperatorCommand::Remove { name, admin } => {
-            identity::change(&operators(admin), &IdentityChange::DeleteUser { name }).await
+    identity::change(&operators(&admin), &change).await
+}
+
+fn operators(admin: &AdminArgs) -> AccountArgs {
+    AccountArgs {
+        account: OPERATORS_ACCOUNT.to_owned(),
+        admin: admin.clone(),
+    }
+}
+
+async fn find(admin: &AdminArgs, name: &str) -> Result<IdentityInfo, Failure> {
+    let users = operators(admin).list().await?.users;
+    identity::find(&users, name)
+        .cloned()
+        .ok_or_else(|| missing("operator", name))
+}
+
+impl AddArgs {
+    fn rights(&self) -> Vec<&'static str> {
+        match self.right[..] {
+            [] if self.read_only => vec!["admin:Read*"],
+            [] => vec!["admin:*"],
+            _ => self.right.clone(),
         }
     }
 }
 
-async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
-    let (name, mut rights) = (args.name, args.right);
-    if rights.is_empty() {
-        rights.push(if args.read_only {
-            "admin:Read*"
-        } else {
-            "admin:*"
-        });
+fn set_rights(user: String, rights: &[&str]) -> IdentityChange {
+    let statement = json!({ "Effect": "Allow", "Action": rights, "Resource": "*" });
+    IdentityChange::SetUserPolicy {
+        user,
+        name: POLICY_NAME.to_owned(),
+        document: json!({ "Version": "2012-10-17", "Statement": statement }).to_string(),
     }
+}
+
+async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
+    let (rights, name) = (args.rights(), args.name);
     let key = grant(&args.admin.client()?, &name, &rights)
         .await
         .map_err(Failure::failed)?;
@@ -110,20 +165,12 @@ async fn grant(
             body,
         })
     };
-    let existing = users
-        .iter()
-        .find(|user| user.name.eq_ignore_ascii_case(name));
+    let existing = identity::find(&users, name);
     if existing.is_none() {
         let name = name.to_owned();
         change(IdentityChange::CreateUser { name }).await?;
     }
-    let statement = json!({ "Effect": "Allow", "Action": rights, "Resource": "*" });
-    let policy = IdentityChange::SetUserPolicy {
-        user: name.to_owned(),
-        name: POLICY_NAME.to_owned(),
-        document: json!({ "Version": "2012-10-17", "Statement": statement }).to_string(),
-    };
-    change(policy).await?;
+    change(set_rights(name.to_owned(), rights)).await?;
     if existing.is_some_and(|user| !user.access_keys.is_empty()) {
         return Ok(None);
     }
@@ -141,24 +188,20 @@ async fn grant(
     client.call(PostKey { body: key }).await.map(Some)
 }
 
-async fn list(account: &AccountArgs) -> Result<ExitCode, Failure> {
-    let users = account.list().await?.users;
-    if account.admin.json {
-        print_json(&users)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let rows = users.into_iter().map(|user| {
-        let mut rights: Vec<String> = user
-            .inline
-            .iter()
-            .map(|policy| granted_by(policy).unwrap_or_else(|| format!("policy {}", policy.name)))
-            .collect();
-        rights.extend(user.attached.iter().map(|name| format!("policy {name}")));
-        rights.extend(user.groups.iter().map(|name| format!("group {name}")));
-        vec![user.name, rights.join(", "), user.access_keys.join(", ")]
-    });
-    print_table(&["OPERATOR", "RIGHTS", "ACCESS KEYS"], rows.collect());
-    Ok(ExitCode::SUCCESS)
+fn row(user: &IdentityInfo) -> Vec<String> {
+    let inline = user.inline.iter().filter(|it| it.name != DISABLED_POLICY);
+    let mut rights: Vec<String> = inline
+        .map(|policy| granted_by(policy).unwrap_or_else(|| format!("policy {}", policy.name)))
+        .collect();
+    rights.extend(user.attached.iter().map(|name| format!("policy {name}")));
+    rights.extend(user.groups.iter().map(|name| format!("group {name}")));
+    let keys = user.access_keys.join(", ");
+    vec![
+        user.name.clone(),
+        rights.join(", "),
+        keys,
+        identity::status(user),
+    ]
 }
 
 /// The rights in a policy that [`grant`] wrote.

@@ -18,6 +18,32 @@ pub(crate) fn print_table(header: &[&str], rows: Vec<Vec<String>>) {
     anstream::println!("{}", table(header, &rows));
 }
 
+/// Answers with one item: in JSON, or as its row of a table, turned on its side.
+pub(crate) fn print_record<T: Serialize>(
+    is_json: bool,
+    item: &T,
+    header: &[&str],
+    row: &[String],
+) -> Result<(), Failure> {
+    if is_json {
+        return print_json(item);
+    }
+    let width = header.iter().map(|it| it.len()).max().unwrap_or_default();
+    for (label, cell) in header.iter().zip(row) {
+        let cell = if cell.is_empty() { "-" } else { cell };
+        anstream::println!("{:width$}  {}", label.to_lowercase(), printable(cell));
+    }
+    Ok(())
+}
+
+/// The failure of a command whose subject does not exist. `noun` is the command that lists such things.
+pub(crate) fn missing(noun: &str, name: &str) -> Failure {
+    let name = printable(name);
+    Failure::failed(format!(
+        "there is no {noun} {name}: see `ringfort {noun} list`"
+    ))
+}
+
 fn table(header: &[&str], rows: &[Vec<String>]) -> String {
     let mut table = Table::new();
     table

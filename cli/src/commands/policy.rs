@@ -14,6 +14,8 @@ use std::process::ExitCode;
 /// What to do with policies.
 #[derive(Subcommand)]
 pub(crate) enum PolicyCommand {
+    /// Create a managed policy
+    Create(SetArgs),
     /// Create a managed policy, or replace its document
     Set(SetArgs),
     /// List the managed policies of an account
@@ -95,14 +97,8 @@ fn read_condition(text: &str) -> Result<(String, String), String> {
 pub(crate) async fn run(command: PolicyCommand) -> Result<ExitCode, Failure> {
     let args = match command {
         PolicyCommand::Explain(args) => args,
-        PolicyCommand::Set(SetArgs {
-            name,
-            file,
-            account,
-        }) => {
-            let document = read_identity_policy(&file)?;
-            return change(&account, &IdentityChange::SetPolicy { name, document }).await;
-        }
+        PolicyCommand::Create(args) => return create(args).await,
+        PolicyCommand::Set(args) => return set(args).await,
         PolicyCommand::List(account) => return list(&account).await,
         PolicyCommand::Show(args) => return show(&args).await,
         PolicyCommand::Delete(NameArgs { name, account }) => {
@@ -118,6 +114,31 @@ pub(crate) async fn run(command: PolicyCommand) -> Result<ExitCode, Failure> {
         }
     };
     explain(args).await
+}
+
+async fn create(args: SetArgs) -> Result<ExitCode, Failure> {
+    let policies = args.account.list().await?.policies;
+    if policies
+        .iter()
+        .any(|it| it.name.eq_ignore_ascii_case(&args.name))
+    {
+        return Err(Failure::failed(format!(
+            "the policy {} exists: `ringfort policy set` replaces its document",
+            printable(&args.name)
+        )));
+    }
+    set(args).await
+}
+
+async fn set(
+    SetArgs {
+        name,
+        file,
+        account,
+    }: SetArgs,
+) -> Result<ExitCode, Failure> {
+    let document = read_identity_policy(&file)?;
+    change(&account, &IdentityChange::SetPolicy { name, document }).await
 }
 
 /// Reads the policy of a user, a role or a key from a file, and warns of actions without effect. The gateway reports errors.

@@ -1,26 +1,13 @@
-//! `ringfort bucket quota` and `ringfort account`: quotas.
+//! `ringfort bucket quota` and `ringfort account quota`.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, print_json, print_table, printable};
-use crate::commands::rate_limit::{self, RateLimitArgs};
+use crate::commands::output::{bytes, print_json, printable};
 use crate::failure::Failure;
-use clap::{Args, Subcommand};
+use clap::Args;
 use ringfort_admin_api::message::GetBucket;
 use ringfort_admin_api::quota::{
-    AccountInfo, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
+    GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
 };
-use std::process::ExitCode;
-
-/// What to do with accounts.
-#[derive(Subcommand)]
-pub(crate) enum AccountCommand {
-    /// Show accounts with the usage of their buckets and their quotas
-    List(AdminArgs),
-    /// Show or set the quota for all buckets of an account together
-    Quota(QuotaArgs),
-    /// Show or set the rate limit that all keys and sessions of an account share
-    Limit(RateLimitArgs),
-}
 
 /// Whose quota, and what it becomes.
 #[derive(Args)]
@@ -41,26 +28,19 @@ pub(crate) struct QuotaArgs {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Limit(pub(crate) Option<u64>);
 
-/// Runs `ringfort account`.
-pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
-    match command {
-        AccountCommand::List(admin) => list(&admin).await?,
-        AccountCommand::Limit(args) => rate_limit::run_of_account(&args).await?,
-        AccountCommand::Quota(args) => {
-            let client = args.admin.client()?;
-            let accounts = client.call(GetAccounts {}).await.map_err(Failure::failed)?;
-            let mut accounts = accounts.accounts.into_iter();
-            let there = accounts.find(|account| account.name == args.name);
-            let now = there.map(|account| account.quota).unwrap_or_default();
-            if let Some(wanted) = args.wanted(now) {
-                let name = args.name.clone();
-                let set = client.call(PutAccountQuota { name, body: wanted }).await;
-                set.map_err(Failure::failed)?;
-            }
-            show(&args, now)?;
-        }
+/// Runs `ringfort account quota`.
+pub(crate) async fn run_of_account(args: &QuotaArgs) -> Result<(), Failure> {
+    let client = args.admin.client()?;
+    let accounts = client.call(GetAccounts {}).await.map_err(Failure::failed)?;
+    let mut accounts = accounts.accounts.into_iter();
+    let there = accounts.find(|account| account.name == args.name);
+    let now = there.map(|account| account.quota).unwrap_or_default();
+    if let Some(wanted) = args.wanted(now) {
+        let name = args.name.clone();
+        let set = client.call(PutAccountQuota { name, body: wanted }).await;
+        set.map_err(Failure::failed)?;
     }
-    Ok(ExitCode::SUCCESS)
+    show(args, now)
 }
 
 /// Runs `ringfort bucket quota`.
@@ -78,35 +58,6 @@ pub(crate) async fn run_of_bucket(args: &QuotaArgs) -> Result<(), Failure> {
         set.map_err(Failure::failed)?;
     }
     show(args, bucket.quota)
-}
-
-async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin.client()?.call(GetAccounts {}).await;
-    let list = list.map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&list);
-    }
-    let rows = list.accounts.into_iter().map(|account| {
-        let AccountInfo {
-            name,
-            buckets,
-            usage,
-            quota,
-            rate_limit,
-        } = account;
-        let [objects, size] = usage_in_words(usage);
-        vec![
-            name,
-            buckets.to_string(),
-            objects,
-            size,
-            in_words(&quota),
-            rate_limit::in_words(&rate_limit),
-        ]
-    });
-    let header = ["ACCOUNT", "BUCKETS", "OBJECTS", "SIZE", "QUOTA", "LIMIT"];
-    print_table(&header, rows.collect());
-    Ok(())
 }
 
 fn show(args: &QuotaArgs, before: QuotaInfo) -> Result<(), Failure> {

@@ -39,11 +39,10 @@ fn pages(root: &Command) -> [(&'static str, String); 3] {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use clap::CommandFactory;
 
     #[test]
     fn the_reference_is_up_to_date() {
-        for (name, text) in pages(&crate::commands::Cli::command()) {
+        for (name, text) in pages(&crate::commands::tree()) {
             let stored = ringfort_control::file::read(&Path::new("../docs/reference").join(name));
             assert!(
                 stored.unwrap() == Some(text.into_bytes()),

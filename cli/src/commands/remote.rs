@@ -4,7 +4,7 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::definition::{
     AccountArgs, account_list, kept_accounts, needs_accounts, print_removed, print_unreadable,
 };
-use crate::commands::output::{bytes, print_json, print_table, printable};
+use crate::commands::output::{bytes, missing, print_json, print_record, print_table, printable};
 use crate::commands::quota::{self, Limit};
 use crate::commands::replication::failure;
 use crate::failure::Failure;
@@ -17,17 +17,28 @@ use ringfort_admin_api::replication::{
 use std::path::PathBuf;
 use std::process::ExitCode;
 
+const HEADER: [&str; 6] = [
+    "REMOTE",
+    "ENDPOINT",
+    "KEY",
+    "ACCOUNTS",
+    "BANDWIDTH",
+    "VERSION DELETES",
+];
+
 /// What to do.
 #[derive(Subcommand)]
 pub(crate) enum RemoteCommand {
     /// Test another S3 store, and offer it to accounts. They can write wherever its key can
-    Add(Box<AddArgs>),
+    Create(Box<AddArgs>),
     /// List the remotes
     List(AdminArgs),
+    /// Show a remote, without its secret
+    Show(NameArgs),
     /// Check that a remote answers, and accepts its key
     Test(NameArgs),
     /// Forget a remote to which no bucket is replicated. Its data stays
-    Remove(NameArgs),
+    Delete(NameArgs),
 }
 
 #[derive(Args)]
@@ -79,7 +90,7 @@ pub(crate) struct AddArgs {
 /// Runs the command.
 pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
     match command {
-        RemoteCommand::Add(args) => {
+        RemoteCommand::Create(args) => {
             let (NameArgs { name, admin }, mut request) = (&args.remote, args.request()?);
             let client = admin.client()?;
             let put = |body| {
@@ -110,21 +121,22 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
             if admin.json {
                 print_json(&list)?;
             } else {
-                let header = [
-                    "REMOTE",
-                    "ENDPOINT",
-                    "KEY",
-                    "ACCOUNTS",
-                    "BANDWIDTH",
-                    "VERSION DELETES",
-                ];
-                print_table(&header, list.remotes.iter().cloned().map(row).collect());
+                print_table(&HEADER, list.remotes.iter().cloned().map(row).collect());
                 for remote in &list.remotes {
                     print_unreadable(&remote.name, remote.definition_error.as_deref());
                 }
             }
         }
-        RemoteCommand::Remove(NameArgs { name, admin }) => {
+        RemoteCommand::Show(NameArgs { name, admin }) => {
+            let list = admin.client()?.call(GetRemotes {}).await.map_err(failure)?;
+            let remote = list.remotes.iter().find(|it| it.name == name);
+            let remote = remote.ok_or_else(|| missing("remote", &name))?;
+            print_record(admin.json, remote, &HEADER, &row(remote.clone()))?;
+            if !admin.json {
+                print_unreadable(&remote.name, remote.definition_error.as_deref());
+            }
+        }
+        RemoteCommand::Delete(NameArgs { name, admin }) => {
             let removed = admin
                 .client()?
                 .call(DeleteRemote { name: name.clone() })

@@ -28,13 +28,17 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// The pause after a check that has not ended the wait. The remote's owner may pay for each.
 const CHECK_PAUSE: Duration = Duration::from_secs(1);
 
+const NOTHING_REPLICATED: &str = "nothing is replicated: `ringfort replication create` sets it up";
+
 /// What to do.
 #[derive(Subcommand)]
 pub(crate) enum ReplicationCommand {
     /// Replicate a bucket: create the destination, enable versioning on both sides, and add a rule
-    Add(Box<AddArgs>),
+    Create(Box<AddArgs>),
+    /// List the replicated buckets with their destinations
+    List(AdminArgs),
     /// Show until when everything has arrived, and the keys that keep failing. Exit code 1 if something fails, is paused or is missing
-    Status {
+    Show {
         /// Only this bucket
         bucket: Option<String>,
         /// Wait until everything that was written before this command has arrived, and check the destination. Exit code 1 if nothing is replicated, or after 30 s of failure
@@ -60,7 +64,7 @@ pub(crate) enum ReplicationCommand {
     /// Create a lost destination or enable its versioning again, and send what it lacks
     Repair(LinkArgs),
     /// Stop replicating a bucket. The copy stays
-    Remove(LinkArgs),
+    Delete(LinkArgs),
     /// At the second site: make a copy read-only, name the way back, and let the primary hand over to it
     Standby(failover::StandbyArgs),
     /// At the primary: hand over to the other site without losing a write. The same command there switches back
@@ -135,8 +139,9 @@ pub(super) fn failure(error: AdminError) -> Failure {
 /// Runs the command.
 pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure> {
     let (args, action) = match command {
-        ReplicationCommand::Add(args) => return add(*args).await,
-        ReplicationCommand::Status {
+        ReplicationCommand::Create(args) => return add(*args).await,
+        ReplicationCommand::List(admin) => return list(&admin).await,
+        ReplicationCommand::Show {
             bucket,
             wait,
             admin,
@@ -151,7 +156,7 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
         ReplicationCommand::Resume(args) => (args, LinkAction::Resume),
         ReplicationCommand::Resync(args) => (args, LinkAction::Resync),
         ReplicationCommand::Repair(args) => (args, LinkAction::Repair),
-        ReplicationCommand::Remove(args) => (args, LinkAction::Remove),
+        ReplicationCommand::Delete(args) => (args, LinkAction::Remove),
     };
     let (client, target) = (args.admin.client()?, args.to);
     let request = ChangeLinks { action, target };
@@ -198,6 +203,15 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
         return Ok(ExitCode::SUCCESS);
     }
     show(&args.admin, &list)
+}
+
+async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
+    let list = links(&admin.client()?, None).await.map_err(failure)?;
+    if list.links.is_empty() && !admin.json {
+        anstream::println!("{NOTHING_REPLICATED}");
+        return Ok(ExitCode::SUCCESS);
+    }
+    show(admin, &list)
 }
 
 fn show(admin: &AdminArgs, list: &LinkList) -> Result<ExitCode, Failure> {
@@ -263,7 +277,7 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
     if admin.json {
         print_json(&json!({ "links": reports, "roles": roles }))?;
     } else if reports.is_empty() && roles.is_empty() {
-        anstream::println!("nothing is replicated: `ringfort replication add` sets it up");
+        anstream::println!("{NOTHING_REPLICATED}");
     } else {
         failover::print_roles(&roles);
         for LinkReport { link, parked } in &reports {

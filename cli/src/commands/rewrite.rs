@@ -2,7 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{bytes, moment, print_json, print_table};
+use crate::commands::output::{bytes, missing, moment, print_json, print_table};
 use crate::commands::wait::{self, Progress, Verdict, retry_outages};
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
@@ -44,8 +44,16 @@ pub(crate) enum RewriteCommand {
         #[command(flatten)]
         args: WaitArgs,
     },
-    /// Show the latest rewrite of each bucket
-    Status(WaitArgs),
+    /// List the latest rewrite of each bucket
+    #[command(alias = "status")]
+    List(WaitArgs),
+    /// Show a bucket's latest rewrite
+    Show {
+        /// The bucket
+        bucket: String,
+        #[command(flatten)]
+        args: WaitArgs,
+    },
     /// Stop a bucket's rewrite, or forget a finished one. What it has rewritten stays so
     Cancel {
         /// The bucket
@@ -66,6 +74,7 @@ pub(crate) struct WaitArgs {
 
 /// Runs the command.
 pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
+    let mut shown = None;
     let (start, args) = match command {
         RewriteCommand::Encrypt {
             bucket,
@@ -104,7 +113,11 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
             let action = RewriteKind::Relocate;
             (Some(StartRewrite { action, bucket }), args)
         }
-        RewriteCommand::Status(args) => (None, args),
+        RewriteCommand::List(args) => (None, args),
+        RewriteCommand::Show { bucket, args } => {
+            shown = Some(bucket);
+            (None, args)
+        }
         RewriteCommand::Cancel { bucket, admin } => {
             let name = bucket.clone();
             let left = admin
@@ -126,6 +139,12 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         None => client.call(GetRewrites {}).await,
     };
     let mut list = list.map_err(needs_upgrade)?;
+    if let Some(bucket) = shown {
+        list.rewrites.retain(|it| it.bucket == bucket);
+        if list.rewrites.is_empty() {
+            return Err(missing("rewrite", &format!("of {bucket}")));
+        }
+    }
     for warning in &list.warnings {
         anstream::eprintln!("warning: {warning}");
     }

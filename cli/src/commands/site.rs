@@ -1,10 +1,11 @@
 //! `ringfort site`: lets a whole site follow another.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::doctor::print_lines;
+use crate::commands::doctor::{one_line, print_lines};
 use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::commands::quota::{self, Limit};
 use crate::commands::replication::failure;
+use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use crate::input::text;
 use crate::secrets;
@@ -18,7 +19,10 @@ use ringfort_admin_api::site::{
 use ringfort_wire::task::boxed;
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::time::Duration;
 
+/// For how long comparisons may link no further bucket.
+const PATIENCE: Duration = Duration::from_secs(30);
 const NO_CONSENT: &str = "the other site's operator must consent: give --peer-admin-endpoint with its token, --peer-data, or --invitation-file with what `ringfort site invite` prints there";
 
 /// What to do.
@@ -27,7 +31,7 @@ pub(crate) enum SiteCommand {
     /// Make another site follow this one: all buckets with their settings, and all users, keys, roles and policies
     ///
     /// It enables versioning on every bucket that follows. Repeat it to change the options; they replace the earlier ones.
-    Add(Box<AddArgs>),
+    Create(Box<AddArgs>),
     /// Consent to follow another site, and print the secret that `site add --invitation-file` needs there
     Invite {
         /// What becomes of the identities and buckets that only this site has. Needed if it is in use
@@ -37,7 +41,7 @@ pub(crate) enum SiteCommand {
         admin: AdminArgs,
     },
     /// Show which site leads, when the sites were last compared, and what differs. Exit code 1 if that is a problem
-    Status(AdminArgs),
+    Show(AdminArgs),
     /// Compare the sites now, and send what the follower lacks. Run it at the leading site
     Sync {
         /// Undo the changes that were made at the follower, also revocations
@@ -47,7 +51,7 @@ pub(crate) enum SiteCommand {
         admin: AdminArgs,
     },
     /// End the pairing at this site. It keeps all its objects and identities, and its buckets accept writes
-    Remove(AdminArgs),
+    Delete(AdminArgs),
 }
 
 #[derive(Clone, Copy, ValueEnum)]
@@ -100,7 +104,7 @@ pub(crate) struct AddArgs {
 #[boxed]
 pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
     match command {
-        SiteCommand::Add(args) => add(&args).await,
+        SiteCommand::Create(args) => add(&args).await,
         SiteCommand::Invite { existing, admin } => {
             let invited = admin.client()?.call(invitation(existing)).await;
             let invited = invited.map_err(failure)?;
@@ -110,14 +114,12 @@ pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
             }
             Ok(ExitCode::SUCCESS)
         }
-        SiteCommand::Status(admin) => {
+        SiteCommand::Show(admin) => {
             let status = admin.client()?.call(GetSite {}).await;
             show(&admin, &status.map_err(failure)?)
         }
-        SiteCommand::Sync { overwrite, admin } => {
-            show(&admin, &sync(&admin.client()?, overwrite).await?)
-        }
-        SiteCommand::Remove(admin) => {
+        SiteCommand::Sync { overwrite, admin } => sync(&admin, &admin.client()?, overwrite).await,
+        SiteCommand::Delete(admin) => {
             let status = admin.client()?.call(DeleteSite {}).await;
             show(&admin, &status.map_err(failure)?)
         }
@@ -159,7 +161,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         options,
     };
     client.call(PutSite { body }).await.map_err(failure)?;
-    let code = show(&args.admin, &sync(&client, false).await?)?;
+    let code = sync(&args.admin, &client, false).await?;
     if !args.admin.json {
         anstream::println!(
             "the objects are on their way: `ringfort replication status --wait` waits for them"
@@ -213,21 +215,42 @@ impl AddArgs {
     }
 }
 
-/// Compares until every bucket has its link.
-async fn sync(client: &AdminClient, mut overwrite: bool) -> Result<SiteStatus, Failure> {
-    loop {
-        let body = SyncSite {
-            overwrite: std::mem::take(&mut overwrite),
-        };
-        let status = client.call(PostSiteSync { body }).await.map_err(failure)?;
-        if status
-            .site
-            .as_ref()
-            .is_none_or(|it| it.buckets_unlinked == 0)
-        {
-            return Ok(status);
-        }
+/// Compares until every bucket has its link, and shows the result.
+async fn sync(
+    admin: &AdminArgs,
+    client: &AdminClient,
+    overwrite: bool,
+) -> Result<ExitCode, Failure> {
+    let request = |overwrite| {
+        client.call(PostSiteSync {
+            body: SyncSite { overwrite },
+        })
+    };
+    let first = request(overwrite).await.map_err(failure)?;
+    let status = wait::until(admin.json, Some(first), || request(false), assess).await?;
+    let code = show(admin, &status)?;
+    match unlinked(&status) {
+        0 => Ok(code),
+        count => Err(Failure::failed(format!(
+            "{count} buckets got no link: see `ringfort doctor`, then run `ringfort site sync`"
+        ))),
     }
+}
+
+/// Each comparison links some buckets, so a count that stays means that they cannot be linked.
+fn assess(status: SiteStatus) -> Verdict<SiteStatus> {
+    match unlinked(&status) {
+        0 => Verdict::Done(status),
+        left => Verdict::Blocked {
+            progress: Progress::new(format!("{left} buckets wait for their link")).with_left(left),
+            patience: PATIENCE,
+            outcome: Ok(status),
+        },
+    }
+}
+
+fn unlinked(status: &SiteStatus) -> u64 {
+    status.site.as_ref().map_or(0, |it| it.buckets_unlinked)
 }
 
 fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
@@ -249,17 +272,7 @@ fn show(admin: &AdminArgs, status: &SiteStatus) -> Result<ExitCode, Failure> {
         if site.differences_omitted > 0 {
             anstream::println!("and {} more", site.differences_omitted);
         }
-        for finding in &findings {
-            let label = if finding.is_problem {
-                "PROBLEM"
-            } else {
-                "note"
-            };
-            print_lines(&[format!(
-                "{label}  {} To do: {}",
-                finding.what, finding.remedy
-            )]);
-        }
+        print_lines(&Vec::from_iter(findings.iter().map(one_line)));
     } else {
         anstream::println!("this site is not paired with another");
     }

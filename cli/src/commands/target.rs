@@ -3,7 +3,7 @@
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::definition::{AccountArgs, print_removed};
 use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{print_json, print_table, printable, span};
+use crate::commands::output::{missing, print_json, print_record, print_table, printable, span};
 use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
@@ -15,13 +15,24 @@ use ringfort_admin_api::target::{
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+const HEADER: [&str; 8] = [
+    "NAME", "ARN", "ADDRESS", "ACCOUNTS", "BUCKETS", "LAG", "FORMAT", "ERROR",
+];
+
 /// What to do with targets.
 #[derive(Subcommand)]
 pub(crate) enum TargetCommand {
     /// Define a target. It must acknowledge a test event first, unless it has --skip-test or --format minio
-    Add(Box<AddArgs>),
+    Create(Box<AddArgs>),
     /// List targets, with their lag and errors
     List(AdminArgs),
+    /// Show a target, and how far the events of each of its buckets have got
+    Show {
+        /// The target's name
+        name: String,
+        #[command(flatten)]
+        admin: AdminArgs,
+    },
     /// Send a test event to a target, or only connect to one that gets none
     Test {
         /// The target's name
@@ -38,11 +49,11 @@ pub(crate) enum TargetCommand {
         #[command(flatten)]
         admin: AdminArgs,
     },
-    /// Remove a target
-    Remove {
+    /// Delete a target
+    Delete {
         /// The target's name
         name: String,
-        /// Remove it even if buckets use it. Their events wait for a new target of this name
+        /// Delete it even if buckets use it. Their events wait for a new target of this name
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -124,8 +135,9 @@ enum Format {
 /// Runs `ringfort target`.
 pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
     match command {
-        TargetCommand::Add(args) => add(*args).await?,
+        TargetCommand::Create(args) => add(*args).await?,
         TargetCommand::List(admin) => list(&admin).await?,
+        TargetCommand::Show { name, admin } => show(&name, &admin).await?,
         TargetCommand::Test { name, admin } => {
             let tested = admin
                 .client()?
@@ -141,7 +153,7 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
             }
         }
         TargetCommand::Skip { name, event, admin } => skip(name, event, &admin).await?,
-        TargetCommand::Remove { name, force, admin } => {
+        TargetCommand::Delete { name, force, admin } => {
             let query = RemoveQuery { force: Some(force) };
             let removed = admin
                 .client()?
@@ -269,12 +281,30 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
         anstream::println!("there are no targets: define one with `ringfort target add`");
         return Ok(());
     }
-    let header = [
-        "NAME", "ARN", "ADDRESS", "ACCOUNTS", "BUCKETS", "LAG", "FORMAT", "ERROR",
-    ];
     let stuck: Vec<String> = list.targets.iter().flat_map(stuck_lines).collect();
-    print_table(&header, list.targets.into_iter().map(row).collect());
+    print_table(&HEADER, list.targets.into_iter().map(row).collect());
     for line in stuck {
+        anstream::println!("{}", printable(&line));
+    }
+    Ok(())
+}
+
+async fn show(name: &str, admin: &AdminArgs) -> Result<(), Failure> {
+    let list = admin.client()?.call(GetTargets {}).await;
+    let list = list.map_err(Failure::failed)?;
+    let target = list.targets.iter().find(|it| it.name == name);
+    let target = target.ok_or_else(|| missing("target", name))?;
+    print_record(admin.json, target, &HEADER, &row(target.clone()))?;
+    if admin.json || target.buckets.is_empty() {
+        return Ok(());
+    }
+    let rows = target.buckets.iter().map(|it| {
+        let error = it.last_error.clone().unwrap_or_default();
+        vec![it.bucket.clone(), span(it.lag_ms / 1000), error]
+    });
+    anstream::println!();
+    print_table(&["BUCKET", "LAG", "ERROR"], rows.collect());
+    for line in stuck_lines(target) {
         anstream::println!("{}", printable(&line));
     }
     Ok(())
@@ -311,16 +341,4 @@ fn row(target: TargetInfo) -> Vec<String> {
         target.format.unwrap_or_default().as_str().to_owned(),
         target.last_error.or(gap).unwrap_or_default(),
     ]
-}
-
-#[cfg(test)]
-mod tests {
-    use crate::commands::Cli;
-    use clap::CommandFactory as _;
-
-    /// clap finds an option that clashes with one of `AdminArgs` only when the command is used.
-    #[test]
-    fn no_two_options_share_a_name() {
-        Cli::command().debug_assert();
-    }
 }

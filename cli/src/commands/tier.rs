@@ -24,7 +24,7 @@ const PATIENCE: Duration = Duration::from_mins(2);
 #[derive(Subcommand)]
 pub(crate) enum TierCommand {
     /// Test a bucket of another S3 store, and keep a storage class there
-    Add(Box<AddArgs>),
+    Create(Box<AddArgs>),
     /// List the tiers, with their contents and waiting work
     List(AdminArgs),
     /// Show a tier's settings, contents and last error
@@ -38,7 +38,7 @@ pub(crate) enum TierCommand {
     /// Call off bring-home: the bodies move to the tier again
     Resume(ClassArgs),
     /// Forget a tier that holds nothing. Its class then means the same as STANDARD
-    Remove(ClassArgs),
+    Delete(ClassArgs),
 }
 
 #[derive(Args)]
@@ -84,7 +84,7 @@ pub(crate) struct AddArgs {
 /// Runs the command.
 pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
     match command {
-        TierCommand::Add(args) => {
+        TierCommand::Create(args) => {
             let (ClassArgs { class, admin }, mut request) = (&args.tier, args.request()?);
             let client = admin.client()?;
             let put = |body| {
@@ -140,7 +140,7 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
         TierCommand::Sweep(args) => act(&args.tier, TierAction::Sweep, args.wait).await?,
         TierCommand::BringHome(args) => act(&args.tier, TierAction::BringHome, args.wait).await?,
         TierCommand::Resume(tier) => act(&tier, TierAction::Resume, false).await?,
-        TierCommand::Remove(ClassArgs { class, admin }) => {
+        TierCommand::Delete(ClassArgs { class, admin }) => {
             let name = class.clone();
             let removed = admin
                 .client()?

@@ -5,6 +5,7 @@
 
 use super::paths;
 use super::text::{boolean, comment_warning, items, trim, unquote, unwrap_list};
+use crate::commands::admin_args::is_variable_overridden;
 use crate::failure::{Failure, USAGE};
 use clap::error::ErrorKind;
 use clap::parser::ValueSource;
@@ -53,6 +54,7 @@ pub(crate) fn parse(
     mut words: Vec<OsString>,
     variables: &Variables,
 ) -> Result<(ArgMatches, Notes), clap::Error> {
+    move_profile_behind_command(&mut words);
     let untyped = map_settings(declared.clone(), |arg| {
         arg.env(None)
             .required(false)
@@ -67,13 +69,14 @@ pub(crate) fn parse(
     })?;
     check_names(variables)?;
     let mut notes = Notes::default();
-    let mut left_out = Vec::new();
+    let (mut flags, mut left_out) = (Vec::new(), Vec::new());
     for (arg, matches) in settings(declared, &typed_in) {
         let id = arg.get_id().as_str();
         if matches.value_source(id) != Some(ValueSource::CommandLine) {
             left_out.push(arg);
             continue;
         }
+        flags.push(id);
         for written in matches.get_raw(id).into_iter().flatten() {
             let value = clean(arg, written, &mut notes.warnings)
                 .map_err(|why| refusal(&flag(arg), &why))?;
@@ -83,6 +86,7 @@ pub(crate) fn parse(
     let mut command = map_settings(declared.clone(), |arg| arg.env(None).required(false));
     // Parsing after each step tells which variable is at fault.
     command.try_get_matches_from_mut(&words)?;
+    left_out.retain(|arg| !is_variable_overridden(arg.get_id().as_str(), &flags));
     for arg in left_out {
         let Some((name, written)) = arg.get_env().and_then(|name| variables.get_key_value(name))
         else {
@@ -104,10 +108,7 @@ pub(crate) fn parse(
                 .push(format!("ignoring {name}, because it is empty"));
             continue;
         }
-        let end = words
-            .iter()
-            .position(|word| word == "--")
-            .unwrap_or(words.len());
+        let end = end_of_options(&words);
         words.insert(end, assignment(arg, &value));
         command.try_get_matches_from_mut(&words).map_err(|error| {
             refusal(
@@ -119,6 +120,24 @@ pub(crate) fn parse(
     }
     let complete = map_settings(declared.clone(), |arg| arg.env(None));
     Ok((complete.try_get_matches_from(words)?, notes))
+}
+
+/// Other tools take `--profile` before the command. Here it is an option of the commands that call a store.
+fn move_profile_behind_command(words: &mut [OsString]) {
+    let count = match words.get(1).and_then(|word| word.to_str()) {
+        Some("--profile") => 2,
+        Some(word) if word.starts_with("--profile=") => 1,
+        _ => return,
+    };
+    let end = end_of_options(words);
+    if let Some(options) = words.get_mut(1..end).filter(|it| it.len() > count) {
+        options.rotate_left(count);
+    }
+}
+
+fn end_of_options(words: &[OsString]) -> usize {
+    let end = words.iter().position(|word| word == "--");
+    end.unwrap_or(words.len())
 }
 
 /// Other arguments name things such as object keys, in which every character counts.

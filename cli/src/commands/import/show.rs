@@ -1,19 +1,41 @@
 //! Prints an import and its report.
 
 use super::causes::Causes;
-use crate::commands::output::{bytes, print_json, printable, span};
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
+use crate::commands::output::{bytes, moment, print_json, print_table, printable, span};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use anstream::{eprintln, println};
 use ringfort_admin_api::client::AdminClient;
 use ringfort_admin_api::import::{
-    GetImportReport, ImportAmount, ImportInfo, ImportItem, ImportOutcome, ImportState, ReportQuery,
+    GetImportReport, GetImports, ImportAmount, ImportInfo, ImportItem, ImportOutcome, ImportState,
+    ReportQuery,
 };
 use serde::Serialize;
+use std::process::ExitCode;
 
 /// Only `report` and `--json` show more.
 const CAUSES_SHOWN: usize = 50;
 const ITEMS_PER_CAUSE: usize = 3;
+
+pub(super) async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
+    let list = admin.client()?.call(GetImports {}).await;
+    let list = list.map_err(needs_upgrade)?;
+    if admin.json {
+        print_json(&list)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let rows = list.imports.into_iter().map(|it| {
+        let (started, state) = (moment(it.started_ms), progress(&it));
+        vec![it.name, it.source, it.account, started, state]
+    });
+    print_table(
+        &["NAME", "SOURCE", "ACCOUNT", "STARTED", "STATE"],
+        rows.collect(),
+    );
+    Ok(ExitCode::SUCCESS)
+}
 
 pub(super) async fn json(client: &AdminClient, info: &ImportInfo) -> Result<(), Failure> {
     #[derive(Serialize)]

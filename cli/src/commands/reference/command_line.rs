@@ -22,6 +22,9 @@ const COMMANDS: &str = "# Commands
 | 2 | the command line, a setting or a folder is invalid; nothing was started |
 | 3 | stopped without waiting for every request |
 | 4 | an [import](import.md#the-report) has left something out |
+
+The verbs are `create`, `list`, `show`, `set`, `enable`, `disable` and `delete`. `add`, `ls`, `status`, `info`, `on`, `off`, `remove` and `rm`
+work too, as do all spellings of earlier releases.
 ";
 
 /// The settings, grouped by the processes that have them.
@@ -50,7 +53,7 @@ pub(super) fn settings(root: &Command) -> String {
 pub(super) fn commands(root: &Command) -> String {
     let admin = rows(&AdminArgs::augment_args(Command::new("admin")));
     let text = format!(
-        "{COMMANDS}\n## Options of all commands\n{}\n## Admin options\n\nCommands marked `[ADMIN]` call a running process.\n{}",
+        "{COMMANDS}\n## Options of all commands\n{}\n## Admin options\n\nCommands marked `[ADMIN]` call a running process. [Profiles](../guide/configure.md#profiles) explains which options win.\n{}",
         table(&rows(root)),
         table(&admin)
     );

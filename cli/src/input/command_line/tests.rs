@@ -1,6 +1,5 @@
 use super::*;
-use crate::commands::Cli;
-use clap::CommandFactory as _;
+use crate::commands::tree;
 
 fn run(words: &[&str], name: &str, value: &str) -> Result<(ArgMatches, Notes), String> {
     let words = ["ringfort"]
@@ -9,12 +8,12 @@ fn run(words: &[&str], name: &str, value: &str) -> Result<(ArgMatches, Notes), S
         .map(OsString::from)
         .collect();
     let variables = Variables::from([(name.into(), value.into())]);
-    parse(&Cli::command(), words, &variables).map_err(|error| error.to_string())
+    parse(&tree(), words, &variables).map_err(|error| error.to_string())
 }
 
 /// The values that the variable's setting gets, separated by `|`.
 fn read(words: &[&str], name: &str, value: &str) -> Result<String, String> {
-    let (declared, (matches, _)) = (Cli::command(), run(words, name, value)?);
+    let (declared, (matches, _)) = (tree(), run(words, name, value)?);
     let mut all = settings(&declared, &matches).into_iter();
     let (arg, matches) = all
         .find(|(arg, _)| arg.get_env() == Some(OsStr::new(name)))
@@ -28,7 +27,7 @@ fn read(words: &[&str], name: &str, value: &str) -> Result<String, String> {
 
 #[test]
 fn no_variable_keeps_stray_characters() {
-    let declared = Cli::command();
+    let declared = tree();
     for words in [
         &["server"][..],
         &["node"],
