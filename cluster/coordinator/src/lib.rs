@@ -17,6 +17,7 @@ mod downloads;
 mod fake;
 mod fanout;
 mod fetch;
+mod finality;
 mod garbage;
 mod health;
 mod hedge;

@@ -15,14 +15,30 @@ use ringfort_wire::transport::Lane;
 use std::collections::HashSet;
 use tokio::time::{Instant, timeout_at};
 
+/// Which members of a partition must hold a generation.
+#[derive(Clone, Copy)]
+pub(super) enum Reach {
+    Majority,
+    All,
+}
+
 impl Coordinator {
     /// Stores `generation` durably on a majority of each of the bucket's partitions, with one request per disk.
     ///
     /// # Errors
     /// [`WriteError::OutcomeUnknown`] if not all partitions could be raised. Some may have been, so try again.
     /// [`WriteError::BucketChanged`] if a replica already holds a higher generation.
-    #[boxed]
     pub async fn raise(&self, bucket: BucketRef, generation: Generation) -> Result<(), WriteError> {
+        self.raise_on(bucket, generation, Reach::Majority).await
+    }
+
+    #[boxed]
+    pub(super) async fn raise_on(
+        &self,
+        bucket: BucketRef,
+        generation: Generation,
+        reach: Reach,
+    ) -> Result<(), WriteError> {
         let mut budget = RetryBudget::until(Instant::now() + self.inner.options.operation_timeout);
         loop {
             let view = self.view().ok_or_else(|| {
@@ -66,9 +82,11 @@ impl Coordinator {
                     Err(error) => errors.push(error.to_string()),
                 }
                 let is_enough = places.iter().all(|(_, place)| {
-                    place
-                        .rule
-                        .holds(|replica| holding.contains(&(place.partition.0, replica)))
+                    let holds = |replica| holding.contains(&(place.partition.0, replica));
+                    match reach {
+                        Reach::Majority => place.rule.holds(holds),
+                        Reach::All => place.rule.members().into_iter().all(holds),
+                    }
                 });
                 if is_enough {
                     return Ok(());

@@ -50,6 +50,7 @@ impl Catalog {
             return Ok(None);
         };
         let bucket = Arc::new(to_bucket(name, &record)?);
+        self.unfinal.notice(&bucket);
         self.live.insert(name.clone(), Arc::clone(&bucket));
         Ok(Some(bucket))
     }

@@ -50,6 +50,7 @@ mod shared_limit;
 mod sharing;
 mod sign_outs;
 mod site_key;
+mod snapshot_finality;
 mod snapshots;
 mod strangers;
 mod subscriptions;
@@ -143,6 +144,7 @@ pub struct Catalog {
     bucket_reads: Arc<Cache<BucketName, Arc<bucket_cache::SingleFlight>>>,
     /// How far each bucket that is being removed has been scanned, by the generation of the removal.
     looked_up_to: Arc<Cache<(BucketId, Generation), After>>,
+    unfinal: Arc<snapshot_finality::FinalityQueue>,
     keys: Arc<KeyCache>,
     accounts: Arc<Cache<String, ()>>,
     documents: Arc<Cache<String, Arc<Policy>>>,
@@ -176,6 +178,7 @@ impl Catalog {
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
             bucket_reads: Arc::new(Cache::new(BUCKETS_CACHED)),
             looked_up_to: Arc::new(Cache::new(REMOVALS_REMEMBERED)),
+            unfinal: Arc::default(),
             keys: Arc::default(),
             accounts: Arc::new(Cache::new(ACCOUNTS_CACHED)),
             documents: Arc::new(Cache::new(DOCUMENTS_CACHED)),

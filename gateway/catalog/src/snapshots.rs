@@ -107,6 +107,12 @@ impl Snapshots {
         self.list.iter().map(|it| it.generation)
     }
 
+    /// Whether none of them can change any more.
+    #[must_use]
+    pub fn are_final(&self) -> bool {
+        self.list.iter().all(|it| it.is_final)
+    }
+
     /// Whether lifecycle rules must leave a version alone: a snapshot holds it, or one that a recovery has lost may.
     #[must_use]
     pub fn prevent_expiry(&self, stamp: Stamp) -> bool {
@@ -225,7 +231,7 @@ impl Catalog {
         check_snapshot_name(name)?;
         let allowed = self.require(ExtensionTag::BUCKET_SNAPSHOTS, "a snapshot");
         allowed.map_err(CatalogError::from)?;
-        self.change_snapshots(bucket, raising, |record, snapshots| {
+        let created = self.change_snapshots(bucket, raising, |record, snapshots| {
             if record.is_closed() {
                 return Err(CatalogError::InvalidState(crate::closed_buckets::CLOSED).into());
             }
@@ -240,8 +246,11 @@ impl Catalog {
                 is_final: false,
             };
             snapshots.add(snapshot.clone()).map(|()| snapshot)
-        })
-        .await
+        });
+        // Even after an error, the snapshot may exist.
+        let created = created.await;
+        self.unfinal.add(&bucket.name);
+        created
     }
 
     /// Deletes a snapshot, but not a later one with its name. The versions that it held stay, as ordinary older versions.
@@ -277,7 +286,7 @@ impl Catalog {
     }
 
     /// Applies `change` to the snapshots of the record that `begin` derives from the current one.
-    async fn change_snapshots<T: Send>(
+    pub(super) async fn change_snapshots<T: Send>(
         &self,
         bucket: &Bucket,
         begin: fn(&BucketRecord) -> BucketRecord,

@@ -67,6 +67,11 @@ impl Gateway {
             let (coordinator, until) = (Arc::clone(&coordinator), until.clone());
             async move { coordinator.watch_nodes(until).await }
         });
+        let catalog = self.catalog().clone();
+        jobs.spawn("finalize-snapshots", shutdown, move || {
+            let catalog = catalog.clone();
+            async move { catalog.keep_snapshots_final().await }
+        });
         let objects = self.objects().clone();
         let day = self.config().lifecycle_day;
         let tiers = self.tiers().clone();

@@ -1,0 +1,205 @@
+//! Decides every write that was under way when a generation began, so that a snapshot can no longer change.
+//!
+//! Such a write may have reached a single replica, and a repair could choose it at any time. So first *all* members take the
+//! generation, after which none accepts an older write. Then they are compared, as in a sweep. A key is decided once a value is chosen
+//! at or above every ballot that a member holds.
+
+use super::list::places_of;
+use super::raise::Reach;
+use super::view::Place;
+use super::{BucketRef, Coordinator, ReadError};
+use bytes::Bytes;
+use futures_util::FutureExt as _;
+use futures_util::future::try_join_all;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::NodeId;
+use ringfort_ring::merkle::Leaves;
+use ringfort_ring::quorum::Replica;
+use ringfort_types::id::{ObjectKey, RowKey};
+use ringfort_types::manifest::KeyState;
+use ringfort_wire::message::{Call, DigestsRequest, LeafSet, ScanRowsReply, ScanRowsRequest};
+use ringfort_wire::task::boxed;
+use ringfort_wire::transport::Lane;
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+const PARTITIONS_AT_ONCE: usize = 16;
+/// How often the sums of a partition are compared. Writes in flight make leaves differ for a moment, and once equal is enough.
+const LOOKS: usize = 12;
+const BETWEEN_LOOKS: Duration = Duration::from_millis(15);
+const ROWS_PER_PAGE: u16 = 1_000;
+
+impl Coordinator {
+    /// Decides every write to the bucket's keys that was checked against a generation before this one. If the replicas agree, it
+    /// reads no rows.
+    ///
+    /// # Errors
+    /// If any member of one of the bucket's partitions does not answer, or the bucket has changed. Try again.
+    #[boxed]
+    pub async fn settle_earlier_writes(&self, bucket: BucketRef) -> Result<(), ReadError> {
+        let view = self.view().ok_or_else(|| {
+            ReadError::NotEnoughReplicas("the cluster has not formed yet".to_owned())
+        })?;
+        // These are the places before the raise: if the layout changes meanwhile, their epochs are refused.
+        let places = places_of(bucket, &view);
+        self.raise_on(bucket, bucket.generation, Reach::All).await?;
+        let settled: Vec<_> = places
+            .iter()
+            .map(|(_, place)| self.settle_partition(bucket, place).boxed())
+            .collect();
+        let settled = stream::iter(settled).buffer_unordered(PARTITIONS_AT_ONCE);
+        settled.try_collect().await
+    }
+
+    async fn settle_partition(&self, bucket: BucketRef, place: &Place) -> Result<(), ReadError> {
+        let mut leaves = self.differing_leaves(place).await?;
+        for _ in 1..LOOKS {
+            if leaves != 0 {
+                tokio::time::sleep(BETWEEN_LOOKS).await;
+                leaves &= self.differing_leaves(place).await?;
+            }
+        }
+        // No key is that small.
+        let first = ObjectKey::parse("\0").filter(|_| leaves != 0);
+        let mut after = first.map(|key| RowKey::object(bucket.id, key));
+        while let Some(from) = after {
+            let members = place.recipients().into_iter();
+            let pages = members.map(|member| self.scan(place, member, leaves, &from));
+            let (undecided, next) = compare(&from, try_join_all(pages).await?);
+            for (row, highest) in undecided {
+                self.decide_above(bucket, place, &row, highest).await?;
+            }
+            after = next;
+        }
+        Ok(())
+    }
+
+    /// The leaves in which any two members differ, as a mask.
+    async fn differing_leaves(&self, place: &Place) -> Result<u32, ReadError> {
+        let sums = place.recipients().into_iter().map(|(to, node)| async move {
+            let replicas = vec![(to, place.partition, place.epoch)];
+            let reply = self.ask_member(node, DigestsRequest { replicas }).await?;
+            let digest = reply.digests.into_iter().flatten().next();
+            let sums = digest.and_then(|it| Leaves::from_sums(&it.rows));
+            sums.ok_or_else(|| not_voting(place, node))
+        });
+        let sums = try_join_all(sums).await?;
+        let pairs = sums.iter().zip(sums.iter().skip(1));
+        Ok(pairs.fold(0, |mask, (one, next)| mask | one.differing(next)))
+    }
+
+    async fn scan(
+        &self,
+        place: &Place,
+        (to, node): (Replica, NodeId),
+        leaves: u32,
+        after: &RowKey,
+    ) -> Result<ScanRowsReply, ReadError> {
+        let request = ScanRowsRequest {
+            wanted: vec![LeafSet {
+                to,
+                partition: place.partition,
+                epoch: place.epoch,
+                leaves,
+            }],
+            after: Some(after.clone()),
+            limit: ROWS_PER_PAGE,
+        };
+        let reply = self.ask_member(node, request).await?;
+        match reply.refused.is_empty() {
+            true => Ok(reply),
+            false => Err(not_voting(place, node)),
+        }
+    }
+
+    /// Gets a value chosen at `highest` or above. Usually the write was only in flight, and a read shows that.
+    async fn decide_above(
+        &self,
+        bucket: BucketRef,
+        place: &Place,
+        row: &RowKey,
+        highest: Ballot,
+    ) -> Result<(), ReadError> {
+        // Later snapshots must not make this one start over.
+        let current = self.bucket_of_row(bucket.id, place.partition, bucket.generation, row);
+        let current = current.await?;
+        if self.read::<KeyState>(current, row, false).await?.ballot < highest {
+            self.write_again_past::<KeyState>(current, row, highest)
+                .await?;
+        }
+        Ok(())
+    }
+
+    async fn ask_member<C: Call>(&self, node: NodeId, request: C) -> Result<C::Reply, ReadError> {
+        match self.call(node, Lane::Repair, request, Bytes::new()).await {
+            Ok((reply, _)) => Ok(reply),
+            Err(error) => Err(ReadError::NotEnoughReplicas(format!("{node}: {error}"))),
+        }
+    }
+}
+
+fn not_voting(place: &Place, node: NodeId) -> ReadError {
+    let partition = place.partition;
+    ReadError::NotEnoughReplicas(format!("{node}: does not vote in partition {partition}"))
+}
+
+/// Compares one page from each member, which all begin after `from`. Returns the keys of that bucket on which they differ, with their
+/// highest ballots, and where the next pages begin. Version rows do not matter: their key says which of them count.
+fn compare(from: &RowKey, pages: Vec<ScanRowsReply>) -> (Vec<(RowKey, Ballot)>, Option<RowKey>) {
+    let is_of_bucket = |row: &RowKey| row.bucket == from.bucket && row.part.is_none();
+    let ends = pages.iter().filter_map(|page| page.examined.clone());
+    let (end, members) = (ends.filter(is_of_bucket).min(), pages.len());
+    let mut ballots: BTreeMap<RowKey, Vec<Ballot>> = BTreeMap::new();
+    for (row, _, ballot) in pages.into_iter().flat_map(|page| page.rows) {
+        let is_covered = end.as_ref().is_none_or(|end| row <= *end);
+        if is_covered && is_of_bucket(&row) && row.key.split().1.is_none() {
+            ballots.entry(row).or_default().push(ballot);
+        }
+    }
+    let differing = ballots.into_iter().filter_map(|(row, ballots)| {
+        let highest = *ballots.iter().max()?;
+        let holders = ballots.iter().filter(|it| **it == highest).count();
+        (holders < members).then_some((row, highest))
+    });
+    (differing.collect(), end)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_ring::hlc::Timestamp;
+    use ringfort_ring::id::PartitionId;
+    use ringfort_types::id::BucketId;
+
+    fn row(bucket: u8, key: &str) -> RowKey {
+        RowKey::object(BucketId([bucket; 16]), ObjectKey::parse(key).unwrap())
+    }
+
+    fn at(ms: u64) -> Ballot {
+        Ballot::last_at(Timestamp::from_ms(ms))
+    }
+
+    fn page(rows: &[(&str, u64)], examined: Option<RowKey>) -> ScanRowsReply {
+        let rows = rows.iter();
+        ScanRowsReply {
+            rows: (rows.map(|(key, ms)| (row(1, key), PartitionId(0), at(*ms)))).collect(),
+            examined,
+            refused: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn members_are_compared_as_far_as_all_have_looked() {
+        let pages = vec![
+            page(&[("a", 1), ("b", 1), ("e", 1)], None),
+            page(&[("a", 1), ("b", 2), ("c", 3)], Some(row(1, "d"))),
+            page(&[("a", 1), ("b", 1), ("f", 1)], Some(row(2, "a"))),
+        ];
+        let differing = vec![(row(1, "b"), at(2)), (row(1, "c"), at(3))];
+        assert_eq!(compare(&row(1, "0"), pages), (differing, Some(row(1, "d"))));
+        let last = vec![page(&[], None), page(&[], Some(row(2, "a")))];
+        assert_eq!(compare(&row(1, "d"), last), (Vec::new(), None));
+    }
+}
