@@ -196,13 +196,23 @@ impl BodyWriter {
     /// If the chunk could not be stored.
     pub async fn push_sealed(&mut self, digest: [u8; 32], data: Bytes) -> Result<(), WriteError> {
         self.is_sealed = true;
-        self.chunked += data.len();
         let len = u32::try_from(data.len()).unwrap_or(u32::MAX);
         let chunk = ChunkRef {
             id: self.draw_id(len),
             len,
             digest,
         };
+        self.push_sealed_as(chunk, data).await
+    }
+
+    /// Like [`Self::push_sealed`], for a chunk that has its id already.
+    pub(super) async fn push_sealed_as(
+        &mut self,
+        chunk: ChunkRef,
+        data: Bytes,
+    ) -> Result<(), WriteError> {
+        self.is_sealed = true;
+        self.chunked += data.len();
         self.add_chunk(OutgoingChunk::new(chunk, data, true));
         self.await_transfers(0).await
     }

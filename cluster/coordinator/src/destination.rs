@@ -15,6 +15,8 @@ use std::sync::Arc;
 pub const CODED_MIN_BYTES: usize = 64 * 1024;
 /// How many random ids to try for a chunk, to find one whose members are serving.
 const DRAWS_MAX: usize = 64;
+/// How many ids to try for a link. Each hits its partition with a chance of one in a few thousand at worst.
+const LINK_DRAWS_MAX: u32 = 1 << 20;
 
 /// What decides where a chunk belongs.
 #[derive(Clone, Copy)]
@@ -43,6 +45,24 @@ impl Coordinator {
         drawn.find(|id| self.can_store(*id)).unwrap_or_else(draw)
     }
 
+    /// A new id in the partition of `source`, which must not be a pool's small chunk.
+    pub(super) fn draw_link_id(&self, source: ChunkId) -> Option<ChunkId> {
+        let layout = self.layout()?;
+        let (placement, home) = (layout.chunk_placement(), ChunkHome::of_chunk(source.0));
+        let partition = placement.partition_of(source.0);
+        // Counting on from one random id is as unique as drawing each, and much cheaper.
+        let first = u128::from_le_bytes(self.environment().random_id());
+        let drawn = (0..LINK_DRAWS_MAX).map(|count| first.wrapping_add(count.into()));
+        drawn
+            .map(|random| ChunkId(home.chunk_id(random.to_le_bytes())))
+            .find(|id| placement.partition_of(id.0) == partition)
+    }
+
+    /// The shortest chunk that is coded or linked.
+    pub(super) fn coded_min_bytes(&self) -> usize {
+        CODED_MIN_BYTES.min(self.inner.options.chunk_bytes / 2)
+    }
+
     /// Turns random bytes into an id where such chunks belong now.
     pub(super) fn chunk_id(&self, spec: ChunkSpec, random: [u8; 16]) -> ChunkId {
         let standard = ChunkId(ChunkHome::Standard.chunk_id(random));
@@ -53,7 +73,7 @@ impl Coordinator {
         let Some((code, piece)) = code_of(&layout, id).zip(PieceId::parse(id.0)) else {
             return id;
         };
-        let coded_min = CODED_MIN_BYTES.min(self.inner.options.chunk_bytes / 2);
+        let coded_min = self.coded_min_bytes();
         if !spec.is_sealed {
             // Pieces travel outside TLS. This is a chunk list, or a part of an upload that began before sealing.
             standard

@@ -11,6 +11,7 @@ mod chunks;
 mod clocks;
 mod coded;
 mod congestion;
+mod copy;
 mod destination;
 mod downloads;
 #[cfg(test)]
@@ -25,6 +26,7 @@ mod hints;
 mod inline_check;
 mod jobs;
 mod key_queue;
+mod link;
 mod list;
 mod memory;
 pub mod metrics;
@@ -54,6 +56,7 @@ pub use body::{Body, PlacedBody};
 pub use body_reader::BodyStream;
 pub use body_writer::BodyWriter;
 pub use clocks::ClockBounds;
+pub use copy::{CopyDestination, CopyError, MoveReason};
 pub use destination::CODED_MIN_BYTES;
 pub use health::{is_standard, replicas_on};
 pub use jobs::JOB_REPORT_EVERY;
@@ -177,6 +180,8 @@ struct Inner {
     rechecks: RecheckQueue,
     /// Limits the bytes of chunks that are stored on a majority but still in flight to a slower replica.
     straggling: Arc<Semaphore>,
+    /// Limits the chunks that are being linked.
+    linking: Semaphore,
     downloads: Arc<Mutex<downloads::Downloads>>,
     suspects: tiered::Suspects,
     suspicions: suspicions::Suspicions,
@@ -228,6 +233,7 @@ impl Coordinator {
                 straggling: Arc::new(Semaphore::new(
                     straggling_bytes.min(memory.straggling_bytes_max()),
                 )),
+                linking: Semaphore::new(link::LINKS_IN_FLIGHT_MAX),
                 flows: chunks::Flows::new(&links, options.chunk_bytes),
                 memory,
                 listing: Window::new(16, links.probe(Lane::Metadata)),

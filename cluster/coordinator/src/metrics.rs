@@ -1,5 +1,6 @@
 //! The names and descriptions of the coordinator's metrics. No other file spells them out.
 
+use crate::MoveReason;
 use metrics::{counter, describe_counter, describe_gauge, gauge};
 
 /// Rows and chunks that replicas missed while this process wrote them, and have not been given yet, by `kind`.
@@ -14,6 +15,15 @@ pub const FALLBACK_COPIES: &str = "ringfort_fallback_copies_total";
 /// Reads of coded chunks that needed parity or a whole copy.
 pub const DEGRADED_READS: &str = "ringfort_degraded_reads_total";
 
+/// Bytes that copies have linked.
+pub const COPY_LINKED_BYTES: &str = "ringfort_copy_linked_bytes_total";
+
+/// Bytes that copies have read and stored again, by `reason`.
+pub const COPY_MOVED_BYTES: &str = "ringfort_copy_moved_bytes_total";
+
+/// Bytes that copies by links have read for their ETag and checksum.
+pub const COPY_HASHED_BYTES: &str = "ringfort_copy_hashed_bytes_total";
+
 /// Tells the recorder what each name means. Call it once, after the recorder is installed.
 pub fn describe() {
     describe_counter!(
@@ -24,6 +34,23 @@ pub fn describe() {
         DEGRADED_READS,
         "Reads of erasure-coded chunks that needed parity or a whole copy."
     );
+    describe_counter!(
+        COPY_LINKED_BYTES,
+        "Bytes that copies, restores and clones have linked instead of writing them."
+    );
+    describe_counter!(
+        COPY_MOVED_BYTES,
+        "Bytes that copies, restores and clones have read and stored again, because they could not link them. Labels: `reason` \
+         (`level`, `small`, `cut`, `class`, `tier`, `unsealed`, `encryption`, `upload_key`, `unavailable`, `missing`, `different`, \
+         `damaged`, `compacting`)."
+    );
+    describe_counter!(
+        COPY_HASHED_BYTES,
+        "Bytes that copies by links have read only for their ETag and checksum."
+    );
+    copy_linked(0);
+    copy_moved(MoveReason::Small, 0);
+    copy_hashed(0);
     counter!(FALLBACK_COPIES).increment(0);
     counter!(DEGRADED_READS).increment(0);
     describe_gauge!(
@@ -39,6 +66,20 @@ pub fn describe() {
 
 pub(crate) fn whole_copy_sent() {
     counter!(FALLBACK_COPIES).increment(1);
+}
+
+pub(crate) fn copy_linked(bytes: u64) {
+    counter!(COPY_LINKED_BYTES).increment(bytes);
+}
+
+/// A copy has stored bytes that it could not link.
+pub fn copy_moved(reason: MoveReason, bytes: u64) {
+    counter!(COPY_MOVED_BYTES, "reason" => reason.name()).increment(bytes);
+}
+
+/// A copy by links has read its source for the digests.
+pub fn copy_hashed(bytes: u64) {
+    counter!(COPY_HASHED_BYTES).increment(bytes);
 }
 
 pub(crate) fn degraded_read() {

@@ -2,15 +2,18 @@
 
 use crate::extensions::Extension;
 use crate::form::ExtensionTag;
-use crate::manifest::OpenUpload;
+use crate::manifest::{OpenUpload, PartHead};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 use zeroize::Zeroize as _;
 
 pub(crate) const UPLOAD_KEY: Extension<StoredKey> = Extension::new(ExtensionTag::UPLOAD_KEY);
+pub(crate) const KEY_ORIGIN: Extension<KeyOrigin> = Extension::new(ExtensionTag::KEY_ORIGIN);
 
 #[cfg(test)]
 ringfort_pins::pin!("upload-key", extensions: [UPLOAD_KEY]);
+#[cfg(test)]
+ringfort_pins::pin!("upload-key-origin", types: [KeyOrigin], extensions: [KEY_ORIGIN]);
 
 /// The random key of one write or multipart upload.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -106,6 +109,15 @@ impl BodyKey {
     }
 }
 
+/// Where an upload's key comes from, unless it keeps the one that it was opened with. The order of the variants is on disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum KeyOrigin {
+    /// Its first part may still replace the key. No part is sealed before that is decided.
+    Undecided,
+    /// The source of its first part. Each part repeats these random bytes.
+    Source([u8; 16]),
+}
+
 impl OpenUpload {
     /// The key of all its parts. `None` if it was opened below feature level 3: then no part is sealed, however late it comes.
     #[must_use]
@@ -114,8 +126,37 @@ impl OpenUpload {
         self.extensions.get(UPLOAD_KEY).ok().flatten()
     }
 
-    /// Sets the key of a new upload, or a new envelope for the same data key.
+    /// Sets the key of an upload that has no parts, or a new envelope for the same data key.
     pub fn set_key(&mut self, key: &StoredKey) {
         self.extensions.set(UPLOAD_KEY, Some(key));
+    }
+
+    /// Whether its first part may still replace its key.
+    #[must_use]
+    pub fn is_key_undecided(&self) -> bool {
+        self.extensions.get(KEY_ORIGIN) == Ok(Some(KeyOrigin::Undecided))
+    }
+
+    /// `None` keeps the key that it was opened with. Anything else needs feature level 4.
+    pub fn set_key_origin(&mut self, origin: Option<KeyOrigin>) {
+        self.extensions.set(KEY_ORIGIN, origin.as_ref());
+    }
+
+    /// Records in a part that it is sealed under this upload's key.
+    pub fn mark_part(&self, part: &mut PartHead) {
+        let mark = self.key_mark().map(<[u8]>::to_vec);
+        part.extensions.set_bytes(ExtensionTag::KEY_ORIGIN, mark);
+    }
+
+    /// Whether [`Self::key`] opens a part. It does not if the upload was read before its key was decided, or if a recovery has lost
+    /// the decision.
+    #[must_use]
+    pub fn has_key_of(&self, part: &PartHead) -> bool {
+        part.extensions.bytes(ExtensionTag::KEY_ORIGIN) == self.key_mark()
+    }
+
+    fn key_mark(&self) -> Option<&[u8]> {
+        let origin = self.extensions.bytes(ExtensionTag::KEY_ORIGIN);
+        origin.filter(|_| !self.is_key_undecided())
     }
 }

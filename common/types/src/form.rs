@@ -121,6 +121,8 @@ extension_tags! {
     BUCKET_ENCRYPTION = 3 / 71;
     /// The key that seals the parts of an upload.
     UPLOAD_KEY = 3 / 80;
+    /// Where the key of an upload or of its part comes from.
+    KEY_ORIGIN = 4 / 80;
     /// The secret of a catalog record, sealed under the master key.
     SEALED_SECRET = 3 / 90;
     /// The name of a destination, and the accounts that it is offered to.

@@ -43,6 +43,7 @@ pub fn of_upload(extensions: &Extensions) -> Extensions {
     let mut inherited = Extensions::from(required.cloned().collect::<Vec<_>>());
     // An object's key is in its body's place. A second copy would outlive a rewrap.
     inherited.set_bytes(ExtensionTag::UPLOAD_KEY, None);
+    inherited.set_bytes(ExtensionTag::KEY_ORIGIN, None);
     inherited
 }
 

@@ -17,6 +17,7 @@ pub mod locks;
 pub mod manifest;
 pub mod merge;
 mod overrides;
+pub mod part_digests;
 #[cfg(test)]
 mod pin_tests;
 pub mod rewrites;

@@ -5,7 +5,7 @@
 //! raises the version byte (see [`crate::form`]).
 
 use crate::access_list::access_list;
-use crate::data_key::UPLOAD_KEY;
+use crate::data_key::{KEY_ORIGIN, UPLOAD_KEY};
 use crate::extensions::Extension;
 pub use crate::extensions::Extensions;
 use crate::form::{ExtensionTag, check_forms, check_version, version_of};
@@ -305,6 +305,7 @@ impl HasExtensions for KeyState {
         }
         for upload in &self.uploads {
             upload.extensions.get(UPLOAD_KEY)?;
+            upload.extensions.get(KEY_ORIGIN)?;
         }
         for extensions in self.extensions() {
             access_list(extensions)?;

@@ -1,12 +1,11 @@
 //! The body pipeline. Every body is written by `write_body` and read by [`ObjectHandle::read`].
 
-use crate::{KeyUse, ObjectHandle, ObjectVersion, SourceObject};
+use crate::{KeyUse, ObjectHandle, ObjectVersion};
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, BodyStream, BodyWriter, ReadError, Reservation};
-use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_s3::stored_checksums;
@@ -15,6 +14,7 @@ use ringfort_types::labels;
 use ringfort_types::manifest::{
     BodyList, BodyOwner, ChunkOwner, Extensions, ObjectHead, StoredChecksum,
 };
+use ringfort_wire::blocking::spawn_blocking;
 use std::ops::Range;
 
 /// Bodies up to this size are hashed by the task that reads them; longer ones on other threads, if memory allows.
@@ -166,25 +166,6 @@ impl ObjectHandle<'_> {
         })
     }
 
-    /// Stores a range of another object. Keys never share chunks (DESIGN 4.13), so deleting one never has to check another.
-    pub(crate) async fn copy_body(
-        &self,
-        body_options: BodyOptions<'_>,
-        source: &SourceObject,
-        range: Range<u64>,
-        checksum: ChecksumAlgorithm,
-    ) -> Result<WrittenBody, OperationError> {
-        self.check_restored(&source.version.head).await?;
-        self.actor.on_accepted();
-        let transfer = async {
-            let decoder = Box::new(PayloadReader::plain(range.end - range.start, checksum));
-            let from = self.objects.object(self.actor, &source.bucket, &source.key);
-            let mut bytes = StreamSource(from.read(&source.version, range).await?);
-            self.write_body(body_options, &mut bytes, decoder).await
-        };
-        self.actor.run_transfer(Box::pin(transfer)).await
-    }
-
     pub(crate) fn chunk_owner(&self, owner: BodyOwner) -> Result<ChunkOwner, OperationError> {
         Ok(self
             .coordinator()
@@ -222,7 +203,7 @@ async fn transfer_pipelined(
     let mut raw = writer.await_input(next_piece(source)).await??;
     let mut decoded = Vec::new();
     while !raw.is_empty() {
-        let hashing = ringfort_wire::blocking::spawn_blocking(move || {
+        let hashing = spawn_blocking(move || {
             let mut decoded = Vec::with_capacity(raw.len());
             let pushed = raw
                 .into_iter()
@@ -254,4 +235,30 @@ async fn next_piece(source: &mut impl BodySource) -> Result<Vec<Bytes>, Operatio
         piece.push(bytes);
     }
     Ok(piece)
+}
+
+/// Hashes the next `left` bytes. `rest` is what has been read beyond them.
+pub(crate) async fn hash_body(
+    body: &mut BodyStream,
+    rest: &mut Bytes,
+    (mut left, mut decoder): (u64, Box<PayloadReader>),
+) -> Result<BodyDigests, OperationError> {
+    while left > 0 {
+        let (mut pieces, mut length) = (Vec::new(), 0);
+        while left > 0 && length < PIECE_BYTES {
+            if rest.is_empty() {
+                *rest = body.try_next().await?.ok_or(ErrorCode::IncompleteBody)?;
+            }
+            let piece = rest.split_to(rest.len().min(left.try_into().unwrap_or(usize::MAX)));
+            (left, length) = (left - piece.len() as u64, length + piece.len());
+            pieces.push(piece);
+        }
+        let hashing = spawn_blocking(move || {
+            let mut pieces = pieces.into_iter();
+            let pushed = pieces.try_for_each(|bytes| decoder.push(bytes, &mut Vec::new()));
+            pushed.map(|()| decoder)
+        });
+        decoder = hashing.await.map_err(|_| ErrorCode::InternalError)??;
+    }
+    Ok(decoder.finish()?)
 }

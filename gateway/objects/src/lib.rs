@@ -10,6 +10,7 @@ mod actor;
 mod body;
 mod cleanup;
 mod commit;
+mod copy;
 pub mod damage;
 mod delete;
 mod encryption;

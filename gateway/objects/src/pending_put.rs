@@ -7,6 +7,7 @@ use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_s3::encryption::EncryptionRequest;
 use ringfort_s3::payload::BodyDigests;
+use ringfort_types::data_key::StoredKey;
 use ringfort_types::manifest::BodyPlace;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::seal::seal_inline;
@@ -16,6 +17,8 @@ pub struct PendingPut {
     pub(crate) object: NewObject,
     pub(crate) request: EncryptionRequest,
     pub(crate) cipher: BodyCipher,
+    /// Whether it has the data key of the object that it is a copy of.
+    pub(crate) is_key_shared: bool,
     pub(crate) digests: BodyDigests,
     /// The plaintext of an inline body.
     pub(crate) inline: Bytes,
@@ -38,6 +41,11 @@ impl PendingPut {
         self.cipher = handle
             .new_cipher(&self.request, self.cipher.data_key().cloned())
             .await?;
+        let is_alike = |before: &StoredKey| self.cipher.protects_like(before);
+        if self.is_key_shared && !head.body.key().is_some_and(is_alike) {
+            // The copy has to start over, with a data key of its own.
+            return Err(OperationError::BucketChanged);
+        }
         let key = self.cipher.key.as_ref();
         let wrapped = key.filter(|key| key.stored().envelope().is_some());
         if head.body.is_inline() {

@@ -12,7 +12,7 @@ use crate::{
 use bytes::Bytes;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{OperationContext, StoredBody};
+use ringfort_coordinator::{MoveReason, OperationContext, StoredBody};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
@@ -79,7 +79,8 @@ impl ObjectHandle<'_> {
             key: cipher.key.clone(),
         };
         let written = self.write_body(body_options, source, decoder).await?;
-        self.commit_object(id, options, cipher, written, None).await
+        self.commit_object(id, options, (cipher, false), written, None)
+            .await
     }
 
     /// Stores a copy of `source` and makes it the current version. Without `checksum`, it keeps the source's algorithm.
@@ -92,7 +93,7 @@ impl ObjectHandle<'_> {
     ) -> Result<PutResult, OperationError> {
         let head = &source.version.head;
         check_copy_size(head.size)?;
-        let cipher = self.new_cipher(&options.encryption, None).await?;
+        let mut cipher = self.new_cipher(&options.encryption, None).await?;
         // An opaque ETag differs with each try, so a retry is recognised by its source instead.
         let content = cipher
             .hides_digests
@@ -109,6 +110,14 @@ impl ObjectHandle<'_> {
             .first()
             .map(|it| stored_checksums::to_algorithm(it.algorithm));
         let checksum = checksum.or(of_source).unwrap_or(ChecksumAlgorithm::DEFAULT);
+        let mut links = self.link_source(source, &options.labels).await?;
+        if links.is_ok() {
+            match self.shared_cipher(&options.encryption, source).await? {
+                Some(shared) => cipher = shared,
+                None => links = Err(MoveReason::Encryption),
+            }
+        }
+        let is_key_shared = links.is_ok();
         let id = self.coordinator().operation(None).id;
         let body_options = BodyOptions {
             owner: BodyOwner::Operation(id),
@@ -116,9 +125,9 @@ impl ObjectHandle<'_> {
             key: cipher.key.clone(),
         };
         let written = self
-            .copy_body(body_options, source, 0..head.size, checksum)
+            .copy_body(body_options, (source, links), 0..head.size, checksum)
             .await?;
-        self.commit_object(id, options, cipher, written, content)
+        self.commit_object(id, options, (cipher, is_key_shared), written, content)
             .await
     }
 
@@ -197,7 +206,7 @@ impl ObjectHandle<'_> {
         &self,
         id: OperationId,
         options: PutOptions,
-        cipher: BodyCipher,
+        (cipher, is_key_shared): (BodyCipher, bool),
         written: WrittenBody,
         content: Option<String>,
     ) -> Result<PutResult, OperationError> {
@@ -227,6 +236,7 @@ impl ObjectHandle<'_> {
             object: NewObject { head, inline },
             request: options.encryption,
             cipher,
+            is_key_shared,
             digests,
             inline: match body.stored() {
                 StoredBody::Inline(plain) => plain.clone(),

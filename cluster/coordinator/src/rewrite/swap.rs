@@ -4,8 +4,16 @@ use crate::{Missing, VersionEdit};
 use bytes::Bytes;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::manifest::{BodyOwner, ObjectHead};
+use ringfort_types::part_digests::PART_DIGESTS_TAG;
 use ringfort_types::rewrites::{RetiredBody, Rewrites};
 use std::collections::HashSet;
+
+/// The extensions that change with a version's storage.
+const STORAGE_TAGS: [ExtensionTag; 3] = [
+    ExtensionTag::KMS_LABEL,
+    ExtensionTag::STORAGE_CLASS,
+    PART_DIGESTS_TAG,
+];
 
 /// Another way to store a version. It either keeps the owner and all stored bytes, or has a new owner and none of the old chunks.
 #[derive(Debug)]
@@ -133,7 +141,7 @@ impl BodySwap<'_> {
             checksums: self.new.checksums.clone(),
             ..*current
         };
-        for tag in [ExtensionTag::KMS_LABEL, ExtensionTag::STORAGE_CLASS] {
+        for tag in STORAGE_TAGS {
             let label = self.new.extensions.bytes(tag);
             head.extensions.set_bytes(tag, label.map(<[u8]>::to_vec));
         }

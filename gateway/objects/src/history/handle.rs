@@ -25,7 +25,7 @@ use ringfort_wire::task::boxed;
 
 /// A body up to this size is read before any of it is stored, so a slow source cannot make its chunks orphans. A larger one,
 /// or one that finds no memory, belongs to a hidden upload, which costs a second proposal.
-const BUFFERED_BYTES_MAX: usize = 1 << 20;
+pub(crate) const BUFFERED_BYTES_MAX: usize = 1 << 20;
 
 /// The end of the year 9999. HTTP has no later dates.
 const MODIFIED_MS_MAX: u64 = 253_402_300_799_999;

@@ -23,6 +23,7 @@ mod verification;
 
 pub use cursor::{CopyCursor, CopyTop, DoubtfulWrite};
 pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion, Insertion, Merge};
+pub(crate) use handle::BUFFERED_BYTES_MAX;
 pub use handle::HistoryHandle;
 pub use list::{HistoryEntry, HistoryPage, KeyHistory};
 pub use order::{Clocks, Dated};

@@ -4,19 +4,18 @@
 
 use super::pieces::{PieceStatus, PieceUpload};
 use super::{AppendError, ForeignObject};
-use crate::body::plain_checksums;
+use crate::body::{hash_body, plain_checksums};
 use crate::{ObjectHandle, System};
 use bytes::Bytes;
+use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, Shared};
-use futures_util::{FutureExt as _, TryStreamExt as _};
 use parking_lot::Mutex;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{BodyStream, ReadError};
+use ringfort_coordinator::ReadError;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{BodyList, BodyOwner, BodyPlace, ChunkRef, PartSummary};
-use ringfort_wire::blocking::spawn_blocking;
 use ringfort_wire::task::{boxed, spawn_boxed};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -24,8 +23,6 @@ use tokio::time::timeout;
 
 /// How long a request waits; far less than its sender does.
 const WAIT_MAX: Duration = Duration::from_secs(10);
-/// How much another thread hashes in one call.
-const HASHED_BYTES: usize = 1 << 20;
 
 type Outcome = Shared<BoxFuture<'static, Result<(), OperationError>>>;
 
@@ -116,7 +113,7 @@ impl ObjectHandle<'_> {
         let (mut digests, mut rest) = (Vec::new(), Bytes::new());
         for size in sizes {
             let decoder = Box::new(PayloadReader::plain(size, object.algorithm()));
-            digests.push(hash_part(&mut body, &mut rest, (size, decoder)).await?);
+            digests.push(hash_body(&mut body, &mut rest, (size, decoder)).await?);
         }
         object.verify::<OperationError>(&digests)?;
         let is_wrong = |(part, digests): (&PartSummary, &BodyDigests)| {
@@ -138,30 +135,4 @@ fn is_final(error: &OperationError) -> bool {
         OperationError::Read(error) => matches!(error, ReadError::Corrupt(_)),
         _ => false,
     }
-}
-
-/// Hashes the next `left` bytes. `rest` is what has been read beyond the last part.
-async fn hash_part(
-    body: &mut BodyStream,
-    rest: &mut Bytes,
-    (mut left, mut decoder): (u64, Box<PayloadReader>),
-) -> Result<BodyDigests, OperationError> {
-    while left > 0 {
-        let (mut pieces, mut length) = (Vec::new(), 0);
-        while left > 0 && length < HASHED_BYTES {
-            if rest.is_empty() {
-                *rest = body.try_next().await?.ok_or(ErrorCode::IncompleteBody)?;
-            }
-            let piece = rest.split_to(rest.len().min(left.try_into().unwrap_or(usize::MAX)));
-            (left, length) = (left - piece.len() as u64, length + piece.len());
-            pieces.push(piece);
-        }
-        let hashing = spawn_blocking(move || {
-            let mut pieces = pieces.into_iter();
-            let pushed = pieces.try_for_each(|bytes| decoder.push(bytes, &mut Vec::new()));
-            pushed.map(|()| decoder)
-        });
-        decoder = hashing.await.map_err(|_| ErrorCode::InternalError)??;
-    }
-    Ok(decoder.finish()?)
 }

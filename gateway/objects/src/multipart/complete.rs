@@ -14,7 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::Proposed;
+use ringfort_coordinator::{ListedPart, Proposed};
 use ringfort_kms::KmsError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::condition::WriteCondition;
@@ -24,6 +24,7 @@ use ringfort_s3::xml::read_complete::CompletePart;
 use ringfort_types::id::{ChunkId, UploadId};
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyOwner, BodyPlace, KeyState, ObjectHead, OpenUpload, UploadEnd};
+use ringfort_types::part_digests::PartDigests;
 use ringfort_wire::task::boxed;
 use std::borrow::Cow;
 use std::collections::HashSet;
@@ -68,6 +69,8 @@ impl ObjectHandle<'_> {
             .upload_cipher(upload, &options.encryption, KeyUse::Checksums)
             .await?;
         let (mut listed, mut stored) = (Cow::from(&options.parts), self.all_parts(id).await?);
+        stored.retain(|it| upload.has_key_of(&it.part));
+        let digests = part_digests(&options.parts, &stored);
         for it in &mut stored {
             cipher.open_checksums(&mut it.part.checksums)?;
         }
@@ -110,7 +113,9 @@ impl ObjectHandle<'_> {
         for checksums in of_parts.chain([&mut assembled.checksums]) {
             cipher.seal_checksums(checksums, self.coordinator().environment());
         }
-        let mut result = self.commit_completion(upload, assembled, options).await?;
+        let mut result = self
+            .commit_completion(upload, assembled, digests, options)
+            .await?;
         result.receipt.checksums = checksums;
         Ok(result)
     }
@@ -119,6 +124,7 @@ impl ObjectHandle<'_> {
         &self,
         upload: &OpenUpload,
         assembled: AssembledObject,
+        digests: Option<Vec<PartDigests>>,
         options: &CompleteOptions,
     ) -> Result<PutResult, OperationError> {
         let chunks = assembled.list.chunks.iter().map(|chunk| chunk.id).collect();
@@ -127,13 +133,14 @@ impl ObjectHandle<'_> {
             .coordinator()
             .body_place(&owner, assembled.list, upload.key())
             .await?;
-        let head = ObjectHead {
+        let mut head = ObjectHead {
             size: assembled.size,
             etag: assembled.etag,
             checksums: assembled.checksums,
             part_count: assembled.part_count,
             ..inherited_head(upload, list.place().clone())
         };
+        head.set_part_digests(digests);
         let completion = Completion {
             upload: upload.id,
             parts_digest: parts_digest_of(&options.parts),
@@ -204,6 +211,15 @@ pub(crate) fn inherited_head(upload: &OpenUpload, body: BodyPlace) -> ObjectHead
         body,
         extensions: labels::of_upload(&upload.extensions),
     }
+}
+
+/// The digests of the listed parts, if each has kept them. `stored` is in ascending order.
+fn part_digests(asked: &[CompletePart], stored: &[ListedPart]) -> Option<Vec<PartDigests>> {
+    let digests = asked.iter().map(|part| {
+        let at = stored.binary_search_by_key(&part.number, |it| it.number);
+        stored.get(at.ok()?)?.part.digests()
+    });
+    digests.collect()
 }
 
 /// The same list again is the same request.

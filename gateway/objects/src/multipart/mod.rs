@@ -3,6 +3,7 @@
 pub(crate) mod assemble;
 pub(crate) mod complete;
 mod expected;
+mod key;
 pub(crate) mod part;
 pub(crate) mod state;
 mod upload;

@@ -1,6 +1,6 @@
 //! Stores and finds the parts of an upload.
 //!
-//! Order: a linearizable read shows the upload open, then chunks, then the part's own register. The chunks of a part, and of any
+//! Order: a linearizable read shows the upload open and its key decided, then chunks, then the part's own register. The chunks of a part, and of any
 //! part that it replaces, stay until the upload has ended.
 
 use crate::body::{BodyOptions, plain_checksums};
@@ -14,7 +14,7 @@ use crate::{
 };
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Change, InlineBody, ListedPart, Proposed, UploadRef};
+use ringfort_coordinator::{Change, InlineBody, ListedPart, MoveReason, Proposed, UploadRef};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::encryption::EncryptionRequest;
@@ -24,6 +24,7 @@ use ringfort_s3::names::VersionId;
 use ringfort_s3::not_found::no_such_upload;
 use ringfort_s3::payload::PayloadReader;
 use ringfort_s3::stored_checksums;
+use ringfort_types::data_key::{BodyKey, StoredKey};
 use ringfort_types::id::{RowKey, UploadId};
 use ringfort_types::manifest::{
     BodyList, BodyOwner, BodyPlace, Extensions, ObjectHead, OpenUpload, PartHead, PartState,
@@ -95,13 +96,19 @@ impl ObjectHandle<'_> {
         number: u16,
         encryption: &EncryptionRequest,
         source: &mut impl BodySource,
-        decoder: Box<PayloadReader>,
+        mut decoder: Box<PayloadReader>,
     ) -> Result<PartHead, OperationError> {
         check_put_size(decoder.length())?;
-        let cipher = self.upload_cipher(upload, encryption, KeyUse::Body).await?;
-        let body_options = self.part_options(upload, &cipher, decoder.length()).await?;
+        let cipher = self
+            .admit_part(upload, encryption, decoder.length())
+            .await?;
+        let (upload, cipher) = self.decided(upload, cipher, None).await?;
+        if self.keeps_digests(&cipher) {
+            decoder.compute_crc64();
+        }
+        let body_options = part_options(&upload, &cipher);
         let written = self.write_body(body_options, source, decoder).await?;
-        self.commit_part(upload, number, &cipher, written).await
+        self.commit_part(&upload, number, &cipher, written).await
     }
 
     /// Stores a range of another object as a part.
@@ -114,15 +121,25 @@ impl ObjectHandle<'_> {
         source: &SourceObject,
         range: Range<u64>,
     ) -> Result<PartHead, OperationError> {
-        check_copy_size(range.end - range.start)?;
-        let cipher = self.upload_cipher(upload, encryption, KeyUse::Body).await?;
-        let body_options = self
-            .part_options(upload, &cipher, range.end - range.start)
-            .await?;
+        let size = range.end - range.start;
+        check_copy_size(size)?;
+        let cipher = self.admit_part(upload, encryption, size).await?;
+        let mut links = self.link_source(source, &upload.extensions).await?;
+        let key = source.body_key().map(BodyKey::stored);
+        let is_alike = key.is_some_and(|key| cipher.protects_like(key));
+        if links.is_ok() && (cipher.hides_digests || !is_alike) {
+            links = Err(MoveReason::Encryption);
+        }
+        let offered = key.filter(|_| links.is_ok());
+        let (upload, cipher) = self.decided(upload, cipher, offered).await?;
+        if links.is_ok() && cipher.data_key() != source.body_key().map(BodyKey::data_key) {
+            links = Err(MoveReason::UploadKey);
+        }
+        let (body_options, algorithm) = (part_options(&upload, &cipher), part_algorithm(&upload));
         let written = self
-            .copy_body(body_options, source, range, part_algorithm(upload))
+            .copy_body(body_options, (source, links), range, algorithm)
             .await?;
-        self.commit_part(upload, number, &cipher, written).await
+        self.commit_part(&upload, number, &cipher, written).await
     }
 
     /// At most `limit` parts with a number above `after`, and whether more follow.
@@ -193,7 +210,8 @@ impl ObjectHandle<'_> {
         let read = self
             .coordinator()
             .read::<PartState>(self.bucket.reference, &row, false);
-        let Some(part) = read.await?.state.and_then(|state| state.part) else {
+        let part = read.await?.state.and_then(|state| state.part);
+        let Some(part) = part.filter(|it| upload.has_key_of(it)) else {
             return Ok(None);
         };
         let body = BodyPlace::chunks(
@@ -219,19 +237,39 @@ impl ObjectHandle<'_> {
         }))
     }
 
-    async fn part_options<'a>(
+    /// Checks a part's encryption and the quota, before anything is written. Returns the upload's cipher.
+    async fn admit_part(
         &self,
-        upload: &'a OpenUpload,
-        cipher: &BodyCipher,
+        upload: &OpenUpload,
+        encryption: &EncryptionRequest,
         size: u64,
-    ) -> Result<BodyOptions<'a>, OperationError> {
+    ) -> Result<BodyCipher, OperationError> {
+        let cipher = self.upload_cipher(upload, encryption, KeyUse::Body).await?;
         let usage = UsageDelta::of_bytes(size);
         self.precheck_quota(usage, async { Some(usage) }).await?;
-        Ok(BodyOptions {
-            owner: BodyOwner::Upload(upload.id),
-            labels: &upload.extensions,
-            key: cipher.key.clone(),
-        })
+        Ok(cipher)
+    }
+
+    /// The upload and its cipher once its key is decided. `offered` is the key of a source that the part could link to.
+    #[boxed]
+    async fn decided(
+        &self,
+        upload: &OpenUpload,
+        cipher: BodyCipher,
+        offered: Option<&StoredKey>,
+    ) -> Result<(OpenUpload, BodyCipher), OperationError> {
+        if !upload.is_key_undecided() {
+            return Ok((upload.clone(), cipher));
+        }
+        let upload = self.decide_upload_key(upload.id, offered).await?;
+        let key = upload.key();
+        let cipher = self.open_cipher(key.as_ref(), None, KeyUse::Body).await?;
+        Ok((upload, cipher))
+    }
+
+    /// Whether a part keeps what a later copy of it answers with.
+    fn keeps_digests(&self, cipher: &BodyCipher) -> bool {
+        self.coordinator().may_link() && !cipher.hides_digests
     }
 
     async fn commit_part(
@@ -251,6 +289,8 @@ impl ObjectHandle<'_> {
             extensions: Extensions::new(),
         };
         cipher.seal_checksums(&mut part.checksums, self.coordinator().environment());
+        part.set_crc64(digests.crc64.filter(|_| self.keeps_digests(cipher)));
+        upload.mark_part(&mut part);
         let mut mutation = PartMutation {
             upload: upload.id,
             number,
@@ -285,6 +325,14 @@ impl ObjectHandle<'_> {
             ) => Err(no_such_upload(&upload.id.to_string()).into()),
             Err(failure) => Err(failure),
         }
+    }
+}
+
+fn part_options<'a>(upload: &'a OpenUpload, cipher: &BodyCipher) -> BodyOptions<'a> {
+    BodyOptions {
+        owner: BodyOwner::Upload(upload.id),
+        labels: &upload.extensions,
+        key: cipher.key.clone(),
     }
 }
 

@@ -10,6 +10,7 @@ use ringfort_s3::error::ErrorCode;
 use ringfort_s3::headers::ObjectHeaders;
 use ringfort_s3::not_found::no_such_upload;
 use ringfort_s3::stored_checksums;
+use ringfort_types::data_key::KeyOrigin;
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::{Extensions, OpenUpload};
 use ringfort_wire::task::boxed;
@@ -67,6 +68,10 @@ impl ObjectHandle<'_> {
         cipher.set_label(&mut upload.extensions);
         if let Some(key) = &cipher.key {
             upload.set_key(key.stored());
+            // Complete may lack the key of SSE-C, and sealed checksums would mix two keys.
+            if self.coordinator().may_link() && !cipher.hides_digests {
+                upload.set_key_origin(Some(KeyOrigin::Undecided));
+            }
         }
         let state = match self
             .commit_unconditional(invocation, KeyMutation::OpenUpload(&upload))

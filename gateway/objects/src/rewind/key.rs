@@ -5,7 +5,6 @@ use crate::hidden_upload::end_hidden_upload;
 use crate::history::{HistoryEntry, ReplicationState};
 use crate::quota::UsageDelta;
 use crate::{Mutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, Round};
-use futures_util::FutureExt as _;
 use ringfort_admin_api::bucket_restore::{BucketRestoreRequest, KeyChange};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, Proposed};
@@ -15,7 +14,7 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::locks::set_lock;
-use ringfort_types::manifest::{BodyOwner, KeyState, ObjectHead};
+use ringfort_types::manifest::{KeyState, ObjectHead};
 
 /// The version that a client wrote, and of which this one is a copy. Equal ETags would not show equal metadata or encryption.
 const REWOUND_FROM: Extension<Ballot> = Extension::new(ExtensionTag::optional(130));
@@ -113,26 +112,7 @@ impl ObjectHandle<'_> {
         source: ObjectVersion,
     ) -> Result<(NewObject, PendingChunks), OperationError> {
         let origin = origin(&source.head);
-        let has_no_chunks = source.head.body.named_chunks().len() == 0;
-        let (mut object, chunks) = if has_no_chunks && source.head.tiered().is_none() {
-            let owner = BodyOwner::Operation(self.coordinator().operation(None).id);
-            let head = ObjectHead {
-                owner,
-                ..*source.head
-            };
-            (
-                NewObject {
-                    head,
-                    inline: source.inline,
-                },
-                PendingChunks::default(),
-            )
-        } else {
-            let owner = self.open_hidden_upload(&source.version).await?;
-            let copying = self.stage_copy(source, owner).boxed();
-            self.while_open(owner, copying).await?.into_new_object()
-        };
-        object.head.set_tier_restore(None);
+        let (mut object, chunks) = self.duplicate_version(*self, source).await?;
         object.head.extensions.set(REWOUND_FROM, Some(&origin));
         set_lock(&mut object.head.extensions, &Lock::default());
         ReplicationState::default().store(&mut object.head.extensions);

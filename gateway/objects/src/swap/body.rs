@@ -40,6 +40,33 @@ pub struct StagedBody {
 }
 
 impl StagedBody {
+    /// The stored bytes of `old`, in new chunks of `owner`.
+    pub(crate) fn of_ciphertext(
+        old: Box<ObjectHead>,
+        owner: BodyOwner,
+        body: Body,
+        placed: PlacedBody,
+    ) -> Self {
+        let mut new = ObjectHead {
+            owner,
+            body: placed.place().clone(),
+            ..(*old).clone()
+        };
+        // The copy is in the cluster, and names in a tier are never shared.
+        if new.tiered().is_some() {
+            new.set_tiered(None);
+        }
+        Self {
+            new,
+            old,
+            inline: Bytes::new(),
+            digest: None,
+            class_change: None,
+            body,
+            placed,
+        }
+    }
+
     /// Uses it for a new version instead of a swap.
     pub(crate) fn into_new_object(self) -> (NewObject, PendingChunks) {
         let object = NewObject {
@@ -85,7 +112,7 @@ impl ObjectHandle<'_> {
         };
         self.while_open(
             owner,
-            self.seal_again(version, (&from, &to), owner, stays_inline)
+            self.seal_again((*self, version), (&from, &to), owner, stays_inline)
                 .boxed(),
         )
         .await
@@ -163,9 +190,10 @@ impl ObjectHandle<'_> {
         Ok(Ok(RewriteOutcome::Rewritten))
     }
 
+    /// `source` is the key that the version belongs to.
     pub(super) async fn seal_again(
         &self,
-        version: ObjectVersion,
+        (source, version): (ObjectHandle<'_>, ObjectVersion),
         (from, to): (&BodyCipher, &BodyCipher),
         owner: BodyOwner,
         stays_inline: bool,
@@ -188,7 +216,7 @@ impl ObjectHandle<'_> {
         });
         new.set_tiered(None);
         new.set_tier_restore(restore);
-        let mut parts = self.body_list(&old).await?.parts;
+        let mut parts = source.body_list(&old).await?.parts;
         for checksums in parts
             .iter_mut()
             .map(|part| &mut part.checksums)
@@ -198,6 +226,9 @@ impl ObjectHandle<'_> {
             to.seal_checksums(checksums, coordinator.environment());
         }
         to.set_label(&mut new.extensions);
+        if to.hides_digests {
+            new.set_part_digests(None);
+        }
 
         let (inline_max, class) = if stays_inline {
             (coordinator.inline_max(), None)
@@ -209,7 +240,7 @@ impl ObjectHandle<'_> {
             .in_class(class);
         writer.expect(old.size);
         let mut plaintext =
-            self.plaintext(&old, version.inline, 0..old.size, from.data_key().cloned());
+            source.plaintext(&old, version.inline, 0..old.size, from.data_key().cloned());
         let mut hasher = blake3::Hasher::new();
         while let Some(bytes) = writer.await_input(plaintext.try_next()).await?? {
             hasher.update(&bytes);

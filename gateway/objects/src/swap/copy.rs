@@ -40,12 +40,14 @@ impl ObjectHandle<'_> {
             )
             .await?;
         let owner = opened.ok_or_else(backlogged)?;
-        self.while_open(owner, self.stage_copy(version, owner).boxed())
+        self.while_open(owner, self.stage_copy(*self, version, owner).boxed())
             .await
     }
 
+    /// Moves the bytes of a version of `from`.
     pub(crate) async fn stage_copy(
         &self,
+        from: ObjectHandle<'_>,
         version: ObjectVersion,
         owner: BodyOwner,
     ) -> Result<StagedBody, OperationError> {
@@ -53,47 +55,38 @@ impl ObjectHandle<'_> {
             let key = StoredKey::Bare(self.coordinator().new_data_key());
             let cipher = self.open_cipher(Some(&key), None, KeyUse::Body).await?;
             return self
-                .seal_again(version, (&BodyCipher::default(), &cipher), owner, false)
+                .seal_again(
+                    (from, version),
+                    (&BodyCipher::default(), &cipher),
+                    owner,
+                    false,
+                )
                 .await;
         }
         let mut copied = self
-            .copy_ciphertext(&version.head, &version.inline, owner)
+            .copy_ciphertext(from, &version.head, &version.inline, owner)
             .await;
         if matches!(copied, Err(OperationError::Read(_))) && version.head.has_restored_copy() {
             let mut in_tier = version.head.clone();
             in_tier.set_tier_restore(None);
-            copied = self.copy_ciphertext(&in_tier, &version.inline, owner).await;
+            copied = self
+                .copy_ciphertext(from, &in_tier, &version.inline, owner)
+                .await;
         }
         let (body, placed) = copied?;
-        let mut new = ObjectHead {
-            owner,
-            body: placed.place().clone(),
-            ..(*version.head).clone()
-        };
-        // The copy is in the cluster, and names in a tier are never shared.
-        if new.tiered().is_some() {
-            new.set_tiered(None);
-        }
-        Ok(StagedBody {
-            new,
-            old: version.head,
-            inline: Bytes::new(),
-            digest: None,
-            class_change: None,
-            body,
-            placed,
-        })
+        Ok(StagedBody::of_ciphertext(version.head, owner, body, placed))
     }
 
     /// Copies a sealed body that is not empty into chunks of `owner`.
     async fn copy_ciphertext(
         &self,
+        from: ObjectHandle<'_>,
         head: &ObjectHead,
         inline: &Bytes,
         owner: BodyOwner,
     ) -> Result<(Body, PlacedBody), OperationError> {
         let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
-        let BodyList { chunks, parts } = self.body_list(head).await?;
+        let BodyList { chunks, parts } = from.body_list(head).await?;
         let (chunks, stored) = match self.remote_body(head).await? {
             Some(remote) => {
                 let stored = remote.chunks(coordinator, 0..chunks.len());
@@ -103,7 +96,7 @@ impl ObjectHandle<'_> {
             None => (chunks.clone(), stored_chunks::whole(coordinator, chunks)),
         };
         let body = self
-            .copy_chunks(head, &chunks, self.watched(head, stored), owner.clone())
+            .store_sealed(head, &chunks, from.watched(head, stored), owner.clone())
             .await?;
         let list = BodyList {
             chunks: body.chunks().to_vec(),
@@ -116,7 +109,7 @@ impl ObjectHandle<'_> {
     }
 
     /// `stored` yields the bytes of each chunk in one piece.
-    async fn copy_chunks(
+    async fn store_sealed(
         &self,
         head: &ObjectHead,
         chunks: &[ChunkRef],

@@ -134,6 +134,11 @@ impl PayloadReader {
         self.length
     }
 
+    /// As [`BodyVerifier::compute_crc64`].
+    pub fn compute_crc64(&mut self) {
+        self.verifier.compute_crc64();
+    }
+
     /// What the headers say about checksums.
     #[must_use]
     pub const fn checksums(&self) -> &RequestChecksums {

@@ -29,6 +29,8 @@ pub struct BodyDigests {
     pub size: u64,
     /// The checksum that the client chose, else the default.
     pub checksum: Option<ChecksumValue>,
+    /// The CRC-64/NVME, if that is its checksum or was [asked for](BodyVerifier::compute_crc64).
+    pub crc64: Option<[u8; 8]>,
 }
 
 /// Consumes data and verifies it. Always computes the MD5, everything else only on request.
@@ -39,6 +41,7 @@ pub struct BodyVerifier {
     /// For the signed hash; also the checksum, where that is SHA-256.
     sha256: Option<Hasher>,
     checksum: Option<Hasher>,
+    crc64: Option<Hasher>,
 }
 
 impl BodyVerifier {
@@ -59,6 +62,15 @@ impl BodyVerifier {
             expectation,
             size: 0,
             md5: Md5::new(),
+            crc64: None,
+        }
+    }
+
+    /// Computes the CRC-64/NVME too, whatever the checksum is. Call it before the first data.
+    pub fn compute_crc64(&mut self) {
+        let algorithm = ChecksumAlgorithm::Crc64Nvme;
+        if self.checksum.as_ref().map(Hasher::algorithm) != Some(algorithm) {
+            self.crc64 = Some(Hasher::new(algorithm));
         }
     }
 
@@ -73,7 +85,8 @@ impl BodyVerifier {
             .filter(|size| *size <= self.expectation.length)
             .ok_or_else(|| S3Error::new(ErrorCode::IncompleteBody))?;
         self.md5.update(data);
-        for hasher in [&mut self.sha256, &mut self.checksum].into_iter().flatten() {
+        let hashers = [&mut self.sha256, &mut self.checksum, &mut self.crc64];
+        for hasher in hashers.into_iter().flatten() {
             hasher.update(data);
         }
         Ok(())
@@ -102,6 +115,7 @@ impl BodyVerifier {
             md5,
             sha256,
             checksum,
+            crc64,
         } = self;
         if size != expectation.length {
             return Err(S3Error::new(ErrorCode::IncompleteBody));
@@ -148,10 +162,15 @@ impl BodyVerifier {
                 ));
             }
         }
+        let crc64 = crc64.map(Hasher::finish);
+        let crc64 = (crc64.as_ref().or(checksum.as_ref()))
+            .filter(|it| it.algorithm() == ChecksumAlgorithm::Crc64Nvme)
+            .and_then(|it| it.as_bytes().try_into().ok());
         Ok(BodyDigests {
             md5,
             size,
             checksum,
+            crc64,
         })
     }
 }

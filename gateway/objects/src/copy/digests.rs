@@ -1,0 +1,77 @@
+//! Finds the digests of a copy in its source's manifest, so that the bytes need not be read. Pure.
+
+use crate::SourceObject;
+use crate::history::BUFFERED_BYTES_MAX;
+use ringfort_s3::checksum::{ChecksumAlgorithm, ChecksumValue};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::payload::BodyDigests;
+use ringfort_s3::stored_checksums::to_value;
+use ringfort_types::manifest::{BodyOwner, PartSummary, StoredChecksum};
+use std::ops::Range;
+
+/// `None` unless the range was uploaded in one request, and its MD5 and its checksum in `algorithm` were kept.
+pub(super) fn known_digests(
+    source: &SourceObject,
+    parts: &[PartSummary],
+    range: &Range<u64>,
+    algorithm: ChecksumAlgorithm,
+) -> Option<BodyDigests> {
+    let head = &source.version.head;
+    let (md5, checksums, crc64) = if head.part_count == 0 {
+        if *range != (0..head.size) || !is_etag_reusable(source) {
+            return None;
+        }
+        let crc64 = find(&head.checksums, ChecksumAlgorithm::Crc64Nvme);
+        let crc64 = crc64.and_then(|it| <[u8; 8]>::try_from(it.as_bytes()).ok());
+        (
+            ETag::from_text(&head.etag).to_md5()?,
+            &head.checksums,
+            crc64,
+        )
+    } else {
+        let position = position_of(parts, range)?;
+        let kept = head.part_digests(position)?;
+        (kept.md5, &parts.get(position)?.checksums, Some(kept.crc64))
+    };
+    let checksum = match algorithm {
+        ChecksumAlgorithm::Crc64Nvme => ChecksumValue::from_bytes(algorithm, crc64?),
+        _ => find(checksums, algorithm),
+    };
+    Some(BodyDigests {
+        md5,
+        size: range.end - range.start,
+        checksum: Some(checksum?),
+        crc64,
+    })
+}
+
+/// Whether the ETag of a source in one piece can stand for its MD5.
+///
+/// Imports, replicas and rewrites keep the ETag that a body had under another encryption. They write under a hidden upload, except
+/// for short foreign bodies. A rewrite never makes a key bare.
+fn is_etag_reusable(source: &SourceObject) -> bool {
+    let (head, is_native) = (&source.version.head, !source.bucket.has_foreign_versions());
+    // The copy's ETag is then a keyed hash, which may be made from anything that identifies the bytes.
+    source.version.cipher.hides_digests
+        || match head.owner {
+            BodyOwner::Operation(_) => is_native || head.size > BUFFERED_BYTES_MAX as u64,
+            BodyOwner::Upload(_) => is_native && head.body.envelope().is_none(),
+        }
+}
+
+fn find(checksums: &[StoredChecksum], algorithm: ChecksumAlgorithm) -> Option<ChecksumValue> {
+    let whole = checksums.iter().filter(|it| !it.is_composite);
+    whole
+        .filter_map(to_value)
+        .find(|it| it.algorithm() == algorithm)
+}
+
+/// The position of the part that is exactly this range.
+fn position_of(parts: &[PartSummary], range: &Range<u64>) -> Option<usize> {
+    let mut end = 0;
+    parts.iter().position(|part| {
+        let start = end;
+        end += part.size;
+        (start..end) == *range
+    })
+}

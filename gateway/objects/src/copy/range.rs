@@ -1,0 +1,268 @@
+//! Stores a range of another object, for CopyObject and UploadPartCopy.
+//!
+//! ```text
+//!   source   |   chunk   |   chunk   |   chunk   |   chunk   |
+//!   range          | cut |  linked   |  linked   | cut |
+//! ```
+//!
+//! The cut pieces are sealed anew. Unless the source has kept the range's digests, it is read for them meanwhile.
+
+use super::digests::known_digests;
+use super::{LinkSource, UNREADABLE, copy_failure, lack_of_chunks};
+use crate::body::{BodyOptions, hash_body};
+use crate::{ObjectHandle, SourceObject, StreamSource, WrittenBody};
+use bytes::Bytes;
+use futures_util::TryStreamExt as _;
+use futures_util::future::try_join4;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Body, CopyDestination, MoveReason, ReadError, metrics};
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::payload::{BodyDigests, PayloadReader};
+use ringfort_types::labels;
+use ringfort_types::manifest::{BodyList, BodyOwner, ChunkRef, Extensions};
+use ringfort_wire::task::boxed;
+use std::ops::Range;
+
+/// What to copy.
+struct SourceRange<'a> {
+    object: &'a SourceObject,
+    bytes: Range<u64>,
+    /// The checksum that the copy gets.
+    algorithm: ChecksumAlgorithm,
+}
+
+/// The chunks that lie wholly within a range, and the bytes that they hold.
+#[derive(Debug, PartialEq, Eq)]
+struct WholeChunks {
+    positions: Range<usize>,
+    bytes: Range<u64>,
+}
+
+impl ObjectHandle<'_> {
+    /// Whether a copy with these labels can link any of the source's chunks, if it gets their data key.
+    #[boxed]
+    pub(crate) async fn link_source(
+        &self,
+        source: &SourceObject,
+        labels: &Extensions,
+    ) -> Result<LinkSource, OperationError> {
+        let (coordinator, head) = (self.coordinator(), &source.version.head);
+        if !coordinator.may_link() {
+            return Ok(Err(MoveReason::Level));
+        }
+        if let Some(reason) = lack_of_chunks(head) {
+            return Ok(Err(reason));
+        }
+        let list = match coordinator.body_list(&head.body).await {
+            Ok(list) if head.body.plain_size(&list.chunks) == Some(head.size) => list,
+            Ok(_) | Err(ReadError::Corrupt(_)) => return Ok(Err(UNREADABLE)),
+            Err(error) => return Err(error.into()),
+        };
+        let (class, mut reason) = (labels::storage_class(labels), MoveReason::Small);
+        for chunk in &list.chunks {
+            match coordinator.check_link(chunk, class) {
+                Ok(()) => return Ok(Ok(list)),
+                Err(obstacle) => reason = obstacle,
+            }
+        }
+        Ok(Err(reason))
+    }
+
+    /// Stores a range of another object. If `links` has a list, the new body must have the source's data key.
+    pub(crate) async fn copy_body(
+        &self,
+        body_options: BodyOptions<'_>,
+        (source, links): (&SourceObject, LinkSource),
+        range: Range<u64>,
+        checksum: ChecksumAlgorithm,
+    ) -> Result<WrittenBody, OperationError> {
+        self.check_restored(&source.version.head).await?;
+        self.actor.on_accepted();
+        let range = SourceRange {
+            object: source,
+            bytes: range,
+            algorithm: checksum,
+        };
+        let transfer = async {
+            let linked = match &links {
+                Ok(list) => self.link_range(&body_options, &range, list).await?,
+                Err(reason) => Err(*reason),
+            };
+            match linked {
+                Ok(written) => Ok(written),
+                Err(reason) => self.move_range(body_options, &range, reason).await,
+            }
+        };
+        self.actor.run_transfer(Box::pin(transfer)).await
+    }
+
+    async fn move_range(
+        &self,
+        body_options: BodyOptions<'_>,
+        range: &SourceRange<'_>,
+        reason: MoveReason,
+    ) -> Result<WrittenBody, OperationError> {
+        let decoder = range.decoder(body_options.owner);
+        let mut bytes = self.read_source(range.object, range.bytes.clone()).await?;
+        let written = self.write_body(body_options, &mut bytes, decoder).await?;
+        metrics::copy_moved(reason, written.digests.size);
+        Ok(written)
+    }
+
+    /// The inner error says why all bytes have to move after all.
+    async fn link_range(
+        &self,
+        body_options: &BodyOptions<'_>,
+        range: &SourceRange<'_>,
+        list: &BodyList,
+    ) -> Result<Result<WrittenBody, MoveReason>, OperationError> {
+        let Some(whole) = WholeChunks::within(&list.chunks, &range.bytes) else {
+            return Ok(Err(MoveReason::Cut));
+        };
+        let to = CopyDestination {
+            owner: self.chunk_owner(body_options.owner)?,
+            class: labels::storage_class(body_options.labels).map(str::to_owned),
+            key: body_options.key.clone(),
+        };
+        let (source, chunks) = (range.object, &list.chunks[whole.positions]);
+        let linking = async {
+            let copied = self.coordinator().copy_chunks(chunks, &to).await;
+            copied.map_err(copy_failure)
+        };
+        let digests = async {
+            match known_digests(source, &list.parts, &range.bytes, range.algorithm) {
+                Some(digests) => Ok(digests),
+                None => {
+                    let decoder = range.decoder(body_options.owner);
+                    self.hash_source(source, range.bytes.clone(), decoder).await
+                }
+            }
+        };
+        let copied = try_join4(
+            self.seal_cut(source, range.bytes.start..whole.bytes.start, &to),
+            linking,
+            self.seal_cut(source, whole.bytes.end..range.bytes.end, &to),
+            digests,
+        );
+        match copied.await {
+            Ok((mut body, linked, tail, digests)) => {
+                body.append_chunks(linked);
+                body.append_chunks(tail);
+                Ok(Ok(WrittenBody { body, digests }))
+            }
+            Err(OperationError::Read(ReadError::Corrupt(_))) => Ok(Err(UNREADABLE)),
+            Err(error) => Err(error),
+        }
+    }
+
+    /// Stores the piece of a chunk that a range holds. It may be empty.
+    #[boxed]
+    async fn seal_cut(
+        &self,
+        source: &SourceObject,
+        piece: Range<u64>,
+        to: &CopyDestination,
+    ) -> Result<Body, OperationError> {
+        let mut writer = self
+            .coordinator()
+            .body_writer(to.owner.clone(), 0, to.key.clone())
+            .in_class(to.class.as_deref());
+        if !piece.is_empty() {
+            let length = piece.end - piece.start;
+            writer.expect(length);
+            let StreamSource(mut plaintext) = self.read_source(source, piece).await?;
+            while let Some(bytes) = writer.await_input(plaintext.try_next()).await?? {
+                writer.push(bytes).await?;
+            }
+            metrics::copy_moved(MoveReason::Cut, length);
+        }
+        Ok(writer.finish().await?)
+    }
+
+    #[boxed]
+    async fn hash_source(
+        &self,
+        source: &SourceObject,
+        range: Range<u64>,
+        decoder: Box<PayloadReader>,
+    ) -> Result<BodyDigests, OperationError> {
+        let size = range.end - range.start;
+        let StreamSource(mut plaintext) = self.read_source(source, range).await?;
+        let digests = hash_body(&mut plaintext, &mut Bytes::new(), (size, decoder)).await?;
+        metrics::copy_hashed(size);
+        Ok(digests)
+    }
+
+    #[boxed]
+    async fn read_source(
+        &self,
+        source: &SourceObject,
+        range: Range<u64>,
+    ) -> Result<StreamSource, OperationError> {
+        let from = self.objects.object(self.actor, &source.bucket, &source.key);
+        Ok(StreamSource(from.read(&source.version, range).await?))
+    }
+}
+
+impl SourceRange<'_> {
+    fn decoder(&self, owner: BodyOwner) -> Box<PayloadReader> {
+        let mut decoder = PayloadReader::plain(self.bytes.end - self.bytes.start, self.algorithm);
+        if let BodyOwner::Upload(_) = owner {
+            decoder.compute_crc64();
+        }
+        Box::new(decoder)
+    }
+}
+
+impl WholeChunks {
+    /// `None` if there are none. The chunks must be sealed.
+    fn within(chunks: &[ChunkRef], range: &Range<u64>) -> Option<Self> {
+        let (mut found, mut end) = (None::<Self>, 0);
+        for (position, chunk) in chunks.iter().enumerate() {
+            let start = end;
+            end += u64::from(chunk.seal()?.plain_len);
+            if end > range.end {
+                break;
+            }
+            if start >= range.start {
+                let whole = found.get_or_insert(Self {
+                    positions: position..position,
+                    bytes: start..start,
+                });
+                (whole.positions.end, whole.bytes.end) = (position + 1, end);
+            }
+        }
+        found
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ringfort_types::id::ChunkId;
+    use ringfort_types::sealed::{ChunkSeal, sealed_len};
+
+    #[test]
+    fn only_chunks_that_lie_within_a_range_are_whole() {
+        let chunks = [10, 10, 5].map(|plain_len| {
+            let seal = ChunkSeal {
+                salt: [0; 16],
+                mac: [0; 12],
+                plain_len,
+                mac_fragments: 0,
+            };
+            ChunkRef {
+                id: ChunkId::default(),
+                len: sealed_len(plain_len),
+                digest: seal.to_digest(),
+            }
+        });
+        let whole = |range| WholeChunks::within(&chunks, &range).map(|it| (it.positions, it.bytes));
+        assert_eq!(whole(0..25), Some((0..3, 0..25)));
+        assert_eq!(whole(10..20), Some((1..2, 10..20)));
+        assert_eq!(whole(1..24), Some((1..2, 10..20)));
+        assert_eq!(whole(11..25), Some((2..3, 20..25)));
+        assert_eq!(whole(1..19), None);
+        assert_eq!(whole(10..10), None);
+    }
+}

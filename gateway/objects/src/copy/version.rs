@@ -1,0 +1,96 @@
+//! Copies a version for a job, as it is stored: with its ETag, its parts, its labels and its encryption.
+
+use super::{UNREADABLE, copy_failure, lack_of_chunks};
+use crate::swap::StagedBody;
+use crate::{NewObject, ObjectHandle, ObjectVersion, PendingChunks};
+use futures_util::FutureExt as _;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Body, CopyDestination, PlacedBody, metrics};
+use ringfort_types::data_key::StoredKey;
+use ringfort_types::labels;
+use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
+use ringfort_wire::task::boxed;
+
+impl ObjectHandle<'_> {
+    /// Stores the body of a version of `from` for this key. The version must have been found with its body. SSE-C needs no key.
+    ///
+    /// Commit the result with [`Self::commit_owned`].
+    pub(crate) async fn duplicate_version(
+        &self,
+        from: ObjectHandle<'_>,
+        source: ObjectVersion,
+    ) -> Result<(NewObject, PendingChunks), OperationError> {
+        let is_elsewhere = from.bucket.reference.id != self.bucket.reference.id;
+        let key = match source.head.body.key().filter(|_| is_elsewhere) {
+            Some(key) => Some(self.wrap_anew(key).await?),
+            None => None,
+        };
+        let (reason, size) = (lack_of_chunks(&source.head), source.head.size);
+        let has_no_chunks = source.head.body.named_chunks().len() == 0;
+        let (mut object, chunks) = if has_no_chunks && source.head.tiered().is_none() {
+            let owner = BodyOwner::Operation(self.coordinator().operation(None).id);
+            let head = ObjectHead {
+                owner,
+                ..*source.head
+            };
+            let inline = source.inline;
+            (NewObject { head, inline }, PendingChunks::default())
+        } else {
+            let owner = self.open_hidden_upload(&source.version).await?;
+            let copying = match reason {
+                None => self.stage_links(from, source, owner).boxed(),
+                Some(_) => self.stage_copy(from, source, owner).boxed(),
+            };
+            self.while_open(owner, copying).await?.into_new_object()
+        };
+        if let Some(reason) = reason {
+            metrics::copy_moved(reason, size);
+        }
+        if let Some(StoredKey::Wrapped(envelope)) = key
+            && let Some(body) = object.head.body.rewrapped(envelope)
+        {
+            object.head.body = body;
+        }
+        object.head.set_tier_restore(None);
+        Ok((object, chunks))
+    }
+
+    /// For a body whose sealed chunks are in the cluster.
+    async fn stage_links(
+        &self,
+        from: ObjectHandle<'_>,
+        source: ObjectVersion,
+        owner: BodyOwner,
+    ) -> Result<StagedBody, OperationError> {
+        match self.link_body(&source.head, owner).await {
+            Ok((body, placed)) => Ok(StagedBody::of_ciphertext(source.head, owner, body, placed)),
+            Err(OperationError::Read(_)) => {
+                let staged = self.stage_copy(from, source, owner).await?;
+                metrics::copy_moved(UNREADABLE, staged.new.size);
+                Ok(staged)
+            }
+            Err(error) => Err(error),
+        }
+    }
+
+    #[boxed]
+    async fn link_body(
+        &self,
+        head: &ObjectHead,
+        owner: BodyOwner,
+    ) -> Result<(Body, PlacedBody), OperationError> {
+        let coordinator = self.coordinator();
+        let to = CopyDestination {
+            owner: self.chunk_owner(owner)?,
+            class: labels::storage_class(&head.extensions).map(str::to_owned),
+            key: None,
+        };
+        let BodyList { chunks, parts } = coordinator.body_list(&head.body).await?;
+        let copied = coordinator.copy_chunks(&chunks, &to).await;
+        let body = copied.map_err(copy_failure)?;
+        let chunks = body.chunks().to_vec();
+        let (list, key) = (BodyList { chunks, parts }, head.body.key().cloned());
+        let placed = coordinator.body_place(&to.owner, list, key).await?;
+        Ok((body, placed))
+    }
+}

@@ -1,0 +1,79 @@
+//! Lets the first part of an upload decide its data key.
+//!
+//! A body has one data key, and a link has its source's. So a first part that is a copy gives the upload its source's key. Any other
+//! keeps the one that the upload was opened with. No part is sealed before that is chosen.
+
+use crate::multipart::find_open;
+use crate::multipart::state::unchanged_body;
+use crate::{Mutation, ObjectHandle, PendingChunks, Round};
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{Change, Proposed};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::S3Error;
+use ringfort_s3::not_found::no_such_upload;
+use ringfort_types::data_key::{KeyOrigin, StoredKey};
+use ringfort_types::id::UploadId;
+use ringfort_types::manifest::{KeyState, OpenUpload};
+use ringfort_wire::task::boxed;
+
+/// Decides an upload's key, unless another part has.
+struct DecideKey {
+    upload: UploadId,
+    /// `None` keeps the upload's own key.
+    adopted: Option<(StoredKey, KeyOrigin)>,
+}
+
+impl Mutation for DecideKey {
+    type State = KeyState;
+
+    fn needs_quota(&self) -> bool {
+        false
+    }
+
+    fn apply<R>(
+        &self,
+        round: &Round<'_, KeyState>,
+    ) -> Result<Option<Change<KeyState, R>>, S3Error> {
+        let mut state = round.seen.state.cloned().unwrap_or_default();
+        let open = state.uploads.iter_mut().find(|it| it.id == self.upload);
+        let Some(upload) = open.filter(|it| it.is_key_undecided()) else {
+            return Ok(None);
+        };
+        upload.set_key_origin(self.adopted.as_ref().map(|(_, origin)| *origin));
+        if let Some((key, _)) = &self.adopted {
+            upload.set_key(key);
+        }
+        Ok(Some(Change::Write {
+            body: unchanged_body(&state),
+            state,
+            answer: Vec::new(),
+        }))
+    }
+}
+
+impl ObjectHandle<'_> {
+    /// Proposes the key of a source, or else the upload's own. Returns the upload with the key that was chosen.
+    #[boxed]
+    pub(super) async fn decide_upload_key(
+        &self,
+        id: UploadId,
+        offered: Option<&StoredKey>,
+    ) -> Result<OpenUpload, OperationError> {
+        let mut mutation = DecideKey {
+            upload: id,
+            adopted: None,
+        };
+        if let Some(key) = offered {
+            let origin = KeyOrigin::Source(self.coordinator().environment().random_id());
+            mutation.adopted = Some((self.wrap_anew(key).await?, origin));
+        }
+        let (operation, chunks) = (self.coordinator().operation(None), PendingChunks::default());
+        let committed = self.commit(&operation, &WriteCondition::None, &mut mutation, chunks);
+        let state = match committed.await?.outcome {
+            Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. } => Some(state),
+            Proposed::Refused(state) => state,
+        };
+        let upload = find_open(state.as_ref(), id).cloned();
+        Ok(upload.ok_or_else(|| no_such_upload(&id.to_string()))?)
+    }
+}
