@@ -3,6 +3,7 @@
 mod account;
 pub(crate) mod admin_args;
 mod admin_token;
+mod audit;
 mod backup;
 mod bucket;
 mod bucket_restore;
@@ -160,6 +161,9 @@ pub(crate) enum Command {
     /// Manage the policies of users and groups; explain why a request is allowed or denied
     #[command(subcommand)]
     Policy(policy::PolicyCommand),
+    /// Show who has changed what
+    #[command(subcommand)]
+    Audit(audit::AuditCommand),
     /// Save a store's admin endpoint and token under a name, for --profile
     #[command(subcommand)]
     Profile(profile::ProfileCommand),
@@ -216,6 +220,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::User(command) => identity::run_user(command).await,
         Command::Group(command) => identity::run_group(command).await,
         Command::Policy(command) => policy::run(command).await,
+        Command::Audit(command) => audit::run(command).await,
         Command::Profile(command) => profile::run(command).await,
         Command::Version => {
             anstream::print!("{}", tree().render_version());

@@ -1,4 +1,4 @@
-"""Event notifications from `ringfort target add` to a webhook with TLS, a token and signatures."""
+"""Event notifications from `ringfort target create` to a webhook with TLS, a token and signatures."""
 
 import base64
 import hmac

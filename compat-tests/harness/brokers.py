@@ -34,7 +34,7 @@ def installed(pattern: str) -> Path:
 
 
 class Broker:
-    """`url` and `destination` are arguments of `ringfort target add`; `nowhere` names a destination that does not exist."""
+    """`url` and `destination` are arguments of `ringfort target create`; `nowhere` names a destination that does not exist."""
 
     url: str
     destination: list[str]

@@ -11,7 +11,7 @@ TIER_BUCKET = "cold"
 
 
 def tier_words(name: str, address: str, keys: Any, folder: Path, bucket: str = TIER_BUCKET) -> list[object]:
-    """The words of `ringfort tier add`."""
+    """The words of `ringfort tier create`."""
     secret = folder / f"{keys.access_key}.secret"
     secret.write_text(keys.secret_key)
     key = ["--remote-access-key", keys.access_key, "--remote-secret-key-file", secret]

@@ -127,7 +127,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: "The copy of a bucket is {{ $value | humanizeDuration }} behind"
-          description: "`ringfort replication status` names it. Check the remote, and its bandwidth limit."
+          description: "`ringfort replication show` names it. Check the remote, and its bandwidth limit."
 
       - alert: RingfortReplicationFails
         expr: max(ringfort_bucket_replication_stalled_links{job="ringfort"} + ringfort_bucket_replication_parked_keys{job="ringfort"}) > 0
@@ -135,7 +135,7 @@ groups:
         labels: {severity: warning}
         annotations:
           summary: The replication of a bucket or of some keys is failing or paused
-          description: "`ringfort replication status` says why."
+          description: "`ringfort replication show` says why."
 
       - alert: RingfortGarbageWaits
         expr: max(ringfort_gc_partitions_waiting{job="ringfort"}) > 0

@@ -193,7 +193,7 @@ impl Caller {
             return Ok(());
         }
         Err(ApiError::access_denied(format!(
-            "{} lacks the right {}: use the admin token, or an operator that has it (`ringfort operator add`)",
+            "{} lacks the right {}: use the admin token, or an operator that has it (`ringfort operator create`)",
             self.name(),
             right.action()
         )))

@@ -101,7 +101,7 @@ pub(crate) async fn cancel(
     DeleteRewrite { name }: DeleteRewrite,
 ) -> Result<RewriteList, ApiError> {
     if !state.catalog.cancel_rewrite(parse(&name)?.as_str()).await? {
-        let message = "the bucket has no rewrite: `ringfort rewrite status` lists them";
+        let message = "the bucket has no rewrite: `ringfort rewrite list` lists them";
         return Err(ApiError::new(
             StatusCode::NOT_FOUND,
             "NoSuchRewrite",

@@ -173,5 +173,8 @@ async fn info(args: &InfoArgs) -> Result<(), Failure> {
     anstream::println!("quota       {}", quota::in_words(&bucket.quota));
     let limit = rate_limit::in_words(&bucket.rate_limit);
     anstream::println!("limit       {limit}");
+    if !bucket.traits.is_empty() {
+        anstream::println!("traits      {}", printable(&bucket.traits.join(", ")));
+    }
     Ok(())
 }

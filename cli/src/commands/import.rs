@@ -171,7 +171,7 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
 fn assess(info: ImportInfo, awaited: &ImportInfo) -> Verdict<ImportInfo> {
     if (info.started_ms, info.pass) != (awaited.started_ms, awaited.pass) {
         return Verdict::Failed(Failure::failed(
-            "somebody has begun another pass: see `ringfort import status`",
+            "somebody has begun another pass: see `ringfort import show`",
         ));
     }
     if !info.state.is_busy() {

@@ -194,7 +194,10 @@ fn row(key: &KeyInfo) -> Vec<String> {
     vec![
         key.access_key.clone(),
         key.name.clone(),
-        key.role.as_str().to_owned(),
+        match key.is_operator {
+            true => format!("{}, operator", key.role.as_str()),
+            false => key.role.as_str().to_owned(),
+        },
         key.owner.clone(),
         buckets_of(key),
         moment(key.created_ms),

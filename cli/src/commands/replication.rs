@@ -171,7 +171,7 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
     if action == LinkAction::Repair && !args.admin.json {
         // The links show their old error until their next run.
         anstream::println!(
-            "the destination is set up, and a copy begins: `ringfort replication status --wait` waits for it"
+            "the destination is set up, and a copy begins: `ringfort replication show --wait` waits for it"
         );
         return Ok(ExitCode::SUCCESS);
     }
@@ -388,7 +388,7 @@ async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
     let named = args.to.as_ref();
     links.retain(|it| named.is_none_or(|to| *to == it.remote || *to == it.destination()));
     if links.is_empty() {
-        let why = "the bucket is not replicated there: see `ringfort replication status`";
+        let why = "the bucket is not replicated there: see `ringfort replication show`";
         return Err(Failure::failed(why));
     }
     let (mut has_faults, mut reports) = (false, Vec::new());

@@ -228,7 +228,7 @@ fn assess(
     rewrites.retain(|it| awaited.contains(&identity(it)));
     if rewrites.len() < awaited.len() {
         return Verdict::Failed(Failure::failed(
-            "a rewrite was cancelled or started again: see `ringfort rewrite status`",
+            "a rewrite was cancelled or started again: see `ringfort rewrite list`",
         ));
     }
     let Some(first) = rewrites.iter().find(|it| is_unfinished(it)) else {
@@ -287,7 +287,7 @@ fn print(list: &RewriteList) {
     }
     if list.rewrites.iter().any(is_unfinished) {
         anstream::println!(
-            "gateways do this in the background: `ringfort rewrite status --wait` follows it"
+            "gateways do this in the background: `ringfort rewrite list --wait` follows it"
         );
     }
 }

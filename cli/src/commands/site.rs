@@ -32,7 +32,7 @@ pub(crate) enum SiteCommand {
     ///
     /// It enables versioning on every bucket that follows. Repeat it to change the options; they replace the earlier ones.
     Create(Box<AddArgs>),
-    /// Consent to follow another site, and print the secret that `site add --invitation-file` needs there
+    /// Consent to follow another site, and print the secret that `site create --invitation-file` needs there
     Invite {
         /// What becomes of the identities and buckets that only this site has. Needed if it is in use
         #[arg(long)]
@@ -164,7 +164,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     let code = sync(&args.admin, &client, false).await?;
     if !args.admin.json {
         anstream::println!(
-            "the objects are on their way: `ringfort replication status --wait` waits for them"
+            "the objects are on their way: `ringfort replication show --wait` waits for them"
         );
     }
     Ok(code)

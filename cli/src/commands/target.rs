@@ -278,7 +278,7 @@ async fn list(admin: &AdminArgs) -> Result<(), Failure> {
         return print_json(&list);
     }
     if list.targets.is_empty() {
-        anstream::println!("there are no targets: define one with `ringfort target add`");
+        anstream::println!("there are no targets: define one with `ringfort target create`");
         return Ok(());
     }
     let stuck: Vec<String> = list.targets.iter().flat_map(stuck_lines).collect();

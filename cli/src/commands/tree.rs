@@ -26,7 +26,7 @@ const GROUPS: &[Group] = &[
     },
     Group {
         heading: "Give access",
-        commands: &["key", "user", "group", "policy", "role", "account", "operator"],
+        commands: &["key", "user", "group", "policy", "role", "account", "operator", "audit"],
         examples: &["user create ann", "policy attach AmazonS3ReadOnlyAccess --user ann", "key create --user ann"],
     },
     Group {

@@ -266,7 +266,7 @@ impl Job {
     fn check_can_change(&self) -> Result<(), ImportError> {
         if self.is_over() || matches!(self.phase, Phase::Opening | Phase::Cancelling { .. }) {
             return Err(ImportError::Conflict(
-                "the import has ended, or is about to: see `ringfort import status`",
+                "the import has ended, or is about to: see `ringfort import show`",
             ));
         }
         Ok(())

@@ -19,7 +19,7 @@ pub fn describe() {
         ),
         (
             FAILED,
-            "Failed items of imports, and interruptions; `ringfort import status` has the reason.",
+            "Failed items of imports, and interruptions; `ringfort import show` has the reason.",
         ),
     ] {
         describe_counter!(name, text);

@@ -340,7 +340,7 @@ impl<'a> Source<'a> {
         if contains(rules, "<Event>") || contains(rules, "<EventBridgeConfiguration") {
             self.skip(
                 "notification",
-                "not imported: define the targets with `ringfort target add`, and set the rules again after the import",
+                "not imported: define the targets with `ringfort target create`, and set the rules again after the import",
             );
         }
         // MinIO's answer has an example in a comment.

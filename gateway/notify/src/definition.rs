@@ -1,6 +1,6 @@
 //! Checks an operator's definition of a target, and turns it into a client's configuration.
 //!
-//! Messages name the options of `ringfort target add`. They never quote the URL, which may contain a secret.
+//! Messages name the options of `ringfort target create`. They never quote the URL, which may contain a secret.
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;

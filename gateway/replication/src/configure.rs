@@ -258,7 +258,7 @@ impl Replicator {
             .retain(|it| named.is_none_or(|name| name == it.remote || name == it.to_string()));
         if destinations.is_empty() {
             return Err(ReplicationError::NotFound(format!(
-                "the bucket is not replicated to {}: see `ringfort replication status`",
+                "the bucket is not replicated to {}: see `ringfort replication show`",
                 named.unwrap_or("any remote")
             )));
         }
@@ -303,7 +303,7 @@ impl Link {
         let deletes_versions = deletes_versions(rules, &self.destination);
         if deletes_versions && !self.remote.definition.allows_version_deletes {
             return Err(ReplicationError::invalid(
-                "Deleting versions for good is replicated only if an operator allows it: ringfort remote add --replace --allow-version-deletes",
+                "Deleting versions for good is replicated only if an operator allows it: ringfort remote create --replace --allow-version-deletes",
             ));
         }
         if deletes_versions && !self.is_exact() {

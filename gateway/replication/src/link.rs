@@ -72,7 +72,7 @@ impl Replicator {
             remote.answers.lock().remove(&destination.bucket);
             let asked = async { Ok(remote.store.bucket_versioning(&destination.bucket).await?) };
             let answer = promptly(asked).await?;
-            // `replication add` is about to enable the versioning of a new destination.
+            // `replication create` is about to enable the versioning of a new destination.
             if answer.is_enabled && answer.headers.contains_key(INCARNATION_HEADER) {
                 let known = (Instant::now(), answer.clone());
                 remote

@@ -20,7 +20,7 @@ pub fn describe() {
         (SENT_BYTES, "Bytes of bodies sent to remotes."),
         (
             FAILED,
-            "Failed tries to replicate a key or to reach a remote; `ringfort replication status` has the reason.",
+            "Failed tries to replicate a key or to reach a remote; `ringfort replication show` has the reason.",
         ),
     ] {
         describe_counter!(name, text);

@@ -96,7 +96,7 @@ impl DefinitionKind for Replicator {
         if let Some(link) = links.iter().find(|it| it.remote == head.name) {
             // The admin API has no code for a remote that is in use.
             return Err(DefinitionError::Invalid(format!(
-                "the bucket {0} is replicated to it: first run `ringfort replication remove {0} --to {1}`",
+                "the bucket {0} is replicated to it: first run `ringfort replication delete {0} --to {1}`",
                 link.bucket, head.name
             )));
         }
@@ -131,7 +131,7 @@ impl Replicator {
     /// Tests a remote, and stores it.
     pub async fn add_remote(&self, name: &str, request: AddRemote) -> Result<(), DefinitionError> {
         if name == SITE_REMOTE {
-            let why = "this name is reserved for `ringfort site add`: choose another";
+            let why = "this name is reserved for `ringfort site create`: choose another";
             return Err(DefinitionError::Invalid(why.to_owned()));
         }
         let accounts = request.accounts.map(AllowedAccounts::from_names);
@@ -200,7 +200,7 @@ impl Replicator {
                 let offered = all.iter().filter(|it| it.accounts.includes(account));
                 let offered: Vec<_> = offered.map(|it| it.name.as_str()).collect();
                 Err(ReplicationError::Invalid(format!(
-                    "no remote named {name:?} is offered to the account {account}, which has {offered:?}: an operator defines remotes with `ringfort remote add`"
+                    "no remote named {name:?} is offered to the account {account}, which has {offered:?}: an operator defines remotes with `ringfort remote create`"
                 )))
             }
             Err(error) => Err(ReplicationError::Invalid(error.to_string())),

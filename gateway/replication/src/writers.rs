@@ -96,7 +96,7 @@ impl Replicator {
         }
         for through in foreign {
             if self.is_alias(&through, &remote).await? {
-                let why = "Another account has replicated to the destination bucket. Choose another one, or ask an operator to run `ringfort replication add`.";
+                let why = "Another account has replicated to the destination bucket. Choose another one, or ask an operator to run `ringfort replication create`.";
                 let refused = S3Error::with_message(ErrorCode::AccessDenied, why);
                 return Err(OperationError::from(refused).into());
             }

@@ -136,7 +136,7 @@ pub struct RateLimit {
     pub shared_with: Option<String>,
 }
 
-/// A target of event notifications. The fields are those of `ringfort target add`.
+/// A target of event notifications. The fields are those of `ringfort target create`.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default, deny_unknown_fields)]
 pub struct Target {

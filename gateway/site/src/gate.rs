@@ -40,7 +40,7 @@ impl Gate for Sites {
             match is_followed {
                 true => Ok(()),
                 false => Err(
-                    "the other site does not follow this bucket: see `ringfort site status`"
+                    "the other site does not follow this bucket: see `ringfort site show`"
                         .to_owned(),
                 ),
             }

@@ -20,7 +20,7 @@ const INVITATION_PREFIX: &str = "ringfort-site-";
 const EXCLUSIONS_MAX: usize = 100;
 /// A date that is further ahead comes from a wrong clock.
 const CLOCK_ERROR_MS: u64 = 60_000;
-const PAIRED: &str = "the site that is to follow is paired already: check that it is the right one, and run `ringfort site remove` there";
+const PAIRED: &str = "the site that is to follow is paired already: check that it is the right one, and run `ringfort site delete` there";
 
 impl Sites {
     /// This site's part in a pair.
@@ -164,7 +164,7 @@ impl Sites {
             }
             Some(pairing) if !pairing.is_leading && pairing.peer.is_some() => {
                 Err(SiteError::invalid(
-                    "this site follows another: first run `ringfort replication promote --all`, or `ringfort site remove`",
+                    "this site follows another: first run `ringfort replication promote --all`, or `ringfort site delete`",
                 ))
             }
             _ => {

@@ -16,7 +16,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub(crate) const LEVEL: Level = Level(4);
 const PAIRING: &str = "site/pairing";
 const LEDGER: &str = "site/ledger";
-pub(crate) const UNPAIRED: &str = "this site is not paired with another: see `ringfort site add`";
+pub(crate) const UNPAIRED: &str =
+    "this site is not paired with another: see `ringfort site create`";
 
 /// One site's side of a pairing.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -148,7 +149,7 @@ impl Pairing {
             return Err(SiteError::invalid("a site cannot follow itself"));
         }
         if *self.peer.get_or_insert_with(|| peer.cluster.clone()) != peer.cluster {
-            let why = "the invitation belongs to another cluster: run `ringfort site remove` at the follower, and pair the sites again";
+            let why = "the invitation belongs to another cluster: run `ringfort site delete` at the follower, and pair the sites again";
             return Err(SiteError::invalid(why));
         }
         self.is_rolled_back |= peer.peer_revision > self.revision;
@@ -203,7 +204,7 @@ impl Standing {
     pub(crate) fn check_flow(&self, follower: &Self) -> Result<(), SiteError> {
         self.check_leads()?;
         let why = if follower.is_rolled_back {
-            "the other site was recovered or rolled back: run `ringfort site remove` there, and pair the sites again with `--existing remove`"
+            "the other site was recovered or rolled back: run `ringfort site delete` there, and pair the sites again with `--existing remove`"
         } else if follower.is_leading || follower.term != self.term {
             "both sites were promoted: run `ringfort replication standby --all --of peer-site` at the one that shall follow"
         } else {
@@ -248,7 +249,7 @@ impl Sites {
                 Ok(Pair { secret, pairing })
             }
             (Some(_), _) => Err(SiteError::invalid(
-                "a change of the pairing was interrupted: repeat `ringfort site add`, `site invite` or `site remove`",
+                "a change of the pairing was interrupted: repeat `ringfort site create`, `site invite` or `site delete`",
             )),
             (None, _) => Err(SiteError::invalid(UNPAIRED)),
         }

@@ -15,7 +15,7 @@ use std::path::{Path, PathBuf};
 
 /// For a folder that contains several nodes.
 const HOW_TO_GROW: &str = "Several nodes in one folder, which earlier releases created by default, cannot grow. Start a \
-    second server in a new folder, move buckets and access keys with `ringfort backup metadata` and `ringfort backup restore`, and \
+    second server in a new folder, move buckets and access keys with `ringfort backup create` and `ringfort backup restore`, and \
     copy the objects with an S3 client";
 
 /// The content of `server.json`.

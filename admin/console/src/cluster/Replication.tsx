@@ -43,7 +43,7 @@ function LinkCard({ link }: { link: Link }) {
         <Notice tone="warn">
           <p>
             {count(link.parked_keys, "key")} cannot be replicated. To see why, run{" "}
-            <code>ringfort replication status {shell(link.bucket)}</code>.
+            <code>ringfort replication show {shell(link.bucket)}</code>.
           </p>
         </Notice>
       )}

@@ -12,7 +12,7 @@ const BEHIND_AFTER_MS = 60_000;
 /** Each request reads every bucket's settings. */
 const POLL_MS = 10_000;
 
-/** What `ringfort target add` has defined. */
+/** What `ringfort target create` has defined. */
 export function Targets() {
   const { data, error } = useLive("targets", () => unwrap(admin.GET("/admin/v1/targets")), POLL_MS);
   if (error) return <Failure error={error} />;

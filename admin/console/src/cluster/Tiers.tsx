@@ -13,7 +13,7 @@ const WAITING_MAX = 1_000;
 /** Each request counts every tier's bodies. */
 const POLL_MS = 10_000;
 
-/** What `ringfort tier add` has defined. */
+/** What `ringfort tier create` has defined. */
 export function Tiers() {
   const { data, error } = useLive("tiers", () => unwrap(admin.GET("/admin/v1/tiers")), POLL_MS);
   if (error) return <Failure error={error} />;

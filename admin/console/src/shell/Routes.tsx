@@ -9,7 +9,7 @@ import { GROUPS } from "./sections";
 const OPERATORS_ONLY = (
   <Page title="Cluster">
     <Empty icon={Lock} title="For operators">
-      To see the cluster, sign in with the admin token or with a key from <code>ringfort operator add</code>.
+      To see the cluster, sign in with the admin token or with a key from <code>ringfort operator create</code>.
     </Empty>
   </Page>
 );

@@ -39,7 +39,7 @@ async fn list_beside_a_lost_one<T: Definition>(definition: T, error_field: &str)
     let (lost, intact) = (&reply.body[&plural][0], &reply.body[&plural][1]);
     assert_eq!(lost["name"], LOST);
     let why = lost[error_field].as_str().unwrap();
-    let remedy = format!("`ringfort {} add {LOST}` with --replace", T::KIND);
+    let remedy = format!("`ringfort {} create {LOST}` with --replace", T::KIND);
     assert!(
         why.contains("put its line back") && why.contains(&remedy),
         "{why}"

@@ -13,7 +13,7 @@ use ringfort_admin_api::failover::{
 };
 use std::process::ExitCode;
 
-const NONE_APPLIES: &str = "this applies to no bucket: see `ringfort replication status`";
+const NONE_APPLIES: &str = "this applies to no bucket: see `ringfort replication show`";
 
 #[derive(Args)]
 #[group(required = true, multiple = false)]

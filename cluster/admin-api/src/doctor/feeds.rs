@@ -61,14 +61,14 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
         span(lag_ms / 1_000)
     );
     let risk = format!(
-        "Events expire after the retention that `ringfort bucket feed status {argument}` shows."
+        "Events expire after the retention that `ringfort bucket feed show {argument}` shows."
     );
     let delay = match &subscription.last_error {
         Some(why) => {
             let target = quoted(name.split_once('/').map_or(name.as_str(), |it| it.1));
             let mut remedy = format!(
                 "Repair the receiver, until `ringfort target test {target}` passes. If its address or password has changed, repeat its \
-                 definition: `ringfort target add {target} URL --replace`, with its other flags. The waiting events then follow."
+                 definition: `ringfort target create {target} URL --replace`, with its other flags. The waiting events then follow."
             );
             remedy.extend(subscription.stuck_event.as_ref().map(|event| {
                 format!(

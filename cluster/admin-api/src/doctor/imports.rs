@@ -53,7 +53,7 @@ fn judge(import: &ImportInfo) -> Option<Finding> {
             "import-items-failed",
             name,
             format!("The import {name} is incomplete: {failed} of its items failed, and its buckets are read-only."),
-            format!("`ringfort import status {option}` groups them by cause. Remove the causes, then run `ringfort import sync {option}`."),
+            format!("`ringfort import show {option}` groups them by cause. Remove the causes, then run `ringfort import sync {option}`."),
         ),
         (_, Some(why)) => problem(
             "import-failing",

@@ -20,7 +20,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         .filter(|_| status.is_ready)
     {
         let what = format!("The replication to other stores was not checked: {why}.");
-        let remedy = "Run `ringfort replication status`.";
+        let remedy = "Run `ringfort replication show`.";
         findings.push(note("replication-unchecked", "", what, remedy).passing());
     }
     for link in &status.bucket_replication {
@@ -33,7 +33,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let mut evidence = status.bucket_replication.iter().flat_map(|it| &it.evidence);
     if evidence.any(|it| !it.is_recorded) {
         let what = format!("The copies in other stores are not confirmed: {UNRECORDED}.");
-        let remedy = "Once all processes are upgraded, run `ringfort layout apply --level 4`. Until then, `ringfort replication status --wait` checks them.";
+        let remedy = "Once all processes are upgraded, run `ringfort layout apply --level 4`. Until then, `ringfort replication show --wait` checks them.";
         findings.push(note("replication-unconfirmed", "", what, remedy));
     }
 }
@@ -113,20 +113,20 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
             "replication-failing",
             format!("The replication of {about} has lost its destination: {error}."),
             INCOMPLETE,
-            format!("Run `ringfort replication repair {names}`. It creates the bucket, enables versioning and copies what is missing; `ringfort replication status {bucket} --wait` waits for that."),
+            format!("Run `ringfort replication repair {names}`. It creates the bucket, enables versioning and copies what is missing; `ringfort replication show {bucket} --wait` waits for that."),
         ),
         LinkProblem::Failing if link.remote == SITE_REMOTE => finding(
             "replication-failing",
             format!("The replication of {about} is failing: {error}."),
             LATE,
-            format!("Run `ringfort site sync`, and remove the cause that it names. Then run `ringfort replication status {bucket} --wait`."),
+            format!("Run `ringfort site sync`, and remove the cause that it names. Then run `ringfort replication show {bucket} --wait`."),
         )
         .passing(),
         LinkProblem::Failing => finding(
             "replication-failing",
             format!("The replication of {about} is failing: {error}."),
             LATE,
-            format!("Repair the remote, until `ringfort remote test {remote}` passes. If its address or key has changed, repeat what `ringfort remote list` shows: `ringfort remote add {remote} URL --remote-access-key KEY --remote-secret-key-file FILE --replace`. Then run `ringfort replication status {bucket} --wait`."),
+            format!("Repair the remote, until `ringfort remote test {remote}` passes. If its address or key has changed, repeat what `ringfort remote list` shows: `ringfort remote create {remote} URL --remote-access-key KEY --remote-secret-key-file FILE --replace`. Then run `ringfort replication show {bucket} --wait`."),
         )
         .passing(),
         LinkProblem::Stalled => finding(
@@ -146,7 +146,7 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
             "replication-keys-failing",
             format!("Some keys of {} cannot be replicated to {}: {}.", link.bucket, link.destination(), link.parked_keys),
             LATE,
-            format!("`ringfort replication status {bucket}` names them and the reasons. Then run `ringfort replication retry {bucket}`."),
+            format!("`ringfort replication show {bucket}` names them and the reasons. Then run `ringfort replication retry {bucket}`."),
         ),
         LinkProblem::Faults => finding(
             "replication-incomplete",
@@ -164,13 +164,13 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
             "replication-deletes-withheld",
             format!("The replication of {about} leaves out deletions: a rule asks for them, but the remote does not allow them."),
             "Versions that are deleted here for good stay at the destination.",
-            format!("Repeat `ringfort remote add {remote} URL --replace` with `--allow-version-deletes`. Or repeat `ringfort replication add {names}` with its filter, and without `--version-deletes`."),
+            format!("Repeat `ringfort remote create {remote} URL --replace` with `--allow-version-deletes`. Or repeat `ringfort replication create {names}` with its filter, and without `--version-deletes`."),
         ),
         LinkProblem::Unchecked => finding(
             "replication-check-overdue",
             format!("The copy of {about} has been unchecked for {}: {error}.", span(evidence.unchecked_ms / 1_000)),
             "A loss at the destination would go unnoticed.",
-            format!("See that a gateway runs, that `ringfort remote test {remote}` passes, and that the key may list the bucket's versions. Then run `ringfort replication status {bucket} --wait`."),
+            format!("See that a gateway runs, that `ringfort remote test {remote}` passes, and that the key may list the bucket's versions. Then run `ringfort replication show {bucket} --wait`."),
         ),
     }
 }
@@ -179,7 +179,7 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
     let bucket = quoted(&link.bucket);
     if link.is_mending() {
         return format!(
-            "It is being copied and compared again. `ringfort replication status {bucket} --wait` waits for that."
+            "It is being copied and compared again. `ringfort replication show {bucket} --wait` waits for that."
         );
     }
     let faults = evidence.faults;
@@ -194,7 +194,7 @@ fn remedy_for_faults(link: &LinkInfo, evidence: &CopyEvidence, names: &str) -> S
         }
     };
     format!(
-        "{run} `ringfort replication resync {names}`, then `ringfort replication status {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that differ, and accepts them as they are there.{hint}"
+        "{run} `ringfort replication resync {names}`, then `ringfort replication show {bucket} --wait`. If this stays, `ringfort replication compare {names} --accept` names the keys that differ, and accepts them as they are there.{hint}"
     )
 }
 

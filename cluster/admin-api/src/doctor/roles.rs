@@ -41,7 +41,7 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
             "replication-two-primaries",
             name,
             format!("{name} is the primary here, but another site claims a later term."),
-            format!("Define that site with `ringfort remote add`. If it should keep the bucket, run `ringfort replication standby {bucket} --of REMOTE` here. Otherwise, run `ringfort replication promote {bucket} --to REMOTE`."),
+            format!("Define that site with `ringfort remote create`. If it should keep the bucket, run `ringfort replication standby {bucket} --of REMOTE` here. Otherwise, run `ringfort replication promote {bucket} --to REMOTE`."),
         )
         .risking("Both sites may accept writes, and neither gets those of the other.")
         .passing(),
@@ -49,7 +49,7 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
             "replication-primary-silent",
             name,
             format!("{name} is a secondary, and no primary has reported for {}.", span(silent_ms / 1_000)),
-            format!("Run `ringfort replication status` at the site of {peer}. If that site is lost, run `ringfort replication promote {bucket}` here."),
+            format!("Run `ringfort replication show` at the site of {peer}. If that site is lost, run `ringfort replication promote {bucket}` here."),
         )
         .risking("This copy may be out of date."),
         BucketRoleKind::Copy | BucketRoleKind::Primary | BucketRoleKind::Secondary | BucketRoleKind::Retired => return None,

@@ -90,12 +90,12 @@ impl SiteInfo {
     pub fn findings(&self) -> Vec<Finding> {
         if self.role == SiteRole::Invited {
             let what = "This site has consented to follow another, which has not called yet.";
-            let remedy = "Run `ringfort site add` there, or withdraw the invitation with `ringfort site remove`.";
+            let remedy = "Run `ringfort site create` there, or withdraw the invitation with `ringfort site delete`.";
             return vec![note("site-invited", ABOUT, what.to_owned(), remedy)];
         }
         if self.is_rolled_back {
             let what = "This site was recovered or rolled back, so it may have lost revocations. It sends and accepts no identities or settings.";
-            let remedy = "Promote the other site, run `ringfort site remove` here, and pair them again from there with `ringfort site add --existing remove`.";
+            let remedy = "Promote the other site, run `ringfort site delete` here, and pair them again from there with `ringfort site create --existing remove`.";
             return vec![problem("site-rolled-back", ABOUT, what.to_owned(), remedy).risking(RISK)];
         }
         let late = self.age_ms.filter(|it| *it > self.grace_ms());
@@ -105,7 +105,7 @@ impl SiteInfo {
                     "site-failing",
                     ABOUT,
                     format!("Identities and settings do not arrive: {}.", why.trim_end_matches('.')),
-                    "Remove that cause, then run `ringfort site sync`. If the other site was rebuilt, repeat `ringfort site add` with its consent.",
+                    "Remove that cause, then run `ringfort site sync`. If the other site was rebuilt, repeat `ringfort site create` with its consent.",
                 )
                 .risking("Revocations do not arrive there, and later objects wait for them.")
                 .passing(),
@@ -142,7 +142,7 @@ impl SiteInfo {
             "Only the follower has these buckets, and it accepts writes to them: {}.",
             some_of(unsent.collect())?
         );
-        let remedy = "They follow after a switch back. Otherwise, save their objects and delete them there, or repeat `ringfort site add` with `--exclude`.";
+        let remedy = "They follow after a switch back. Otherwise, save their objects and delete them there, or repeat `ringfort site create` with `--exclude`.";
         let risk = "Clients of the leading site lack their objects, which have no copy.";
         Some(problem("site-buckets-unsent", ABOUT, what, remedy).risking(risk))
     }
@@ -183,7 +183,7 @@ const DIFFERENCES: [(SiteDifferenceKind, &str, &str, &str); 4] = [
         SiteDifferenceKind::Refused,
         "site-refused",
         "The follower lacks all or part of these",
-        "`ringfort site status` gives the reasons. Define the missing targets, tiers or KMS keys at the follower, then run `ringfort site sync` at the leading site.",
+        "`ringfort site show` gives the reasons. Define the missing targets, tiers or KMS keys at the follower, then run `ringfort site sync` at the leading site.",
     ),
     (
         SiteDifferenceKind::Closed,

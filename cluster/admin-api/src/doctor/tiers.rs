@@ -28,7 +28,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 "tier-backup-outdated",
                 name,
                 format!("Earlier metadata backups cannot restore the objects that were encrypted in the tier {name}, or came from another tier. Buckets: {buckets}."),
-                format!("Run `ringfort tier sweep {name} --wait`, and then `ringfort backup metadata`."),
+                format!("Run `ringfort tier sweep {name} --wait`, and then `ringfort backup create`."),
             ));
         }
         if tier.stranded > 0 {

@@ -1,4 +1,4 @@
-//! What checks have found at a link's destination, and the one verdict on it. `doctor` and `replication status` present that verdict.
+//! What checks have found at a link's destination, and the one verdict on it. `doctor` and `replication show` present that verdict.
 
 use super::{LinkInfo, LinkState};
 use crate::client::REMOTE_TIMEOUT;
@@ -272,7 +272,7 @@ pub enum Arrival {
 }
 
 impl CheckedCopies {
-    /// The verdict of `replication status --wait`.
+    /// The verdict of `replication show --wait`.
     #[must_use]
     pub fn arrival(&self) -> Arrival {
         let Some(first) = self.links.first() else {

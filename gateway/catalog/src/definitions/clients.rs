@@ -53,7 +53,7 @@ impl<C: Send + Sync + 'static> ClientCache<C> {
         if let Some(account) = account.filter(|it| !head.accounts.includes(it)) {
             let kind = T::KIND;
             return Err(DefinitionError::NotAllowed(format!(
-                "the {kind} {name:?} is not offered to the account {account:?}: offer it with `ringfort {kind} add --replace --account`"
+                "the {kind} {name:?} is not offered to the account {account:?}: offer it with `ringfort {kind} create --replace --account`"
             )));
         }
         let revision = head.revision;

@@ -92,7 +92,7 @@ impl<T: Definition> Definitions<'_, T> {
         };
         let definition = match self.unseal(name, record).await {
             Err(error) if error.is_secret_lost() => Err(format!(
-                "{error}. If that does not help, restore a metadata backup, or repeat `ringfort {} add {name}` with --replace",
+                "{error}. If that does not help, restore a metadata backup, or repeat `ringfort {} create {name}` with --replace",
                 T::KIND
             )),
             opened => Ok(opened?),

@@ -96,7 +96,7 @@ fn check_dialect(rule: &NotificationRule, dialect: Dialect) -> Result<(), S3Erro
     };
     let why = format!(
         "{part} needs MinIO's dialect, and this rule would get AWS's. An operator can change that with \
-         `ringfort target add {} URL --replace --format minio`",
+         `ringfort target create {} URL --replace --format minio`",
         rule.target()
     );
     Err(S3Error::invalid_argument(why, "Id", &rule.id))

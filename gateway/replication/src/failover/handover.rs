@@ -152,7 +152,7 @@ impl Replicator {
                 return Ok(());
             }
             None => format!(
-                "{peer} does not stand by. At that site, define this one with `ringfort remote add`, and run `ringfort replication standby {there} --of REMOTE`"
+                "{peer} does not stand by. At that site, define this one with `ringfort remote create`, and run `ringfort replication standby {there} --of REMOTE`"
             ),
             Some(RoleState::Secondary | RoleState::Retired) => format!(
                 "{peer} does not reach this bucket as its primary. At that site, see `ringfort replication role {there}` and `ringfort remote test`"
@@ -337,7 +337,7 @@ fn successor(
     };
     if !sends_everything(bucket, destination) {
         return Err(ReplicationError::Invalid(format!(
-            "the rules leave out some objects or delete markers, which a switch would lose: run `ringfort replication remove {0} --to {destination}`, then `ringfort replication add {0} --to {destination}`",
+            "the rules leave out some objects or delete markers, which a switch would lose: run `ringfort replication delete {0} --to {destination}`, then `ringfort replication create {0} --to {destination}`",
             bucket.name.as_str()
         )));
     }

@@ -29,7 +29,7 @@ use std::sync::Arc;
 use tokio::time::Instant;
 
 const PIECE_BYTES: u64 = 4 << 20;
-const NOT_DEMOTED: &str = "no other Ringfort has taken over from this bucket: `ringfort replication status` says what is on its way";
+const NOT_DEMOTED: &str = "no other Ringfort has taken over from this bucket: `ringfort replication show` says what is on its way";
 
 impl Replicator {
     /// Compares the next keys with the primary's, and discards what it never got if the request says so.

@@ -144,7 +144,7 @@ pub(super) fn replication(document: &Value, bucket: &str) -> Result<Option<Repli
             remote: short.to_owned(),
             bucket: bucket.to_owned(),
         });
-    // The rule that `ringfort replication add` makes.
+    // The rule that `ringfort replication create` makes.
     let on = json!({"Status": "Enabled"});
     let whole = json!({
         "Role": format!("arn:aws:iam:::role/{remote}"),

@@ -75,7 +75,7 @@ pub(super) async fn repeat<T>(
     }
 }
 
-/// `ringfort remote add`, for another simulated cluster.
+/// `ringfort remote create`, for another simulated cluster.
 pub(super) fn remote(name: &str, host: &str) -> PutRemote {
     let definition = RemoteDefinition {
         endpoint: format!("http://{host}"),
@@ -124,7 +124,7 @@ impl Admins {
         info.sweep_failure().map_or(Ok(()), Err)
     }
 
-    /// `ringfort replication status BUCKET --wait`, except that it gives up at the first obstacle.
+    /// `ringfort replication show BUCKET --wait`, except that it gives up at the first obstacle.
     pub(super) async fn status_and_wait(&self, bucket: &str) -> Result<(), String> {
         let (mut body, end) = (CheckCopies::default(), Instant::now() + WAIT_MAX);
         loop {

@@ -390,7 +390,7 @@ impl Part for Replication {
     }
 }
 
-/// Runs `replication add` with the seed's options.
+/// Runs `replication create` with the seed's options.
 pub(super) async fn add_rule(run: Run<'_>, bucket: &str) -> Result<(), String> {
     let rule = Rule::of(run.cluster);
     let request = || PostReplicationRule {

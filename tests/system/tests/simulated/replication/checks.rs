@@ -36,7 +36,7 @@ impl Site {
         }
     }
 
-    /// Whether `replication status --wait` succeeds.
+    /// Whether `replication show --wait` succeeds.
     pub(super) async fn wait(&self) -> bool {
         let (mut position, mut blocked_s) = (None, 0);
         for _ in 0..200 {
