@@ -4,11 +4,12 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::s3::token_key;
 use crate::{AdminState, buckets, policy};
-use ringfort_access::authorization::{Permission, RequestFacts, identity};
+use ringfort_access::authorization::identity::{self, IdentityDecision};
+use ringfort_access::authorization::{Permission, RequestFacts};
 use ringfort_admin_api::endpoints;
 use ringfort_admin_api::policy::ExplainRequest;
 use ringfort_catalog::{AccessKey, Bucket};
-use ringfort_policy::{Context, ResourceType};
+use ringfort_policy::{Context, Request, ResourceType};
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 use utoipa::{IntoParams, ToSchema};
@@ -49,6 +50,8 @@ pub(crate) struct Permissions {
 pub(crate) struct Places {
     /// Such as `photos/` or `homes/alice/`; at most 100.
     places: Vec<String>,
+    /// Whether it may create a bucket, at least with some names.
+    may_create_buckets: bool,
 }
 
 pub(crate) async fn in_bucket(
@@ -115,13 +118,23 @@ pub(crate) async fn places(
 ) -> Result<Places, ApiError> {
     let mut places = Vec::new();
     let Some(key) = caller.key.as_deref() else {
-        return Ok(Places { places });
+        return Ok(Places {
+            places,
+            may_create_buckets: true,
+        });
     };
     let facts = caller.client.facts(&state, key);
-    let resources = own_resources(key, &facts.context_in(&key.owner));
+    let context = facts.context_in(&key.owner);
+    let resources = own_resources(key, &context);
     let named = resources.iter().filter_map(|it| it.strip_prefix(S3_ARN));
     let named = named.chain(key.buckets.iter().flatten().map(String::as_str));
     let named: BTreeSet<_> = named.map(split_place).collect();
+    let mut names = named
+        .iter()
+        .map(|(name, _)| *name)
+        .take(PLACES_MAX)
+        .chain(["*"]);
+    let may_create_buckets = names.any(|name| may_create(key, &context, name));
     for (name, folder) in named.into_iter().take(PLACES_MAX) {
         // A name with a wildcard is no bucket's, so this reveals no name that the policies do not spell out.
         let Some(bucket) = buckets::lookup(&state, name).await? else {
@@ -139,7 +152,26 @@ pub(crate) async fn places(
             places.push(format!("{name}/{folder}"));
         }
     }
-    Ok(Places { places })
+    Ok(Places {
+        places,
+        may_create_buckets,
+    })
+}
+
+fn may_create(key: &AccessKey, context: &Context, name: &str) -> bool {
+    let request = Request {
+        caller: None,
+        action: "s3:CreateBucket",
+        resource: &format!("{S3_ARN}{name}"),
+        context,
+    };
+    match identity::ask(key, &request) {
+        IdentityDecision::Allowed(_) => true,
+        IdentityDecision::ByRole => identity::may_create(key, name),
+        IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => {
+            false
+        }
+    }
 }
 
 /// The bucket of a pattern, and the folder before its first wildcard.

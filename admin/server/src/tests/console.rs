@@ -148,6 +148,7 @@ async fn a_user_learns_its_own_places_and_actions() {
         .send_as(&user, "GET session/places", &Value::Null)
         .await;
     assert_eq!(places.body["places"], json!(["homes/ann/"]));
+    assert_eq!(places.body["may_create_buckets"], false);
     for (bucket, prefix, may_upload) in [
         ("homes", "ann/", true),
         ("homes", "ann/2026/", true),
