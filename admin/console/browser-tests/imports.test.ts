@@ -1,18 +1,21 @@
 import { test } from "vitest";
-import { api, follow, press, region, see, signIn } from "./browser";
+import { choose, field, follow, see, signIn, submit } from "./browser";
 import { inspect } from "./inspect";
 
 test("a slow import shows its progress, and a dry run its report", async () => {
   await signIn();
-  await follow("Jobs");
-  const [slow, trial] = [region("Import “slow”"), region("Dry run “trial”")];
-  await see(/About .* left/, slow);
-  await see("Done, with items skipped", trial);
-  await press("Show report", trial);
-  await see("photos/<b>unfinished</b>", trial);
+  await follow("Moving in");
+  await see("Dry run done, with items skipped");
   await inspect("imports");
+  await follow("trial");
+  await see("photos/<b>unfinished</b>");
 
-  const cancel = JSON.stringify({ action: "cancel", delete_buckets: true });
-  await api("POST", "imports/slow", {}, cancel, { "content-type": "application/json" });
-  await see("Cancelled", slow);
+  await follow("Moving in");
+  await follow("slow");
+  await see(/About .* left/);
+  await inspect("import-progress");
+  await choose("slow", "Cancel the import");
+  await field("The buckets that it has created here").selectOption("delete");
+  await submit("Cancel import", { "Type “slow” to confirm": "slow" });
+  await see("Cancelled");
 });

@@ -1,5 +1,5 @@
 import { test } from "vitest";
-import { api, follow, page, press, region, see, signIn, submit, visit } from "./browser";
+import { choose, follow, press, region, see, signIn, submit, visit } from "./browser";
 import { inspect } from "./inspect";
 
 test("an object in a tier is restored, and the tier comes home", async () => {
@@ -12,10 +12,9 @@ test("an object in a tier is restored, and the tier comes home", async () => {
   await see(/Being restored|Until /, region("Tier"));
   await inspect("tiered object");
 
-  await follow("Jobs");
-  await see("In use", region("Tiers"));
-  await inspect("tiers");
-  await api("POST", "tiers/GLACIER_IR", {}, '{"action": "bring-home"}', { "content-type": "application/json" });
-  await page.reload();
-  await see("Coming home", region("Tiers"));
+  await follow("Tiers");
+  await see("In use", region("GLACIER_IR"));
+  await choose("GLACIER_IR", "Bring home");
+  await submit("Bring home");
+  await see(/Coming home|^Home$/, region("GLACIER_IR"));
 });

@@ -5,6 +5,7 @@ import "./styles/surfaces.css";
 import "./shell/shell.css";
 import "./objects/objects.css";
 import "./cluster/cluster.css";
+import "./services/services.css";
 
 import { QueryClientProvider } from "@tanstack/react-query";
 import { createRoot } from "react-dom/client";

@@ -49,7 +49,7 @@ export function EventsTab({ bucket }: { bucket: string }) {
         {(rules) =>
           rules.length === 0 ? (
             <Empty icon={Send} title="No event rules">
-              A rule needs a target, which an operator defines with <code>ringfort target create</code>.
+              A rule needs a target, which an operator creates under <a href="#/targets">Event targets</a>.
             </Empty>
           ) : (
             <Table

@@ -8,12 +8,7 @@ import { Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { Badge, Bar, Notice, type Tone } from "../ui/status";
 import { FilteredTable } from "../ui/Table";
-import { Imports } from "./Imports";
 import { useLive } from "./queries";
-import { Replication } from "./Replication";
-import { Rewrites } from "./Rewrites";
-import { Targets } from "./Targets";
-import { Tiers } from "./Tiers";
 
 type Process = Received<"ProcessJobs">;
 type Job = Received<"JobInfo">;
@@ -65,11 +60,6 @@ export function JobsPage() {
         )
       }
     >
-      <Imports />
-      <Replication />
-      <Rewrites />
-      <Targets />
-      <Tiers />
       <Loaded query={jobs}>
         {({ processes }) => (
           <>

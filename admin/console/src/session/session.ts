@@ -15,7 +15,13 @@ export type Right =
   | "ChangeLayout"
   | "SetLimits"
   | "ManageAccounts"
-  | "ManageJoinTokens";
+  | "ManageJoinTokens"
+  | "ManageKms"
+  | "ManageTargets"
+  | "ManageReplication"
+  | "ManageTiers"
+  | "Import"
+  | "Recover";
 
 let otherTabs: BroadcastChannel | undefined;
 

@@ -2,12 +2,17 @@
 
 import {
   Activity,
+  Archive,
   CircleHelp,
+  CopyPlus,
   Database,
   IdCard,
+  Import,
   KeyRound,
+  LockKeyhole,
   type LucideIcon,
   ScrollText,
+  Send,
   Server,
   ShieldCheck,
   Terminal,
@@ -54,6 +59,11 @@ export const GROUPS: Group[] = [
     { path: "connect", label: "Connect", icon: Terminal, Page: page(access, "ConnectPage") },
   ] },
   { title: "Data services", sections: [
+    { path: "kms", label: "Encryption keys", icon: LockKeyhole, right: "ReadCluster", Page: page(() => import("../kms/KmsPage"), "KmsPage") },
+    { path: "targets", label: "Event targets", icon: Send, right: "ReadCluster", Page: page(() => import("../targets/TargetsPage"), "TargetsPage") },
+    { path: "replication", label: "Replication", icon: CopyPlus, right: "ReadCluster", Page: page(() => import("../replication/ReplicationPage"), "ReplicationRoutes") },
+    { path: "tiers", label: "Tiers", icon: Archive, right: "ReadCluster", Page: page(() => import("../tiers/TiersPage"), "TiersPage") },
+    { path: "imports", label: "Moving in", icon: Import, right: "ReadCluster", Page: page(() => import("../imports/ImportsPage"), "ImportRoutes") },
   ] },
   { title: "Access", sections: [
     { path: "keys", label: "Access keys", icon: KeyRound, Page: page(access, "KeysPage") },

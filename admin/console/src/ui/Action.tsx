@@ -10,7 +10,11 @@ import { Prose } from "./status";
 /** Fixed, or computed from what is typed so far. Password fields read as "…" if they are filled in. */
 type Live<T> = T | ((values: FormValues) => T);
 
-export interface Action extends Omit<FormProps, "children"> {
+/** Shows how far an action of many requests has got. Once its dialog is closed, this throws, and so stops the action. */
+export type Progress = (text: string) => void;
+
+export interface Action extends Omit<FormProps, "children" | "onSubmit"> {
+  onSubmit: (values: FormValues, progress: Progress) => Promise<unknown>;
   title: string;
   /** What will happen. Backticks mark code. */
   effect?: Live<string>;
@@ -22,10 +26,26 @@ export interface Action extends Omit<FormProps, "children"> {
 
 export const openAction = (action: Action) => openDialog(<ActionDialog {...action} />);
 
-export function ActionDialog({ effect, fields, confirm, command, ...dialog }: Action) {
+export function ActionDialog({ effect, fields, confirm, command, onSubmit, ...dialog }: Action) {
+  const [status, setStatus] = useState("");
+  const statusLine = useRef<HTMLParagraphElement>(null);
+  function progress(text: string) {
+    if (!statusLine.current) throw new Error("Stopped before the end. To finish, start it again.");
+    setStatus(text);
+  }
+  async function submit(values: FormValues) {
+    try {
+      await onSubmit(values, progress);
+    } finally {
+      setStatus("");
+    }
+  }
   return (
-    <FormDialog isDestructive={confirm !== undefined} {...dialog}>
+    <FormDialog isDestructive={confirm !== undefined} {...dialog} onSubmit={submit}>
       <ActionFields effect={effect} fields={fields} confirm={confirm} command={command} />
+      <p ref={statusLine} role="status" className={status ? "muted" : "visually-hidden"}>
+        <Prose text={status} />
+      </p>
     </FormDialog>
   );
 }
@@ -42,7 +62,7 @@ export function ActionFields({
   const read = useRef(() => {
     const form = element.current?.closest("form");
     const next = form && withoutSecrets(form);
-    if (next) setValues((last) => (JSON.stringify([...last]) === JSON.stringify([...next]) ? last : next));
+    if (next) setValues((last) => (summarize(last) === summarize(next) ? last : next));
   }).current;
   useEffect(() => {
     read();
@@ -65,6 +85,9 @@ export function ActionFields({
     </div>
   );
 }
+
+const summarize = (values: FormValues) =>
+  JSON.stringify([...values], (_, value) => (value instanceof File ? value.name : value));
 
 function withoutSecrets(form: HTMLFormElement) {
   const values = new FormValues(form);

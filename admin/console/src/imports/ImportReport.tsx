@@ -1,30 +1,15 @@
 import { useState } from "react";
 import { admin, type Received, unwrap } from "../api/admin";
+import { useLive } from "../cluster/queries";
 import { capitalize } from "../lib/format";
-import { Button } from "../ui/Button";
 import { Loaded } from "../ui/states";
-import { Badge } from "../ui/status";
+import { Badge, Prose } from "../ui/status";
 import { Pager, Table } from "../ui/Table";
-import { useLive } from "./queries";
 
 const TONES = { note: "neutral", skipped: "warn", failed: "bad" } as const;
 
-/** What an import has not carried over as it is. Loads only while it is open. */
+/** What an import has not carried over as it is. */
 export function ImportReport({ name }: { name: string }) {
-  const [isOpen, setOpen] = useState(false);
-  return (
-    <>
-      <div>
-        <Button aria-expanded={isOpen} onPress={() => setOpen(!isOpen)}>
-          {isOpen ? "Hide report" : "Show report"}
-        </Button>
-      </div>
-      {isOpen && <Items name={name} />}
-    </>
-  );
-}
-
-function Items({ name }: { name: string }) {
   const [visited, setVisited] = useState<number[]>([]);
   const page = visited.at(-1) ?? 0;
   const report = useLive(`imports/${name}/${page}`, () =>
@@ -58,14 +43,16 @@ function Items({ name }: { name: string }) {
 
 function describe({ bucket, key, version_id, message }: Received<"ImportItem">) {
   return (
-    <>
+    <div className="subject">
       <strong>
         <bdi>{key === null ? bucket : `${bucket}/${key}`}</bdi>
-      </strong>{" "}
+      </strong>
       <small>{version_id}</small>
       <p>
-        <bdi>{capitalize(message)}</bdi>
+        <bdi>
+          <Prose text={capitalize(message)} />
+        </bdi>
       </p>
-    </>
+    </div>
   );
 }

@@ -1,0 +1,175 @@
+import { admin, type Received, type Schemas, unwrap } from "../api/admin";
+import { ringfort } from "../lib/command";
+import { count, exactBytes, splitList } from "../lib/format";
+import {
+  AuthorityField,
+  BandwidthField,
+  given,
+  givenBytes,
+  givenFile,
+  MoreOptions,
+  SecretField,
+  shownUrl,
+} from "../services/fields";
+import { Remark, showResult } from "../services/parts";
+import { openAction, type Progress } from "../ui/Action";
+import { Checkbox, Field, Select, TypeToConfirm } from "../ui/fields";
+import { Snippet } from "../ui/Snippet";
+
+export type Site = Received<"SiteInfo">;
+
+export const invite = () =>
+  openAction({
+    title: "Follow another site?",
+    submit: "Create invitation",
+    isDestructive: true,
+    effect:
+      "Whoever presents the invitation gets full control over this site’s buckets and keys, and decides who has access here. Give it only to a site that you run.",
+    fields: (values) => (
+      <>
+        <Select
+          label="Users, keys and buckets that only this site has"
+          name="existing"
+          options={[
+            ["", "There are none"],
+            ["keep", "Keep them"],
+            ["remove", "Remove them"],
+          ]}
+          hint={
+            values.text("existing") === "remove"
+              ? "Even this site’s first key is removed. Empty buckets are deleted, and the others are closed."
+              : "The leader’s users, keys and policies replace those of the same name."
+          }
+        />
+        {values.text("existing") === "remove" && <TypeToConfirm word="remove" />}
+      </>
+    ),
+    command: (values) => ringfort("site invite", [], { existing: given(values, "existing") }),
+    async onSubmit(values) {
+      const existing = given(values, "existing") as Schemas["ExistingItems"] | undefined;
+      const { invitation } = await unwrap(admin.POST("/admin/v1/site/invitation", { body: { existing } }));
+      showResult(
+        "The invitation",
+        <>
+          <p>In the other site’s console, open Replication, choose “Lead a site”, and paste this.</p>
+          <Snippet label="invitation" text={invitation} />
+          <Remark tone="warn" text="It is the secret of the pair. Keep no copy of it." />
+        </>,
+      );
+    },
+  });
+
+export function lead(site?: Site) {
+  const old = site?.options;
+  openAction({
+    title: old ? "Change the pairing" : "Lead another site",
+    submit: old ? "Save" : "Pair the sites",
+    effect:
+      "The other site gets all buckets, users and keys, and each site gets full control over the other. Every bucket that follows keeps versions from now on, so overwriting or deleting no longer frees space.",
+    fields: (
+      <>
+        {!old && (
+          <SecretField
+            label="Invitation"
+            name="invitation"
+            isRequired
+            autoFocus
+            hint="From “Follow a site” in the other site’s console."
+          />
+        )}
+        <Field
+          label="The other site’s address"
+          name="url"
+          isRequired
+          defaultValue={old?.peer_url}
+          placeholder="https://s3.dr.example:9000"
+          hint="Its S3 endpoint, as this site’s gateways reach it."
+        />
+        <Field
+          label="This site’s address"
+          name="own_url"
+          isRequired
+          defaultValue={old?.own_url}
+          placeholder="https://s3.main.example:9000"
+          hint="Its S3 endpoint, as the other’s gateways reach it."
+        />
+        <Field
+          label="Buckets to leave out"
+          name="exclude"
+          defaultValue={old?.exclude.join(", ")}
+          placeholder="tmp, scratch-*"
+        />
+        <MoreOptions>
+          <BandwidthField initial={old?.bandwidth ? exactBytes(old.bandwidth) : ""} />
+          <AuthorityField />
+          <Checkbox
+            label="Deleting a version for good deletes its copy too"
+            name="version_deletes"
+            defaultChecked={old?.version_deletes}
+          />
+        </MoreOptions>
+      </>
+    ),
+    command: (values) =>
+      ringfort("site create", [shownUrl(values)], {
+        "own-url": shownUrl(values, "own_url"),
+        "invitation-file": !old && "INVITATION_FILE",
+        exclude: splitList(values.text("exclude")),
+        bandwidth: given(values, "bandwidth"),
+        "peer-ca-file": givenFile(values, "ca")?.name ?? (old?.ca_pem && "CA_FILE"),
+        "version-deletes": values.has("version_deletes"),
+      }),
+    async onSubmit(values, progress) {
+      const options = {
+        peer_url: values.text("url").trim(),
+        own_url: values.text("own_url").trim(),
+        exclude: splitList(values.text("exclude")),
+        bandwidth: givenBytes(values, "bandwidth"),
+        ca_pem: (await givenFile(values, "ca")?.text()) ?? old?.ca_pem,
+        version_deletes: values.has("version_deletes"),
+      };
+      await unwrap(admin.PUT("/admin/v1/site", { body: { invitation: given(values, "invitation"), options } }));
+      await sync(false, progress);
+    },
+  });
+}
+
+/** Compares until every bucket has its link. */
+async function sync(overwrite: boolean, progress: Progress) {
+  const { site } = await unwrap(admin.POST("/admin/v1/site/sync", { body: { overwrite } }));
+  if (!site?.buckets_unlinked) return;
+  progress(`${count(site.buckets_unlinked, "bucket")} left`);
+  await sync(false, progress);
+}
+
+export const syncSites = () =>
+  openAction({
+    title: "Compare the sites now?",
+    submit: "Compare",
+    done: "The sites were compared",
+    effect: "The follower gets the users, keys and settings that it lacks.",
+    fields: (
+      <Checkbox
+        label="Undo the changes that were made at the follower"
+        name="overwrite"
+        hint="Keys and rights that were revoked only there work again."
+      />
+    ),
+    command: (values) => ringfort("site sync", [], { overwrite: values.has("overwrite") }),
+    onSubmit: (values, progress) => sync(values.has("overwrite"), progress),
+  });
+
+export const endPairing = ({ role }: Site) =>
+  openAction({
+    ...(role === "invited"
+      ? { title: "Withdraw the invitation?", submit: "Withdraw", effect: "No site can use it any more." }
+      : {
+          title: "End the pairing?",
+          submit: "End pairing",
+          confirm: "end",
+          effect:
+            "This site keeps its objects, users and keys, and its buckets accept writes. Nothing flows any more, not even revocations. End the pairing at the other site too.",
+        }),
+    command: ringfort("site delete"),
+    onSubmit: () => unwrap(admin.DELETE("/admin/v1/site")),
+  });
