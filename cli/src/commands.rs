@@ -6,6 +6,7 @@ mod admin_token;
 mod audit;
 mod backup;
 mod bucket;
+mod bucket_clone;
 mod bucket_restore;
 mod cluster;
 mod config;

@@ -1,4 +1,4 @@
-//! Rewinds a page of a bucket's keys to a point in time.
+//! Rewinds a page of a bucket's keys to a point in time, or to a snapshot.
 
 use crate::AdminState;
 use crate::caller::Caller;
@@ -38,12 +38,11 @@ pub(crate) async fn page(
         // Logged first: a page whose client goes away has an effect, too.
         if !request.is_preview {
             let what = format!("{name}/{}", request.prefix);
-            caller.changed(
-                &bucket.owner,
-                "RestoreObjects",
-                &what,
-                &iso8601(request.to_ms),
-            );
+            let to = match &request.snapshot {
+                Some(snapshot) => format!("snapshot {snapshot}"),
+                None => iso8601(request.to_ms),
+            };
+            caller.changed(&bucket.owner, "RestoreObjects", &what, &to);
         }
         match objects.rewind_page(&bucket, &request, PAGE_BUDGET).await {
             Ok(page) => return Ok(page),

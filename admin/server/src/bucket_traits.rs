@@ -23,7 +23,8 @@ pub(crate) fn visible(state: &AdminState, caller: &Caller, bucket: &Bucket) -> V
         ("replicated", replication.any(|it| it.is_enabled), "s3:GetReplicationConfiguration"),
         ("has-replicas", bucket.has_replicas, "s3:GetReplicationConfiguration"),
         ("sends-events", !bucket.notifications.rules.is_empty(), "s3:GetBucketNotification"),
-        ("importing", bucket.closed_by().is_some(), "s3:ListBucket"),
+        ("importing", bucket.is_closed() && !bucket.is_being_cloned(), "s3:ListBucket"),
+        ("cloning", bucket.is_being_cloned(), "s3:ListBucket"),
         ("read-only", !bucket.accepts_writes(), "s3:ListBucket"),
     ];
     let key = caller

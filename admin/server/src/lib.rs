@@ -14,6 +14,7 @@ mod bucket_restore;
 mod bucket_traits;
 mod buckets;
 mod caller;
+mod clones;
 mod console;
 mod damage;
 mod error;

@@ -84,6 +84,11 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::Recover), damage::accept)
         .add(Operator(Right::RestoreObjects), bucket_restore::page).with(Limits::BUCKET_RESTORE)
 
+        .add(Operator(Right::ReadCluster), clones::list)
+        .add(Operator(Right::InspectObjects), clones::show)
+        .add(Operator(Right::ManageAccounts), clones::start)
+        .add(Operator(Right::ManageAccounts), clones::cancel)
+
         .add(Operator(Right::ReadCluster), rewrite::list)
         .add(Operator(Right::ManageKms), rewrite::start)
         .add(Operator(Right::ManageKms), rewrite::cancel)

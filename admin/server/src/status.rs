@@ -71,6 +71,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 gateways,
                 feeds,
                 imports,
+                clones,
                 backlogs,
             ) = tokio::join!(
                 coordinator.node_statuses(),
@@ -82,6 +83,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 gateways(coordinator, &layout),
                 crate::feed::for_status(state),
                 crate::import::for_status(state),
+                crate::clones::for_status(state),
                 Backlogs::gather(coordinator, &layout),
             );
             let mut status = of_layout(&layout, replies);
@@ -96,6 +98,8 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
             crate::feed::add_to(&mut status, feeds);
             status.imports_error = imports.as_ref().err().cloned();
             status.imports = imports.unwrap_or_default();
+            status.clones_error = clones.as_ref().err().cloned();
+            status.clones = clones.unwrap_or_default();
             status.revoked = layout.revoked.iter().map(NodeId::to_string).collect();
             health::hints_waiting(coordinator, &mut status.replication);
             gathered.add_to(&mut status, &layout);

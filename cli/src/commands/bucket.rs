@@ -1,6 +1,7 @@
 //! `ringfort bucket`: all accounts' buckets, as an operator sees them.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::bucket_clone::{self, CloneArgs, ClonesCommand};
 use crate::commands::bucket_restore::{self, BucketRestoreArgs};
 use crate::commands::feed::{self, FeedCommand, WatchArgs};
 use crate::commands::jobs::needs_upgrade;
@@ -31,8 +32,13 @@ pub(crate) enum BucketCommand {
     Quota(QuotaArgs),
     /// Show or set a bucket's rate limit: requests and bytes per second
     Limit(RateLimitArgs),
-    /// Put a versioned bucket back to a point in time, by adding versions
+    /// Put a versioned bucket back to a point in time or a snapshot, by adding versions
     Restore(BucketRestoreArgs),
+    /// Make a new, writable bucket from a snapshot, or resume an incomplete clone
+    Clone(CloneArgs),
+    /// List, show or cancel clones
+    #[command(subcommand)]
+    Clones(ClonesCommand),
     /// Enable or disable a bucket's change feed, set its retention, or show it
     #[command(subcommand)]
     Feed(FeedCommand),
@@ -74,6 +80,8 @@ pub(crate) async fn run(command: BucketCommand) -> Result<ExitCode, Failure> {
         BucketCommand::Lifecycle(args) => lifecycle::run(&args).await?,
         BucketCommand::Quota(args) => quota::run_of_bucket(&args).await?,
         BucketCommand::Restore(args) => bucket_restore::run(&args).await?,
+        BucketCommand::Clone(args) => bucket_clone::start(args).await?,
+        BucketCommand::Clones(command) => bucket_clone::run(command).await?,
         BucketCommand::Feed(command) => feed::run(command).await?,
         BucketCommand::Watch(args) => feed::watch(&args).await?,
         BucketCommand::Limit(args) => rate_limit::run_of_bucket(&args).await?,

@@ -1,9 +1,10 @@
-//! `ringfort bucket restore`: puts a versioned bucket back to a point in time. Exit code 1 unless every key was rewound.
+//! `ringfort bucket restore`: puts a versioned bucket back to a point in time, or to a snapshot. Exit code 1 unless every key was
+//! rewound.
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::output::{bytes, print_json, printable};
 use crate::failure::Failure;
-use clap::Args;
+use clap::{ArgGroup, Args};
 use indicatif::ProgressBar;
 use ringfort_admin_api::bucket_restore::{
     BucketRestorePage, BucketRestoreRequest, KeyChange, PostBucketRewind, UnrestoredKey,
@@ -14,12 +15,16 @@ use serde::Serialize;
 
 /// What to rewind.
 #[derive(Args)]
+#[command(group(ArgGroup::new("past").required(true)))]
 pub(crate) struct BucketRestoreArgs {
     /// The bucket's name
     name: String,
     /// The time to return to, with its zone: 2026-03-01T09:30:00Z
-    #[arg(long, value_name = "TIME", value_parser = parse_time)]
-    to: u64,
+    #[arg(long, value_name = "TIME", value_parser = parse_time, group = "past")]
+    to: Option<u64>,
+    /// The snapshot to return to
+    #[arg(long, value_name = "NAME", group = "past")]
+    snapshot: Option<String>,
     /// Only keys that begin with this
     #[arg(long)]
     prefix: Option<String>,
@@ -82,8 +87,8 @@ async fn rewind_pages(
 ) -> Result<(), AdminError> {
     let mut request = BucketRestoreRequest {
         bucket: args.name.clone(),
-        to_ms: args.to,
-        snapshot: None,
+        to_ms: args.to.unwrap_or_default(),
+        snapshot: args.snapshot.clone(),
         prefix: args.prefix.clone().unwrap_or_default(),
         is_preview: args.preview,
         after: None,
@@ -95,7 +100,7 @@ async fn rewind_pages(
         let mut page = client.call(PostBucketRewind { body }).await?;
         page.undo_ms = page.undo_ms.filter(|_| summary.undo_to.is_none());
         if !args.admin.json {
-            bar.suspend(|| print_page(&page, args.preview));
+            bar.suspend(|| print_page(&page, args));
         }
         request.after = page.next.take();
         summary.add(page, args.preview && args.admin.json);
@@ -106,11 +111,16 @@ async fn rewind_pages(
     }
 }
 
-fn print_page(page: &BucketRestorePage, is_preview: bool) {
+fn print_page(page: &BucketRestorePage, args: &BucketRestoreArgs) {
     if let Some(undo_ms) = page.undo_ms {
-        anstream::println!("to undo this run, repeat it with --to {}", iso8601(undo_ms));
+        let instead = args
+            .snapshot
+            .as_ref()
+            .map_or("", |_| " instead of --snapshot");
+        let time = iso8601(undo_ms);
+        anstream::println!("to undo this run, repeat it with --to {time}{instead}");
     }
-    for change in page.changes.iter().filter(|_| is_preview) {
+    for change in page.changes.iter().filter(|_| args.preview) {
         let key = printable(&change.key);
         match &change.version_id {
             Some(id) => anstream::println!("restore  {key} (version {id})"),

@@ -1,6 +1,7 @@
 //! Clones: new buckets that a background job fills from a snapshot.
 
 use crate::endpoints;
+use crate::figures::{bytes, quoted};
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
 
@@ -95,6 +96,33 @@ pub struct CloneInfo {
     pub failures: Vec<UncopiedKey>,
     /// Why it is incomplete, or what it waits for.
     pub error: Option<String>,
+}
+
+impl CloneInfo {
+    /// How much it has copied, in words.
+    #[must_use]
+    pub fn progress(&self) -> String {
+        let (objects, copied) = (self.objects, bytes(self.bytes));
+        match self.objects_total.zip(self.bytes_total) {
+            Some((all, size)) => format!("{objects} of {all} objects, {copied} of {}", bytes(size)),
+            None => "its objects are not counted yet".to_owned(),
+        }
+    }
+
+    /// What an operator can do about it while it is incomplete.
+    #[must_use]
+    pub fn remedy(&self) -> String {
+        let (name, source, snapshot) = (&self.bucket, &self.source, &self.snapshot);
+        let prefix = match self.prefix.as_str() {
+            "" => String::new(),
+            prefix => format!(" --prefix={}", quoted(prefix)),
+        };
+        format!(
+            "`ringfort bucket clones show {name}` says what is missing. Remove the cause, and run \
+             `ringfort bucket clone {source} {name} --snapshot {snapshot}{prefix}` again. Or give it up: \
+             `ringfort bucket clones cancel {name} --keep` opens the bucket as it is, and `--delete` deletes it."
+        )
+    }
 }
 
 /// An object that a clone could not copy.

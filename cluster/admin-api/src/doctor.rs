@@ -4,6 +4,7 @@
 //! resolve on their own. Left out: whatever no process can know, such as what a node's log says.
 
 mod causes;
+mod clones;
 mod cluster;
 mod codes;
 mod control;
@@ -48,6 +49,7 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (kms::look, ClaimKind::Keys),
     (kms_risks::look, ClaimKind::Cluster),
     (tiers::look, ClaimKind::Tier),
+    (clones::look, ClaimKind::Jobs),
     (jobs::look, ClaimKind::Jobs),
 ];
 
@@ -63,6 +65,7 @@ const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
     kms::claims,
     tiers::claims,
     jobs::claims,
+    clones::claims,
 ];
 
 /// The whole report.

@@ -4,7 +4,7 @@ use super::Catalog;
 use super::access::BucketPolicy;
 use super::bucket_register::{self, StepOutcome};
 use super::bucket_role::BucketRole;
-use super::closed_buckets::{BucketImport, CLOSED};
+use super::closed_buckets::BucketImport;
 use super::error::CatalogError;
 use super::feed_state::FeedState;
 use super::quota::Quota;
@@ -231,7 +231,7 @@ impl Catalog {
                 _ => return Err(CatalogError::NoSuchBucket),
             };
             if record.is_closed() {
-                return Err(CatalogError::InvalidState(CLOSED));
+                return Err(CatalogError::InvalidState(bucket.why_closed()));
             }
             if record.has_snapshots() {
                 return Err(CatalogError::InvalidState(KEEPS_BUCKET));

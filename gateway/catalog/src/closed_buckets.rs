@@ -1,4 +1,4 @@
-//! Buckets that an import is filling (DESIGN 4.24). They are created closed, and never close again once they are open.
+//! Buckets that an import or a clone is filling (DESIGN 4.24). They are created closed, and never close again once they are open.
 
 use super::bucket_register::{deleting, raising, register_name};
 use super::record::{BucketRecord, RecordError, read_extension};
@@ -19,10 +19,11 @@ const ORIGIN: Extension<BucketOrigin> = Extension::new(ORIGIN_TAG);
 #[cfg(test)]
 ringfort_pins::pin!("catalog-closed-bucket", extensions: [IMPORT, ORIGIN]);
 
-pub(crate) const CLOSED: &str = "The bucket is read-only while it is being imported. \
+const CLOSED: &str = "The bucket is read-only while it is being imported. \
     `ringfort import finish` opens it, and `ringfort import cancel` ends the import.";
-const FENCED: CatalogError =
-    CatalogError::InvalidState("The import of the bucket has ended or moved on. Try again.");
+const FENCED: CatalogError = CatalogError::InvalidState(
+    "The import or clone of the bucket has ended or moved on. Try again.",
+);
 
 /// The state of a bucket that an import has created. Its versions may have the ids of another store.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -59,16 +60,20 @@ impl Bucket {
         }
     }
 
-    /// Whether an import is filling it.
+    /// Whether an import or a clone is filling it.
     #[must_use]
     pub fn is_closed(&self) -> bool {
         self.closed_by().is_some()
     }
 
+    fn is_imported(&self) -> bool {
+        self.import.is_some() && !self.is_being_cloned()
+    }
+
     /// Whether its versions may have the dates of another store.
     #[must_use]
     pub fn has_foreign_versions(&self) -> bool {
-        self.import.is_some() || self.has_replicas
+        self.is_imported() || self.has_replicas
     }
 
     /// Whether its versions may have the ids of another store.
@@ -80,7 +85,7 @@ impl Bucket {
     /// A version's date in listings: whole seconds, as in S3. An imported bucket keeps the milliseconds that its clients knew.
     #[must_use]
     pub fn listed_time_ms(&self, time_ms: u64) -> u64 {
-        if self.import.is_some() {
+        if self.is_imported() {
             time_ms
         } else {
             time_ms - time_ms % 1_000
@@ -93,9 +98,17 @@ impl Bucket {
     /// `InvalidBucketState` if it is closed.
     pub fn check_open(&self) -> Result<(), S3Error> {
         if self.is_closed() {
-            return Err(S3Error::with_message(ErrorCode::InvalidBucketState, CLOSED));
+            let why = self.why_closed();
+            return Err(S3Error::with_message(ErrorCode::InvalidBucketState, why));
         }
         Ok(())
+    }
+
+    pub(crate) fn why_closed(&self) -> &'static str {
+        match self.is_being_cloned() {
+            true => crate::clones::BEING_CLONED,
+            false => CLOSED,
+        }
     }
 }
 

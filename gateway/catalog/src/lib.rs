@@ -14,6 +14,7 @@ mod bucket_register;
 mod bucket_role;
 mod bucket_tags;
 mod buckets;
+mod clones;
 mod closed_buckets;
 mod credentials;
 mod declared;
@@ -64,6 +65,7 @@ pub use access::BucketPolicy;
 pub use access_keys::{AccessKey, NewKey, ROOT_ACCOUNT};
 pub use bucket_role::{BucketRole, RoleState, Term};
 pub use buckets::{Bucket, BucketNames, CreateOutcome, SHARD_COUNT, SHARDS_MAX};
+pub use clones::{CloneEnd, CloneJob, CloneProgress, CloneRecord};
 pub use closed_buckets::{BucketImport, BucketOrigin};
 pub use declared::DeclaredBucket;
 pub use definitions::{
@@ -150,6 +152,7 @@ pub struct Catalog {
     documents: Arc<Cache<String, Arc<Policy>>>,
     strangers: Arc<UnknownKeyLimiter>,
     import_updates: tokio::sync::watch::Sender<()>,
+    clone_started: Arc<tokio::sync::Notify>,
     /// See [`Catalog::pinned_to`].
     pin: Option<Arc<identities::PinnedName>>,
     region: Arc<str>,
@@ -183,6 +186,7 @@ impl Catalog {
             accounts: Arc::new(Cache::new(ACCOUNTS_CACHED)),
             documents: Arc::new(Cache::new(DOCUMENTS_CACHED)),
             strangers: Arc::default(),
+            clone_started: Arc::default(),
             import_updates: Default::default(),
             pin: None,
             region: Arc::from(region),

@@ -55,7 +55,11 @@ impl BackupEntry {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
             // The bucket is loaded empty, and no import would open it. It holds no term either: its destination tells it the current one.
-            let record = record.with_import(None).with_role(None).with_new_feed();
+            let record = record
+                .with_import(None)
+                .without_clone()
+                .with_role(None)
+                .with_new_feed();
             let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,
@@ -150,6 +154,7 @@ impl Catalog {
         names.retain(|name| !name.starts_with(crate::replication::PREFIX));
         // A restored site must not speak for the one that was paired.
         names.retain(|name| name != crate::site_key::REGISTER);
+        names.retain(|name| !name.starts_with(crate::clones::PREFIX));
         names.retain(|name| !crate::import_jobs::is_page(name));
         names.retain(|name| !name.starts_with(ringfort_types::catalog::FEED_PREFIX));
         let read: Vec<Option<RegisterBackup>> = stream::iter(names)

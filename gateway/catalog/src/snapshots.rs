@@ -233,7 +233,7 @@ impl Catalog {
         allowed.map_err(CatalogError::from)?;
         let created = self.change_snapshots(bucket, raising, |record, snapshots| {
             if record.is_closed() {
-                return Err(CatalogError::InvalidState(crate::closed_buckets::CLOSED).into());
+                return Err(CatalogError::InvalidState(bucket.why_closed()).into());
             }
             if record.versioning() != Ok(Versioning::Enabled) {
                 return Err(SnapshotError::NotVersioned);

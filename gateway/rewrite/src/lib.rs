@@ -1,7 +1,9 @@
 //! Rewraps, encrypts and moves existing versions while clients use them (DESIGN 4.21), and reports what still needs each key.
 //!
-//! This crate decides what to do with each version. [`ringfort_objects::swap`] stores the new body and swaps it in.
+//! This crate decides what to do with each version. [`ringfort_objects::swap`] stores the new body and swaps it in. It also runs the
+//! job that fills clones.
 
+mod clone;
 mod job;
 mod key_usage;
 mod preview;
@@ -9,6 +11,7 @@ mod relocate;
 pub mod scan;
 mod version;
 
+pub use clone::run_clones;
 pub use job::run_rewrites;
 pub use key_usage::key_usage_page;
 pub use preview::relocation_page;

@@ -217,7 +217,7 @@ impl Reader {
     fn add_bucket(&mut self, bucket: &Bucket, described: BucketSetup) {
         let item = Item::new(Kind::Bucket, &bucket.owner, bucket.name.as_str());
         if bucket.is_closed() {
-            let warning = format!("the {item} is left out, because it is being imported");
+            let warning = format!("the {item} is left out, because it is being imported or cloned");
             self.found.warnings.push(warning);
             return;
         }

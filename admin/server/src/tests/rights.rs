@@ -20,7 +20,7 @@ const OWN_ADMINISTRATOR: &str = "GET identities/mine, POST identities/mine, GET 
 const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET traffic, GET layout, POST layout/plan, GET scrub, GET repair, \
     GET targets, GET tiers, GET tiers/mine, GET remotes, GET replication, GET replication/mine, POST replication/mine/check, \
     GET failover, GET site, GET recovery, GET accounts, GET buckets, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \
-    GET buckets/mine/feed, GET buckets/mine/lifecycle, POST buckets/mine/policy/explain, GET kms/keys, GET jobs, GET rewrites, GET imports, GET imports/mine, \
+    GET buckets/mine/feed, GET buckets/mine/lifecycle, POST buckets/mine/policy/explain, GET kms/keys, GET jobs, GET rewrites, GET clones, GET imports, GET imports/mine, \
     GET setup, POST setup";
 
 /// Every route and its right. Each parameter is `mine`.

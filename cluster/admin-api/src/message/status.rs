@@ -101,6 +101,12 @@ pub struct ClusterStatus {
     /// Why they could not be read.
     #[serde(default)]
     pub imports_error: Option<String>,
+    /// The clones that are not finished.
+    #[serde(default)]
+    pub clones: Vec<crate::clone::CloneInfo>,
+    /// Why they could not be read.
+    #[serde(default)]
+    pub clones_error: Option<String>,
     /// What this process knows about the encryption keys. Gathered only for the health report.
     #[serde(skip)]
     pub keys: Option<crate::kms::KeyEvidence>,

@@ -24,7 +24,7 @@ mod website;
 use crate::state::Gateway;
 use ringfort_import::run_imports;
 use ringfort_lifecycle::{apply_rules, run_queued_transition};
-use ringfort_rewrite::run_rewrites;
+use ringfort_rewrite::{run_clones, run_rewrites};
 use ringfort_tiers::run_tiers;
 use ringfort_tls::Acceptor;
 use ringfort_tls::slots::Slots;
@@ -82,6 +82,8 @@ impl Gateway {
         jobs.spawn("feed", shutdown, move || feeds.clone().run());
         let objects = self.objects().clone();
         jobs.spawn("rewrite", shutdown, move || run_rewrites(objects.clone()));
+        let objects = self.objects().clone();
+        jobs.spawn("clones", shutdown, move || run_clones(objects.clone()));
         let tiers = self.tiers().clone();
         jobs.spawn("tiers", shutdown, move || {
             run_tiers(tiers.clone(), run_queued_transition)

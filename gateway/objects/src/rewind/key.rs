@@ -2,13 +2,14 @@
 
 use super::past::Past;
 use crate::hidden_upload::end_hidden_upload;
-use crate::history::{HistoryEntry, ReplicationState};
+use crate::history::{KeyHistory, ReplicationState};
 use crate::quota::UsageDelta;
 use crate::{Mutation, NewObject, ObjectHandle, ObjectVersion, PendingChunks, Round};
 use ringfort_admin_api::bucket_restore::{BucketRestoreRequest, KeyChange};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Change, Proposed};
 use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::Generation;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_types::extensions::Extension;
@@ -35,16 +36,22 @@ pub(super) enum KeyOutcome {
 }
 
 impl ObjectHandle<'_> {
-    /// `versions` is the key's history.
+    /// Rewinds to `snapshot`, or else to the request's time.
     pub(super) async fn rewind(
         &self,
-        versions: &[HistoryEntry],
+        history: &KeyHistory,
         request: &BucketRestoreRequest,
+        snapshot: Option<Generation>,
     ) -> Result<KeyOutcome, OperationError> {
+        let versions = &history.versions;
         let Some(newest) = versions.last() else {
             return Ok(KeyOutcome::Unchanged);
         };
-        let then = match self.past(versions, request.to_ms).await? {
+        let past = match snapshot {
+            Some(snapshot) => Past::Known(history.shown_in(snapshot)),
+            None => self.past(versions, request.to_ms).await?,
+        };
+        let then = match past {
             Past::Known(then) => then,
             Past::Gone(reason) => return Ok(KeyOutcome::Gone(reason)),
         };
@@ -94,7 +101,10 @@ impl ObjectHandle<'_> {
         let outcome = self
             .commit_owned(
                 owner,
-                &mut Rewind { object, after },
+                &mut Rewind {
+                    object,
+                    after: Some(after),
+                },
                 chunks.unwrap_or_default(),
             )
             .await?;
@@ -136,9 +146,10 @@ fn origin(head: &ObjectHead) -> Ballot {
 }
 
 /// Adds an object or a delete marker, unless a client has written meanwhile.
-struct Rewind {
-    object: Option<NewObject>,
-    after: Ballot,
+pub(super) struct Rewind {
+    pub(super) object: Option<NewObject>,
+    /// The version that must still be the newest; `None`: the key must have none.
+    pub(super) after: Option<Ballot>,
 }
 
 impl Mutation for Rewind {
@@ -153,7 +164,7 @@ impl Mutation for Rewind {
         round: &Round<'_, KeyState>,
     ) -> Result<Option<Change<KeyState, R>>, S3Error> {
         let mut state = round.seen.state.cloned().unwrap_or_default();
-        if state.versions().newest.map(|it| it.id) != Some(self.after) {
+        if state.versions().newest.map(|it| it.id) != self.after {
             return Err(changed_meanwhile());
         }
         let Some(object) = &self.object else {

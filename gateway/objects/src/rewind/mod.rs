@@ -1,8 +1,9 @@
-//! Makes the keys of a versioned bucket show what they showed at an earlier time, a page at a time.
+//! Makes the keys of a versioned bucket show what they showed at an earlier time or in a snapshot, a page at a time.
 //!
 //! It only adds versions, so a second rewind undoes it. Repeating a page changes nothing. A key whose version of that time
 //! is gone is named and left alone.
 
+mod clone;
 mod key;
 mod past;
 
@@ -13,6 +14,7 @@ use key::KeyOutcome;
 use ringfort_admin_api::bucket_restore::{BucketRestorePage, BucketRestoreRequest, UnrestoredKey};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError};
+use ringfort_ring::id::Generation;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::time::iso8601;
 use ringfort_s3::versioning::Versioning;
@@ -94,13 +96,14 @@ impl Objects {
         request: &BucketRestoreRequest,
     ) -> Result<KeyOutcome, OperationError> {
         let mut reloaded: Option<Arc<Bucket>> = None;
+        let snapshot = snapshot_of(bucket, request);
         for _ in 0..ATTEMPTS_MAX {
             let object = self.object(
                 &Rewinder,
                 reloaded.as_deref().unwrap_or(bucket),
                 &history.key,
             );
-            match object.rewind(&history.versions, request).await {
+            match object.rewind(history, request, snapshot).await {
                 Err(OperationError::BucketChanged) => {}
                 result => return result,
             }
@@ -122,7 +125,7 @@ impl Objects {
         request: &BucketRestoreRequest,
         budget: Duration,
     ) -> Result<bool, OperationError> {
-        if request.to_ms >= bucket.created_ms {
+        if request.snapshot.is_some() || request.to_ms >= bucket.created_ms {
             return Ok(true);
         }
         let (began, mut after) = (Instant::now(), None::<String>);
@@ -145,7 +148,7 @@ impl Objects {
         }
     }
 
-    /// Checks that the bucket can be rewound to that time.
+    /// Checks that the bucket can be rewound to that time or snapshot.
     pub fn check_rewind(
         &self,
         bucket: &Bucket,
@@ -156,6 +159,8 @@ impl Objects {
             "the bucket has no versioning, so it keeps nothing to restore from".to_owned()
         } else if bucket.versioning == Versioning::Suspended {
             "enable the bucket's versioning first: while it is suspended, a restore would overwrite versions".to_owned()
+        } else if bucket.is_being_cloned() {
+            "the bucket is being cloned: wait until that is complete".to_owned()
         } else if bucket.is_closed() {
             "the bucket is being imported: finish the import first".to_owned()
         } else if !bucket.accepts_writes() {
@@ -165,9 +170,16 @@ impl Objects {
             .require(ExtensionTag::REWRITES, "`bucket restore`")
         {
             refusal.to_string()
+        } else if request.snapshot.is_some() && request.to_ms != 0 {
+            "choose either a time or a snapshot".to_owned()
+        } else if request.snapshot.is_some() && snapshot_of(bucket, request).is_none() {
+            "the bucket has no such snapshot: `ringfort snapshot list` shows them".to_owned()
         } else if request.to_ms > now_ms {
             format!("choose a time in the past: it is now {}", iso8601(now_ms))
-        } else if request.to_ms < bucket.created_ms && !bucket.has_foreign_versions() {
+        } else if request.snapshot.is_none()
+            && request.to_ms < bucket.created_ms
+            && !bucket.has_foreign_versions()
+        {
             format!(
                 "choose a time after the bucket was created, at {}",
                 iso8601(bucket.created_ms)
@@ -179,4 +191,9 @@ impl Objects {
         };
         Err(CatalogError::Invalid(why))
     }
+}
+
+fn snapshot_of(bucket: &Bucket, request: &BucketRestoreRequest) -> Option<Generation> {
+    let name = request.snapshot.as_deref()?;
+    Some(bucket.snapshots.named(name)?.generation)
 }

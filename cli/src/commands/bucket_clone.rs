@@ -1,0 +1,223 @@
+//! `ringfort bucket clone` and `ringfort bucket clones`. A command that waits exits with 1 unless the clone is complete.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
+use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::wait::{self, Progress, Verdict};
+use crate::failure::Failure;
+use clap::{ArgGroup, Args, Subcommand};
+use ringfort_admin_api::clone::{
+    CancelClone, CloneInfo, CloneState, GetClone, GetClones, PostClone, PostCloneCancel, StartClone,
+};
+use std::time::Duration;
+
+/// For how long a command waits for a clone that cannot go on.
+const PATIENCE: Duration = Duration::from_secs(300);
+
+/// What to clone.
+#[derive(Args)]
+pub(crate) struct CloneArgs {
+    /// The bucket that has the snapshot
+    source: String,
+    /// The new bucket, which belongs to the same account
+    name: String,
+    /// The snapshot's name
+    #[arg(long, value_name = "NAME")]
+    snapshot: String,
+    /// Only keys that begin with this
+    #[arg(long)]
+    prefix: Option<String>,
+    /// Start the clone, and do not wait for it
+    #[arg(long)]
+    detach: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// What to do with clones.
+#[derive(Subcommand)]
+pub(crate) enum ClonesCommand {
+    /// List the clones that are not finished
+    List(AdminArgs),
+    /// Show a clone's progress, and the objects that it could not copy
+    Show(ShowArgs),
+    /// Give up an unfinished clone, and keep or delete its bucket
+    Cancel(CancelArgs),
+}
+
+/// Which clone.
+#[derive(Args)]
+pub(crate) struct ShowArgs {
+    /// The new bucket's name
+    name: String,
+    /// Wait until it has ended; exit with 1 unless it is complete
+    #[arg(long)]
+    wait: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Which clone, and what becomes of its bucket.
+#[derive(Args)]
+#[command(group(ArgGroup::new("fate").required(true)))]
+pub(crate) struct CancelArgs {
+    /// The new bucket's name
+    name: String,
+    /// Open the bucket to writes, with the objects that it has
+    #[arg(long, group = "fate")]
+    keep: bool,
+    /// Delete the bucket with its contents
+    #[arg(long, group = "fate")]
+    delete: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+/// Runs `bucket clone`.
+pub(crate) async fn start(args: CloneArgs) -> Result<(), Failure> {
+    let body = StartClone {
+        source: args.source,
+        snapshot: args.snapshot,
+        bucket: args.name,
+        prefix: args.prefix.unwrap_or_default(),
+    };
+    let client = args.admin.client()?;
+    let started = client.call(PostClone { body }).await;
+    report(&args.admin, started.map_err(needs_upgrade)?, !args.detach).await
+}
+
+/// Runs `bucket clones`.
+pub(crate) async fn run(command: ClonesCommand) -> Result<(), Failure> {
+    match command {
+        ClonesCommand::List(admin) => list(&admin).await,
+        ClonesCommand::Show(ShowArgs { name, wait, admin }) => {
+            let client = admin.client()?;
+            let clone = client.call(GetClone { name }).await;
+            report(&admin, clone.map_err(needs_upgrade)?, wait).await
+        }
+        ClonesCommand::Cancel(args) => cancel(args).await,
+    }
+}
+
+async fn list(admin: &AdminArgs) -> Result<(), Failure> {
+    let client = admin.client()?;
+    let list = client.call(GetClones {}).await.map_err(needs_upgrade)?;
+    if admin.json {
+        return print_json(&list);
+    }
+    if list.clones.is_empty() {
+        anstream::println!("No clone is unfinished.");
+        return Ok(());
+    }
+    let rows = list.clones.iter().map(|clone| {
+        vec![
+            clone.bucket.clone(),
+            clone.source.clone(),
+            clone.snapshot.clone(),
+            state_in_words(clone.state).to_owned(),
+            clone.progress(),
+            clone.error.clone().unwrap_or_default(),
+        ]
+    });
+    let header = ["BUCKET", "SOURCE", "SNAPSHOT", "STATE", "COPIED", "ERROR"];
+    print_table(&header, rows.collect());
+    Ok(())
+}
+
+async fn cancel(args: CancelArgs) -> Result<(), Failure> {
+    let body = CancelClone {
+        keeps_bucket: !args.delete,
+    };
+    let client = args.admin.client()?;
+    let name = args.name;
+    let cancelled = client.call(PostCloneCancel { name, body }).await;
+    let clone = cancelled.map_err(needs_upgrade)?;
+    if args.admin.json {
+        return print_json(&clone);
+    }
+    let name = &clone.bucket;
+    if args.keep {
+        anstream::println!(
+            "Cancelled the clone. The bucket {name} is writable now, and may lack objects."
+        );
+    } else {
+        anstream::println!("Cancelled the clone, and deleted the bucket {name}.");
+    }
+    Ok(())
+}
+
+async fn report(admin: &AdminArgs, mut clone: CloneInfo, waits: bool) -> Result<(), Failure> {
+    if waits {
+        let (client, name) = (admin.client()?, clone.bucket.clone());
+        let request = || client.call(GetClone { name: name.clone() });
+        clone = wait::until(admin.json, Some(clone), request, assess).await?;
+    }
+    if admin.json {
+        print_json(&clone)?;
+    } else {
+        print(&clone);
+    }
+    match clone.state {
+        CloneState::Running if waits => Err(Failure::failed(
+            "the clone cannot go on for now; it continues by itself once the cause is removed",
+        )),
+        CloneState::Incomplete if waits => Err(Failure::failed(format!(
+            "the clone is incomplete, and its bucket stays read-only. {}",
+            printable(&clone.remedy())
+        ))),
+        CloneState::Cancelled if waits => Err(Failure::failed("the clone was cancelled")),
+        _ => Ok(()),
+    }
+}
+
+fn assess(clone: CloneInfo) -> Verdict<CloneInfo> {
+    if clone.state != CloneState::Running {
+        return Verdict::Done(clone);
+    }
+    let mut progress = Progress::new(clone.progress()).with_errors(clone.error.clone());
+    progress.left = clone
+        .objects_total
+        .map(|it| it.saturating_sub(clone.objects));
+    if clone.error.is_none() {
+        return Verdict::Waiting(progress);
+    }
+    Verdict::Blocked {
+        progress,
+        patience: PATIENCE,
+        outcome: Ok(clone),
+    }
+}
+
+fn print(clone: &CloneInfo) {
+    anstream::println!("bucket    {}", clone.bucket);
+    anstream::println!("source    {}", clone.source);
+    anstream::println!("snapshot  {}", clone.snapshot);
+    if !clone.prefix.is_empty() {
+        anstream::println!("prefix    {}", printable(&clone.prefix));
+    }
+    anstream::println!("started   {}", moment(clone.started_ms));
+    anstream::println!("state     {}", state_in_words(clone.state));
+    anstream::println!("copied    {}", clone.progress());
+    if let Some(error) = &clone.error {
+        anstream::println!("error     {}", printable(error));
+    }
+    for failure in &clone.failures {
+        let (key, reason) = (printable(&failure.key), printable(&failure.reason));
+        anstream::println!("cannot copy {key}: {reason}");
+    }
+    if clone.failed > clone.failures.len() as u64 {
+        anstream::println!(
+            "The gateways' logs name all {} objects that it could not copy.",
+            clone.failed
+        );
+    }
+}
+
+const fn state_in_words(state: CloneState) -> &'static str {
+    match state {
+        CloneState::Running => "running",
+        CloneState::Incomplete => "incomplete",
+        CloneState::Done => "done",
+        CloneState::Cancelled => "cancelled",
+    }
+}

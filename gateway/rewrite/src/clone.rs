@@ -1,0 +1,269 @@
+//! The shared job that fills clones from their snapshots.
+//!
+//! An outage pauses a clone at its cursor. An object that cannot be copied is named and skipped, and the bucket then stays closed.
+
+use crate::scan::parse_key;
+use futures_util::{FutureExt as _, StreamExt as _, future, stream};
+use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::{
+    Bucket, CatalogError, CloneEnd, CloneJob, CloneProgress, CloneRecord, JobClaim,
+};
+use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery, WriteError};
+use ringfort_jobs::{
+    Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
+    SteppedJob, report, run_steps, schedule,
+};
+use ringfort_kms::KmsError;
+use ringfort_objects::Objects;
+use ringfort_s3::error::ErrorCode;
+use ringfort_s3::names::BucketName;
+use ringfort_types::id::{BucketId, ObjectKey};
+use ringfort_wire::message::After;
+use ringfort_wire::task::boxed;
+use std::sync::Arc;
+use std::time::Duration;
+use tokio::time::Instant;
+
+const POLL_EVERY: Duration = Duration::from_secs(5);
+const KEYS_AT_ONCE: usize = 16;
+/// A step begins no more keys after this long.
+const STEP_BUDGET: Duration = Duration::from_secs(2);
+/// They are part of the job's record.
+const FAILURES_NAMED: usize = 50;
+
+/// Works on all clones. Never returns.
+#[boxed]
+pub async fn run_clones(objects: Objects) {
+    let environment = objects.coordinator().environment().clone();
+    schedule(Worker { objects }, &environment).await;
+}
+
+struct Worker {
+    objects: Objects,
+}
+
+impl SharedJob for Worker {
+    /// The new bucket's name.
+    type Item = String;
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: Some(POLL_EVERY),
+            at_once: 2,
+            lease: LeaseTerms::lasting(Duration::from_secs(10)),
+            recheck_after: POLL_EVERY,
+            backoff: Backoff::seconds(2, 10),
+        }
+    }
+
+    fn describe(&self, bucket: &String) -> String {
+        format!("bucket {bucket}")
+    }
+
+    async fn changed(&self) {
+        self.objects.catalog().clone_started().await;
+    }
+
+    async fn list(&self) -> Result<Vec<String>, Interrupted> {
+        let mut jobs = self.objects.catalog().unfinished_clones().await?;
+        jobs.retain(|it| it.record.progress.end.is_none());
+        Ok(jobs.into_iter().map(|it| it.bucket).collect())
+    }
+
+    async fn run(&self, bucket: &String, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let Some(claim) = self.objects.catalog().take_clone(bucket, holder).await? else {
+            return Ok(Step::Done);
+        };
+        let filler = Filler {
+            objects: &self.objects,
+            job: claim.record().clone(),
+        };
+        let mut progress = filler.job.record.progress.clone();
+        run_steps(&filler, holder, claim, &mut progress).await
+    }
+}
+
+struct Filler<'a> {
+    objects: &'a Objects,
+    job: CloneJob,
+}
+
+impl SteppedJob for Filler<'_> {
+    type Cursor = CloneProgress;
+    type Claim = JobClaim<CloneJob>;
+
+    async fn step(&self, progress: &mut CloneProgress) -> Result<Step, Interrupted> {
+        progress.error = None;
+        let stepped = self.advance(progress).await;
+        let total = progress.is_counted.then_some(progress.objects_total);
+        report::progress(progress.objects, total, "objects");
+        match stepped {
+            Ok(step) => Ok(step),
+            // Each snapshot that the source takes changes it.
+            Err(OperationError::BucketChanged) => Ok(Step::More),
+            Err(OperationError::Refused(error)) if error.code == ErrorCode::QuotaExceeded => {
+                progress.stop("it would exceed a quota".to_owned());
+                Ok(Step::Done)
+            }
+            Err(error) => {
+                progress.error = Some(error.describe());
+                Err(Interrupted::Failed(error.describe()))
+            }
+        }
+    }
+
+    async fn save(
+        &self,
+        claim: &mut Self::Claim,
+        progress: &CloneProgress,
+        checkpoint: Checkpoint,
+    ) -> Result<(), Interrupted> {
+        let catalog = self.objects.catalog();
+        catalog
+            .save_clone(claim, progress.clone(), checkpoint)
+            .await
+    }
+}
+
+impl Filler<'_> {
+    #[boxed]
+    async fn advance(&self, progress: &mut CloneProgress) -> Result<Step, OperationError> {
+        let record = &self.job.record;
+        let clone = self.bucket(&self.job.bucket, self.job.bucket_id).await?;
+        let Some(clone) = clone.filter(|it| it.is_being_cloned()) else {
+            return Ok(Step::Done);
+        };
+        // Deleting the snapshot raises the source's generation, so every read that succeeds below has found it whole.
+        let source = self.bucket(&record.source, record.source_id).await?;
+        let snapshot =
+            source.and_then(|it| Some(it.at_snapshot(it.snapshots.at(record.generation)?)));
+        let Some(snapshot) = snapshot else {
+            progress.stop("its snapshot has been deleted".to_owned());
+            return Ok(Step::Done);
+        };
+        let (listed, is_last) = self.list(&snapshot, progress.after.as_ref()).await?;
+        if !progress.is_counted {
+            count(progress, &listed, is_last);
+            return Ok(Step::More);
+        }
+        let handled = self.copy(&snapshot, &clone, &listed, progress).await?;
+        if !is_last || handled < listed.len() {
+            return Ok(Step::More);
+        }
+        if progress.failed > 0 {
+            let why = format!("{} of its objects could not be copied", progress.failed);
+            progress.stop(why);
+            return Ok(Step::Done);
+        }
+        let progress = CloneProgress {
+            end: Some(CloneEnd::Done),
+            ..progress.clone()
+        };
+        let ended = CloneRecord {
+            progress,
+            ..record.clone()
+        };
+        self.objects.catalog().open_clone(&clone, ended).await?;
+        tracing::info!(bucket = %self.job.bucket, "finished a clone");
+        Ok(Step::Done)
+    }
+
+    async fn bucket(&self, name: &str, id: BucketId) -> Result<Option<Arc<Bucket>>, CatalogError> {
+        let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
+        let found = self.objects.catalog().bucket_fresh(&name).await?;
+        Ok(found.filter(|it| it.reference.id == id))
+    }
+
+    /// The next keys with their sizes, and whether they are the last.
+    async fn list(
+        &self,
+        snapshot: &Bucket,
+        after: Option<&ObjectKey>,
+    ) -> Result<(Vec<(ObjectKey, u64)>, bool), ReadError> {
+        let query = VersionQuery {
+            prefix: self.job.record.prefix.clone(),
+            after: AfterVersion::Key(after.map_or(After::Start, |it| After::Key(it.to_string()))),
+            delimiter: None,
+            limit: self.objects.coordinator().scan_page(),
+        };
+        let page = self.objects.list_versions(snapshot, &query).await?;
+        let mut listed = Vec::new();
+        for entry in page.entries {
+            if let ListedVersion::Version {
+                key,
+                object: Some((summary, _)),
+                ..
+            } = entry
+            {
+                listed.push((parse_key(&key)?, summary.size));
+            }
+        }
+        Ok((listed, page.next.is_none()))
+    }
+
+    /// Moves the cursor up to the first key that has to wait, whose error it returns. Otherwise it returns how many keys it has handled.
+    async fn copy(
+        &self,
+        snapshot: &Bucket,
+        clone: &Bucket,
+        listed: &[(ObjectKey, u64)],
+        progress: &mut CloneProgress,
+    ) -> Result<usize, OperationError> {
+        let began = Instant::now();
+        // Copies that have begun run to their end, so that none leaves a hidden upload behind.
+        let results: Vec<_> = stream::iter(0..listed.len())
+            .take_while(|index| future::ready(*index == 0 || began.elapsed() < STEP_BUDGET))
+            .map(|index| {
+                let key = &listed[index].0;
+                self.objects.clone_object(snapshot, clone, key).boxed()
+            })
+            .buffered(KEYS_AT_ONCE)
+            .boxed()
+            .collect()
+            .await;
+        let handled = results.len();
+        for ((key, size), result) in listed.iter().zip(results) {
+            match result {
+                Ok(()) => {
+                    progress.objects += 1;
+                    progress.bytes = progress.bytes.saturating_add(*size);
+                }
+                Err(error) if is_of_object(&error) => {
+                    let why = error.describe();
+                    tracing::warn!(bucket = %self.job.bucket, %key, %why, "cannot clone an object");
+                    progress.failed += 1;
+                    if progress.failures.len() < FAILURES_NAMED {
+                        progress.failures.push((key.to_string(), why));
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+            progress.after = Some(key.clone());
+        }
+        Ok(handled)
+    }
+}
+
+fn count(progress: &mut CloneProgress, listed: &[(ObjectKey, u64)], is_last: bool) {
+    for (key, size) in listed {
+        progress.objects_total += 1;
+        progress.bytes_total = progress.bytes_total.saturating_add(*size);
+        progress.after = Some(key.clone());
+    }
+    if is_last {
+        (progress.is_counted, progress.after) = (true, None);
+    }
+}
+
+/// Whether this one object is at fault, so that waiting does not help and the others can go on.
+fn is_of_object(error: &OperationError) -> bool {
+    match error {
+        OperationError::Refused(error) => {
+            !matches!(error.code, ErrorCode::SlowDown | ErrorCode::QuotaExceeded)
+        }
+        OperationError::Read(ReadError::Corrupt(_))
+        | OperationError::Write(WriteError::Corrupt(_))
+        | OperationError::Catalog(CatalogError::Kms(KmsError::KeyMissing(_))) => true,
+        _ => false,
+    }
+}
