@@ -203,6 +203,10 @@ impl Engine {
         push: impl FnOnce(QueuedRecord),
     ) -> Commit {
         let (sender, done) = oneshot::channel();
+        let origin = match mutation {
+            Mutation::Link { source, .. } => RecordSource::Linked { source },
+            _ => RecordSource::Submitted,
+        };
         match (self.inner.store.gate.check(), split(mutation)) {
             (Err(error), _) => drop(sender.send(Err(error))),
             (Ok(()), None) => drop(sender.send(Err(EngineError::Io {
@@ -213,7 +217,7 @@ impl Engine {
                 entry,
                 first,
                 second,
-                origin: RecordSource::Submitted,
+                origin,
                 caching,
                 done: Some(sender),
             }),
@@ -314,16 +318,18 @@ impl Engine {
         self.takes_writes() && self.free_bytes() >= self.inner.store.options.left_by_bodies()
     }
 
-    /// The free bytes as the writer, compaction or the probe last saw them.
+    /// The free bytes as the writer, compaction or the probe last saw them. Links count as whole chunks, so the file system may
+    /// show more.
     #[must_use]
     pub fn free_bytes(&self) -> u64 {
-        self.inner.store.counters.free_bytes.load(Ordering::Relaxed)
+        self.inner.store.unclaimed_bytes()
     }
 
-    /// Queries the file system for its free bytes. Blocks.
+    /// Like [`Engine::free_bytes`], but queries the file system. Blocks.
     #[must_use]
     pub fn free_bytes_now(&self) -> u64 {
-        self.inner.store.ask_free_bytes()
+        self.inner.store.ask_free_bytes();
+        self.free_bytes()
     }
 
     /// Clients' bodies are refused below this many free bytes.
@@ -365,9 +371,9 @@ impl Engine {
             parts: state.counts.parts,
             chunks: state.counts.chunks,
             live_bytes: totals.live_bytes,
-            garbage_bytes: totals.written_bytes.saturating_sub(totals.live_bytes),
+            garbage_bytes: totals.claimed_bytes().saturating_sub(totals.live_bytes),
             segments: state.segments.len() as u64,
-            free_bytes: counters.free_bytes.load(Ordering::Relaxed),
+            free_bytes: totals.unclaimed(counters.free_bytes.load(Ordering::Relaxed)),
             total_bytes: counters.total_bytes.load(Ordering::Relaxed),
             queue_items,
             queue_bytes,

@@ -5,6 +5,7 @@ use super::segment::record_format::Entry;
 use super::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
+use ringfort_types::id::ChunkId;
 use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
@@ -27,6 +28,8 @@ pub struct QueuedRecord {
 pub(crate) enum RecordSource {
     /// A new record, which gets the next sequence number.
     Submitted,
+    /// A new link. The writer points it at the bytes of this chunk.
+    Linked { source: ChunkId },
     /// Compaction copies the record at `from` forward, if it is still live.
     Copied { sequence: u64, from: Location },
     /// Recovery appends it again.
@@ -101,9 +104,9 @@ impl WriteQueue {
             waiting.bytes += item.payload_len();
             match item.origin {
                 RecordSource::Copied { .. } => waiting.copies.push_back(item),
-                RecordSource::Submitted | RecordSource::Recovered { .. } => {
-                    waiting.submitted.push_back(item)
-                }
+                RecordSource::Submitted
+                | RecordSource::Linked { .. }
+                | RecordSource::Recovered { .. } => waiting.submitted.push_back(item),
             }
         }
         drop(waiting);

@@ -8,10 +8,12 @@
 //! rebuild would bring the removed data back. So that cold segments do not keep removals alive forever, the oldest segment is
 //! compacted, however little garbage it has, once there are many removals.
 
+mod links;
 mod removals;
 mod threshold;
 
 use super::checkpoint::Checkpointer;
+use super::index::links::LinkKey;
 use super::queue::{QueuedRecord, RecordSource, WriteQueue};
 use super::recovery::io_failure;
 use super::scrub::{LiveRecord, live_records};
@@ -42,6 +44,8 @@ const COPY_AT_ONCE: u64 = 4 << 20;
 #[derive(Clone, Copy, Debug)]
 struct Cursor {
     segment: u64,
+    /// The last link into the segment that was handled, until all are. They come before any other work.
+    links: Option<LinkKey>,
     work: CompactionStage,
 }
 
@@ -120,6 +124,11 @@ impl Compactor {
             // Choose again. What was copied is no longer live here, and another segment may have less left to copy.
             *cursor = None;
         }
+        let was_idle = done.as_ref().is_ok_and(|report| report.segment.is_none());
+        if cursor.is_none() && !was_idle {
+            // The next step begins a segment anew, so it finds the links that are made until then.
+            *self.store.compacting.lock() = None;
+        }
         done
     }
 
@@ -133,7 +142,7 @@ impl Compactor {
         let next = cursor.or_else(|| self.choose());
         let is_reclaiming = &self.store.counters.is_reclaiming;
         is_reclaiming.store(next.is_some(), Ordering::Relaxed);
-        let Some(at) = next else {
+        let Some(mut at) = next else {
             return Ok(report);
         };
         report.segment = Some(at.segment);
@@ -149,7 +158,12 @@ impl Compactor {
             // The writer has only just closed it, and has not moved on yet.
             return Ok(report);
         }
+        *self.store.compacting.lock() = Some(at.segment);
+        if let Some(after) = at.links {
+            at.links = self.copy_links(&segment, after, max_bytes, drive, &mut report)?;
+        }
         let next = match at.work {
+            work if at.links.is_some() => Some(work),
             CompactionStage::Copy(offset) => {
                 let reached = self.copy(&segment, offset, max_bytes, drive, &mut report)?;
                 let has_lost = report.rot.is_empty() && self.is_to_be_left(at.segment);
@@ -176,7 +190,9 @@ impl Compactor {
                     report.bytes_freed = self.unlink(&segment)?;
                 } else {
                     let mut state = self.store.state.write();
-                    state.segments.change(at.segment, |it| it.is_damaged = true);
+                    state.segments.change(at.segment, |it| {
+                        (it.is_damaged, it.has_rot) = (true, true);
+                    });
                 }
                 *cursor = None;
                 report.has_more = self.choose().is_some();
@@ -193,8 +209,9 @@ impl Compactor {
         let room = free.saturating_sub(options.left_by_compaction());
         let state = self.store.state.read();
         let fits = |segment: &SegmentState| segment.live_bytes <= room;
-        let written = state.segments.totals().written_bytes;
-        let threshold = GarbageThreshold::new(written, free, options.reserve_bytes);
+        let totals = state.segments.totals();
+        let (claimed, unclaimed) = (totals.claimed_bytes(), totals.unclaimed(free));
+        let threshold = GarbageThreshold::new(claimed, unclaimed, options.reserve_bytes);
         let most = state
             .segments
             .iter()
@@ -209,6 +226,7 @@ impl Compactor {
         let segment = most.or_else(|| oldest().filter(|number| fits(&state.segments[number])))?;
         Some(Cursor {
             segment,
+            links: Some(LinkKey::before(Position { segment, offset: 0 })),
             work: CompactionStage::Copy(HEADER_LEN),
         })
     }
@@ -249,9 +267,10 @@ impl Compactor {
                 in_flight.wait(&self.queue, drive)?;
                 return Ok(Some(record.location.position.offset));
             }
-            match read_whole(segment, &record) {
+            match read_whole(segment, &record.location) {
                 Ok(payload) => {
-                    in_flight.add(record.entry.clone(), payload, record.head.sequence, &record);
+                    let (entry, sequence) = (record.entry.clone(), record.head.sequence);
+                    in_flight.add(entry, payload, sequence, record.location);
                     in_flight.bytes += record.location.record_len();
                     report.bytes_copied += record.location.record_len();
                 }
@@ -299,9 +318,9 @@ impl Compactor {
                 let row = self.store.row_of(key)?;
                 row.is_some_and(|row| is_here(&row.location))
             }
-            Entry::Chunk { id, .. } => {
+            Entry::Chunk { id, .. } | Entry::Link { id, .. } => {
                 let chunk = self.store.chunk(*id)?;
-                chunk.is_some_and(|chunk| is_here(&chunk.location))
+                chunk.is_some_and(|chunk| is_here(&chunk.own_record()))
             }
             Entry::Fact { key, .. } => {
                 let state = self.store.state.read();
@@ -356,25 +375,21 @@ fn remove_durably(disk: &dyn Disk, name: &str) -> io::Result<()> {
     }
 }
 
-fn read_whole(segment: &SegmentFile, record: &Record) -> Result<Bytes, EngineError> {
-    let location = record.location;
+fn read_whole(segment: &SegmentFile, location: &Location) -> Result<Bytes, EngineError> {
     let what = "a record that compaction must copy";
     let payload = 0..location.payload_len;
-    read_payload(&*segment.file, &segment.salt, &location, payload, what)
+    read_payload(&*segment.file, &segment.salt, location, payload, what)
 }
 
 impl InFlight {
-    fn add(&mut self, entry: Entry, first: Bytes, sequence: u64, from: &Record) {
+    fn add(&mut self, entry: Entry, first: Bytes, sequence: u64, from: Location) {
         let (done, commit) = oneshot::channel();
         self.commits.push(commit);
         self.items.push(QueuedRecord {
             entry,
             first,
             second: Bytes::new(),
-            origin: RecordSource::Copied {
-                sequence,
-                from: from.location,
-            },
+            origin: RecordSource::Copied { sequence, from },
             caching: CachePolicy::Bypass,
             done: Some(done),
         });

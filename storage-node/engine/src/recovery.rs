@@ -258,6 +258,7 @@ impl Recovery {
                     is_closed: is_below,
                     is_damaged: false,
                     is_to_be_left: false,
+                    has_rot: false,
                 };
                 state.segments.insert(number, segment);
             }
@@ -273,6 +274,7 @@ impl Recovery {
                     is_closed: number < state.applied.segment,
                     is_damaged: false,
                     is_to_be_left: false,
+                    has_rot: false,
                     file: Arc::new(open_segment(number)?),
                 };
                 state.segments.insert(number, segment);
@@ -305,6 +307,7 @@ impl Recovery {
             index_doubt: Mutex::new(None),
             state: RwLock::new(state),
             apply_gate: Mutex::new(()),
+            compacting: Mutex::new(None),
             synced: Mutex::new(known),
             anchor: Mutex::new(anchor),
             gate: WriteGate::new(),
@@ -368,6 +371,7 @@ impl Recovery {
             Arc::clone(&self.checkpointer),
         );
         self.settle(&tail, facts, &mut writer)?;
+        self.name_rotten_links(&survey)?;
         let horizon = self.store.anchor.lock().facts.horizon;
         self.store.write_anchor(horizon)?;
         if self.report.index_rebuilt.is_some() {

@@ -238,9 +238,7 @@ impl Inner {
             match found {
                 ScanItem::Record(record) => {
                     piece.records += 1;
-                    if let Some(rotten) = self.judge(file, &record)? {
-                        piece.rotten.push(rotten);
-                    }
+                    piece.rotten.extend(self.judge(file, &record)?);
                     let read = scanner.offset().saturating_sub(offset);
                     if read >= max_bytes {
                         piece.bytes += read;
@@ -262,14 +260,11 @@ impl Inner {
         Ok(None)
     }
 
-    /// Reports a scanned record as rotten only if the index points at it and a second read confirms the damage.
-    fn judge(
-        &self,
-        file: &SegmentFile,
-        record: &Record,
-    ) -> Result<Option<Corruption>, EngineError> {
+    /// Reports a scanned record as rotten only if the index points at it and a second read confirms the damage. A chunk is
+    /// reported under each id that shares it.
+    fn judge(&self, file: &SegmentFile, record: &Record) -> Result<Vec<Corruption>, EngineError> {
         if record.is_payload_good && !record.has_wrong_digest {
-            return Ok(None);
+            return Ok(Vec::new());
         }
         let at = record.location;
         let what = match &record.entry {
@@ -285,28 +280,40 @@ impl Inner {
             },
             Entry::Chunk { id, .. } => CorruptRecord::Chunk { id: *id },
             Entry::Fact { .. } => CorruptRecord::Fact,
-            Entry::DropRow { .. } | Entry::DeleteChunk { .. } | Entry::EndMarker => {
-                return Ok(None);
+            Entry::DropRow { .. }
+            | Entry::Link { .. }
+            | Entry::DeleteChunk { .. }
+            | Entry::EndMarker => {
+                return Ok(Vec::new());
             }
         };
         let fact = match &record.entry {
             Entry::Fact { key, .. } => Some(*key),
             _ => None,
         };
-        let rotten = Corruption {
-            record: what,
-            at,
-            fact,
-        };
-        let counts = self.location_now(&rotten)? == Some(at);
-        Ok((counts && !reads_back(file, &rotten)?).then_some(rotten))
+        let corruption = |record| Corruption { record, at, fact };
+        let own = corruption(what);
+        let links = self.store.links_to(at.position)?.into_iter();
+        let mut rotten = Vec::from_iter(links.map(|id| corruption(CorruptRecord::Chunk { id })));
+        if self.location_now(&own)? == Some(at) && !rotten.contains(&own) {
+            rotten.push(own);
+        }
+        match rotten.first() {
+            Some(first) if !reads_back(file, first)? => self.store.note_rot(file.number),
+            _ => rotten.clear(),
+        }
+        Ok(rotten)
     }
 
     /// The current location of this register, chunk or fact, according to the index.
     fn location_now(&self, rotten: &Corruption) -> Result<Option<Location>, EngineError> {
         Ok(match (&rotten.record, rotten.fact) {
             (CorruptRecord::Row { key, .. }, _) => self.store.row_of(key)?.map(|row| row.location),
-            (CorruptRecord::Chunk { id }, _) => self.store.chunk(*id)?.map(|chunk| chunk.location),
+            (CorruptRecord::Chunk { id }, _) => self.store.chunk(*id)?.map(|chunk| {
+                // Either of a link's two records may be the rotten one.
+                let link = chunk.link.filter(|link| *link == rotten.at);
+                link.unwrap_or(chunk.location)
+            }),
             (CorruptRecord::Fact, Some(key)) => {
                 let state = self.store.state.read();
                 state.facts.get(&key).map(|fact| fact.location)
@@ -325,9 +332,11 @@ fn reads_back(file: &SegmentFile, rotten: &Corruption) -> Result<bool, EngineErr
         let payload = read_payload(&*file.file, &file.salt, at, payload, "a record")?;
         Ok(match (&entry, &rotten.record) {
             (Entry::Row { key, .. }, CorruptRecord::Row { key: wanted, .. }) => key == wanted,
-            (Entry::Chunk { id, digest, .. }, CorruptRecord::Chunk { id: wanted }) => {
-                id == wanted && matches_digest(digest, &payload)
+            // The target of a link has another id.
+            (Entry::Chunk { digest, .. }, CorruptRecord::Chunk { .. }) => {
+                matches_digest(digest, &payload)
             }
+            (Entry::Link { id, .. }, CorruptRecord::Chunk { id: wanted }) => id == wanted,
             (Entry::Fact { key, .. }, CorruptRecord::Fact) => Some(*key) == rotten.fact,
             _ => false,
         })

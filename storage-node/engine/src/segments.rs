@@ -20,17 +20,33 @@ pub struct Totals {
     pub live_bytes: u64,
     /// All records, live or not.
     pub(crate) written_bytes: u64,
+    /// By how much segments would grow if each link were a whole chunk, and they had no garbage.
+    pub(crate) shared_bytes: u64,
 }
 
 impl Totals {
+    /// What the log would take without links.
+    pub(crate) const fn claimed_bytes(self) -> u64 {
+        self.written_bytes + self.shared_bytes
+    }
+
+    /// What links leave of the file system's free bytes.
+    pub(crate) const fn unclaimed(self, free_bytes: u64) -> u64 {
+        free_bytes.saturating_sub(self.shared_bytes)
+    }
+
     fn add(&mut self, segment: &SegmentState) {
         self.live_bytes += segment.live_bytes;
-        self.written_bytes += segment.end.saturating_sub(HEADER_LEN);
+        let written = segment.end.saturating_sub(HEADER_LEN);
+        self.written_bytes += written;
+        self.shared_bytes += segment.live_bytes.saturating_sub(written);
     }
 
     fn subtract(&mut self, segment: &SegmentState) {
         self.live_bytes -= segment.live_bytes;
-        self.written_bytes -= segment.end.saturating_sub(HEADER_LEN);
+        let written = segment.end.saturating_sub(HEADER_LEN);
+        self.written_bytes -= written;
+        self.shared_bytes -= segment.live_bytes.saturating_sub(written);
     }
 }
 

@@ -1,10 +1,11 @@
 //! An engine's shared state: the tables, the segments and the applied position, with methods to read them.
 //!
 //! Only durable records enter it ([`Store::apply`]), so anything read here may be used in an answer.
-//! Lock order: `apply_gate`, then `state`. Neither is held across an fsync or a read of the index file.
+//! Lock order: `compacting`, `apply_gate`, `state`. The last two are never held across an fsync or a read of the index file.
 
 mod anchoring;
 mod facts;
+mod links;
 mod ranges;
 
 pub(crate) use facts::Facts;
@@ -47,6 +48,7 @@ pub struct SegmentState {
     pub file: Arc<SegmentFile>,
     /// The offset just past the last record.
     pub end: u64,
+    /// What compaction would copy. Each link counts its target again, so this may exceed the segment's size.
     pub live_bytes: u64,
     /// The part of `live_bytes` that is removals. They stay live while an older segment may hold what they removed.
     pub(crate) removal_bytes: u64,
@@ -55,6 +57,8 @@ pub struct SegmentState {
     pub(crate) is_damaged: bool,
     /// Some of its bytes no longer parse as records, so its live data must be moved out, however much there is.
     pub(crate) is_to_be_left: bool,
+    /// Damage was found in it since the start, so nothing links into it.
+    pub(crate) has_rot: bool,
 }
 
 #[derive(Debug)]
@@ -107,6 +111,9 @@ pub struct Store {
     /// Held while a commit is applied and while a checkpoint freezes the table. A checkpoint therefore holds whole commits, and
     /// replaying the log after it counts nothing twice.
     pub(crate) apply_gate: Mutex<()>,
+    /// The segment that is being compacted, which takes no links. The writer holds this lock from admitting a commit until it has
+    /// applied it. So once compaction has named its segment here, the index has every link into it.
+    pub(crate) compacting: Mutex<Option<u64>>,
     pub synced: Mutex<Position>,
     pub anchor: Mutex<Anchor>,
     pub gate: WriteGate,
@@ -168,6 +175,9 @@ impl State {
     fn add_live(&mut self, location: &Location) {
         self.segments.change(location.position.segment, |segment| {
             segment.live_bytes += location.record_len();
+            // Or the rest of its commit would see the record as shared bytes.
+            let end = location.position.offset + location.record_len();
+            segment.end = segment.end.max(end);
         });
     }
 
@@ -233,11 +243,11 @@ impl State {
             let record = |chunk: &ChunkEntry| (chunk.partition, chunk.location);
             sizes.change_chunk(id, old.map(record), new.as_ref().map(record));
         }
-        if let Some(old) = old {
-            self.take_live(&old.location);
+        for record in old.into_iter().flat_map(ChunkEntry::records) {
+            self.take_live(&record);
         }
-        if let Some(new) = &new {
-            self.add_live(&new.location);
+        for record in new.iter().flat_map(ChunkEntry::records) {
+            self.add_live(&record);
         }
         let count = &mut self.counts.chunks;
         *count = count.saturating_add(u64::from(new.is_some()));
@@ -444,22 +454,28 @@ impl Store {
                 epoch,
                 digest,
                 owner,
+            }
+            | Entry::Link {
+                id,
+                partition,
+                epoch,
+                digest,
+                owner,
+                ..
             } => {
-                let old = self.chunk(*id)?;
+                let target = match record.entry {
+                    Entry::Link { target, .. } => Some(*target),
+                    _ => None,
+                };
                 let new = ChunkEntry {
                     partition: *partition,
                     epoch: *epoch,
                     sequence: record.sequence,
-                    location,
+                    location: target.unwrap_or(location),
+                    link: target.map(|_| location),
                     described: Some((*digest, owner.clone())),
                 };
-                let is_news = old.as_ref().is_none_or(|old| {
-                    new.sequence > old.sequence
-                        || (new.sequence == old.sequence && new.location != old.location)
-                });
-                if is_news {
-                    self.state.write().set_chunk(*id, Some(new), old.as_ref());
-                }
+                self.apply_chunk(*id, new)?;
             }
             Entry::DeleteChunk { id } => {
                 let old = self.chunk(*id)?;
@@ -484,6 +500,22 @@ impl Store {
             let sum = self.sum_of_change(&index_key, Some(&old), None)?;
             let mut state = self.state.write();
             state.set_row(index_key, None, Some(&old), sum);
+        }
+        Ok(())
+    }
+
+    fn apply_chunk(&self, id: ChunkId, new: ChunkEntry) -> Result<(), EngineError> {
+        // A link to a missing segment is absent. If compaction deleted the segment, a whole chunk or a removal follows in the log.
+        if new.link.is_some() && self.segment(new.location.position.segment).is_none() {
+            return Ok(());
+        }
+        let old = self.chunk(id)?;
+        let is_news = old.as_ref().is_none_or(|old| {
+            new.rank() > old.rank()
+                || (new.rank() == old.rank() && new.own_record() != old.own_record())
+        });
+        if is_news {
+            self.state.write().set_chunk(id, Some(new), old.as_ref());
         }
         Ok(())
     }
@@ -528,6 +560,12 @@ impl Store {
         } else {
             self.gate.close(&format!("cannot {what}: {error}"))
         }
+    }
+
+    /// The free bytes at the last check, less what links claim: a move, a rebuild or compaction writes each as a whole chunk.
+    pub(crate) fn unclaimed_bytes(&self) -> u64 {
+        let free = self.counters.free_bytes.load(Ordering::Relaxed);
+        self.state.read().segments.totals().unclaimed(free)
     }
 
     /// Queries the disk for its free bytes.

@@ -3,12 +3,14 @@
 
 use super::{ChunkOwner, Engine, EngineOptions, Mutation};
 use crate::disk::simulated::SimulatedDisk;
+use crate::scrub::live_records;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{ClusterId, DiskId, Epoch, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, ObjectKey, RowKey, UploadId};
 use ringfort_types::manifest::BodyOwner;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 pub const BUCKET: BucketId = BucketId([7; 16]);
@@ -79,4 +81,43 @@ pub fn chunk(number: u32) -> Mutation {
         digest: [0; 32],
         data: Bytes::from_static(b"data"),
     }
+}
+
+/// A link to the chunk that `source` stores.
+pub fn link(id: ChunkId, source: &Mutation) -> Mutation {
+    let Mutation::Chunk {
+        id: source,
+        partition,
+        epoch,
+        owner,
+        digest,
+        ..
+    } = source.clone()
+    else {
+        unreachable!("only chunks are linked");
+    };
+    Mutation::Link {
+        id,
+        partition,
+        epoch,
+        owner,
+        digest,
+        source,
+    }
+}
+
+/// The segments whose live bytes are not those of the records that the index points at, plus their removals.
+pub fn miscounted_segments(engine: &Engine) -> Vec<u64> {
+    let store = &engine.inner.store;
+    let mut indexed: BTreeMap<u64, u64> = BTreeMap::new();
+    for live in live_records(store, &|_| true).unwrap() {
+        let range = live.as_rot();
+        *indexed.entry(range.segment).or_default() += range.len_bytes;
+    }
+    let state = store.state.read();
+    let wrong = state.segments.iter().filter(|(number, segment)| {
+        let counted = segment.live_bytes.saturating_sub(segment.removal_bytes);
+        counted != indexed.get(*number).copied().unwrap_or(0)
+    });
+    wrong.map(|(number, _)| *number).collect()
 }

@@ -8,6 +8,7 @@ use ringfort_ring::id::{Epoch, Generation, PartitionId};
 use ringfort_types::id::{BucketId, ChunkId, RowKey};
 pub use ringfort_types::manifest::ChunkOwner;
 use ringfort_wire::file_range::FileRange;
+use ringfort_wire::message::LinkObstacle;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
@@ -59,6 +60,22 @@ pub enum Mutation {
         digest: [u8; 32],
         /// The bytes.
         data: Bytes,
+    },
+    /// A chunk that shares the bytes of another, and survives it. It counts as much against free space as a whole one. Releases
+    /// below feature level 4 cannot read it.
+    Link {
+        /// The new chunk.
+        id: ChunkId,
+        /// The partition of both chunks.
+        partition: PartitionId,
+        /// The epoch in which it was accepted.
+        epoch: Epoch,
+        /// The new chunk's owner.
+        owner: ChunkOwner,
+        /// The digest of both chunks.
+        digest: [u8; 32],
+        /// The chunk that has the bytes. It may be a link itself.
+        source: ChunkId,
     },
     /// Removes a chunk. Removing a missing one is not an error.
     DeleteChunk {
@@ -312,6 +329,9 @@ pub enum EngineError {
     /// Out of space. This change did not happen; the engine keeps running.
     #[error("the disk is full")]
     Full,
+    /// A link was not made. The engine keeps running, and would take the bytes.
+    #[error("cannot link to the chunk: {}", .0.name())]
+    NotLinked(LinkObstacle),
     /// A sync failed, or the engine was shut down. This change may or may not survive, and no more are accepted.
     #[error("writes are closed: {why}")]
     WritesClosed {
@@ -396,13 +416,13 @@ pub struct EngineStats {
     pub parts: u64,
     /// Chunks.
     pub chunks: u64,
-    /// Bytes of live records.
+    /// Bytes of live records. A link counts as a whole chunk.
     pub live_bytes: u64,
-    /// Bytes of dead records.
+    /// Bytes that compaction could free.
     pub garbage_bytes: u64,
     /// Segment files.
     pub segments: u64,
-    /// Free bytes on the disk at the last check.
+    /// As [`Engine::free_bytes`](crate::Engine::free_bytes).
     pub free_bytes: u64,
     /// The size of the disk at the last check, regardless of its contents.
     pub total_bytes: u64,

@@ -2,12 +2,12 @@
 //!
 //! ```text
 //! key := chunk id 16
-//! value := partition 4, epoch 8, sequence 8, location 24, [digest 32, owner] ‖ crc32c over key and value
+//! value := partition 4, epoch 8, sequence 8, location 24, [digest 32, owner, [location of a link's own record 24]] ‖ crc32c over key and value
 //! ```
 
 use super::{IndexError, add_checksum, doubt, get_location, put_location, strip_checksum};
 use crate::segment::location::Location;
-use crate::segment::record_format::{FieldReader, put_owner};
+use crate::segment::record_format::{Entry, FieldReader, put_owner};
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::ChunkOwner;
@@ -18,13 +18,56 @@ pub struct ChunkEntry {
     pub partition: PartitionId,
     pub epoch: Epoch,
     pub(crate) sequence: u64,
+    /// The record that has its bytes.
     pub(crate) location: Location,
+    /// Its own record, if it is a link. The record at `location` was then written for another chunk.
+    pub(crate) link: Option<Location>,
     /// The digest and the owner, as in the record. With them, garbage collection reads no segment, and can judge a chunk whose
     /// record is damaged. The first release does not write them, and ignores them.
     pub described: Option<([u8; 32], ChunkOwner)>,
 }
 
 impl ChunkEntry {
+    /// The higher rank wins. Compaction replaces a link with a whole chunk of the same sequence.
+    pub(crate) const fn rank(&self) -> (u64, bool) {
+        (self.sequence, self.link.is_none())
+    }
+
+    /// The record that names this chunk.
+    pub(crate) fn own_record(&self) -> Location {
+        self.link.unwrap_or(self.location)
+    }
+
+    /// The records that it keeps alive.
+    pub(crate) fn records(&self) -> impl Iterator<Item = Location> + use<> {
+        std::iter::once(self.location).chain(self.link)
+    }
+
+    /// Its record as a whole chunk. `None` only for an entry of the first release.
+    pub(crate) fn to_whole(&self, id: ChunkId) -> Option<Entry> {
+        let (digest, owner) = self.described.clone()?;
+        Some(Entry::Chunk {
+            id,
+            partition: self.partition,
+            epoch: self.epoch,
+            digest,
+            owner,
+        })
+    }
+
+    /// Its record, if that is a link at `at`.
+    pub(crate) fn link_at(&self, id: ChunkId, at: Location) -> Option<Entry> {
+        let (digest, owner) = self.described.clone().filter(|_| self.link == Some(at))?;
+        Some(Entry::Link {
+            id,
+            partition: self.partition,
+            epoch: self.epoch,
+            digest,
+            owner,
+            target: self.location,
+        })
+    }
+
     pub(super) fn encode(&self, id: ChunkId) -> Vec<u8> {
         let mut to = Vec::with_capacity(192);
         to.extend_from_slice(&self.partition.0.to_le_bytes());
@@ -34,6 +77,9 @@ impl ChunkEntry {
         if let Some((digest, owner)) = &self.described {
             to.extend_from_slice(digest);
             put_owner(&mut to, owner);
+            if let Some(link) = &self.link {
+                put_location(&mut to, link);
+            }
         }
         add_checksum(&id.0, to)
     }
@@ -49,6 +95,10 @@ impl ChunkEntry {
                 described: match from.0 {
                     [] => None,
                     _ => Some((from.array()?, from.owner()?)),
+                },
+                link: match from.0 {
+                    [] => None,
+                    _ => Some(get_location(&mut from)?),
                 },
             })
         };
@@ -81,5 +131,12 @@ mod tests {
         let encoded = entry.encode(id);
         assert!(encoded.starts_with(&[2; 44]));
         assert_eq!(ChunkEntry::decode(&id.0, &encoded).unwrap(), entry);
+        let link = ChunkEntry {
+            link: Some(entry.location),
+            ..entry
+        };
+        let longer = link.encode(id);
+        assert_eq!(longer[encoded.len() - 4..longer.len() - 4], [2; 24]);
+        assert_eq!(ChunkEntry::decode(&id.0, &longer).unwrap(), link);
     }
 }

@@ -6,6 +6,7 @@
 pub(crate) mod chunks;
 pub(crate) mod digest;
 pub(crate) mod facts;
+pub(crate) mod links;
 pub(crate) mod lists;
 mod open_tables;
 mod redb_file;
@@ -20,11 +21,11 @@ mod tables;
 #[cfg(test)]
 mod model;
 
-use super::segment::location::{Location, Position};
-use super::segment::record_format::{FactKey, FieldReader};
+use super::segment::record_format::{FactKey, get_location, put_location};
 use chunks::ChunkEntry;
 use digest::Digest;
 use facts::{CheckpointFacts, FactEntry, SegmentEntry};
+use links::LinkKey;
 use lists::{Leaf, LeafEntry};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
@@ -83,6 +84,8 @@ pub trait Snapshot: Send {
         after: Option<ChunkId>,
         limit: usize,
     ) -> Result<Vec<(ChunkId, ChunkEntry)>, IndexError>;
+    /// The [links] in order of their targets, starting after `after`.
+    fn links(&self, after: LinkKey, limit: usize) -> Result<Vec<LinkKey>, IndexError>;
     /// Whether the [lists] are complete.
     fn has_lists(&self) -> Result<bool, IndexError>;
     /// A leaf's entries: their table keys, in order, and ballots.
@@ -150,24 +153,6 @@ pub trait Index: Send + Sync + Debug {
 }
 
 const LOCATION_LEN: usize = 24;
-
-fn put_location(to: &mut Vec<u8>, location: &Location) {
-    to.extend_from_slice(&location.position.segment.to_le_bytes());
-    to.extend_from_slice(&location.position.offset.to_le_bytes());
-    to.extend_from_slice(&location.meta_len.to_le_bytes());
-    to.extend_from_slice(&location.payload_len.to_le_bytes());
-}
-
-fn get_location(from: &mut FieldReader<'_>) -> Option<Location> {
-    Some(Location {
-        position: Position {
-            segment: from.u64()?,
-            offset: from.u64()?,
-        },
-        meta_len: from.u32()?,
-        payload_len: from.u32()?,
-    })
-}
 
 /// Appends a checksum over key and value, because redb has none.
 fn add_checksum(key: &[u8], mut value: Vec<u8>) -> Vec<u8> {

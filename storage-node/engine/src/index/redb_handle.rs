@@ -6,6 +6,7 @@
 
 use super::digest;
 use super::facts::encode_fact_key;
+use super::links;
 use super::lists::ListWriter;
 use super::open_tables::OpenTables;
 use super::redb_file::{
@@ -267,13 +268,15 @@ fn write_changes(
         }
     }
     let mut chunks = transaction.open_table(tables::CHUNKS)?;
+    let mut listed_links = transaction.open_table(tables::LINKS)?;
     for (id, chunk) in &changes.table.chunks {
         let old = match chunk {
             Some(chunk) => chunks.insert(&id.0[..], &chunk.encode(*id)[..])?,
             None => chunks.remove(&id.0[..])?,
         };
+        let old = old.as_ref().map(|old| old.value());
+        links::update(&mut listed_links, *id, old, chunk.as_ref())?;
         if let Some(lists) = &mut lists {
-            let old = old.as_ref().map(|old| old.value());
             lists.set_chunk(*id, old, chunk.as_ref())?;
         }
     }

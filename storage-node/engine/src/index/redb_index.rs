@@ -172,10 +172,12 @@ impl Index for RedbIndex {
     fn write(&self, changes: &IndexBatch<'_>) -> Result<(), IndexError> {
         let _writing = self.writing.lock();
         let handle = self.handle_to_write()?;
+        // No piece may bring this checkpoint into the copy first: derived tables are updated from the values that it replaces.
+        let mut renewal = self.renewal.lock();
         let written = handle.write(changes);
         if written.is_err() {
             self.give_up(&handle);
-        } else if let Some(renewal) = &mut *self.renewal.lock() {
+        } else if let Some(renewal) = &mut *renewal {
             renewal.take_in(changes);
         }
         written

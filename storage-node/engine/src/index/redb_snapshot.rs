@@ -3,6 +3,7 @@
 use super::chunks::ChunkEntry;
 use super::digest::Digest;
 use super::facts::{CheckpointFacts, FactEntry, SegmentEntry, decode_fact_key};
+use super::links::LinkKey;
 use super::lists::{self, BuildProgress, Leaf, LeafEntry, PROGRESS};
 use super::redb_handle::{DatabaseHandle, failed, fenced};
 use super::rows::{RowEntry, RowTable};
@@ -175,6 +176,14 @@ impl Snapshot for RedbSnapshot {
                 Ok((ChunkId(id), ChunkEntry::decode(key, value)?))
             },
         )
+    }
+
+    fn links(&self, after: LinkKey, limit: usize) -> Result<Vec<LinkKey>, IndexError> {
+        let after = after.encode();
+        let behind = (Bound::Excluded(&after[..]), Bound::Unbounded);
+        let read = |key: &[u8], value: &[u8]| Ok((LinkKey::decode(key, value)?, ()));
+        let links = self.range(tables::LINKS, behind, limit, read)?;
+        Ok(links.into_iter().map(|(link, ())| link).collect())
     }
 
     fn has_lists(&self) -> Result<bool, IndexError> {

@@ -1,6 +1,7 @@
 //! What changed since the last checkpoint, in memory: locations and states, never bodies.
 
 use super::chunks::ChunkEntry;
+use super::links::LinkKey;
 use super::rows::{RowEntry, RowTable};
 use crate::segment::record_format::FactKey;
 use ringfort_ring::id::PartitionId;
@@ -19,6 +20,8 @@ pub(crate) struct Memtable {
     /// The keys of `objects` whose rows hold unpublished events.
     pub outboxes: BTreeSet<Vec<u8>>,
     pub chunks: BTreeMap<ChunkId, Option<ChunkEntry>>,
+    /// Every link that was among `chunks`, even if it has been replaced since.
+    pub links: BTreeSet<LinkKey>,
     pub facts: BTreeSet<FactKey>,
     /// Partitions whose digests have changed.
     pub digests: BTreeSet<PartitionId>,
@@ -62,6 +65,11 @@ impl Memtable {
     pub(crate) fn set_chunk(&mut self, id: ChunkId, chunk: Option<ChunkEntry>) {
         let described = chunk.as_ref().and_then(|chunk| chunk.described.as_ref());
         let key_len = described.map_or(0, |(_, owner)| owner.key.as_str().len());
+        if let Some(link) = chunk.as_ref().and_then(|chunk| LinkKey::of(id, chunk))
+            && self.links.insert(link)
+        {
+            self.bytes += size_of::<LinkKey>();
+        }
         if self.chunks.insert(id, chunk).is_none() {
             self.bytes += key_len + ENTRY_BYTES;
         }

@@ -8,6 +8,8 @@ pub(super) type Definition = TableDefinition<'static, &'static [u8], &'static [u
 pub(super) const OBJECTS: Definition = TableDefinition::new("objects");
 pub(super) const PARTS: Definition = TableDefinition::new("parts");
 pub(super) const CHUNKS: Definition = TableDefinition::new("chunks");
+/// The [links](super::links) among the chunks. It is always complete.
+pub(super) const LINKS: Definition = TableDefinition::new("links");
 pub(super) const FACTS: Definition = TableDefinition::new("facts");
 pub(super) const SEGMENTS: Definition = TableDefinition::new("segments");
 pub(super) const DIGESTS: Definition = TableDefinition::new("digests");
@@ -20,9 +22,9 @@ pub(super) const LEAVES: Definition = TableDefinition::new("leaves");
 pub(super) const BARE: Definition = TableDefinition::new("bare");
 pub(super) const UPLOADS: Definition = TableDefinition::new("uploads");
 
-/// All tables except the lists.
-pub(super) const ALL: [Definition; 8] = [
-    OBJECTS, PARTS, CHUNKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, META,
+/// All tables except the lists. A copy needs each table complete before those that are derived from it.
+pub(super) const ALL: [Definition; 9] = [
+    OBJECTS, PARTS, CHUNKS, LINKS, FACTS, SEGMENTS, DIGESTS, OUTBOXES, META,
 ];
 
 /// The one key of [`META`].

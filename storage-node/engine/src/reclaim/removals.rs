@@ -77,7 +77,7 @@ impl Compactor {
             key: key.clone(),
             ballot: *ballot,
         };
-        in_flight.add(removal, Bytes::new(), sequence, record);
+        in_flight.add(removal, Bytes::new(), sequence, record.location);
         Ok(())
     }
 }

@@ -60,8 +60,18 @@ impl Recovery {
         Ok(())
     }
 
-    /// Uses the index to report what the missing segments held. Returns their facts, which the index still has, so that they can
-    /// be rewritten.
+    /// Reports the links to corrupt payloads. The tail must be applied, because it may add or remove some.
+    pub(super) fn name_rotten_links(&mut self, survey: &LogSummary) -> Result<(), EngineError> {
+        let positions = survey.bad_payloads.iter().map(|it| it.location.position);
+        for at in positions.filter(|at| *at < survey.known) {
+            self.store.note_rot(at.segment);
+            self.report.lost_chunks.extend(self.store.links_to(at)?);
+        }
+        Ok(())
+    }
+
+    /// Uses the index to report what the missing segments held. Returns their facts and links, which the index still has, so that
+    /// they can be rewritten.
     pub(super) fn name_missing(&mut self) -> Result<Vec<QueuedRecord>, EngineError> {
         const PAGE: usize = 10_000;
         let missing: HashMap<u64, SegmentEntry> = self.missing.drain(..).collect();
@@ -94,6 +104,7 @@ impl Recovery {
                 }
             }
         }
+        let mut links = Vec::new();
         let mut after = None;
         loop {
             let page = self.store.chunks(after, PAGE)?;
@@ -101,6 +112,12 @@ impl Recovery {
             after = Some(*last);
             for (id, chunk) in page {
                 if !is_gone(chunk.location.position) {
+                    let (sequence, from) = (chunk.sequence, chunk.own_record());
+                    if is_gone(from.position)
+                        && let Some(link) = chunk.link_at(id, from)
+                    {
+                        links.push(item(link, RecordSource::Copied { sequence, from }));
+                    }
                     continue;
                 }
                 self.report.lost_chunks.push(id);
@@ -126,7 +143,7 @@ impl Recovery {
             let from = fact.location;
             fact_item(*key, fact.value, RecordSource::Copied { sequence, from })
         });
-        Ok(anew.collect())
+        Ok(anew.chain(links).collect())
     }
 
     /// Marks every partition that the disk holds anything for as lost.
@@ -161,8 +178,12 @@ fn fact_item(
     value: ringfort_ring::ballot::Ballot,
     origin: RecordSource,
 ) -> QueuedRecord {
+    item(Entry::Fact { key, value }, origin)
+}
+
+fn item(entry: Entry, origin: RecordSource) -> QueuedRecord {
     QueuedRecord {
-        entry: Entry::Fact { key, value },
+        entry,
         first: bytes::Bytes::new(),
         second: bytes::Bytes::new(),
         origin,

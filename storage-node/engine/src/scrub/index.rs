@@ -8,9 +8,11 @@
 use crate::disk::watchdog::in_task;
 use crate::index::digest::{Digest, term};
 use crate::index::facts::TableCounts;
+use crate::index::links::LinkKey;
 use crate::index::lists::{LeafEntry, ListKind, may_hold_garbage};
 use crate::index::rows::RowTable;
 use crate::index::{IndexError, PIECE_BYTES, RowList, Snapshot, TRIES, doubt};
+use crate::segment::location::Position;
 use crate::types::EngineError;
 use crate::{Engine, Inner};
 use ringfort_ring::id::PartitionId;
@@ -39,6 +41,8 @@ struct IndexScan {
     uploads: Leaves,
     /// The sums of rows that hold events, minus those that are listed as such.
     outboxes: Leaves,
+    /// The checksums of the links among the chunks, minus those that are listed as such.
+    links: u32,
     /// The approximate size of the last page.
     bytes: u64,
 }
@@ -46,6 +50,7 @@ struct IndexScan {
 enum Stage {
     Rows(RowTable, Option<Vec<u8>>),
     Chunks(Option<ChunkId>),
+    Links(LinkKey),
     Rest,
     Lists(Option<LeafEntry>),
     ListedRows(RowList, Option<Vec<u8>>),
@@ -59,6 +64,7 @@ impl IndexScan {
         self.stage = match &self.stage {
             Stage::Rows(table, after) => self.rows(*table, after.clone())?,
             Stage::Chunks(after) => self.chunks(*after)?,
+            Stage::Links(after) => self.links(*after)?,
             Stage::Rest => {
                 self.rest()?;
                 match self.snapshot.has_lists()? {
@@ -117,15 +123,31 @@ impl IndexScan {
             }
             let digest = self.digests.entry(chunk.partition).or_default();
             digest.chunks.add(chunk_term(id.0));
+            if let Some(link) = LinkKey::of(*id, chunk) {
+                self.links = self.links.wrapping_add(crc32c::crc32c(&link.encode()));
+            }
             last = Some(*id);
         }
         self.counts.chunks += page.len() as u64;
         self.bytes += (ENTRY_BYTES * page.len()) as u64;
         Ok(if page.len() < PAGE {
-            Stage::Rest
+            Stage::Links(LinkKey::before(Position::default()))
         } else {
             Stage::Chunks(last)
         })
+    }
+
+    fn links(&mut self, after: LinkKey) -> Result<Stage, IndexError> {
+        let page = self.snapshot.links(after, PAGE)?;
+        for link in &page {
+            self.links = self.links.wrapping_sub(crc32c::crc32c(&link.encode()));
+        }
+        self.bytes += (ENTRY_BYTES * page.len()) as u64;
+        match page.get(PAGE - 1) {
+            Some(last) => Ok(Stage::Links(*last)),
+            None if self.links == 0 => Ok(Stage::Rest),
+            None => Err(doubt("the list of links does not match the chunks")),
+        }
     }
 
     /// Checks that facts and segments are readable, and that the counts and sums match what the walk found.
@@ -321,6 +343,7 @@ impl Inner {
             bare: Leaves::default(),
             uploads: Leaves::default(),
             outboxes: Leaves::default(),
+            links: 0,
             bytes: 0,
         })
     }

@@ -4,13 +4,14 @@ use super::{CorruptLocation, CorruptRecord, Corruption, reads_back};
 use crate::index::doubt;
 use crate::index::rows::{RowTable, row_key};
 use crate::segment::location::Location;
-use crate::segment::record_format::FactKey;
+use crate::segment::reader::read_meta;
+use crate::segment::record_format::{Entry, FactKey};
 use crate::store::Store;
 use crate::types::{CorruptContent, CorruptRange, EngineError};
 use crate::{Engine, Inner};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::PartitionId;
-use ringfort_types::id::RowKey;
+use ringfort_types::id::{ChunkId, RowKey};
 use std::ops::Bound;
 
 /// Index entries read per page.
@@ -54,10 +55,38 @@ impl Engine {
             for live in live_records(&inner.store, &is_in)? {
                 // Check again: compaction may have moved it since the page was read.
                 if inner.is_rotten(&live.rotten)? {
+                    inner.store.note_rot(live.rotten.segment());
                     rotten.push(live.rotten);
                 }
             }
             Ok(rotten)
+        })
+        .await
+    }
+
+    /// Notes that a chunk's bytes are damaged, so that nothing links to them. Returns the other chunks that share them.
+    ///
+    /// # Errors
+    /// `Corrupt` if the index does not read back.
+    pub async fn note_damaged(&self, id: ChunkId) -> Result<Vec<ChunkId>, EngineError> {
+        self.blocking(move |inner| {
+            let store = &inner.store;
+            let Some(at) = store.chunk(id)?.map(|chunk| chunk.location) else {
+                return Ok(Vec::new());
+            };
+            store.note_rot(at.position.segment);
+            let mut others = store.links_to(at.position)?;
+            // Only the record names the chunk that it was written for. If its head is damaged too, a scrub finds that chunk.
+            if others.contains(&id)
+                && let Some(file) = store.segment(at.position.segment)
+                && let Ok(Entry::Chunk { id: first, .. }) =
+                    read_meta(&*file.file, &file.salt, &at, "a chunk")
+                && store.chunk(first)?.is_some_and(|it| it.own_record() == at)
+            {
+                others.push(first);
+            }
+            others.retain(|other| *other != id);
+            Ok(others)
         })
         .await
     }
@@ -113,6 +142,11 @@ pub(crate) fn live_records(
         let Some((last, _)) = page.last() else { break };
         after = Some(*last);
         for (id, chunk) in page {
+            if let Some(link) = chunk.link.filter(is_in) {
+                // As for a fact, the index has all that this record held.
+                let held = CorruptContent::Superseded;
+                found.push(live(CorruptRecord::Chunk { id }, link, None, held));
+            }
             if is_in(&chunk.location) {
                 let held = CorruptContent::Chunk {
                     partition: chunk.partition,

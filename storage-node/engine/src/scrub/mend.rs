@@ -9,8 +9,8 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 impl Engine {
-    /// Rewrites a rotten record from the index, if the index holds all of it. `None` if another replica is needed: for a chunk,
-    /// or a row with an inline body.
+    /// Rewrites a rotten record from the index, if the index holds all of it. `None` if another replica is needed: for a chunk's
+    /// bytes, or a row with an inline body.
     ///
     /// # Errors
     /// `Corrupt` if the index does not read back.
@@ -47,6 +47,14 @@ impl Engine {
                     key: key.clone(),
                 };
                 (entry, row.state, row.sequence)
+            }
+            (CorruptRecord::Chunk { id }, _) => {
+                let chunk = self.in_place(|| store.chunk(*id))?;
+                let link = chunk.and_then(|it| Some((it.link_at(*id, rotten.at)?, it.sequence)));
+                let Some((entry, sequence)) = link else {
+                    return Ok(None);
+                };
+                (entry, Bytes::new(), sequence)
             }
             _ => return Ok(None),
         };

@@ -13,7 +13,7 @@ pub struct Position {
 }
 
 /// Where one record is, and how long its pieces are.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug, Default)]
 pub struct Location {
     /// Its first byte.
     pub position: Position,

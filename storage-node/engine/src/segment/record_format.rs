@@ -30,10 +30,11 @@
 //! | 6 Bound, 7 Epoch, 9 Joined, 10 Lost, 13 Synced | partition 4, number 8 (for Lost: the join epoch plus one) |
 //! | 8 Generation | bucket 16, number 8 |
 //! | 15 EndMarker | nothing: the segment ends here |
+//! | 16 Link | as Chunk, then the location of the Chunk record that has its bytes |
 //!
 //! `row key := bucket 16, key length 2, key, part? 1 (upload 16, number 2)`;
 //! `owner := 1, bucket 16, partition 4, key length 2, key, operation 16, born 8`, or `2, …, upload 16`; the partition is the
-//! key's.
+//! key's. `location := segment 8, offset 8, meta length 4, payload length 4`.
 
 mod entry;
 #[cfg(test)]
@@ -177,6 +178,7 @@ impl Entry {
                 FactKey::Synced(_) => 13,
             },
             Self::EndMarker => 15,
+            Self::Link { .. } => 16,
         }
     }
 
@@ -207,12 +209,23 @@ impl Entry {
                 epoch,
                 digest,
                 owner,
+            }
+            | Self::Link {
+                id,
+                partition,
+                epoch,
+                digest,
+                owner,
+                ..
             } => {
                 to.extend_from_slice(&id.0);
                 to.extend_from_slice(&partition.0.to_le_bytes());
                 to.extend_from_slice(&epoch.0.to_le_bytes());
                 to.extend_from_slice(digest);
                 put_owner(&mut to, owner);
+                if let Self::Link { target, .. } = self {
+                    put_location(&mut to, target);
+                }
             }
             Self::DeleteChunk { id } => to.extend_from_slice(&id.0),
             Self::Fact { key, value } => match key {
@@ -287,6 +300,14 @@ impl Entry {
                 value: number(from.u64()?),
             },
             15 => Self::EndMarker,
+            16 => Self::Link {
+                id: ChunkId(from.array()?),
+                partition: PartitionId(from.u32()?),
+                epoch: Epoch(from.u64()?),
+                digest: from.array()?,
+                owner: from.owner()?,
+                target: get_location(from)?,
+            },
             _ => return None,
         })
     }
@@ -382,6 +403,24 @@ pub(crate) fn put_owner(to: &mut Vec<u8>, owner: &ChunkOwner) {
         }
         BodyOwner::Upload(upload) => to.extend_from_slice(&upload.0),
     }
+}
+
+pub(crate) fn put_location(to: &mut Vec<u8>, location: &Location) {
+    to.extend_from_slice(&location.position.segment.to_le_bytes());
+    to.extend_from_slice(&location.position.offset.to_le_bytes());
+    to.extend_from_slice(&location.meta_len.to_le_bytes());
+    to.extend_from_slice(&location.payload_len.to_le_bytes());
+}
+
+pub(crate) fn get_location(from: &mut FieldReader<'_>) -> Option<Location> {
+    Some(Location {
+        position: Position {
+            segment: from.u64()?,
+            offset: from.u64()?,
+        },
+        meta_len: from.u32()?,
+        payload_len: from.u32()?,
+    })
 }
 
 /// Reads fields from the front; every reader answers `None` if bytes run out.

@@ -4,6 +4,7 @@
 //! the index, then their submitters are notified. There is no timer. A commit stays within one segment, and only one is in flight
 //! at a time, so a record that names position P as synced proves everything before P.
 
+mod link;
 mod recover;
 mod roll;
 mod write;
@@ -23,6 +24,7 @@ use crate::queue::{QueuedRecord, RecordSource, Wakeup, WriteQueue};
 use crate::store::{DurableRecord, Store};
 use crate::types::EngineError;
 use bytes::Bytes;
+use link::LinkAdmission;
 use ringfort_wire::glance::{mentions_rewrites, mentions_uploads, overrides_rows};
 use ringfort_wire::message::AcceptRequest;
 use std::collections::HashSet;
@@ -140,8 +142,11 @@ impl Writer {
             first.finish(Err(error));
             return true;
         }
-        let commit = self.gather(first);
+        let store = Arc::clone(&self.store);
+        let compacting = store.compacting.lock();
+        let commit = self.gather(first, LinkAdmission::new(*compacting));
         self.commit(commit);
+        drop(compacting);
         true
     }
 
@@ -153,7 +158,7 @@ impl Writer {
     }
 
     /// Dequeues as much as fits in one commit, keeping the items that are admitted.
-    fn gather(&mut self, first: QueuedRecord) -> Vec<PendingRecord> {
+    fn gather(&mut self, first: QueuedRecord, mut links: LinkAdmission) -> Vec<PendingRecord> {
         let start = self.offset;
         let limit = (self.room_end - END_MARKER_ROOM).min(start + self.store.options.commit_bytes);
         let mut commit: Vec<PendingRecord> = Vec::new();
@@ -161,13 +166,13 @@ impl Writer {
         let mut at = start;
         let mut next = Some(first);
         let synced = *self.store.synced.lock();
-        while let Some(item) = next.take() {
+        while let Some(mut item) = next.take() {
             match &item.entry {
                 Entry::Row { key, .. } => drop(rows.insert(index_key(key))),
-                Entry::Chunk { id, .. } => drop(chunks.insert(*id)),
+                Entry::Chunk { id, .. } | Entry::Link { id, .. } => drop(chunks.insert(*id)),
                 _ => {}
             }
-            match self.admit(&item) {
+            match self.admit(&mut item, &mut links) {
                 Err(error) => item.finish(Err(error)),
                 Ok(false) => item.finish(Ok(())),
                 Ok(true) => match self.prepare(item, at, synced) {
@@ -201,8 +206,18 @@ impl Writer {
     }
 
     /// Whether an item is to be written: an error refuses it, `false` means that there is nothing to do.
-    fn admit(&self, item: &QueuedRecord) -> Result<bool, EngineError> {
+    fn admit(
+        &self,
+        item: &mut QueuedRecord,
+        links: &mut LinkAdmission,
+    ) -> Result<bool, EngineError> {
         match (&item.origin, &item.entry) {
+            (RecordSource::Linked { .. }, _) | (RecordSource::Submitted, Entry::Link { .. }) => {
+                if self.checkpointer.is_overrun() {
+                    return Err(EngineError::Full);
+                }
+                links.admit(&self.store, item).map(|()| true)
+            }
             (RecordSource::Recovered { .. }, _) => Ok(true),
             (RecordSource::Copied { from, .. }, entry) => self.still_counts(entry, from),
             (RecordSource::Submitted, Entry::DropRow { key, ballot }) => {
@@ -219,11 +234,12 @@ impl Writer {
                     || item.first.len() > AcceptRequest::SMALL_STATE_BYTES;
                 let options = &self.store.options;
                 let is_reclaiming = self.store.counters.is_reclaiming.load(Ordering::Relaxed);
-                let left = match wants_room {
-                    true => options.left_by_bodies(),
-                    false => options.left_by_small_rows(is_reclaiming),
+                // Deletes may use the space that links claim, or nothing could release it.
+                let has_room = match wants_room {
+                    true => self.store.unclaimed_bytes() >= options.left_by_bodies(),
+                    false => free >= options.left_by_small_rows(is_reclaiming),
                 };
-                if free < left && !self.is_deletion_with_room(item, free)? {
+                if !has_room && !self.is_deletion_with_room(item, free)? {
                     return Err(EngineError::Full);
                 }
                 if self.checkpointer.is_overrun() {
@@ -270,6 +286,10 @@ impl Writer {
                 let chunk = self.store.chunk(*id)?;
                 chunk.is_some_and(|chunk| chunk.location == *from)
             }
+            Entry::Link { id, .. } => {
+                let chunk = self.store.chunk(*id)?;
+                chunk.is_some_and(|chunk| chunk.link == Some(*from))
+            }
             Entry::Fact { key, .. } => {
                 let state = self.store.state.read();
                 state
@@ -297,7 +317,7 @@ impl Writer {
             return Err(item);
         };
         let (sequence, is_copy) = match item.origin {
-            RecordSource::Submitted => (self.next_sequence, false),
+            RecordSource::Submitted | RecordSource::Linked { .. } => (self.next_sequence, false),
             RecordSource::Copied { sequence, .. } | RecordSource::Recovered { sequence } => {
                 (sequence, true)
             }
@@ -446,7 +466,7 @@ impl Writer {
     fn ask_free_bytes_now_and_then(&mut self) {
         const EVERY_BYTES: u64 = 32 << 20;
         let appended = self.store.counters.bytes_appended.load(Ordering::Relaxed);
-        let free = self.store.counters.free_bytes.load(Ordering::Relaxed);
+        let free = self.store.unclaimed_bytes();
         let is_due =
             appended >= self.free_asked_at + EVERY_BYTES || free < self.store.options.reserve_bytes;
         if is_due {

@@ -5,6 +5,7 @@ mod faults;
 mod folder;
 mod index;
 mod large;
+mod links;
 mod model;
 mod reclaim;
 mod recovery;

@@ -1,21 +1,28 @@
 //! Random mutations against a simple model, power lost at any operation, also in the middle of recovery.
 //!
 //! What was acknowledged is there; what was not is wholly there or wholly absent, and once seen after a start it stays
-//! so; the highest ballot counts; an index built anew from the segments says the same.
+//! so; the highest ballot counts; an index built anew from the segments says the same. A link is a chunk like any other, whatever
+//! becomes of its source. When everything is deleted, all space returns.
 
 use crate::reclaim::compact_all;
 use crate::support::*;
+use ringfort_engine::disk::Disk;
 use ringfort_engine::disk::simulated::{Random, SimulatedDisk};
-use ringfort_engine::{Engine, EngineOptions, Mutation};
+use ringfort_engine::scrub::ScrubCursor;
+use ringfort_engine::testing::{link, miscounted_segments};
+use ringfort_engine::{Engine, EngineError, EngineOptions, Mutation};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{Generation, PartitionId};
 use ringfort_types::id::RowKey;
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
+use std::panic::{AssertUnwindSafe, catch_unwind};
+use std::time::{Duration, SystemTime};
+use tokio::time::Instant;
 
 const KEYS: u64 = 6;
-const CHUNKS: u8 = 5;
+const CHUNKS: u8 = 7;
 
 /// All states that a thing may be in.
 #[derive(Clone, Debug)]
@@ -47,6 +54,8 @@ struct Model {
     generation: Possible<Generation>,
     horizon: Timestamp,
     horizon_tried: Timestamp,
+    /// How many links were acknowledged.
+    links: u64,
 }
 
 #[derive(Clone, Debug)]
@@ -54,6 +63,8 @@ enum Change {
     Row(RowKey, Ballot, usize),
     Drop(RowKey, Ballot),
     Chunk(u8, u64, usize),
+    /// A chunk with this tag and length, from the source that is named last.
+    Link(u8, u64, usize, u8),
     DeleteChunk(u8),
     Floor(Ballot),
     Bound(Timestamp),
@@ -71,6 +82,7 @@ impl Model {
             generation: Possible::only(Generation(0)),
             horizon: Timestamp::ZERO,
             horizon_tried: Timestamp::ZERO,
+            links: 0,
         }
     }
 
@@ -87,7 +99,8 @@ impl Model {
                 let row = self.rows.get_mut(key).unwrap();
                 row.change(is_sure, |old| old.filter(|(held, _)| held != ballot));
             }
-            Change::Chunk(id, tag, len) => {
+            Change::Chunk(id, tag, len) | Change::Link(id, tag, len, _) => {
+                self.links += u64::from(is_sure && matches!(change, Change::Link(..)));
                 let chunk = self.chunks.get_mut(id).unwrap();
                 chunk.change(is_sure, |_| Some((*tag, *len)));
             }
@@ -97,6 +110,13 @@ impl Model {
             Change::Floor(floor) => self.floor.change(is_sure, |old| *old.max(floor)),
             Change::Bound(bound) => self.bound.change(is_sure, |old| *old.max(bound)),
             Change::Generation(new) => self.generation.change(is_sure, |old| *old.max(new)),
+        }
+    }
+
+    /// Notes what has become of a change.
+    fn note(&mut self, change: &Change, outcome: &Result<(), EngineError>) {
+        if !matches!(outcome, Err(EngineError::NotLinked(_))) {
+            self.change(change, outcome.is_ok());
         }
     }
 }
@@ -119,7 +139,8 @@ fn random_change(random: &mut Random, step: u64, model: &Model) -> Change {
     let len = usize::try_from(random.below(len_max)).unwrap();
     // Mostly rising ballots, some from the past.
     let time = 1 + step * 4 - random.below(step * 4 + 1).min(random.below(12));
-    match random.below(12) {
+    let id = u8::try_from(random.below(u64::from(CHUNKS))).unwrap();
+    match random.below(16) {
         0..5 => {
             // The engine is told one value a ballot, as the protocol does.
             Change::Row(key, ballot(time * 64 + random.below(64)), len)
@@ -136,25 +157,42 @@ fn random_change(random: &mut Random, step: u64, model: &Model) -> Change {
                 },
             )
         }
-        6 | 7 => {
-            let id = u8::try_from(random.below(u64::from(CHUNKS))).unwrap();
-            Change::Chunk(id, step * 100 + random.below(100), len * 3)
+        6 | 7 => Change::Chunk(id, step * 100 + random.below(100), len * 3),
+        8 | 9 | 12 => Change::DeleteChunk(id),
+        13.. => {
+            // The source may be a link or the chunk itself. Changes that are queued before this one may replace or remove it.
+            let source = u8::try_from(random.below(u64::from(CHUNKS))).unwrap();
+            let held = model.chunks[&source].0.iter().flatten().next_back();
+            let (tag, len) = held.copied().unwrap_or((0, len));
+            Change::Link(id, tag, len, source)
         }
-        8 | 9 => Change::DeleteChunk(u8::try_from(random.below(u64::from(CHUNKS))).unwrap()),
         10 => Change::Floor(ballot(time)),
         _ if random.chance(1, 2) => Change::Bound(Timestamp(time)),
         _ => Change::Generation(Generation(random.below(step + 1))),
     }
 }
 
-fn body_len_of(change: &Change) -> Mutation {
+/// A chunk whose digest no other bytes have.
+fn distinct_chunk(id: u8, tag: u64, len: usize) -> Mutation {
+    let mut stored = chunk(chunk_id(id), tag, len);
+    if let Mutation::Chunk { digest, .. } = &mut stored {
+        digest[..8].copy_from_slice(&tag.to_le_bytes());
+        digest[8..16].copy_from_slice(&(len as u64).to_le_bytes());
+    }
+    stored
+}
+
+fn mutation_of(change: &Change) -> Mutation {
     match change {
         Change::Row(key, ballot, len) => row(key, ballot.time.0, *len),
         Change::Drop(key, ballot) => Mutation::DropRow {
             key: key.clone(),
             ballot: *ballot,
         },
-        Change::Chunk(id, tag, len) => chunk(chunk_id(*id), *tag, *len),
+        Change::Chunk(id, tag, len) => distinct_chunk(*id, *tag, *len),
+        Change::Link(id, tag, len, source) => {
+            link(chunk_id(*id), &distinct_chunk(*source, *tag, *len))
+        }
         Change::DeleteChunk(id) => Mutation::DeleteChunk { id: chunk_id(*id) },
         Change::Floor(ballot) => Mutation::Floor {
             partition: partition_of_facts(),
@@ -261,11 +299,22 @@ fn check_lists(engine: &Engine, held: &Held) {
         assert_eq!(engine.wrong_digests(page).unwrap(), [], "pages of {page}");
     }
     assert_eq!(now(engine.walk_index(None)), Ok(None));
+    assert_eq!(miscounted_segments(engine), [0; 0]);
     let stats = engine.stats();
     assert_eq!(
         (stats.rows, stats.parts, stats.chunks),
         (objects.len() as u64, parts.len() as u64, chunks as u64)
     );
+}
+
+/// Free space leaves room to write out everything that is held.
+fn check_space(engine: &Engine, disk: &SimulatedDisk, held: &Held) {
+    let written = engine.bytes_from(ScrubCursor::default());
+    let claimed = written + (disk.free_bytes().unwrap() - engine.free_bytes_now());
+    let stats = engine.stats();
+    assert_eq!(stats.live_bytes + stats.garbage_bytes, claimed);
+    let lengths = held.chunks.values().flatten().map(|(_, len)| *len as u64);
+    assert!(stats.live_bytes >= lengths.sum());
 }
 
 /// What is held must be possible; from now on it is the only possibility.
@@ -303,10 +352,16 @@ fn settle(model: &mut Model, held: &Held, seed: u64) {
     model.generation = Possible::only(held.generation);
 }
 
-fn act(engine: &Engine, model: &mut Model, random: &mut Random, step: u64) {
+fn act(engine: &Engine, disk: &SimulatedDisk, model: &mut Model, random: &mut Random, step: u64) {
     match random.below(16) {
         0 => drop(now(engine.checkpoint())),
-        1 | 2 => drop(now(engine.compact_once(random.below(20_000)))),
+        1 | 2 => {
+            // Small steps leave a segment half compacted while other changes arrive.
+            let most = if random.chance(1, 2) { 3 } else { 20_000 };
+            if let Ok(report) = now(engine.compact_once(random.below(most))) {
+                assert!(report.rot.is_empty() || disk.is_down(), "{report:?}");
+            }
+        }
         3 => engine.quiet(),
         4 => {
             let wanted = Timestamp(step * 10);
@@ -321,20 +376,21 @@ fn act(engine: &Engine, model: &mut Model, random: &mut Random, step: u64) {
             let changes: Vec<_> = (0..group)
                 .map(|n| {
                     let change = random_change(random, step * 8 + n, model);
-                    let commit = engine.submit(body_len_of(&change));
+                    let commit = engine.submit(mutation_of(&change));
                     (change, commit)
                 })
                 .collect();
             while engine.step() {}
             for (change, mut commit) in changes {
                 let outcome = commit.now().expect("driven to its end");
-                model.change(&change, outcome.is_ok());
+                model.note(&change, &outcome);
             }
         }
     }
 }
 
-fn run(seed: u64) -> (u64, usize) {
+/// Returns the number of steps, segments and links.
+fn run(seed: u64) -> (u64, usize, u64) {
     let mut random = Random::new(seed.wrapping_mul(0x5851_f42d_4c95_7f2d));
     let disk = SimulatedDisk::new(seed);
     let few = |random: &mut Random, most| usize::try_from(1 + random.below(most)).unwrap();
@@ -357,7 +413,7 @@ fn run(seed: u64) -> (u64, usize) {
             if disk.is_down() {
                 break;
             }
-            act(&engine, &mut model, &mut random, step);
+            act(&engine, &disk, &mut model, &mut random, step);
             step += 1;
         }
         drop(engine);
@@ -385,6 +441,7 @@ fn run(seed: u64) -> (u64, usize) {
         assert!(horizon >= model.horizon && horizon <= model.horizon_tried);
         let found = held(&engine, &model);
         settle(&mut model, &found, seed);
+        check_space(&engine, &disk, &found);
         if random.chance(1, 3) {
             drop(engine);
             disk.crash();
@@ -405,7 +462,36 @@ fn run(seed: u64) -> (u64, usize) {
             );
         }
     }
-    (step, segments(&disk).len())
+    let segments = segments(&disk).len();
+    drop(engine);
+    disk.set_files_max(None);
+    delete_all(&disk, &mut model, seed);
+    (step, segments, model.links)
+}
+
+/// Deletes every row and chunk. Little more than the removals remains, and a rebuild brings nothing back.
+fn delete_all(disk: &SimulatedDisk, model: &mut Model, seed: u64) {
+    // Compaction would never finish with the smallest segments, which are mostly padding.
+    let (engine, _) = open(disk, options());
+    let rows = held(&engine, model).rows.into_iter();
+    let rows = rows.filter_map(|(key, row)| Some(Change::Drop(key, row?.0)));
+    for change in rows.chain((0..CHUNKS).map(Change::DeleteChunk)) {
+        write(&engine, mutation_of(&change)).unwrap();
+        model.change(&change, true);
+    }
+    compact_all(&engine);
+    let stats = engine.stats();
+    let claimed = stats.live_bytes + stats.garbage_bytes;
+    assert!(
+        claimed < 2 * options().segment_bytes,
+        "seed {seed}: {stats:?}"
+    );
+    assert_eq!(engine.free_bytes_now(), disk.free_bytes().unwrap());
+    let found = held(&engine, model);
+    settle(model, &found, seed);
+    drop(engine);
+    let (rebuilt, _) = Engine::rebuild_index(shared(disk), options()).unwrap();
+    assert_eq!(held(&rebuilt, model), found, "seed {seed}");
 }
 
 /// Many starts with few changes in between, so that compaction deletes the newest records too. The disk goes on with a rebuilt
@@ -420,13 +506,15 @@ fn run_short_lives(seed: u64) {
     let chunks = [
         Change::Chunk(0, 1, 8_000),
         Change::Chunk(1, 2, 8_000),
+        Change::Link(2, 2, 8_000, 1),
         Change::DeleteChunk(1),
     ];
     let mut changes: Vec<_> = rows.chain(chunks).collect();
     for life in 1..8 {
         for change in changes {
-            write(&engine, body_len_of(&change)).unwrap();
-            model.change(&change, true);
+            let outcome = write(&engine, mutation_of(&change));
+            assert!(matches!(outcome, Ok(()) | Err(EngineError::NotLinked(_))));
+            model.note(&change, &outcome);
         }
         if random.chance(2, 3) {
             compact_all(&engine);
@@ -447,38 +535,51 @@ fn run_short_lives(seed: u64) {
         changes = match random.below(5) {
             0 => vec![random_change(&mut random, life, &model)],
             1 | 2 => vec![Change::Drop(key(random.below(KEYS)), ballot(1))],
+            3 => vec![Change::Link(3, 2, 8_000, 2), Change::DeleteChunk(2)],
             _ => Vec::new(),
         };
     }
 }
 
-fn seeds() -> (u64, u64) {
-    let number = |name: &str| std::env::var(name).ok().and_then(|it| it.parse().ok());
-    (
-        number("RINGFORT_SEED").unwrap_or(0),
-        number("RINGFORT_SEEDS").unwrap_or(1_000),
-    )
+/// Checks `RINGFORT_SEEDS` seeds, divided by `divisor`, or fresh ones for `RINGFORT_MINUTES`. `RINGFORT_SEED` sets the first.
+fn for_each_seed(divisor: u64, mut check: impl FnMut(u64)) {
+    let number = |name: &str| {
+        std::env::var(name)
+            .ok()
+            .and_then(|it| it.parse::<u64>().ok())
+    };
+    let time = number("RINGFORT_MINUTES").map(|minutes| Duration::from_secs(60 * minutes));
+    let fresh = time.map(|_| SystemTime::UNIX_EPOCH.elapsed().unwrap().as_secs() << 20);
+    let first = number("RINGFORT_SEED").or(fresh).unwrap_or(0);
+    let count = number("RINGFORT_SEEDS").unwrap_or(1_000).div_ceil(divisor);
+    let (began, mut seed) = (Instant::now(), first);
+    while time.map_or(seed < first + count, |time| began.elapsed() < time) {
+        let checked = catch_unwind(AssertUnwindSafe(|| check(seed)));
+        assert!(
+            checked.is_ok(),
+            "repeat with RINGFORT_SEED={seed} RINGFORT_SEEDS=1"
+        );
+        seed += 1;
+    }
+    println!("{} seeds from {first}, 0 failures", seed - first);
 }
 
 #[test]
 fn nothing_acknowledged_is_lost_wherever_the_power_goes() {
-    let (first, count) = seeds();
-    for seed in first..first + count {
-        run(seed);
-    }
+    let mut links = 0;
+    for_each_seed(1, |seed| links += run(seed).2);
+    println!("{links} links");
 }
 
 #[test]
 fn restarts_and_rebuilds_change_nothing() {
-    let (first, count) = seeds();
-    for seed in first..first + count.div_ceil(4) {
-        run_short_lives(seed);
-    }
+    for_each_seed(4, run_short_lives);
 }
 
 #[test]
 fn the_same_seed_gives_the_same_disk() {
-    for seed in 0..20 {
-        assert_eq!(run(seed), run(seed));
-    }
+    let runs = || Vec::from_iter((0..12).map(run));
+    let first = runs();
+    assert_eq!(first, runs());
+    assert!(first.iter().any(|(.., links)| *links > 0));
 }

@@ -33,7 +33,7 @@ impl Found {
         rows.collect()
     }
 
-    fn chunks(&self) -> Vec<ChunkId> {
+    pub(crate) fn chunks(&self) -> Vec<ChunkId> {
         let chunks = self.rotten.iter().filter_map(|it| match &it.record {
             CorruptRecord::Chunk { id } => Some(*id),
             _ => None,

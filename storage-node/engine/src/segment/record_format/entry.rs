@@ -1,5 +1,6 @@
 //! The contents of a record, and the conversion from mutations to records.
 
+use crate::segment::location::Location;
 use crate::types::Mutation;
 use bytes::Bytes;
 use ringfort_ring::ballot::Ballot;
@@ -40,6 +41,15 @@ pub enum Entry {
         epoch: Epoch,
         digest: [u8; 32],
         owner: ChunkOwner,
+    },
+    /// A chunk whose bytes are the payload of the earlier `Chunk` record at `target`.
+    Link {
+        id: ChunkId,
+        partition: PartitionId,
+        epoch: Epoch,
+        digest: [u8; 32],
+        owner: ChunkOwner,
+        target: Location,
     },
     DeleteChunk {
         id: ChunkId,
@@ -102,6 +112,25 @@ pub(crate) fn split(mutation: Mutation) -> Option<(Entry, Bytes, Bytes)> {
                 owner,
             };
             (entry, Bytes::new(), data)
+        }
+        Mutation::Link {
+            id,
+            partition,
+            epoch,
+            owner,
+            digest,
+            source: _,
+        } => {
+            let entry = Entry::Link {
+                id,
+                partition,
+                epoch,
+                digest,
+                owner,
+                // Only the writer knows where the source is when the link gets its turn.
+                target: Location::default(),
+            };
+            (entry, Bytes::new(), Bytes::new())
         }
         Mutation::DeleteChunk { id } => (Entry::DeleteChunk { id }, Bytes::new(), Bytes::new()),
         Mutation::Floor { partition, ballot } => fact(FactKey::Floor(partition), ballot),

@@ -26,17 +26,18 @@ fn entries() -> Vec<(&'static str, Entry)> {
         state_len: 5,
         key: row_key(part),
     };
+    let owner_of = |owner| ChunkOwner {
+        bucket: BUCKET,
+        partition: PartitionId(0x77),
+        key: key.clone(),
+        owner,
+    };
     let chunk = |owner| Entry::Chunk {
         id: CHUNK,
         partition: PARTITION,
         epoch: EPOCH,
         digest: [0x66; 32],
-        owner: ChunkOwner {
-            bucket: BUCKET,
-            partition: PartitionId(0x77),
-            key: key.clone(),
-            owner,
-        },
+        owner: owner_of(owner),
     };
     let operation = OperationId {
         id: [0x88; 16],
@@ -82,6 +83,24 @@ fn entries() -> Vec<(&'static str, Entry)> {
         ("Lost", fact(FactKey::Lost(PARTITION))),
         ("Synced", fact(FactKey::Synced(PARTITION))),
         ("EndMarker", Entry::EndMarker),
+        (
+            "Link",
+            Entry::Link {
+                id: CHUNK,
+                partition: PARTITION,
+                epoch: EPOCH,
+                digest: [0x66; 32],
+                owner: owner_of(BodyOwner::Upload(UPLOAD)),
+                target: Location {
+                    position: Position {
+                        segment: 0xbb,
+                        offset: 0xcc,
+                    },
+                    meta_len: 0xdd,
+                    payload_len: 0xee,
+                },
+            },
+        ),
     ]
 }
 

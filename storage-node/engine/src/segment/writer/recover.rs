@@ -15,7 +15,9 @@ impl Writer {
     ) -> Result<(), EngineError> {
         let recovered = items.clone().filter_map(|item| match item.origin {
             RecordSource::Recovered { sequence } => Some(sequence),
-            RecordSource::Submitted | RecordSource::Copied { .. } => None,
+            RecordSource::Submitted | RecordSource::Linked { .. } | RecordSource::Copied { .. } => {
+                None
+            }
         });
         self.lowest_recovered = recovered.min();
         // Records that were applied in place have already used their sequence numbers.

@@ -88,6 +88,7 @@ impl Writer {
                 is_closed: false,
                 is_damaged: false,
                 is_to_be_left: false,
+                has_rot: false,
             },
         );
         if self.lowest_recovered.is_none() {

@@ -1,0 +1,80 @@
+//! Links in the index, by the record that they share. No segment says which links point into it, so compaction and scrubs ask here.
+//!
+//! ```text
+//! key := segment 8, offset 8 (both big-endian), chunk id 16
+//! value := crc32c over the key
+//! ```
+
+use super::chunks::ChunkEntry;
+use super::{IndexError, add_checksum, doubt, strip_checksum};
+use crate::segment::location::Position;
+use crate::segment::record_format::FieldReader;
+use ringfort_types::id::ChunkId;
+
+/// A link, and where its bytes are. Sorts like its encoding.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub struct LinkKey {
+    pub target: Position,
+    pub id: ChunkId,
+}
+
+impl LinkKey {
+    /// Sorts between the links to earlier records and the links to this one: records are aligned, so none begins a byte earlier.
+    pub(crate) fn before(target: Position) -> Self {
+        let offset = target.offset.saturating_sub(1);
+        Self {
+            target: Position { offset, ..target },
+            id: ChunkId([0; 16]),
+        }
+    }
+
+    /// `None` unless the chunk is a link.
+    pub(crate) fn of(id: ChunkId, chunk: &ChunkEntry) -> Option<Self> {
+        let target = chunk.location.position;
+        chunk.link.map(|_| Self { target, id })
+    }
+
+    pub(crate) fn encode(self) -> Vec<u8> {
+        let Position { segment, offset } = self.target;
+        [
+            &segment.to_be_bytes()[..],
+            &offset.to_be_bytes(),
+            &self.id.0,
+        ]
+        .concat()
+    }
+
+    pub(super) fn decode(key: &[u8], stored: &[u8]) -> Result<Self, IndexError> {
+        strip_checksum(key, stored)?;
+        let mut from = FieldReader(key);
+        let mut read = || {
+            Some(Self {
+                target: Position {
+                    segment: u64::from_be_bytes(from.array()?),
+                    offset: u64::from_be_bytes(from.array()?),
+                },
+                id: ChunkId(from.array()?),
+            })
+        };
+        read().ok_or_else(|| doubt("a link's key is too short"))
+    }
+}
+
+/// A chunk has changed; `old` is its value in the table of chunks.
+pub(super) fn update(
+    links: &mut redb::Table<'_, &'static [u8], &'static [u8]>,
+    id: ChunkId,
+    old: Option<&[u8]>,
+    new: Option<&ChunkEntry>,
+) -> Result<(), redb::Error> {
+    // A damaged value leaves its link listed. Readers skip that, and the next scrub finds it.
+    let old = old.and_then(|old| ChunkEntry::decode(&id.0, old).ok());
+    if let Some(link) = old.and_then(|old| LinkKey::of(id, &old)) {
+        links.remove(&link.encode()[..])?;
+    }
+    if let Some(link) = new.and_then(|new| LinkKey::of(id, new)) {
+        let key = link.encode();
+        links.insert(&key[..], &add_checksum(&key, Vec::new())[..])?;
+    }
+    Ok(())
+}
