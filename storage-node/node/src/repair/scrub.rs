@@ -164,13 +164,7 @@ impl Scrubber<'_> {
         };
         let rate = match under_way.bytes_per_s {
             0 if under_way.pass.is_ordered => self.pace.bytes_per_s_max,
-            0 => {
-                let stats = disk.engine().stats();
-                own_rate(
-                    &self.pace,
-                    stats.live_bytes.saturating_add(stats.garbage_bytes),
-                )
-            }
+            0 => own_rate(&self.pace, disk.engine().bytes_from(ScrubCursor::default())),
             ordered => ordered,
         };
         let mut pass = Pass {

@@ -130,7 +130,7 @@ impl DiskReplica {
             Ok(Some(data)) => Ok((FetchChunkReply::Found, Some(data))),
             Ok(None) => Ok((FetchChunkReply::Missing, None)),
             Err(error @ EngineError::Corrupt { .. }) => {
-                self.replace_damaged(request.id, &error.to_string());
+                self.replace_damaged(request.id, &error.to_string()).await;
                 Err(node_error(error))
             }
             Err(error) => Err(node_error(error)),
@@ -145,7 +145,7 @@ impl DiskReplica {
             Err(error @ EngineError::Corrupt { .. }) => error.to_string(),
             Err(error) => return Err(node_error(error)),
         };
-        self.replace_damaged(id, &why);
+        self.replace_damaged(id, &why).await;
         Ok(true)
     }
 
@@ -170,9 +170,17 @@ impl DiskReplica {
         Ok(false)
     }
 
-    fn replace_damaged(&self, chunk: ChunkId, error: &str) {
+    async fn replace_damaged(&self, chunk: ChunkId, error: &str) {
         tracing::error!(%error, %chunk, "a chunk is damaged; fetching it from another replica");
         self.note_rotten_chunk(chunk);
+        match self.engine().note_damaged(chunk).await {
+            Ok(sharing) => sharing
+                .into_iter()
+                .for_each(|id| self.note_rotten_chunk(id)),
+            Err(error) => {
+                tracing::warn!(%error, %chunk, "cannot find the chunks that share damaged bytes; a scrub will");
+            }
+        }
     }
 }
 

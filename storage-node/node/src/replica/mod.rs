@@ -16,6 +16,7 @@ mod generations;
 mod horizon;
 mod learner;
 mod lines;
+mod links;
 pub(crate) mod list;
 mod members;
 mod missing;
@@ -399,7 +400,7 @@ impl DiskReplica {
 pub(crate) fn node_error(error: EngineError) -> NodeError {
     let code = match &error {
         EngineError::Corrupt { .. } => NodeErrorCode::Corrupt,
-        EngineError::Io { .. } => NodeErrorCode::Io,
+        EngineError::Io { .. } | EngineError::NotLinked(_) => NodeErrorCode::Io,
         EngineError::Full => NodeErrorCode::Full,
         EngineError::WritesClosed { .. } => NodeErrorCode::WritesClosed,
     };

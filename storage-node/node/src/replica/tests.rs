@@ -6,6 +6,7 @@ mod compared;
 mod contention;
 mod full_disks;
 mod garbage;
+mod links;
 mod listings;
 mod locks;
 mod long_keys;

@@ -4,6 +4,7 @@ use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
 use ringfort_types::form::level_of;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
+use ringfort_wire::message::LinkChunkRequest;
 
 /// Accepts a state only if its format may be stored now.
 pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeError> {
@@ -20,6 +21,11 @@ pub(super) fn admit(layout: Option<&Layout>, state: &[u8]) -> Result<(), NodeErr
     }
 }
 
+/// Whether a link may be stored now. An earlier release could not open the disk afterwards.
+pub(super) fn admits_links(layout: Option<&Layout>) -> bool {
+    layout.is_some_and(|layout| layout.level >= LinkChunkRequest::LEVEL)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -27,6 +33,16 @@ mod tests {
     use ringfort_ring::id::DiskId;
     use ringfort_types::form::ExtensionTag;
     use ringfort_types::manifest::KeyState;
+
+    #[test]
+    fn links_wait_for_their_feature_level() {
+        let mut layout = layout(DiskId::from_u128(1));
+        for (level, is_admitted) in [(3, false), (4, true)] {
+            layout.level = Level(level);
+            assert_eq!(admits_links(Some(&layout)), is_admitted);
+        }
+        assert!(!admits_links(None));
+    }
 
     #[test]
     fn a_form_waits_for_its_feature_level() {

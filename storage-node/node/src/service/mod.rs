@@ -21,10 +21,11 @@ use ringfort_types::id::Payload;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::message::{
     AcceptRequest, DeleteChunksReply, DeleteChunksRequest, DigestsReply, GarbageStatusReply,
-    GetLayoutReply, LeafSet, LinkChunkReply, LinkObstacle, NodeStatusReply, NoteChunksReply,
-    PingReply, PrepareRequest, RaiseReply, RaiseRequest, ReadRequest, ReportTrafficReply, Request,
-    Response, ScrubStatusReply, StoreChunkReply, StoreChunkRequest, StoreSealedChunkRequest,
-    SurveyRecoveryReply, SyncStatusReply, VerifyChunkReply, WithdrawReply, WithdrawRequest,
+    GetLayoutReply, LeafSet, LinkChunkReply, LinkChunkRequest, LinkObstacle, NodeStatusReply,
+    NoteChunksReply, PingReply, PrepareRequest, RaiseReply, RaiseRequest, ReadRequest,
+    ReportTrafficReply, Request, Response, ScrubStatusReply, StoreChunkReply, StoreChunkRequest,
+    StoreSealedChunkRequest, SurveyRecoveryReply, SyncStatusReply, VerifyChunkReply, WithdrawReply,
+    WithdrawRequest,
 };
 use ringfort_wire::transport::{BoxFuture, Peer, Service};
 use std::sync::Arc;
@@ -100,9 +101,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
             let reply = store_chunk(node, peer, request, payload).await?;
             plain(Response::StoreSealedChunk(reply))
         }
-        Request::LinkChunk(_) => plain(Response::LinkChunk(LinkChunkReply::Declined(
-            LinkObstacle::Missing,
-        ))),
+        Request::LinkChunk(request) => plain(Response::LinkChunk(link_chunk(node, request).await?)),
         Request::FetchSealedChunk(request) => {
             let disk = node.disk(request.range.to.disk)?;
             let (reply, data) = disk.fetch_sealed_chunk(request).await?;
@@ -268,6 +267,13 @@ async fn store_chunk(
         CachePolicy::Bypass
     };
     disk.store_chunk(request, data, caching).await
+}
+
+async fn link_chunk(node: &Node, request: LinkChunkRequest) -> Result<LinkChunkReply, NodeError> {
+    if !forms::admits_links(node.layout().as_deref()) {
+        return Ok(LinkChunkReply::Declined(LinkObstacle::Level));
+    }
+    node.disk(request.to.disk)?.link_chunk(request).await
 }
 
 /// Whether the chunk's writer would read it from this replica first. A writer in this process prefers this node's disks.
