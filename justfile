@@ -47,6 +47,7 @@ chaos *options='--ci':
 soak seeds='100000':
     cargo test --workspace --profile checked --no-run
     ./run-tests simulate 60
+    just engine-model
     target/checked/simulate --first now --seeds {{seeds}}
     target/checked/simulate --cluster --first now --seeds {{seeds}}
     target/checked/simulate --versions --first now --seeds {{seeds}}
@@ -54,6 +55,10 @@ soak seeds='100000':
     RINGFORT_POLICY_CASES=1000000 cargo test --profile checked -p ringfort-tests --test simulated policies::
     just fuzz {{seeds}}
     [ "$(id -u)" -ne 0 ] || target/checked/ringfort-chaos --pairs 40
+
+# Run the engine's crash model with fresh seeds for this many minutes.
+engine-model minutes='15':
+    RINGFORT_MINUTES={{minutes}} cargo test --profile simulation -p ringfort-engine --test engine -- --nocapture model::
 
 # Fuzz the parsers of untrusted input, with this many executions each.
 fuzz runs='100000' seed=`date +%s`:

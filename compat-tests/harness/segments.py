@@ -8,7 +8,7 @@ from dataclasses import dataclass
 
 HEADER_BYTES, HEAD_BYTES, ALIGN, COMMIT_ALIGN, FRAME_BYTES = 4096, 64, 64, 512, 64 * 1024
 MAGIC = b"RFr1"
-ROW, DROP_ROW, CHUNK, DELETE_CHUNK, GENERATION, SEAL = 1, 2, 3, 4, 8, 15
+ROW, DROP_ROW, CHUNK, DELETE_CHUNK, GENERATION, SEAL, LINK = 1, 2, 3, 4, 8, 15, 16
 FACTS = {5: "floor", 6: "bound", 7: "epoch", 8: "generation", 9: "joined", 10: "lost", 13: "synced"}
 
 
@@ -64,7 +64,7 @@ def meaning(kind, fields):
         return ("row", row_name(fields[40:])), bytes(fields[12:36]), state_len
     if kind == DROP_ROW:
         return ("row", row_name(fields[24:])), bytes(fields[:24]), 0
-    if kind in (CHUNK, DELETE_CHUNK):
+    if kind in (CHUNK, LINK, DELETE_CHUNK):
         return ("chunk", bytes(fields[:16])), b"", 0
     if kind == GENERATION:
         return ("generation", bytes(fields[:16])), bytes(fields[16:24][::-1]), 0
