@@ -43,6 +43,7 @@ mod role;
 mod scrub;
 mod setup;
 mod site;
+mod snapshot;
 mod status;
 mod target;
 mod tier;
@@ -142,6 +143,9 @@ pub(crate) enum Command {
     /// Create, show, restore and delete buckets; set quotas and rate limits; watch changes
     #[command(subcommand)]
     Bucket(bucket::BucketCommand),
+    /// Freeze a bucket in one consistent state, now or on a schedule; compare and delete snapshots
+    #[command(subcommand)]
+    Snapshot(snapshot::SnapshotCommand),
     /// Find a bucket's objects by name, tag, size and date
     Find(find::FindArgs),
     /// Define the webhooks and brokers that buckets may send events to
@@ -213,6 +217,7 @@ pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
         Command::Key(command) => key::run(command).await,
         Command::Kms(command) => kms::run(command).await,
         Command::Role(command) => role::run(command).await,
+        Command::Snapshot(command) => snapshot::run(command).await,
         Command::Bucket(command) => bucket::run(command).await,
         Command::Find(args) => find::run(args).await,
         Command::Target(command) => target::run(command).await,

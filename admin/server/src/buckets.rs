@@ -104,6 +104,20 @@ pub(crate) async fn lookup(
     Ok(state.catalog.bucket_fresh(&name).await?)
 }
 
+/// The bucket with this name, or the one whose snapshot has it as its alias.
+pub(crate) async fn lookup_addressed(
+    state: &AdminState,
+    name: &str,
+) -> Result<Option<Arc<Bucket>>, ApiError> {
+    let Ok(name) = BucketName::parse_addressed(name) else {
+        return Ok(None);
+    };
+    match state.catalog.real_name(&name).await? {
+        Some(real) => Ok(state.catalog.bucket_fresh(&real).await?),
+        None => Ok(None),
+    }
+}
+
 fn to_info(
     state: &AdminState,
     caller: &Caller,

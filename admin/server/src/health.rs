@@ -344,9 +344,11 @@ pub(crate) async fn evidence(
     let (mut status, jobs) = tokio::join!(status::gather(state), crate::jobs::gather(state));
     // Jobs are unknown only without a layout.
     status.jobs = jobs.ok();
-    // The records of keys need a quorum, and its loss is reported already.
+    // The records of keys and buckets need a quorum, and its loss is reported already.
     if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
-        status.keys = Some(crate::kms::evidence(state, status.jobs.as_ref(), freshness).await);
+        let keys = crate::kms::evidence(state, status.jobs.as_ref(), freshness);
+        let (keys, snapshots) = tokio::join!(keys, crate::snapshots::evidence(state));
+        (status.keys, status.snapshots) = (Some(keys), Some(snapshots));
     }
     status.foreign_caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
     status

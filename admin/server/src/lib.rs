@@ -10,6 +10,7 @@ mod backlog;
 mod backup;
 mod backup_tiered;
 mod bad_disks;
+mod bucket_history;
 mod bucket_restore;
 mod bucket_traits;
 mod buckets;
@@ -51,6 +52,7 @@ mod scrub;
 mod search;
 mod setup;
 mod site;
+mod snapshots;
 mod status;
 mod targets;
 #[cfg(test)]

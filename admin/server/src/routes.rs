@@ -55,6 +55,19 @@ pub(crate) fn table() -> RouteTable {
         .add(BucketAdmin(Right::InspectObjects), feed::events)
         .add(BucketAdmin(Right::ReadAccounts), policy::explain)
 
+        // No S3 permission takes or deletes a snapshot: it must outlast a stolen key.
+        .add(Bucket(Right::ReadAccounts, "s3:ListBucketVersions"), snapshots::list)
+        .add(Bucket(Right::ReadAccounts, "s3:ListBucketVersions"), snapshots::show)
+        .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), bucket_history::space)
+        .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), bucket_history::diff)
+        .add(Bucket(Right::InspectObjects, "s3:ListBucketVersions"), bucket_history::past)
+        .add(BucketAdmin(Right::CreateSnapshots), snapshots::create)
+        .add(BucketAdmin(Right::ManageSnapshots), snapshots::delete)
+        .add(BucketAdmin(Right::ManageSnapshots), snapshots::set_schedule)
+        .add(BucketAdmin(Right::ManageSnapshots), snapshots::end_schedule)
+        .add(BucketAdmin(Right::ManageSnapshots), snapshots::set_expiry)
+        .add(BucketAdmin(Right::ManageSnapshots), snapshots::release_hold)
+
         .add(Operator(Right::ManageAccounts), buckets::create)
         .add(Operator(Right::ManageAccounts), buckets::delete)
         .add(Operator(Right::ReadCluster), status::status)

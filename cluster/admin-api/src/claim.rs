@@ -25,6 +25,8 @@ pub enum ClaimKind {
     Events,
     /// An import has left nothing behind that needs an operator.
     Import,
+    /// Snapshots become final, and their schedules are kept.
+    Snapshots,
     /// Background jobs make progress.
     Jobs,
     /// Processes, clocks, disks and settings are as the guarantees need them.
@@ -34,7 +36,7 @@ pub enum ClaimKind {
 
 impl ClaimKind {
     /// Every kind.
-    pub const ALL: [Self; 10] = [
+    pub const ALL: [Self; 11] = [
         Self::Serving,
         Self::Readable,
         Self::Keys,
@@ -43,6 +45,7 @@ impl ClaimKind {
         Self::RemoteCopy,
         Self::Events,
         Self::Import,
+        Self::Snapshots,
         Self::Jobs,
         Self::Cluster,
     ];
@@ -59,6 +62,7 @@ impl ClaimKind {
             Self::RemoteCopy => "remote_copy",
             Self::Events => "events",
             Self::Import => "import",
+            Self::Snapshots => "snapshots",
             Self::Jobs => "jobs",
             Self::Cluster => "cluster",
         }

@@ -21,6 +21,7 @@ mod redundancy;
 mod replication;
 mod roles;
 mod site;
+mod snapshots;
 mod tiers;
 mod verdict;
 
@@ -49,6 +50,7 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (kms::look, ClaimKind::Keys),
     (kms_risks::look, ClaimKind::Cluster),
     (tiers::look, ClaimKind::Tier),
+    (snapshots::look, ClaimKind::Snapshots),
     (clones::look, ClaimKind::Jobs),
     (jobs::look, ClaimKind::Jobs),
 ];
@@ -64,6 +66,7 @@ const CLAIMS: &[fn(&ClusterStatus) -> Vec<Claim>] = &[
     imports::claims,
     kms::claims,
     tiers::claims,
+    snapshots::claims,
     jobs::claims,
     clones::claims,
 ];

@@ -28,6 +28,13 @@ pub struct UsageInfo {
     pub bytes: u64,
 }
 
+impl std::ops::AddAssign for UsageInfo {
+    fn add_assign(&mut self, more: Self) {
+        self.objects = self.objects.saturating_add(more.objects);
+        self.bytes = self.bytes.saturating_add(more.bytes);
+    }
+}
+
 /// How much may be held.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]

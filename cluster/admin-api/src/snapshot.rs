@@ -72,6 +72,17 @@ pub struct SnapshotList {
     pub has_recovery_hold: bool,
 }
 
+impl SnapshotList {
+    /// Whether the bucket has snapshots or a schedule.
+    #[must_use]
+    pub const fn is_in_use(&self) -> bool {
+        !self.snapshots.is_empty() || self.schedule.is_some()
+    }
+}
+
+/// The buckets that have snapshots, a schedule or a hold, by name. Otherwise why they could not be read.
+pub type SnapshotEvidence = Result<Vec<(String, SnapshotList)>, String>;
+
 /// A snapshot.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct SnapshotInfo {
@@ -99,10 +110,34 @@ pub struct CreateSnapshot {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 #[serde(deny_unknown_fields)]
 pub struct SnapshotSchedule {
-    /// The time between two snapshots: at least a minute.
+    /// The time between two snapshots: 10 seconds to 366 days.
     pub every_seconds: u64,
-    /// How many of the schedule's own snapshots stay.
+    /// How many of the schedule's own snapshots stay: 1 to 250.
     pub keep: u16,
+}
+
+impl SnapshotSchedule {
+    const EVERY_SECONDS_MIN: u64 = 10;
+    const EVERY_SECONDS_MAX: u64 = 366 * 86_400;
+    /// The next snapshot is taken before the oldest goes, so the bucket needs room for more.
+    const KEEP_MAX: u16 = 250;
+
+    /// Checks the limits.
+    ///
+    /// # Errors
+    /// A sentence that names the limit.
+    pub fn check(&self) -> Result<(), String> {
+        let (min, max) = (Self::EVERY_SECONDS_MIN, Self::KEEP_MAX);
+        if !(min..=Self::EVERY_SECONDS_MAX).contains(&self.every_seconds) {
+            Err(format!(
+                "the time between snapshots must be {min} seconds to 366 days"
+            ))
+        } else if !(1..=max).contains(&self.keep) {
+            Err(format!("a schedule keeps 1 to {max} snapshots"))
+        } else {
+            Ok(())
+        }
+    }
 }
 
 /// When older versions expire.
@@ -131,6 +166,23 @@ pub struct SpacePage {
     pub held: UsageInfo,
     /// Where to continue; `None` after the last page.
     pub next: Option<String>,
+}
+
+impl SpacePage {
+    /// Adds the page that follows. A snapshot that only one of them has was taken or deleted meanwhile, and is left out.
+    pub fn add(&mut self, page: Self) {
+        self.snapshots.retain_mut(|total| {
+            let Some(more) = page.snapshots.iter().find(|it| it.name == total.name) else {
+                return false;
+            };
+            total.shown += more.shown;
+            total.held += more.held;
+            total.exclusive += more.exclusive;
+            true
+        });
+        self.held += page.held;
+        self.next = page.next;
+    }
 }
 
 /// What one snapshot shows and holds.

@@ -97,6 +97,8 @@ extension_tags! {
     BUCKET_REPLICAS = 3 / 201;
     /// Which of two sites accepts writes to a bucket.
     BUCKET_ROLE = 4 / 210;
+    /// How often a bucket's snapshots are taken, and how many stay.
+    SNAPSHOT_SCHEDULE = 4 / 235;
     /// Whether an object is a replica, and which destinations have it.
     REPLICATION_STATE = 3 / 202;
     /// The sites that a replica came through.

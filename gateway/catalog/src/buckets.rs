@@ -12,6 +12,7 @@ use super::rate_limit::RateLimit;
 use super::record::{BucketPhase, BucketRecord, RecordError};
 use super::registers::{ATTEMPTS_MAX, CasOutcome, RegisterValue};
 use super::sharing::Sharing;
+use super::snapshot_schedule::SnapshotSchedule;
 use super::snapshots::{KEEPS_BUCKET, Snapshots};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
@@ -86,6 +87,8 @@ pub struct Bucket {
     pub import: Option<BucketImport>,
     /// Its change feed.
     pub feed: FeedState,
+    /// When its snapshots are taken, if they have a schedule.
+    pub snapshot_schedule: Option<SnapshotSchedule>,
     /// Its snapshots.
     pub snapshots: Arc<Snapshots>,
     /// Set if this value stands for one of them: see [`Bucket::at_snapshot`].
@@ -382,6 +385,7 @@ pub(super) fn to_bucket(name: &BucketName, record: &BucketRecord) -> Result<Buck
         import: record.import().map_err(corrupt)?,
         feed: record.feed().map_err(corrupt)?,
         snapshots: Arc::new(snapshots),
+        snapshot_schedule: record.snapshot_schedule().map_err(corrupt)?,
         as_of: None,
     })
 }

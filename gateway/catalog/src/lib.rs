@@ -7,6 +7,7 @@
 mod access;
 mod access_keys;
 mod accounts;
+mod alias;
 pub mod audit;
 mod bucket_cache;
 mod bucket_grants;
@@ -52,6 +53,7 @@ mod sharing;
 mod sign_outs;
 mod site_key;
 mod snapshot_finality;
+mod snapshot_schedule;
 mod snapshots;
 mod strangers;
 mod subscriptions;
@@ -100,6 +102,7 @@ pub use session::{Session, SessionRole};
 pub use shared_limit::SharedLimit;
 pub use sharing::Sharing;
 pub use site_key::{SITE_KEY_ID, site_key_secret};
+pub use snapshot_schedule::{ScheduleJob, ScheduleProgress, SnapshotSchedule};
 pub use snapshots::{
     RecoveryHold, SNAPSHOT_NAME_BYTES_MAX, SNAPSHOTS_MAX, Snapshot, SnapshotError, Snapshots,
     check_snapshot_name,
@@ -143,6 +146,8 @@ pub struct Catalog {
     has_unsealed: Arc<AtomicBool>,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
+    /// The bucket that each generated alias belongs to.
+    aliased_names: Arc<Cache<BucketName, BucketName>>,
     bucket_reads: Arc<Cache<BucketName, Arc<bucket_cache::SingleFlight>>>,
     /// How far each bucket that is being removed has been scanned, by the generation of the removal.
     looked_up_to: Arc<Cache<(BucketId, Generation), After>>,
@@ -179,6 +184,7 @@ impl Catalog {
             has_unsealed: Arc::default(),
             coordinator,
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
+            aliased_names: Arc::new(Cache::new(BUCKETS_CACHED)),
             bucket_reads: Arc::new(Cache::new(BUCKETS_CACHED)),
             looked_up_to: Arc::new(Cache::new(REMOVALS_REMEMBERED)),
             unfinal: Arc::default(),

@@ -11,7 +11,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::level::{self, Level};
 use ringfort_s3::names::BucketName;
-use ringfort_types::form::version_of;
+use ringfort_types::form::{ExtensionTag, version_of};
 use ringfort_types::manifest::Extensions;
 use std::sync::Arc;
 
@@ -55,11 +55,15 @@ impl BackupEntry {
         if let Some(bucket) = super::bucket_register::bucket_name(name) {
             let record: BucketRecord = record::decode(value).map_err(|why| why.to_string())?;
             // The bucket is loaded empty, and no import would open it. It holds no term either: its destination tells it the current one.
-            let record = record
+            let mut record = record
                 .with_import(None)
                 .without_clone()
                 .with_role(None)
                 .with_new_feed();
+            // Its snapshots would be empty, and their generations mean nothing under a new id.
+            record
+                .extensions
+                .set_bytes(ExtensionTag::BUCKET_SNAPSHOTS, None);
             let decoded = to_bucket(&bucket, &record).map_err(|why| why.to_string())?;
             return Ok(Self::Bucket(Box::new(BucketBackup {
                 name: bucket,
@@ -127,8 +131,13 @@ impl Catalog {
             extensions: saved.settings.clone(),
             ..record
         };
-        self.insert_bucket(&saved.name, &saved.owner, configure)
-            .await
+        let outcome = self
+            .insert_bucket(&saved.name, &saved.owner, configure)
+            .await?;
+        if matches!(&outcome, CreateOutcome::New(it) if it.snapshot_schedule.is_some()) {
+            self.add_schedule_job(&saved.name).await?;
+        }
+        Ok(outcome)
     }
 
     /// Refuses a new bucket whose settings need a higher feature level than the cluster has.
@@ -152,6 +161,7 @@ impl Catalog {
         let next = names.last().cloned().filter(|_| is_truncated);
         names.retain(|name| !name.starts_with(crate::sign_outs::PREFIX));
         names.retain(|name| !name.starts_with(crate::replication::PREFIX));
+        names.retain(|name| !name.starts_with(crate::snapshot_schedule::PREFIX));
         // A restored site must not speak for the one that was paired.
         names.retain(|name| name != crate::site_key::REGISTER);
         names.retain(|name| !name.starts_with(crate::clones::PREFIX));
@@ -188,7 +198,6 @@ impl Catalog {
 mod tests {
     use super::super::testing::OneNode;
     use super::*;
-    use ringfort_types::form::ExtensionTag;
 
     #[tokio::test]
     async fn a_bucket_is_loaded_with_its_settings_in_one_write() {

@@ -150,6 +150,40 @@ impl Catalog {
         self.set_settings(bucket, &settings).await
     }
 
+    /// Adds a rule that expires all older versions after `days`, or changes the one that an earlier call has added.
+    ///
+    /// # Errors
+    /// `Invalid` if S3 would refuse the resulting rules; or as [`Catalog::set_setting`].
+    pub async fn expire_older_versions(
+        &self,
+        bucket: &Bucket,
+        days: u32,
+    ) -> Result<(), CatalogError> {
+        self.require(ExtensionTag::LIFECYCLE, "a lifecycle rule")?;
+        self.change_rules(bucket, |record| {
+            if record.is_closed() {
+                return Err(CatalogError::InvalidState(crate::closed_buckets::CLOSED));
+            }
+            let before = record.lifecycle().map_err(|source| CatalogError::Record {
+                register: register_name(&bucket.name),
+                source,
+            })?;
+            let rules = before
+                .clone()
+                .unwrap_or_default()
+                .expiring_older_versions(days);
+            let rules = rules.map_err(|error| CatalogError::Invalid(error.message.into_owned()))?;
+            let mut next = raising(record);
+            next.extensions.set(LIFECYCLE, Some(&rules));
+            next.extensions.set_bytes(
+                ExtensionTag::LIFECYCLE_TRANSITIONS,
+                rules.encode_transitions(),
+            );
+            Ok((before != Some(rules)).then_some(next))
+        })
+        .await
+    }
+
     /// Changes how requests to a bucket are checked. `change` returns the new record, which begins raising the next generation,
     /// or `None` if nothing needs to change.
     ///

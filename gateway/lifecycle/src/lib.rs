@@ -1,12 +1,15 @@
-//! Applies lifecycle rules: expires objects, versions and uploads, and moves versions to other storage classes.
+//! Applies lifecycle rules: expires objects, versions and uploads, and moves versions to other storage classes. Also takes and deletes
+//! scheduled snapshots.
 
 mod expire;
 mod job;
 pub mod metrics;
+mod snapshots;
 mod survey;
 mod transition;
 
 pub use job::apply_rules;
+pub use snapshots::run_snapshot_schedules;
 pub use survey::{ExpiryCandidate, ExpiryKind, ExpiryScan, Page, ScanCursor};
 pub use transition::run_queued_transition;
 

@@ -17,7 +17,7 @@ pub const COPY_SOURCE: &str = "x-amz-copy-source";
 /// The object that a copy reads.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct CopySource {
-    /// Its bucket.
+    /// Its bucket, or the alias of a snapshot.
     pub bucket: BucketName,
     /// Its key.
     pub key: ObjectKey,
@@ -58,7 +58,7 @@ impl CopySource {
             return Err(refuse("Invalid copy source object key"));
         }
         Ok(Self {
-            bucket: BucketName::parse(bucket)
+            bucket: BucketName::parse_addressed(bucket)
                 .map_err(|_| refuse("Invalid copy source bucket name"))?,
             key: names::object_key(key.to_owned())?,
             version,

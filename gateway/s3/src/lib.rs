@@ -1,6 +1,7 @@
 //! S3's protocol as pure functions: no IO, no clock, no cluster.
 
 pub mod access_list;
+pub mod alias;
 pub mod checksum;
 pub mod checksum_headers;
 pub mod chunked;

@@ -3,6 +3,7 @@
 //! Promises: a name is decoded exactly once and never normalised, so that `a`, `a/`, `a//b`, `/a`, `./a` and `//` are all
 //! different keys; keys from every source (path, copy source, XML) pass [`object_key`]. Existence is checked elsewhere.
 
+use super::alias::{self, Alias};
 use super::error::{ErrorCode, S3Error};
 use ringfort_types::id::ObjectKey;
 use std::fmt;
@@ -12,14 +13,13 @@ use std::fmt;
 ///
 /// - 3 to 63 bytes of `a-z`, `0-9`, `.` and `-`, the first and last a letter or digit;
 /// - no two adjacent periods, not formed as an IPv4 address;
-/// - not the suffix `-s3alias`, which is kept for aliases of buckets.
+/// - not the suffix `-s3alias`, which is kept for [aliases](Alias). Only [`BucketName::parse_addressed`] admits those.
 ///
 /// Other stores allow the remaining names that AWS [reserves](Self::is_reserved_by_aws), so a bucket can have one.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct BucketName(String);
 
 const RESERVED_PREFIXES: [&str; 3] = ["xn--", "sthree-", "amzn-s3-demo-"];
-const ALIAS_SUFFIX: &str = "-s3alias";
 const RESERVED_SUFFIXES: [&str; 4] = ["--ol-s3", ".mrap", "--x-s3", "--table-s3"];
 
 impl BucketName {
@@ -30,6 +30,20 @@ impl BucketName {
         } else {
             Err(S3Error::new(ErrorCode::InvalidBucketName).with_extra("BucketName", text))
         }
+    }
+
+    /// The name that a request addresses: a bucket's, or the alias of a snapshot. Otherwise `InvalidBucketName`.
+    pub fn parse_addressed(text: &str) -> Result<Self, S3Error> {
+        match Alias::parse(text) {
+            Some(_) => Ok(Self(text.to_owned())),
+            None => Self::parse(text),
+        }
+    }
+
+    /// What the name says about a snapshot, if it is an alias.
+    #[must_use]
+    pub fn alias(&self) -> Option<Alias<'_>> {
+        Alias::parse(&self.0)
     }
 
     /// Whether AWS keeps the name for its own features.
@@ -75,7 +89,7 @@ fn is_bucket_name(text: &str) -> bool {
         && bytes.last().is_some_and(is_alphanumeric)
         && !text.contains("..")
         && !is_like_ipv4(text)
-        && !text.ends_with(ALIAS_SUFFIX)
+        && !text.ends_with(alias::SUFFIX)
 }
 
 /// Four groups of one to three digits: the form alone counts, `999.999.999.999` is refused as well.
@@ -139,9 +153,9 @@ pub fn decode_text(raw: &str) -> Result<String, S3Error> {
 /// The bucket in a raw path segment or host label.
 pub fn decode_bucket(raw: &str) -> Result<BucketName, S3Error> {
     if !raw.contains('%') {
-        return BucketName::parse(raw);
+        return BucketName::parse_addressed(raw);
     }
-    BucketName::parse(&decode_text(raw)?)
+    BucketName::parse_addressed(&decode_text(raw)?)
 }
 
 /// The key in what remains of a raw path after the bucket and its slash.

@@ -154,7 +154,7 @@ fn place(
     };
     let (bucket, raw_key) =
         if let Some(label) = host.and_then(|host| bucket_label(host, base_domains)) {
-            (BucketName::parse(&label)?, path)
+            (BucketName::parse_addressed(&label)?, path)
         } else if path.is_empty() {
             return Ok((None, None));
         } else {

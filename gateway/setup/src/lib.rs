@@ -20,7 +20,7 @@ mod tests;
 mod values;
 
 pub use apply::Author;
-pub use bucket::{BucketSetting, BucketSetup, Feed, match_bucket};
+pub use bucket::{BucketSetting, BucketSetup, Feed, SnapshotSchedule, match_bucket};
 pub use error::SetupError;
 pub use model::{
     Account, Identity, Key, ManagedPolicy, Quota, RateLimit, Remote, Setup, Target, Tier,

@@ -8,13 +8,14 @@ use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 /// Those that are part of the bucket's access, and those that each site has for itself.
-const LEFT_OUT: [BucketSetting; 6] = [
+const LEFT_OUT: [BucketSetting; 7] = [
     BucketSetting::PublicAccessBlock,
     BucketSetting::Policy,
     BucketSetting::Ownership,
     BucketSetting::Acl,
     BucketSetting::Versioning,
     BucketSetting::Replication,
+    BucketSetting::SnapshotSchedule,
 ];
 /// If new rules are refused, the old ones must not go on deleting objects or telling a target about them.
 const ENDED_IF_REFUSED: [BucketSetting; 2] =
@@ -43,6 +44,7 @@ impl Sites {
             acl: None,
             versioning: None,
             replication: None,
+            snapshot_schedule: None,
             ..BucketSetup::of(bucket, &self.catalog.bucket_tags(bucket).await?)
         };
         let sent = SentSettings {

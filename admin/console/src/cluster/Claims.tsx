@@ -12,6 +12,7 @@ const PROMISES: Record<Claim["kind"], string> = {
   keys: "Encryption keys exist",
   tier: "The tier has every body",
   redundant: "All replicas exist",
+  snapshots: "Snapshots are final and on schedule",
   remote_copy: "The remote copy is complete",
   events: "Events are delivered",
   import: "The import needs nothing",

@@ -244,7 +244,7 @@ async fn acting_key(
             Ok(token_key(Some(account)))
         }
         (None, None) => {
-            let bucket = buckets::lookup(state, bucket.unwrap_or_default()).await?;
+            let bucket = buckets::lookup_addressed(state, bucket.unwrap_or_default()).await?;
             Ok(token_key(
                 bucket.as_ref().map(|bucket| bucket.owner.as_str()),
             ))

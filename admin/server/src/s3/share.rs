@@ -59,7 +59,8 @@ pub(crate) async fn create(
             "the endpoint must be a URL without a path, such as https://s3.example.com",
         )
     })?;
-    let bucket = buckets::find(&state, &share.bucket).await?;
+    let bucket = buckets::lookup_addressed(&state, &share.bucket).await?;
+    let bucket = bucket.ok_or(ringfort_catalog::CatalogError::NoSuchBucket)?;
     let key = match &caller.key {
         Some(key) => Arc::clone(key),
         None => oldest_admin_key(&state, &bucket.owner).await?,

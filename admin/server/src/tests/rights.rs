@@ -13,15 +13,17 @@ const SIGNED_IN: &str = "GET session, GET openapi.json, GET operations, POST pol
 /// `an_administrator_stays_in_its_account` covers what these handlers do.
 const ANY_ADMINISTRATOR: &str =
     "GET accounts, GET buckets, GET keys, POST keys, PUT keys/mine, DELETE keys/mine";
-const BY_S3_PERMISSION: &str =
-    "GET buckets/mine, GET buckets/mine/lifecycle, POST buckets/mine/lifecycle/preview";
+const BY_S3_PERMISSION: &str = "GET buckets/mine, GET buckets/mine/lifecycle, POST buckets/mine/lifecycle/preview, \
+    GET buckets/mine/snapshots, GET buckets/mine/snapshots/mine, GET buckets/mine/snapshot-space, GET buckets/mine/diff, GET buckets/mine/past";
 const OWN_ADMINISTRATOR: &str = "GET identities/mine, POST identities/mine, GET roles/mine, POST roles/mine, GET roles/mine/mine, \
-    DELETE roles/mine/mine, POST buckets/mine/policy/explain, GET buckets/mine/feed, GET buckets/mine/events";
+    DELETE roles/mine/mine, POST buckets/mine/policy/explain, GET buckets/mine/feed, GET buckets/mine/events, \
+    POST buckets/mine/snapshots, DELETE buckets/mine/snapshots/mine, PUT buckets/mine/snapshot-schedule, DELETE buckets/mine/snapshot-schedule, \
+    PUT buckets/mine/snapshot-expiry, DELETE buckets/mine/snapshot-hold";
 const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET traffic, GET layout, POST layout/plan, GET scrub, GET repair, \
     GET targets, GET tiers, GET tiers/mine, GET remotes, GET replication, GET replication/mine, POST replication/mine/check, \
     GET failover, GET site, GET recovery, GET accounts, GET buckets, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \
     GET buckets/mine/feed, GET buckets/mine/lifecycle, POST buckets/mine/policy/explain, GET kms/keys, GET jobs, GET rewrites, GET clones, GET imports, GET imports/mine, \
-    GET setup, POST setup";
+    GET buckets/mine/snapshots, GET buckets/mine/snapshots/mine, GET setup, POST setup";
 
 /// Every route and its right. Each parameter is `mine`.
 fn routes() -> Vec<(String, Option<&'static str>)> {

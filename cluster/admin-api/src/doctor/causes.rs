@@ -71,7 +71,7 @@ fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
         "replication-unknown" => any(&[&["control-without-majority"]]),
         "not-ready" | "kms-key-not-copied" => any(&[NODE_AWAY]),
         "partitions-short" | "views-differ" | "replicas-differ" | "garbage-waits"
-        | "moves-stalled" | "repair-stalled" | "sweep-overdue" => {
+        | "moves-stalled" | "repair-stalled" | "sweep-overdue" | "snapshot-not-final" => {
             any(&[NO_QUORUM, NODE_AWAY, DISK_DEAD, DISK_FULL])
         }
         "job-stalled"
@@ -88,6 +88,7 @@ fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
         | "replication-check-overdue"
         | "replication-behind"
         | "feed-behind"
+        | "snapshot-schedule-late"
         | "tier-behind" => any(&[NO_QUORUM]),
         code if code.ends_with("-unchecked") => any(&[NO_QUORUM]),
         _ => None,

@@ -110,6 +110,9 @@ pub struct ClusterStatus {
     /// What this process knows about the encryption keys. Gathered only for the health report.
     #[serde(skip)]
     pub keys: Option<crate::kms::KeyEvidence>,
+    /// The snapshots of all buckets. Gathered only for the health report.
+    #[serde(skip)]
+    pub snapshots: Option<crate::snapshot::SnapshotEvidence>,
     /// The jobs of all processes. Gathered only for the health report; `None`: they are unknown.
     #[serde(skip)]
     pub jobs: Option<crate::jobs::JobList>,

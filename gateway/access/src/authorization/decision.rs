@@ -75,6 +75,11 @@ pub enum Decision {
 }
 
 impl Decision {
+    /// Whether a policy's statement denies it, as opposed to nothing allowing it.
+    pub const fn is_explicit_denial(self) -> bool {
+        matches!(self, Self::DeniedByPolicy(_) | Self::DeniedByOwn(_))
+    }
+
     pub const fn is_allowed(self) -> bool {
         matches!(
             self,

@@ -14,7 +14,7 @@ mod request_keys;
 pub use context::{RequestFacts, request_to};
 pub use decision::{AccessList, AccessRequest, Decision, decide};
 pub use granted::granted;
-pub use permission::needed;
+pub use permission::{in_snapshot, needed};
 pub use request_keys::{
     NEW_OBJECT_KEYS, add_condition, add_encryption, add_parameters, add_request_tags,
 };

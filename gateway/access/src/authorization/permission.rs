@@ -133,6 +133,18 @@ pub fn needed(
     permissions
 }
 
+/// What a read of a snapshot needs in the place of a permission: a snapshot shows versions that may no longer be current.
+pub const fn in_snapshot(permission: Permission) -> Permission {
+    match permission {
+        ListBucket => ListBucketVersions,
+        GetObject => GetObjectVersion,
+        GetObjectAttributes => GetObjectVersionAttributes,
+        GetObjectAcl => GetObjectVersionAcl,
+        GetObjectTagging => GetObjectVersionTagging,
+        other => other,
+    }
+}
+
 /// The permissions to read and to change an unsupported setting.
 #[rustfmt::skip]
 fn of_setting(setting: &Configuration) -> Option<(Permission, Permission)> {
@@ -322,6 +334,16 @@ mod tests {
             names(Operation::DeleteObject, true, &[]),
             ["DeleteObjectVersion"]
         );
+    }
+
+    #[test]
+    fn a_read_of_a_snapshot_needs_what_a_read_of_a_version_does() {
+        for operation in Operation::served().filter(|it| !it.is_write()) {
+            let [current, of_version] =
+                [false, true].map(|it| needed(operation, it, &Parameters::default()));
+            let mapped = |all: Vec<_>| Vec::from_iter(all.into_iter().map(in_snapshot));
+            assert_eq!(mapped(current), mapped(of_version), "{operation:?}");
+        }
     }
 
     #[test]

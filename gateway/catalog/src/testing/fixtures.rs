@@ -73,6 +73,7 @@ pub fn bucket(name: &str, owner: &str) -> Bucket {
         import: None,
         feed: Default::default(),
         snapshots: Default::default(),
+        snapshot_schedule: None,
         as_of: None,
         sharing: crate::Sharing::new(ObjectOwnership::default(), owner),
     }

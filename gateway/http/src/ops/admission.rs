@@ -131,7 +131,7 @@ impl RequestContext {
         failure: OperationError,
     ) -> Result<Arc<Bucket>, OperationError> {
         match self.confirm_failure(bucket, failure).await {
-            OperationError::BucketChanged => self.reload_bucket(&bucket.name).await,
+            OperationError::BucketChanged => self.reload_bucket(self.addressed_name(bucket)).await,
             failure => Err(failure),
         }
     }

@@ -6,10 +6,10 @@ use super::RequestContext;
 use ringfort_access::authorization::identity::IdentityDecision;
 use ringfort_access::authorization::{
     AccessList, AccessRequest, Decision, Permission, RequestFacts, add_condition, add_parameters,
-    add_request_tags, decide, identity, needed, request_to,
+    add_request_tags, decide, identity, in_snapshot, needed, request_to,
 };
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{AccessKey, Bucket, Role, iam_arn};
+use ringfort_catalog::{AccessKey, Bucket, CatalogError, Role, iam_arn};
 use ringfort_policy::{Context, Verdict};
 use ringfort_s3::condition::WriteCondition;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -179,11 +179,9 @@ impl RequestContext {
         access: &RequestedAccess<'_>,
         is_fresh: bool,
     ) -> Result<Arc<Bucket>, OperationError> {
-        let catalog = self.gateway.catalog();
-        let found = match (&self.key, is_fresh) {
-            (None, _) => catalog.bucket_for_anyone(name, is_fresh).await?,
-            (Some(_), true) => catalog.bucket_fresh(name).await?,
-            (Some(_), false) => catalog.bucket(name).await?,
+        let found = match name.alias() {
+            Some(alias) => self.find_snapshot((name, alias), access, is_fresh).await?,
+            None => self.find_bucket(name, is_fresh).await?,
         };
         let Some(bucket) = found else {
             return Err(Box::pin(self.no_such_bucket(name)).await.into());
@@ -198,6 +196,20 @@ impl RequestContext {
                 Box::pin(self.authorize_bucket(name, access, true)).await
             }
             Err(refused) => Err(Box::pin(self.report_if_missing(&bucket, refused)).await),
+        }
+    }
+
+    /// The bucket with this name, which is no alias.
+    pub(super) async fn find_bucket(
+        &self,
+        name: &BucketName,
+        is_fresh: bool,
+    ) -> Result<Option<Arc<Bucket>>, CatalogError> {
+        let catalog = self.gateway.catalog();
+        match (&self.key, is_fresh) {
+            (None, _) => catalog.bucket_for_anyone(name, is_fresh).await,
+            (Some(_), true) => catalog.bucket_fresh(name).await,
+            (Some(_), false) => catalog.bucket(name).await,
         }
     }
 
@@ -238,9 +250,14 @@ impl RequestContext {
             owner: &list.owner,
             granted: self.granted(bucket, access, list),
         };
-        let is_allowed = |permission: &Permission| {
-            self.decide(bucket, access, *permission, &access_list, context)
-                .is_allowed()
+        let decide = |permission| self.decide(bucket, access, permission, &access_list, context);
+        let is_allowed = |permission: &Permission| match bucket.as_of {
+            None => decide(*permission).is_allowed(),
+            // A snapshot shows older versions, under requests that look like those for current ones.
+            Some(_) => {
+                decide(in_snapshot(*permission)).is_allowed()
+                    && !decide(*permission).is_explicit_denial()
+            }
         };
         match !access.permissions.is_empty() && access.permissions.iter().all(is_allowed) {
             true => Ok(()),
@@ -358,6 +375,8 @@ impl RequestContext {
         context.add("s3:ObjectCreationOperation", makes_object.to_string());
         if let Some(version) = access.version {
             context.add("s3:versionid", version.as_str());
+        } else if let Some(key) = access.key.filter(|_| bucket.as_of.is_some()) {
+            self.add_shown_version(bucket, key, &mut context).await?;
         }
         if access.parameters.copies_tags {
             add_request_tags(&mut context, &self.copied_tags.lock());
@@ -457,7 +476,9 @@ impl RequestContext {
         bucket: &Bucket,
         access: &RequestedAccess<'_>,
     ) -> Result<Arc<Bucket>, OperationError> {
-        let again = self.reload_bucket_for(&bucket.name, access).await?;
+        let again = self
+            .reload_bucket_for(self.addressed_name(bucket), access)
+            .await?;
         match again.reference.id == bucket.reference.id {
             true => Ok(again),
             false => Err(OperationError::BucketChanged),

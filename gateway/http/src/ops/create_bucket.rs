@@ -78,7 +78,9 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
         .bucket
         .as_ref()
         .ok_or(ErrorCode::InvalidBucketName)?;
-    if name.is_reserved_by_aws() && !request.gateway.config().allow_reserved_bucket_names {
+    let is_reserved =
+        name.is_reserved_by_aws() && !request.gateway.config().allow_reserved_bucket_names;
+    if is_reserved || name.alias().is_some() {
         let refusal = S3Error::new(ErrorCode::InvalidBucketName);
         return Err(refusal.with_extra("BucketName", name.as_str()).into());
     }

@@ -113,6 +113,7 @@ pub(super) async fn get_object(
     if request.routed.version.is_none() {
         let expiration = object
             .expiration(head, head.modified_ms)
+            .filter(|_| bucket.as_of.is_none())
             .map(expiration_text);
         put_expiration(expiration.as_deref(), response.headers_mut());
     }

@@ -31,7 +31,7 @@ pub(super) async fn list_multipart_uploads(
     let key_marker = query.get("key-marker").unwrap_or("");
     let id_marker = id_marker(key_marker, query.get("upload-id-marker"))?;
     let mut response = ListMultipartUploads {
-        bucket: bucket.name.as_str().to_owned(),
+        bucket: request.addressed_name(bucket).to_string(),
         key_marker: key_marker.to_owned(),
         upload_id_marker: query.get("upload-id-marker").unwrap_or("").to_owned(),
         prefix: request.parameters.listing.prefix.clone(),
@@ -41,7 +41,8 @@ pub(super) async fn list_multipart_uploads(
         ..ListMultipartUploads::default()
     };
     let limit = usize::try_from(uploads_max).unwrap_or(0);
-    if limit == 0 {
+    // A snapshot has no open uploads.
+    if limit == 0 || bucket.as_of.is_some() {
         request.confirm(bucket).await?;
         return Ok(xml(write_uploads(&response)));
     }

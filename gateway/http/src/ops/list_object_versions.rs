@@ -27,7 +27,7 @@ pub(super) async fn list_object_versions(
     let query = &request.routed.query;
     let version_id_marker = query.get("version-id-marker");
     let mut page = VersionsPage {
-        bucket: bucket.name.as_str().to_owned(),
+        bucket: request.addressed_name(bucket).to_string(),
         prefix: request.parameters.listing.prefix().to_owned(),
         key_marker: query.get("key-marker").unwrap_or("").to_owned(),
         version_id_marker: version_id_marker.unwrap_or("").to_owned(),
@@ -44,8 +44,11 @@ pub(super) async fn list_object_versions(
         request.confirm(bucket).await?;
     } else if has_ids {
         let after = match marker {
-            Some((key, version)) => after_version(request, bucket, key, &version).await?,
-            None => after_versions_of(after),
+            // A snapshot has one version of each key.
+            Some((key, version)) if bucket.as_of.is_none() => {
+                after_version(request, bucket, key, &version).await?
+            }
+            _ => after_versions_of(after),
         };
         add_versions(request, bucket, after, &mut page).await?;
     } else {
@@ -113,8 +116,9 @@ async fn add_versions(
         limit: usize::try_from(page.max_keys).unwrap_or(1),
     };
     let found = request
-        .coordinator()
-        .list_versions(bucket.reference, &query)
+        .gateway
+        .objects()
+        .list_versions(bucket, &query)
         .await?;
     let original_id = match found.entries.last() {
         Some(ListedVersion::Version { original_id, .. }) => original_id.clone(),

@@ -34,7 +34,11 @@ pub(super) async fn list_objects_v2(
 ) -> Result<Response, OperationError> {
     let query = &request.routed.query;
     let asked = ListRequest::parse(request, fetches_owner(query))?;
-    let scope = format!("objects of {}", bucket.reference.id);
+    let scope = match bucket.as_of {
+        // Otherwise a listing could go on in a later snapshot with the same name.
+        Some(snapshot) => format!("objects of {} at {}", bucket.reference.id, snapshot.0),
+        None => format!("objects of {}", bucket.reference.id),
+    };
     let after = match query.get("continuation-token") {
         Some(text) if !text.is_empty() => {
             let key = request.gateway.catalog().token_key().await?;
@@ -109,7 +113,7 @@ impl ListRequest {
         may_be_piece: bool,
     ) -> Result<(ListPage, Option<After>), OperationError> {
         let mut page = ListPage {
-            bucket: bucket.name.as_str().to_owned(),
+            bucket: request.addressed_name(bucket).to_string(),
             prefix: self.prefix.clone(),
             delimiter: self.delimiter.clone(),
             max_keys: self.max_keys,
@@ -128,11 +132,11 @@ impl ListRequest {
             limit: usize::try_from(self.max_keys).unwrap_or(1),
             what: ListWhat::Objects,
         };
-        let coordinator = request.coordinator();
+        let objects = request.gateway.objects();
         let found = if may_be_piece {
-            coordinator.list_in_pieces(bucket.reference, &query).await?
+            objects.list_in_pieces(bucket, &query).await?
         } else {
-            coordinator.list(bucket.reference, &query).await?
+            objects.list(bucket, &query).await?
         };
         page.is_truncated = found.is_truncated;
         let last = found.entries.last().map(|entry| match entry {

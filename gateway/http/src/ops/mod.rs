@@ -50,6 +50,7 @@ mod replication;
 mod resource_tags;
 mod restore_object;
 mod sharing;
+mod snapshot;
 mod upload_access;
 mod upload_part;
 mod upload_part_copy;

@@ -5,14 +5,15 @@ use crate::state::Gateway;
 use http::header::HOST;
 use http::request::Parts;
 use http::{Method, StatusCode};
-use ringfort_catalog::CatalogError;
 use ringfort_catalog::failure::refusal;
+use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_policy::matches_wildcards;
 use ringfort_s3::cors::{CorsRequest, put_vary};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::host::website_bucket;
 use ringfort_s3::names::BucketName;
 use ringfort_s3::route::bucket_of;
+use std::sync::Arc;
 
 /// Answers a CORS preflight request. Browsers send it without credentials.
 ///
@@ -24,7 +25,7 @@ pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Respon
     let name = named_bucket(parts, gateway)?;
     let bucket = match &name {
         // A preflight asks no storage node, so nothing would confirm the cached bucket.
-        Some(name) => gateway.catalog().bucket_for_anyone(name, true).await,
+        Some(name) => bucket_with_rules(gateway, name, true).await,
         None => Ok(None),
     };
     let bucket = bucket.map_err(|error| refusal(&error.into()))?;
@@ -45,6 +46,19 @@ pub(super) async fn preflight(gateway: &Gateway, parts: &Parts) -> Result<Respon
         }
     }
     Ok(answer)
+}
+
+/// The bucket whose CORS rules apply to a name. A snapshot has those of its bucket.
+async fn bucket_with_rules(
+    gateway: &Gateway,
+    name: &BucketName,
+    is_fresh: bool,
+) -> Result<Option<Arc<Bucket>>, CatalogError> {
+    let catalog = gateway.catalog();
+    match catalog.real_name(name).await? {
+        Some(real) => catalog.bucket_for_anyone(&real, is_fresh).await,
+        None => Ok(None),
+    }
 }
 
 /// Whether the gateway's own setting admits the page. It counts only where no bucket's rules do.
@@ -91,10 +105,10 @@ impl CorsContext {
         let catalog = gateway.catalog();
         let found = match (&self.bucket, &self.asked, answer.status().as_u16()) {
             (None, _, _) => Ok(None),
-            (Some(name), None, _) | (Some(name), _, 500..) => Ok(catalog.remembered_bucket(name)),
+            (Some(name), None, _) | (Some(name), _, 500..) => Ok(catalog.remembered_behind(name)),
             // The request may have been refused before the bucket was checked, so the cached bucket may be stale.
-            (Some(name), _, 400 | 403) => catalog.bucket_for_anyone(name, true).await,
-            (Some(name), _, _) => catalog.bucket_for_anyone(name, false).await,
+            (Some(name), _, 400 | 403) => bucket_with_rules(gateway, name, true).await,
+            (Some(name), _, _) => bucket_with_rules(gateway, name, false).await,
         };
         let bucket = match found {
             Ok(bucket) => bucket,

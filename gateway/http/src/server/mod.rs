@@ -78,6 +78,10 @@ impl Gateway {
         jobs.spawn("lifecycle", shutdown, move || {
             apply_rules(objects.clone(), tiers.clone(), day)
         });
+        let catalog = self.catalog().clone();
+        jobs.spawn("snapshot-schedule", shutdown, move || {
+            ringfort_lifecycle::run_snapshot_schedules(catalog.clone())
+        });
         let feeds = self.objects().feeds().clone();
         jobs.spawn("feed", shutdown, move || feeds.clone().run());
         let objects = self.objects().clone();

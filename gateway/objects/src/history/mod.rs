@@ -4,6 +4,7 @@
 //! stops every importer that began before.
 
 mod append;
+mod compare;
 mod cursor;
 mod foreign;
 mod handle;
@@ -21,6 +22,7 @@ mod tests;
 mod transfer;
 mod verification;
 
+pub use compare::{KeyRange, Moment};
 pub use cursor::{CopyCursor, CopyTop, DoubtfulWrite};
 pub use foreign::{AppendError, ForeignObject, ForeignPart, ForeignVersion, Insertion, Merge};
 pub(crate) use handle::BUFFERED_BYTES_MAX;

@@ -9,6 +9,8 @@ mod transition;
 pub use judge::{LifecycleDay, NoncurrentPosition, RuleSubject, ScheduledExpiry};
 pub use transition::{TRANSITION_CLASSES, Transition, TransitionTime, VersionAge};
 
+use crate::error::S3Error;
+use crate::xml::lifecycle::{read_lifecycle, write_lifecycle};
 use ringfort_types::labels::Tags;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
@@ -101,6 +103,62 @@ pub struct NoncurrentExpiration {
 }
 
 impl Lifecycle {
+    /// Whether some rule expires the older versions of every key.
+    #[must_use]
+    pub fn expires_older_versions(&self) -> bool {
+        self.rules.iter().any(|rule| {
+            let Filter {
+                place: _,
+                prefix,
+                tags,
+                size_above,
+                size_below,
+            } = &rule.filter;
+            let is_for_all = prefix.as_deref().is_none_or(str::is_empty)
+                && tags.is_empty()
+                && size_above.is_none()
+                && size_below.is_none();
+            rule.is_enabled && is_for_all && rule.older.is_some()
+        })
+    }
+
+    /// These rules, and one that expires the older versions of every key after `days`. It replaces the one from an earlier call.
+    ///
+    /// # Errors
+    /// As if a client had sent the result.
+    pub fn expiring_older_versions(mut self, days: u32) -> Result<Self, S3Error> {
+        const ID: &str = "ringfort-expire-older-versions";
+        self.rules.retain(|rule| rule.id != ID);
+        // S3 does not mix the two forms of filters.
+        let is_first_form = self
+            .rules
+            .iter()
+            .any(|it| it.filter.place == FilterPlace::Rule);
+        self.rules.push(Rule {
+            id: ID.to_owned(),
+            is_enabled: true,
+            filter: Filter {
+                place: if is_first_form {
+                    FilterPlace::Rule
+                } else {
+                    FilterPlace::Filter
+                },
+                prefix: Some(String::new()),
+                ..Filter::default()
+            },
+            expiration: Some(Expiration::LoneMarker(true)),
+            older: Some(NoncurrentExpiration { days, newer: None }),
+            abort_days: None,
+            transitions: Vec::new(),
+        });
+        read_lifecycle(
+            write_lifecycle(&self).as_bytes(),
+            self.smallest,
+            String::new,
+        )?;
+        Ok(self)
+    }
+
     /// A rule that was given a generated id (one in `made`) keeps its id from `before`, if the same rule is at the same position
     /// there. So setting the same document again changes nothing.
     pub fn keep_ids(&mut self, before: &Self, made: &BTreeSet<String>) {

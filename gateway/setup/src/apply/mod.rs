@@ -82,6 +82,7 @@ impl Store {
     async fn has_contents(&self, bucket: &str) -> Result<bool, CatalogError> {
         match self.catalog.require_bucket(bucket).await {
             Err(CatalogError::NoSuchBucket) => Ok(false),
+            Ok(found) if !found.snapshots.list.is_empty() => Ok(true),
             found => self.catalog.has_contents(&*found?).await,
         }
     }

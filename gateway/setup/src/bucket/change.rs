@@ -216,6 +216,13 @@ async fn set(
                 .set_lifecycle(bucket, goal.lifecycle.as_ref())
                 .await?;
         }
+        BucketSetting::SnapshotSchedule => {
+            // Its versioning may just have been enabled.
+            let bucket = catalog.require_bucket(bucket.name.as_str()).await?;
+            catalog
+                .set_snapshot_schedule(&bucket, goal.snapshot_schedule)
+                .await?;
+        }
         BucketSetting::SwitchedOff => {
             let off = table.switched_off;
             for (tag, is_off) in [

@@ -87,6 +87,8 @@ bucket_settings! {
     Replication: replication: Document,
     /// Its lifecycle rules.
     Lifecycle: lifecycle: Document,
+    /// How often its snapshots are taken, and how many stay.
+    SnapshotSchedule: snapshot_schedule: SnapshotSchedule,
     /// The features that Ringfort lacks and a client has switched off: `acceleration`, `mfa_delete`.
     SwitchedOff: switched_off: BTreeSet<String>,
 }
@@ -100,6 +102,18 @@ pub struct Feed {
     /// How long it keeps events, in seconds.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub retention_s: Option<u64>,
+}
+
+/// The schedule of a bucket's snapshots. An empty one is none.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default, deny_unknown_fields)]
+pub struct SnapshotSchedule {
+    /// The time between two snapshots, in seconds.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub every_s: Option<u64>,
+    /// How many of the schedule's own snapshots stay.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub keep: Option<u16>,
 }
 
 impl BucketSetup {

@@ -1,7 +1,7 @@
 //! A bucket's settings as the catalog keeps them, to and from their form in a set-up.
 
 use super::xml::{Form, to_document};
-use super::{BucketSetting, BucketSetup, Feed, documents};
+use super::{BucketSetting, BucketSetup, Feed, SnapshotSchedule, documents};
 use crate::error::{At as _, remark, under};
 use crate::model::RateLimit;
 use crate::policy::document_of;
@@ -50,6 +50,7 @@ pub(crate) struct Settings {
     pub(crate) quota: Quota,
     pub(crate) rate_limit: ringfort_catalog::RateLimit,
     pub(crate) feed: Feed,
+    pub(crate) snapshot_schedule: Option<ringfort_catalog::SnapshotSchedule>,
 }
 
 impl Settings {
@@ -69,6 +70,7 @@ impl Settings {
             policy,
             sharing,
             feed,
+            snapshot_schedule,
             // These tell what has happened to the bucket, or where it is.
             region: _,
             created_ms: _,
@@ -98,6 +100,7 @@ impl Settings {
             tags: tags.clone(),
             quota: *quota,
             rate_limit: *rate_limit,
+            snapshot_schedule: *snapshot_schedule,
             feed: Feed {
                 enabled: feed.is_enabled,
                 retention_s: feed.retention_s,
@@ -125,6 +128,7 @@ impl Settings {
             quota: Quota::default(),
             rate_limit: ringfort_catalog::RateLimit::default(),
             feed: Feed::default(),
+            snapshot_schedule: None,
         };
         let mistakes = settings.take_all(wanted, BucketSetting::ALL);
         (settings, mistakes)
@@ -217,6 +221,9 @@ impl Settings {
             BucketSetting::Lifecycle => {
                 self.lifecycle = documents::lifecycle(&text(&wanted.lifecycle))?;
             }
+            BucketSetting::SnapshotSchedule => {
+                self.snapshot_schedule = schedule(wanted.snapshot_schedule.unwrap_or_default())?;
+            }
             BucketSetting::SwitchedOff => {
                 let mut names = wanted.switched_off.clone().unwrap_or_default();
                 let switched_off = SwitchedOff {
@@ -283,6 +290,10 @@ impl Settings {
             replication: (replication.as_deref())
                 .map(|it| to_document(&xml::replication::write_replication(it))),
             lifecycle: self.lifecycle.as_ref().map(describe_lifecycle),
+            snapshot_schedule: self.snapshot_schedule.map(|it| SnapshotSchedule {
+                every_s: Some(it.every_seconds),
+                keep: Some(it.keep),
+            }),
             switched_off: Some(switched_off).filter(|it| !it.is_empty()),
         }
     }
@@ -334,6 +345,26 @@ fn versioning(word: &str) -> Result<Versioning, Remark> {
         (_, Some(false)) => Ok(Versioning::Unversioned),
         _ => Err(remark(&[], "give enabled, suspended or off")),
     }
+}
+
+fn schedule(
+    wanted: SnapshotSchedule,
+) -> Result<Option<ringfort_catalog::SnapshotSchedule>, Remark> {
+    let (every_seconds, keep) = match (wanted.every_s, wanted.keep) {
+        (None, None) => return Ok(None),
+        (Some(every_seconds), Some(keep)) => (every_seconds, keep),
+        _ => return Err(remark(&[], "give both `every_s` and `keep`")),
+    };
+    ringfort_admin_api::snapshot::SnapshotSchedule {
+        every_seconds,
+        keep,
+    }
+    .check()
+    .at(&[])?;
+    Ok(Some(ringfort_catalog::SnapshotSchedule {
+        every_seconds,
+        keep,
+    }))
 }
 
 fn ownership(name: Option<&str>) -> Result<Option<ObjectOwnership>, Remark> {

@@ -84,9 +84,11 @@ impl Draft<'_> {
             _ if !prunes => before.keys().map(String::as_str).collect(),
             _ => vec!["secret", "shards", "versioning", "object_lock"],
         };
-        // Object lock and replication need versions.
+        // Object lock, replication and snapshots need versions.
         let needs = |field: &str| given.get(field).is_some_and(normalize::is_on);
-        if item.kind == Kind::Bucket && (needs("object_lock") || needs("replication")) {
+        if item.kind == Kind::Bucket
+            && (needs("object_lock") || needs("replication") || needs("snapshot_schedule"))
+        {
             given.entry("versioning").or_insert("enabled".into());
         }
         for name in kept {

@@ -315,6 +315,7 @@ impl Plan {
                 let needed: &[Right] = match field.name.as_str() {
                     "quota" | "rate_limit" => &[Right::SetLimits],
                     "feed" => &[Right::Maintain],
+                    "snapshot_schedule" => &[Right::ManageSnapshots],
                     "replication" => &[Right::ManageReplication],
                     _ => change.item.rights(),
                 };

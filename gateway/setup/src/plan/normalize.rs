@@ -311,6 +311,7 @@ fn conflicts(new: &Settings, old: Option<&Settings>, is_new: &dyn Fn(&str) -> bo
             "versioning cannot be turned off, only suspended"),
         ("versioning", new.lock.is_some() && !is_versioned, "object lock needs `versioning: enabled`"),
         ("versioning", new.table.replication.is_some() && !is_versioned, "replication needs `versioning: enabled`"),
+        ("versioning", new.snapshot_schedule.is_some() && !is_versioned, "snapshots need `versioning: enabled`"),
         ("acl", new.has_grants() && !new.sharing.has_lists(), "a list needs `ownership: BucketOwnerPreferred` or `ObjectWriter`"),
         ("acl", is_new("acl") && block.block_acls && new.sharing.list.is_public(), "its public access block refuses a public list"),
         ("policy", is_new("policy") && block.block_policy && is_public, "its public access block refuses a public policy"),

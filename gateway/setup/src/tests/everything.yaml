@@ -83,6 +83,7 @@ buckets:
           Status: Enabled
           Filter: {And: {Prefix: " raw/", Tags: [{Key: a, Value: b}]}}
           Transitions: [{Days: 30, StorageClass: GLACIER}]
+    snapshot_schedule: {every_s: 3600, keep: 24}
     switched_off: [acceleration, mfa_delete]
 accounts:
   acme:

@@ -1,0 +1,82 @@
+//! `ringfort snapshot diff`: prints the keys that differ, as the server finds them.
+
+use crate::commands::admin_args::AdminArgs;
+use crate::commands::bucket_restore::parse_time;
+use crate::commands::output::printable;
+use crate::commands::wait::retry_outages;
+use crate::failure::Failure;
+use clap::Args;
+use ringfort_admin_api::snapshot::{DiffQuery, GetBucketDiff, KeyChangeKind, KeyDifference};
+use std::io::{ErrorKind, Write as _};
+
+#[derive(Args)]
+pub(crate) struct DiffArgs {
+    /// The bucket
+    bucket: String,
+    /// The snapshot to start from
+    #[arg(required_unless_present = "since")]
+    from: Option<String>,
+    /// The snapshot to compare it with [default: the present]
+    to: Option<String>,
+    /// Start from a time instead, with its zone: 2026-03-01T09:30:00Z
+    #[arg(long, value_name = "TIME", value_parser = parse_time, conflicts_with = "from")]
+    since: Option<u64>,
+    /// Only keys that begin with this
+    #[arg(long)]
+    prefix: Option<String>,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
+pub(super) async fn run(args: DiffArgs) -> Result<(), Failure> {
+    let (client, bucket) = (args.admin.client()?, &args.bucket);
+    let mut query = DiffQuery {
+        from: args.from,
+        from_ms: args.since,
+        to: args.to,
+        prefix: args.prefix,
+        after: None,
+    };
+    let (mut added, mut changed, mut deleted, mut unchanged) = (0_u64, 0_u64, 0_u64, 0);
+    loop {
+        let request = || {
+            let (name, query) = (bucket.clone(), query.clone());
+            client.call(GetBucketDiff { name, query })
+        };
+        let page = retry_outages(request).await?;
+        for change in &page.changes {
+            let (count, word) = match change.kind {
+                KeyChangeKind::Added => (&mut added, "added"),
+                KeyChangeKind::Changed => (&mut changed, "changed"),
+                KeyChangeKind::Deleted => (&mut deleted, "deleted"),
+            };
+            *count += 1;
+            match writeln!(
+                std::io::stdout(),
+                "{}",
+                line(word, change, args.admin.json)?
+            ) {
+                Err(error) if error.kind() == ErrorKind::BrokenPipe => return Ok(()),
+                written => written.map_err(Failure::failed)?,
+            }
+        }
+        unchanged += page.unchanged;
+        query.after = page.next;
+        if query.after.is_none() {
+            break;
+        }
+    }
+    if !args.admin.json {
+        anstream::eprintln!(
+            "added: {added}; changed: {changed}; deleted: {deleted}; unchanged: {unchanged}"
+        );
+    }
+    Ok(())
+}
+
+fn line(word: &str, change: &KeyDifference, is_json: bool) -> Result<String, Failure> {
+    match is_json {
+        true => serde_json::to_string(change).map_err(Failure::failed),
+        false => Ok(format!("{word:<8} {}", printable(&change.key))),
+    }
+}

@@ -1,0 +1,225 @@
+//! The schedule of a bucket's snapshots, in the bucket's record, and the register of the job that follows it.
+//!
+//! The registers also tell gateways which buckets have a schedule, so that they need not read every bucket often.
+
+use crate::job_claim::LeasedRecord;
+use crate::record::{BucketRecord, Record, RecordError, read_extension};
+use crate::registers::RegisterValue;
+use crate::{Bucket, Catalog, CatalogError, JobClaim, SNAPSHOTS_MAX, Snapshot, SnapshotError};
+use ringfort_jobs::{Interrupted, Lease, LeaseHolder};
+use ringfort_ring::id::Generation;
+use ringfort_s3::names::BucketName;
+use ringfort_s3::time::amz_date;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::extensions::{Extension, encode};
+use ringfort_types::form::ExtensionTag;
+use ringfort_types::manifest::Extensions;
+use ringfort_wire::task::boxed;
+use serde::{Deserialize, Serialize};
+
+const SCHEDULE: Extension<SnapshotSchedule> = Extension::new(ExtensionTag::SNAPSHOT_SCHEDULE);
+pub(crate) const PREFIX: &str = "snapshot-schedule/";
+
+#[cfg(test)]
+ringfort_pins::pin!("snapshot-schedule", types: [ScheduleJob], extensions: [SCHEDULE]);
+
+/// How often snapshots are taken, and how many of them stay.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SnapshotSchedule {
+    /// The time between two snapshots.
+    pub every_seconds: u64,
+    /// How many of the schedule's own snapshots stay.
+    pub keep: u16,
+}
+
+/// How far a schedule is. Its times are readings of a stopwatch, which gateways advance by their monotonic clocks.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleProgress {
+    /// The stopwatch. It stands still while no gateway runs, and never runs ahead.
+    pub running_ms: u64,
+    /// The schedule's newest snapshot.
+    pub newest: Option<Generation>,
+    /// When that was taken.
+    pub taken_at_ms: u64,
+    /// When the surplus was last deleted.
+    pub pruned_at_ms: u64,
+}
+
+/// A schedule's job, at `snapshot-schedule/<bucket>`.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ScheduleJob {
+    lease: Lease,
+    progress: ScheduleProgress,
+    extensions: Extensions,
+}
+
+impl Record for ScheduleJob {
+    fn extensions(&self) -> &Extensions {
+        &self.extensions
+    }
+}
+
+impl LeasedRecord for ScheduleJob {
+    fn lease_mut(&mut self) -> &mut Lease {
+        &mut self.lease
+    }
+}
+
+impl BucketRecord {
+    pub(super) fn snapshot_schedule(&self) -> Result<Option<SnapshotSchedule>, RecordError> {
+        read_extension(&self.extensions, SCHEDULE, "its schedule of snapshots")
+    }
+}
+
+impl Bucket {
+    /// The snapshots that its schedule has taken, oldest first.
+    pub fn scheduled_snapshots(&self) -> impl DoubleEndedIterator<Item = &Snapshot> {
+        self.snapshots.list.iter().filter(|it| it.is_scheduled)
+    }
+
+    /// The oldest of them, if there are more than the schedule keeps.
+    #[must_use]
+    pub fn surplus_snapshot(&self) -> Option<&Snapshot> {
+        let keep = usize::from(self.snapshot_schedule?.keep);
+        self.scheduled_snapshots().rev().skip(keep).last()
+    }
+
+    /// A name that none of its snapshots has: the prefix, then the date and time in UTC.
+    #[must_use]
+    pub fn dated_snapshot_name(&self, prefix: &str, now_ms: u64) -> String {
+        let date = amz_date(now_ms).replace('T', "-").replace('Z', "");
+        let mut name = format!("{prefix}{date}");
+        let mut number = 1;
+        while self.snapshots.named(&name).is_some() {
+            number += 1;
+            name = format!("{prefix}{date}-{number}");
+        }
+        name
+    }
+}
+
+impl Catalog {
+    /// Why the bucket cannot have another snapshot now.
+    #[must_use]
+    pub fn snapshot_obstacle(&self, bucket: &Bucket) -> Option<String> {
+        let is_full = bucket.snapshots.list.len() >= SNAPSHOTS_MAX;
+        match self.check_snapshots_possible(bucket) {
+            Ok(()) => is_full.then(|| SnapshotError::TooMany.to_string()),
+            Err(refusal) => Some(refusal.to_string()),
+        }
+    }
+
+    fn check_snapshots_possible(&self, bucket: &Bucket) -> Result<(), CatalogError> {
+        self.require(ExtensionTag::SNAPSHOT_SCHEDULE, "a snapshot")?;
+        let why = if bucket.is_closed() {
+            "the bucket is still being filled by an import or a clone; finish that first".to_owned()
+        } else if bucket.versioning == Versioning::Enabled {
+            return Ok(());
+        } else {
+            SnapshotError::NotVersioned.to_string()
+        };
+        Err(CatalogError::Invalid(why))
+    }
+
+    /// Sets a schedule whose limits were checked; `None` ends it, and leaves its snapshots.
+    ///
+    /// # Errors
+    /// `Invalid` if the bucket cannot have snapshots; or as [`Catalog::set_setting`].
+    #[boxed]
+    pub async fn set_snapshot_schedule(
+        &self,
+        bucket: &Bucket,
+        schedule: Option<SnapshotSchedule>,
+    ) -> Result<(), CatalogError> {
+        if schedule.is_some() {
+            self.check_snapshots_possible(bucket)?;
+        }
+        let encoded = schedule.as_ref().map(encode);
+        self.set_setting(bucket, ExtensionTag::SNAPSHOT_SCHEDULE, encoded)
+            .await?;
+        match schedule {
+            Some(_) => self.add_schedule_job(&bucket.name).await,
+            None => self.forget_schedule_job(&bucket.name).await,
+        }
+    }
+
+    /// Creates the register of a schedule's job, unless it exists.
+    ///
+    /// # Errors
+    /// If it could not be read or written.
+    pub async fn add_schedule_job(&self, bucket: &BucketName) -> Result<(), CatalogError> {
+        let register = register_of(bucket);
+        let found: RegisterValue<ScheduleJob> = self.registers.read(&register).await?;
+        if found.record.is_none() {
+            let new = ScheduleJob::default();
+            self.registers.swap(&register, &found, Some(&new)).await?;
+        }
+        Ok(())
+    }
+
+    /// Removes the job of a bucket that has no schedule.
+    ///
+    /// # Errors
+    /// If its register could not be read or changed.
+    pub async fn forget_schedule_job(&self, bucket: &BucketName) -> Result<(), CatalogError> {
+        self.registers.remove(&register_of(bucket)).await.map(drop)
+    }
+
+    /// The buckets that have a schedule's job.
+    ///
+    /// # Errors
+    /// If the registers could not be listed.
+    pub async fn schedule_jobs(&self) -> Result<Vec<BucketName>, CatalogError> {
+        let registers = self.registers.all_names(PREFIX).await?;
+        let names = registers.iter().filter_map(|it| it.strip_prefix(PREFIX));
+        Ok(names.filter_map(|it| BucketName::parse(it).ok()).collect())
+    }
+
+    /// How far a bucket's schedule is; `None` if it has no job.
+    ///
+    /// # Errors
+    /// If the register could not be read.
+    pub async fn schedule_progress(
+        &self,
+        bucket: &BucketName,
+    ) -> Result<Option<ScheduleProgress>, CatalogError> {
+        let found: RegisterValue<ScheduleJob> = self.registers.read(&register_of(bucket)).await?;
+        Ok(found.record.map(|job| job.progress))
+    }
+
+    /// Claims a schedule's job, if its progress is still `seen`.
+    ///
+    /// # Errors
+    /// If somebody else has the lease or has advanced the job, or the register could not be read or changed.
+    pub async fn take_schedule_job(
+        &self,
+        bucket: &BucketName,
+        seen: ScheduleProgress,
+        holder: &LeaseHolder,
+    ) -> Result<JobClaim<ScheduleJob>, Interrupted> {
+        let prepare = |known: Option<&ScheduleJob>| known.filter(|it| it.progress == seen).cloned();
+        let claim = self.claim_job(register_of(bucket), holder, prepare).await?;
+        claim.ok_or(Interrupted::Superseded)
+    }
+
+    /// Saves the progress, and releases the lease.
+    ///
+    /// # Errors
+    /// If the register could not be changed, or somebody else has taken over the job.
+    pub async fn release_schedule_job(
+        &self,
+        mut claim: JobClaim<ScheduleJob>,
+        progress: ScheduleProgress,
+    ) -> Result<(), Interrupted> {
+        let record = ScheduleJob {
+            lease: Lease::default(),
+            progress,
+            ..claim.record().clone()
+        };
+        self.save_job(&mut claim, record).await
+    }
+}
+
+fn register_of(bucket: &BucketName) -> String {
+    format!("{PREFIX}{bucket}")
+}

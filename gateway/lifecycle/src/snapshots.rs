@@ -1,0 +1,200 @@
+//! The shared job that takes scheduled snapshots, and deletes the oldest of them. `pace` says when.
+
+mod pace;
+
+use pace::{POLL_EVERY, Plan, Watch, after_taking};
+use parking_lot::Mutex;
+use ringfort_catalog::audit::AuditEvent;
+use ringfort_catalog::{Bucket, Catalog, ScheduleProgress, Snapshot, SnapshotError};
+use ringfort_jobs::{
+    Backoff, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report, schedule,
+};
+use ringfort_s3::names::BucketName;
+use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
+use std::collections::BTreeMap;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// How often a gateway reads all buckets, for schedules that lack their job: a backup or a crash leaves those.
+const SEARCH_EVERY: Duration = Duration::from_mins(10);
+const NAME_PREFIX: &str = "auto-";
+
+/// Follows the schedules of all buckets. Never returns.
+#[boxed]
+pub async fn run_snapshot_schedules(catalog: Catalog) {
+    let environment = catalog.coordinator().environment().clone();
+    let worker = Worker {
+        catalog,
+        watches: Mutex::default(),
+        resting_until: Mutex::default(),
+        searched_at: Mutex::new(Instant::now()),
+    };
+    schedule(worker, &environment).await;
+}
+
+struct Worker {
+    catalog: Catalog,
+    watches: Mutex<BTreeMap<BucketName, Watch>>,
+    resting_until: Mutex<BTreeMap<BucketName, Instant>>,
+    searched_at: Mutex<Instant>,
+}
+
+impl SharedJob for Worker {
+    type Item = BucketName;
+
+    fn schedule(&self) -> Schedule {
+        Schedule {
+            list_every: Some(POLL_EVERY),
+            at_once: 4,
+            lease: LeaseTerms::lasting(Duration::from_secs(30)),
+            recheck_after: POLL_EVERY,
+            backoff: Backoff::seconds(5, 60),
+        }
+    }
+
+    fn describe(&self, name: &BucketName) -> String {
+        format!("bucket {name}")
+    }
+
+    async fn list(&self) -> Result<Vec<BucketName>, Interrupted> {
+        if !self.catalog.supports(ExtensionTag::SNAPSHOT_SCHEDULE) {
+            return Ok(Vec::new());
+        }
+        if let Err(why) = self.add_missing_jobs().await {
+            report::error(why);
+        }
+        let mut names = self.catalog.schedule_jobs().await?;
+        let is_listed = |name: &BucketName| names.binary_search(name).is_ok();
+        self.watches.lock().retain(|name, _| is_listed(name));
+        let (mut resting, now) = (self.resting_until.lock(), Instant::now());
+        resting.retain(|name, until| *until > now && is_listed(name));
+        names.retain(|name| !resting.contains_key(name));
+        Ok(names)
+    }
+
+    async fn run(&self, name: &BucketName, holder: &LeaseHolder) -> Result<Step, Interrupted> {
+        let catalog = &self.catalog;
+        // The progress comes first, so that the bucket has every snapshot that it counts.
+        let Some(stored) = catalog.schedule_progress(name).await? else {
+            return Ok(Step::Done);
+        };
+        let bucket = catalog.bucket_fresh(name).await?;
+        let Some((schedule, bucket)) = bucket.and_then(|it| Some((it.snapshot_schedule?, it)))
+        else {
+            catalog.forget_schedule_job(name).await?;
+            return Ok(Step::Done);
+        };
+        let (watch, newest) = (
+            self.observe(name, stored),
+            bucket.scheduled_snapshots().next_back(),
+        );
+        let (mut progress, prunes) =
+            match watch.plan(schedule, newest, (Instant::now(), self.now_ms())) {
+                Plan::Rest(pause) => {
+                    let until = Instant::now() + pause;
+                    self.resting_until.lock().insert(name.clone(), until);
+                    return Ok(Step::Done);
+                }
+                Plan::Save(progress) => (progress, None),
+                Plan::Take { progress, prunes } => (progress, Some(prunes)),
+            };
+        let planned_at = Instant::now();
+        let claim = catalog.take_schedule_job(name, stored, holder).await?;
+        let outcome = match prunes {
+            Some(prunes) => self.take_and_prune(&bucket, prunes, &mut progress).await,
+            None => Ok(()),
+        };
+        // The stopwatch goes on from this save, so it would miss the time that the work has taken.
+        let worked_ms = u64::try_from(planned_at.elapsed().as_millis()).unwrap_or(0);
+        progress.running_ms = progress.running_ms.saturating_add(worked_ms);
+        catalog.release_schedule_job(claim, progress).await?;
+        self.observe(name, progress);
+        outcome.map_err(|why| Interrupted::Failed(why.to_string()))?;
+        Ok(Step::Done)
+    }
+}
+
+impl Worker {
+    fn now_ms(&self) -> u64 {
+        self.catalog.coordinator().environment().now_ms()
+    }
+
+    fn observe(&self, name: &BucketName, stored: ScheduleProgress) -> Watch {
+        let (mut watches, now) = (self.watches.lock(), Instant::now());
+        let watch = watches
+            .entry(name.clone())
+            .or_insert(Watch::new(stored, now));
+        watch.observe(stored, now);
+        *watch
+    }
+
+    #[boxed]
+    async fn add_missing_jobs(&self) -> Result<(), SnapshotError> {
+        if self.searched_at.lock().elapsed() < SEARCH_EVERY {
+            return Ok(());
+        }
+        *self.searched_at.lock() = Instant::now();
+        for bucket in self.catalog.list_buckets().await? {
+            if bucket.snapshot_schedule.is_some() {
+                self.catalog.add_schedule_job(&bucket.name).await?;
+            }
+        }
+        Ok(())
+    }
+
+    #[boxed]
+    async fn take_and_prune(
+        &self,
+        bucket: &Bucket,
+        prunes: bool,
+        progress: &mut ScheduleProgress,
+    ) -> Result<(), SnapshotError> {
+        let name = bucket.dated_snapshot_name(NAME_PREFIX, self.now_ms());
+        let taken = self.catalog.create_snapshot(bucket, &name, true).await;
+        if let Ok(snapshot) = &taken {
+            audit(bucket, "CreateSnapshot", snapshot);
+            *progress = after_taking(*progress, snapshot);
+        }
+        // Also after a failure, because the surplus may be what leaves no room.
+        if prunes {
+            self.prune(bucket).await?;
+        }
+        taken?;
+        if prunes {
+            progress.pruned_at_ms = progress.running_ms;
+        }
+        Ok(())
+    }
+
+    /// Reads the bucket before each deletion, so that a change of the schedule stops it.
+    async fn prune(&self, bucket: &Bucket) -> Result<(), SnapshotError> {
+        while let Some(current) = self.catalog.bucket_fresh(&bucket.name).await?
+            && current.reference.id == bucket.reference.id
+            && let Some(oldest) = current.surplus_snapshot()
+        {
+            match self
+                .catalog
+                .delete_snapshot(&current, oldest.generation)
+                .await
+            {
+                Ok(()) => audit(bucket, "DeleteSnapshot", oldest),
+                Err(SnapshotError::NoSuchSnapshot) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
+    }
+}
+
+fn audit(bucket: &Bucket, action: &str, snapshot: &Snapshot) {
+    AuditEvent {
+        by: "snapshot schedule",
+        account: &bucket.owner,
+        action,
+        what: bucket.name.as_str(),
+        value: &snapshot.name,
+        ..AuditEvent::default()
+    }
+    .write();
+}

@@ -1,0 +1,222 @@
+//! Walks a bucket's histories to tell what it showed earlier, what has changed, and what its snapshots hold. Changes nothing.
+
+use super::{HistoryEntry, KeyHistory};
+use crate::Objects;
+use ringfort_admin_api::quota::UsageInfo;
+use ringfort_admin_api::snapshot::{
+    DiffPage, KeyChangeKind, KeyDifference, PastObject, PastPage, ShownVersion, SnapshotSpace,
+    SpacePage,
+};
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_ring::id::Generation;
+use ringfort_wire::task::boxed;
+use std::time::Duration;
+use tokio::time::Instant;
+
+/// A page reads no more keys after this long, or once it has this many entries.
+const PAGE_BUDGET: Duration = Duration::from_secs(2);
+const PAGE_ENTRIES: usize = 1_000;
+
+/// A point in a bucket's history.
+#[derive(Clone, Copy, Debug)]
+pub enum Moment {
+    /// A snapshot.
+    Snapshot(Generation),
+    /// Milliseconds since 1970. Versions that have been removed since then are not known.
+    Date(u64),
+    /// The present.
+    Now,
+}
+
+/// Some keys of a bucket.
+#[derive(Clone, Copy, Debug)]
+pub struct KeyRange<'a> {
+    /// What they begin with.
+    pub prefix: &'a str,
+    /// The position that the previous page has returned.
+    pub after: Option<&'a str>,
+}
+
+impl KeyHistory {
+    /// The object that the key shows at a moment.
+    fn object_at(&self, moment: Moment) -> Option<&HistoryEntry> {
+        let shown = match moment {
+            Moment::Snapshot(generation) => self.shown_in(generation),
+            Moment::Date(at_ms) => self.versions.iter().rfind(|it| it.modified_ms <= at_ms),
+            Moment::Now => self.versions.last(),
+        };
+        shown.filter(|it| it.object.is_some())
+    }
+}
+
+impl Objects {
+    /// The differences between two moments among the next keys.
+    #[boxed]
+    pub async fn diff_page(
+        &self,
+        bucket: &Bucket,
+        (from, to): (Moment, Moment),
+        range: KeyRange<'_>,
+    ) -> Result<DiffPage, OperationError> {
+        let mut page = DiffPage::default();
+        let visit = |history: &KeyHistory| {
+            let (from, to) = (history.object_at(from), history.object_at(to));
+            match change_of(from, to) {
+                Some(kind) => page.changes.push(KeyDifference {
+                    key: history.key.to_string(),
+                    kind,
+                    from: from.and_then(describe),
+                    to: to.and_then(describe),
+                }),
+                None => page.unchanged += u64::from(from.is_some()),
+            }
+            (page.changes.len(), None)
+        };
+        page.next = self.walk(bucket, range, visit).await?;
+        Ok(page)
+    }
+
+    /// The next objects and folders that the bucket showed at a date.
+    #[boxed]
+    pub async fn past_page(
+        &self,
+        bucket: &Bucket,
+        at_ms: u64,
+        range: KeyRange<'_>,
+    ) -> Result<PastPage, OperationError> {
+        let mut page = PastPage::default();
+        let visit = |history: &KeyHistory| {
+            let (key, then) = (history.key.as_str(), history.object_at(Moment::Date(at_ms)));
+            let folder = folder_of(key, range.prefix).filter(|_| then.is_some());
+            if let Some(folder) = folder {
+                page.folders.push(folder.to_owned());
+            } else if let Some(version) = then.and_then(describe) {
+                page.objects.push(PastObject {
+                    key: key.to_owned(),
+                    version,
+                    since: change_of(then, history.object_at(Moment::Now)),
+                });
+            }
+            (page.objects.len() + page.folders.len(), folder.map(end_of))
+        };
+        page.next = self.walk(bucket, range, visit).await?;
+        // Only a key that goes on after the highest character escapes the end of its folder.
+        page.folders.dedup();
+        Ok(page)
+    }
+
+    /// What each snapshot shows and holds among the next keys.
+    #[boxed]
+    pub async fn space_page(
+        &self,
+        bucket: &Bucket,
+        after: Option<&str>,
+    ) -> Result<SpacePage, OperationError> {
+        let empty = bucket.snapshots.list.iter().map(|it| SnapshotSpace {
+            name: it.name.clone(),
+            ..SnapshotSpace::default()
+        });
+        let mut page = SpacePage {
+            snapshots: empty.collect(),
+            ..SpacePage::default()
+        };
+        let generations: Vec<Generation> = bucket.snapshots.generations().collect();
+        if !generations.is_empty() {
+            let visit = |history: &KeyHistory| {
+                count_space(history, &generations, &mut page);
+                (0, None)
+            };
+            page.next = self
+                .walk(bucket, KeyRange { prefix: "", after }, visit)
+                .await?;
+        }
+        Ok(page)
+    }
+
+    /// Visits keys until the page is full, and returns where the next begins. `visit` returns how many entries the page has, and
+    /// may name a position up to which keys are skipped.
+    async fn walk(
+        &self,
+        bucket: &Bucket,
+        range: KeyRange<'_>,
+        mut visit: impl FnMut(&KeyHistory) -> (usize, Option<String>) + Send,
+    ) -> Result<Option<String>, OperationError> {
+        let (began, mut after) = (Instant::now(), range.after.map(str::to_owned));
+        loop {
+            let listed = self
+                .histories(bucket, range.prefix, after.as_deref())
+                .await?;
+            for history in &listed.keys {
+                if after.as_deref() >= Some(history.key.as_str()) {
+                    continue;
+                }
+                let (entries, skipped) = visit(history);
+                after = skipped.max(Some(history.key.to_string()));
+                if entries >= PAGE_ENTRIES {
+                    return Ok(after);
+                }
+            }
+            if !listed.is_truncated || began.elapsed() >= PAGE_BUDGET {
+                return Ok(after.filter(|_| listed.is_truncated));
+            }
+        }
+    }
+}
+
+fn change_of(from: Option<&HistoryEntry>, to: Option<&HistoryEntry>) -> Option<KeyChangeKind> {
+    match (from, to) {
+        (None, None) => None,
+        (None, Some(_)) => Some(KeyChangeKind::Added),
+        (Some(_), None) => Some(KeyChangeKind::Deleted),
+        (Some(from), Some(to)) => (from.position != to.position).then_some(KeyChangeKind::Changed),
+    }
+}
+
+fn describe(entry: &HistoryEntry) -> Option<ShownVersion> {
+    let object = entry.object.as_ref()?;
+    Some(ShownVersion {
+        version_id: entry.id.as_str().to_owned(),
+        bytes: object.size,
+        modified_ms: entry.modified_ms,
+        etag: object.etag.clone(),
+    })
+}
+
+fn folder_of<'a>(key: &'a str, prefix: &str) -> Option<&'a str> {
+    let slash = key.strip_prefix(prefix)?.find('/')?;
+    key.get(..=prefix.len() + slash)
+}
+
+fn end_of(folder: &str) -> String {
+    format!("{folder}{}", char::MAX)
+}
+
+fn count_space(history: &KeyHistory, generations: &[Generation], page: &mut SpacePage) {
+    let shown = generations
+        .iter()
+        .map(|it| history.object_at(Moment::Snapshot(*it)));
+    let shown: Vec<_> = shown.collect();
+    let mut spaces = page.snapshots.iter_mut();
+    // The snapshots that show one version are consecutive.
+    for sharers in shown.chunk_by(|one, other| change_of(*one, *other).is_none()) {
+        let version = sharers.first().copied().flatten();
+        let object = version.and_then(|it| it.object.as_ref());
+        let usage = object.map_or_else(UsageInfo::default, |it| UsageInfo {
+            objects: 1,
+            bytes: it.size,
+        });
+        let held = match change_of(version, history.versions.last()) {
+            Some(_) => usage,
+            None => UsageInfo::default(),
+        };
+        page.held += held;
+        for space in spaces.by_ref().take(sharers.len()) {
+            space.shown += usage;
+            space.held += held;
+            if sharers.len() == 1 {
+                space.exclusive += held;
+            }
+        }
+    }
+}

@@ -1,0 +1,168 @@
+//! The names under which clients read a snapshot as a bucket.
+//!
+//! ```text
+//! photos--monday-s3alias                              plain: the bucket, `--`, the snapshot
+//! a-very-long-name-<20 digits><12 digits>-s3alias     generated: the bucket's beginning, and digests of both names
+//! ```
+//!
+//! Promises: an alias has one meaning. No bucket's name has the suffix, a snapshot's name has no `--`, and a generated alias has
+//! none either. So no choice of names lets one account take over another's alias.
+
+use super::names::BucketName;
+use sha2::{Digest as _, Sha256};
+
+/// What every alias ends with, and no bucket's name.
+pub(crate) const SUFFIX: &str = "-s3alias";
+const SEPARATOR: &str = "--";
+/// The longest label of a host name. Clients refuse longer bucket names.
+const LABEL_BYTES_MAX: usize = 63;
+const BEGINNING_BYTES_MAX: usize = 20;
+/// Enough that nobody finds a second bucket name with the same digest.
+const BUCKET_DIGITS: usize = 20;
+const SNAPSHOT_DIGITS: usize = 12;
+
+/// What an alias says about its bucket and its snapshot.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Alias<'a> {
+    /// Both names.
+    Plain {
+        bucket: BucketName,
+        snapshot: &'a str,
+    },
+    /// Enough to recognise them.
+    Generated {
+        /// What the bucket's name begins with.
+        beginning: &'a str,
+        bucket_digest: &'a str,
+        snapshot_digest: &'a str,
+    },
+}
+
+impl<'a> Alias<'a> {
+    /// The alias to give to clients: the plain one if it fits into a host name.
+    #[must_use]
+    pub fn text_of(bucket: &BucketName, snapshot: &str) -> String {
+        let plain = format!("{bucket}{SEPARATOR}{snapshot}{SUFFIX}");
+        if plain.len() <= LABEL_BYTES_MAX {
+            return plain;
+        }
+        let name = bucket.as_str();
+        let first = name.split(SEPARATOR).flat_map(|it| it.split('.')).next();
+        let first = first.unwrap_or(name);
+        let beginning = first.get(..BEGINNING_BYTES_MAX).unwrap_or(first);
+        format!(
+            "{}-{}{}{SUFFIX}",
+            beginning.trim_end_matches('-'),
+            digest(name, BUCKET_DIGITS),
+            digest(snapshot, SNAPSHOT_DIGITS)
+        )
+    }
+
+    /// `None` if the text has neither form. The plain form is understood at any length, for clients that allow it.
+    #[must_use]
+    pub fn parse(text: &'a str) -> Option<Self> {
+        let rest = text.strip_suffix(SUFFIX)?;
+        if let Some((bucket, snapshot)) = rest.rsplit_once(SEPARATOR) {
+            let bucket = BucketName::parse(bucket).ok()?;
+            return is_label(snapshot).then_some(Self::Plain { bucket, snapshot });
+        }
+        let (beginning, digits) = rest.rsplit_once('-').filter(|_| is_label(text))?;
+        let (bucket_digest, snapshot_digest) = digits.split_at_checked(BUCKET_DIGITS)?;
+        (snapshot_digest.len() == SNAPSHOT_DIGITS).then_some(Self::Generated {
+            beginning,
+            bucket_digest,
+            snapshot_digest,
+        })
+    }
+
+    /// Whether it belongs to the bucket with this name.
+    #[must_use]
+    pub fn names_bucket(&self, name: &BucketName) -> bool {
+        match self {
+            Self::Plain { bucket, .. } => bucket == name,
+            Self::Generated { bucket_digest, .. } => {
+                *bucket_digest == digest(name.as_str(), BUCKET_DIGITS)
+            }
+        }
+    }
+
+    /// Whether it belongs to its bucket's snapshot with this name.
+    #[must_use]
+    pub fn names_snapshot(&self, name: &str) -> bool {
+        match self {
+            Self::Plain { snapshot, .. } => *snapshot == name,
+            Self::Generated {
+                snapshot_digest, ..
+            } => *snapshot_digest == digest(name, SNAPSHOT_DIGITS),
+        }
+    }
+}
+
+fn digest(name: &str, digits: usize) -> String {
+    let mut text = hex::encode(Sha256::digest(name));
+    text.truncate(digits);
+    text
+}
+
+/// Whether it is words of lowercase letters and digits with single hyphens between them, and fits into a host name.
+fn is_label(text: &str) -> bool {
+    let is_word = |word: &str| {
+        !word.is_empty()
+            && word
+                .bytes()
+                .all(|it| matches!(it, b'a'..=b'z' | b'0'..=b'9'))
+    };
+    text.len() <= LABEL_BYTES_MAX && text.split('-').all(is_word)
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_alias_splits_at_its_last_double_hyphen() {
+        let bucket = BucketName::parse("abc--b").unwrap();
+        assert_eq!(Alias::text_of(&bucket, "c-1"), "abc--b--c-1-s3alias");
+        let snapshot = "c-1";
+        assert_eq!(
+            Alias::parse("abc--b--c-1-s3alias"),
+            Some(Alias::Plain { bucket, snapshot })
+        );
+        for text in [
+            "abc",
+            "abc--b",
+            "abc-s3alias",
+            "abc---s3alias",
+            "abc---b-s3alias",
+            "abc--B-s3alias",
+            "abc--b.c-s3alias",
+            "--b-s3alias",
+            "abc--b-s3alias--c-s3alias",
+        ] {
+            assert_eq!(Alias::parse(text), None, "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn every_alias_fits_a_host_name_and_names_only_its_own(
+            bucket in "[a-z][ab.-]{1,61}[a-z]",
+            snapshot in "[a-z0-9]{1,9}(-[a-z0-9]{1,9}){0,5}",
+        ) {
+            let Ok(bucket) = BucketName::parse(&bucket.replace("..", "a.")) else {
+                return Ok(());
+            };
+            let text = Alias::text_of(&bucket, &snapshot);
+            let alias = Alias::parse(&text).unwrap();
+            proptest::prop_assert!(text.len() <= LABEL_BYTES_MAX);
+            proptest::prop_assert!(alias.names_bucket(&bucket) && alias.names_snapshot(&snapshot));
+            proptest::prop_assert!(!alias.names_bucket(&BucketName::parse("other").unwrap()));
+            proptest::prop_assert!(!alias.names_snapshot("no-such-snapshot-here"));
+            proptest::prop_assert!(BucketName::parse(&text).is_err());
+            if let Alias::Generated { beginning, .. } = alias {
+                proptest::prop_assert!(bucket.as_str().starts_with(beginning));
+            }
+        }
+    }
+}
