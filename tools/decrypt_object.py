@@ -19,7 +19,7 @@ from cryptography.hazmat.primitives.ciphers.aead import AESGCM
 from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.kdf.hkdf import HKDF
 
-ROW, CHUNK = 1, 3
+ROW, CHUNK, LINK = 1, 3, 16
 SEALED_INLINE, SEALED_CHUNKS, SEALED_LISTED = 3, 4, 5
 FRAME_BYTES, TAG_BYTES = 65536, 16
 SSE_C, IN_VAULT, ENVELOPE_SEALED_BYTES = 0, 2, 64
@@ -103,7 +103,9 @@ def chunk_mac(salt: bytes, k: int, stored: bytes) -> int:
 
 def decrypt(disks: list[Path], key: bytes, keys: list[bytes], unwrapped: bytes | None) -> Iterator[bytes]:
     found, name = list(records(disks)), struct.pack("<H", len(key)) + key + b"\0"
-    chunks = {fields[:16]: payload for kind, fields, payload in found if kind == CHUNK}
+    # A link has the digest of its target.
+    by_digest = {fields[28:60]: payload for kind, fields, payload in found if kind == CHUNK}
+    chunks = {fields[:16]: by_digest.get(fields[28:60], b"") for kind, fields, _ in found if kind in (CHUNK, LINK)}
     rows = [(fields[12:36], fields[36:40], payload) for kind, fields, payload in found if kind == ROW and fields[56:] == name]
     _ballot, state_len, row = max(rows, default=(b"", b"", b""))
     state, inline = Postcard(row[1:]), row[int.from_bytes(state_len, "little") :]
