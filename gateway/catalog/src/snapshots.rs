@@ -116,8 +116,9 @@ impl Snapshots {
     /// Whether lifecycle rules must leave a version alone: a snapshot holds it, or one that a recovery has lost may.
     #[must_use]
     pub fn prevent_expiry(&self, stamp: Stamp) -> bool {
-        let may_be_held =
-            |hold: RecoveryHold| hold.after < stamp.until && stamp.precedes(hold.before);
+        let may_be_held = |hold: RecoveryHold| {
+            hold.after < stamp.last_generation() && stamp.precedes(hold.before)
+        };
         stamp.holder(self.generations()).is_some() || self.hold.is_some_and(may_be_held)
     }
 
@@ -304,5 +305,61 @@ impl Catalog {
         })
         .await?;
         result.into_inner()
+    }
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_cannot_hide_the_separator_of_an_alias() {
+        for name in ["a", "2026-01-31", &"a".repeat(SNAPSHOT_NAME_BYTES_MAX)] {
+            check_snapshot_name(name).unwrap();
+        }
+        let long = "a".repeat(SNAPSHOT_NAME_BYTES_MAX + 1);
+        for name in ["", "a--b", "-a", "a-", "A", "a.b", "\u{e4}", &long] {
+            assert_eq!(check_snapshot_name(name), Err(SnapshotError::InvalidName));
+        }
+    }
+
+    #[test]
+    fn a_bucket_has_a_limited_number() {
+        let mut snapshots = Snapshots::default();
+        let added = (0..).map(|number| {
+            snapshots.add(Snapshot {
+                name: number.to_string(),
+                generation: Generation(number),
+                created_ms: 0,
+                is_scheduled: false,
+                is_final: false,
+            })
+        });
+        assert_eq!(added.take_while(Result::is_ok).count(), SNAPSHOTS_MAX);
+    }
+
+    #[test]
+    fn a_recovery_holds_only_what_a_lost_snapshot_could() {
+        let (after, before) = (Generation(5), Generation(100));
+        let snapshots = Snapshots {
+            list: Vec::new(),
+            hold: Some(RecoveryHold { after, before }),
+        };
+        let stamp = |generation, until| Stamp {
+            generation: Generation(generation),
+            until: Generation(until),
+            run_start: None,
+        };
+        for (stamp, is_held) in [
+            (stamp(0, 6), true),
+            (stamp(6, 101), true),
+            (stamp(0, 5), false),
+            (stamp(100, 101), false),
+            (stamp(0, 0), false),
+            (stamp(0, 0).current(), false),
+        ] {
+            assert_eq!(snapshots.prevent_expiry(stamp), is_held, "{stamp:?}");
+        }
     }
 }

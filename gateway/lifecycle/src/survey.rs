@@ -146,6 +146,8 @@ struct Candidate {
     made_ms: u64,
     size: Option<u64>,
     behind: Option<NoncurrentPosition>,
+    /// Whether a snapshot keeps the version from being removed.
+    is_held: bool,
 }
 
 impl ExpiryScan<'_> {
@@ -243,6 +245,7 @@ impl ExpiryScan<'_> {
                 made_ms: summary.modified_ms,
                 size: Some(summary.size),
                 behind: None,
+                is_held: false,
             }),
             _ => None,
         });
@@ -279,6 +282,7 @@ impl ExpiryScan<'_> {
                 is_latest,
                 object,
                 original_id,
+                stamp,
             } = entry
             else {
                 continue;
@@ -312,6 +316,7 @@ impl ExpiryScan<'_> {
                 size: object.as_ref().map(|(summary, _)| summary.size),
                 class: object.and_then(|(summary, _)| summary.storage_class),
                 behind: at,
+                is_held: self.bucket.snapshots.prevent_expiry(stamp),
             });
         }
         let next = page.next.and_then(|(key, id)| Some((key, id?)));
@@ -411,6 +416,8 @@ impl ExpiryScan<'_> {
                 self.lifecycle.lone_marker_expires(self.day, key, made_ms),
             ),
         };
+        // An object expires by getting a delete marker, which takes nothing from a snapshot.
+        let expiry = expiry.filter(|_| !candidate.is_held || what == ExpiryKind::Object);
         let mut found = self.transitions(candidate, subject, expiry);
         found.extend(self.candidate_if_due(&candidate.key, what, subject.size, expiry));
         found

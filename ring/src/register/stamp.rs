@@ -42,6 +42,15 @@ impl Stamp {
         self.replaced(Generation(u64::MAX))
     }
 
+    /// The last generation that is recorded: `until`, or for the newest version its own.
+    #[must_use]
+    pub fn last_generation(self) -> Generation {
+        match self == self.current() {
+            true => self.generation,
+            false => self.until,
+        }
+    }
+
     /// Whether the version was written before a snapshot was taken.
     #[must_use]
     pub fn precedes(self, snapshot: Generation) -> bool {

@@ -119,11 +119,7 @@ impl Expiry<'_> {
                 break;
             }
         }
-        let is_held = state
-            .stamp()
-            .current()
-            .holder(self.bucket.snapshots.generations())
-            .is_some();
+        let is_held = (self.bucket.snapshots).prevent_expiry(state.stamp().current());
         if last == newest.id && state.is_marked() && !is_held {
             let id = VersionId::of(newest, state.original_id());
             removed.delete_markers += u64::from(self.expire_marker(key, newest, &id).await?);

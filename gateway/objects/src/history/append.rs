@@ -7,9 +7,6 @@ use crate::{CommitOutcome, Mutation, NewObject, ObjectHandle, PendingChunks, Rou
 use bytes::Bytes;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodyNeed, Change, InlineBody, Proposed, RowRead};
-use ringfort_ring::ballot::Ballot;
-use ringfort_ring::id::Generation;
-use ringfort_ring::register::lock::Held;
 use ringfort_ring::register::versions::Version;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::VersionId;
@@ -90,11 +87,7 @@ impl Mutation for Append<'_> {
             };
         }
         match self.is_unwanted(&state, round) {
-            Ok(false) => match self.null_holder(&state, round) {
-                Ok(None) => self.write(state, round).map(Some),
-                Ok(Some(snapshot)) => Err(round.bucket.refuse_held(Held::Snapshot(snapshot))),
-                Err(row) => Ok(Some(Change::ReadRows(vec![row]))),
-            },
+            Ok(false) => self.write(state, round).map(Some),
             Ok(true) => Err(OUTDATED.into()),
             Err(alias) => Ok(Some(Change::ReadRows(vec![alias]))),
         }
@@ -154,7 +147,11 @@ impl Append<'_> {
         if merges.inserted.is_none() && state.predecessor().is_none_or(|older| older.id.is_none()) {
             return Ok(false);
         }
-        let read = |id| row_of(round, id);
+        let read = |id| {
+            let row = round.seen.rows.iter().find(|row| row.id == id);
+            let body = BodyNeed::None;
+            row.map(|it| it.state.as_ref()).ok_or(RowRead { id, body })
+        };
         let aliased = read(Alias::row_for(original_id))?.and_then(KeyState::aliased_version);
         // An abandoned insertion leaves an alias that leads nowhere.
         match aliased.filter(|version| state.counts_row(*version)) {
@@ -165,26 +162,6 @@ impl Append<'_> {
         }
     }
 
-    fn is_null(&self) -> bool {
-        self.keeps_id && self.version.id == VersionId::Null
-    }
-
-    /// The snapshot that holds the null version which this one would overwrite. The error is the row that tells.
-    fn null_holder(
-        &self,
-        state: &KeyState,
-        round: &Round<'_, KeyState>,
-    ) -> Result<Option<Generation>, RowRead> {
-        let snapshots = &round.bucket.snapshots;
-        let stamp = match state.versions().null_version() {
-            Some(_) if !self.is_null() || snapshots.list.is_empty() => None,
-            Some(id) if state.counts_row(id) => row_of(round, id)?.map(KeyState::stamp),
-            Some(id) if state.versions().null != Some(id) => Some(state.stamp().current()),
-            Some(_) | None => None,
-        };
-        Ok(stamp.and_then(|stamp| stamp.holder(snapshots.generations())))
-    }
-
     fn write<R>(
         &self,
         mut state: KeyState,
@@ -192,7 +169,7 @@ impl Append<'_> {
     ) -> Result<Change<KeyState, R>, S3Error> {
         let version = Version {
             id: round.seen.ballot,
-            is_null: self.is_null(),
+            is_null: self.keeps_id && self.version.id == VersionId::Null,
             made_ms: self.version.modified_ms,
         };
         if round.bucket.versioning != Versioning::Unversioned {
@@ -218,11 +195,4 @@ impl Append<'_> {
             Vec::new(),
         ))
     }
-}
-
-/// A row as this round has read it. The error asks for it.
-fn row_of<'a>(round: &Round<'a, KeyState>, id: Ballot) -> Result<Option<&'a KeyState>, RowRead> {
-    let row = round.seen.rows.iter().find(|row| row.id == id);
-    let body = BodyNeed::None;
-    row.map(|it| it.state.as_ref()).ok_or(RowRead { id, body })
 }

@@ -39,6 +39,8 @@ pub enum Feature {
     FullDisks,
     /// Clients write at a second site too, and an operator switches between the two.
     TwoSites,
+    /// An operator takes and deletes snapshots, clones one, and rewinds a bucket to one.
+    Snapshots,
 }
 
 /// Some features.
@@ -60,6 +62,7 @@ impl Feature {
         Self::Rewrites,
         Self::FullDisks,
         Self::TwoSites,
+        Self::Snapshots,
     ];
 
     /// The feature of that name.
@@ -72,7 +75,7 @@ impl Feature {
     /// The feature without which this one cannot be used.
     #[must_use]
     pub fn needs(self) -> Option<Self> {
-        matches!(self, Self::Locks | Self::Replication).then_some(Self::Versions)
+        matches!(self, Self::Locks | Self::Replication | Self::Snapshots).then_some(Self::Versions)
     }
 
     /// Why a seed with these settings cannot have the feature. This is the only table of exclusions.

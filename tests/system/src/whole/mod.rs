@@ -7,6 +7,7 @@
 //! - [`settings`]: what a seed decides before anything runs; [`theme`]: what it concentrates on; [`limits`]: its page sizes;
 //! - [`feature`]: which features it uses; [`part`]: how their workloads and checks join a run;
 //! - [`objects`]: clients that use all of a seed's features on the same objects, and their model;
+//! - `snapshots`: chains of writes, and an operator who takes snapshots meanwhile;
 //! - [`health`]: the health report against the truth, and the faults that really lose something;
 //! - [`admin`]: the admin API of a gateway; `views`: its exports and searches against the truth;
 //! - [`trace`]: what happened, as a hash and, if asked for, in words;
@@ -60,6 +61,7 @@ mod rewrites;
 pub mod run;
 pub mod settings;
 pub mod shrink;
+mod snapshots;
 pub mod stores;
 pub mod theme;
 pub mod trace;

@@ -1,6 +1,7 @@
 //! How a workload with its checks joins a run. To add one, implement [`Part`] and name it in `Parts::of`.
 
 use super::cluster::Cluster;
+use super::feature::Feature;
 use super::objects::Model;
 use super::run::Report;
 use super::settings::Settings;
@@ -69,6 +70,10 @@ impl Parts {
     pub(super) fn of(cluster: &Cluster, settings: &Settings) -> Self {
         let mut parts: Vec<Box<dyn Part>> = Vec::new();
         if !settings.features.is_empty() {
+            // Its check deletes the snapshots, which would keep the others from seeing versions go.
+            if settings.has(Feature::Snapshots) {
+                parts.push(Box::<super::snapshots::Snapshots>::default());
+            }
             parts.push(Box::new(super::objects::Objects::new(cluster, settings)));
             parts.extend(super::stores::parts(cluster, settings));
             if settings.level == Level::NEWEST {

@@ -19,6 +19,7 @@ mod requests;
 mod rewrites;
 mod simulation;
 mod stale_buckets;
+mod stamps;
 mod tiers;
 mod verify;
 mod versions;

@@ -14,7 +14,7 @@ use std::time::Duration;
 /// Sets the draw about default encryption apart from the others of a seed.
 const DEFAULTS: u64 = 0x64_6566_6175;
 
-pub(super) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
+pub(in crate::whole) async fn create(run: Run<'_>, bucket: Bucket) -> Result<(), String> {
     const VERSIONING: &str =
         "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
     const LOCK: &str = "<ObjectLockConfiguration><ObjectLockEnabled>Enabled</ObjectLockEnabled></ObjectLockConfiguration>";
@@ -95,7 +95,7 @@ pub async fn put_lifecycle_rules(run: Run<'_>, bucket: &str) -> Result<(), Strin
 }
 
 /// Puts a setting, or deletes it.
-pub(super) async fn configure(
+pub(in crate::whole) async fn configure(
     run: Run<'_>,
     bucket: &str,
     setting: &str,

@@ -11,6 +11,7 @@ mod model;
 mod reader;
 mod writer;
 
+pub(super) use buckets::{configure, create};
 pub use buckets::{equip, put_lifecycle_rules};
 pub use model::{Bucket, MAIN, Model, PLAIN, Version};
 
@@ -94,7 +95,7 @@ impl Objects {
                 );
             }
             for bucket in model.buckets() {
-                buckets::configure(run, bucket.name, "lifecycle", None).await?;
+                configure(run, bucket.name, "lifecycle", None).await?;
             }
         }
         let read = reader.audit_all().await;
@@ -133,7 +134,7 @@ impl Part for Objects {
     fn prepare<'a>(&'a self, run: Run<'a>) -> Step<'a> {
         Box::pin(async move {
             for bucket in run.model.buckets() {
-                buckets::create(run, *bucket).await?;
+                create(run, *bucket).await?;
             }
             Ok(())
         })
