@@ -11,6 +11,16 @@ use ringfort_ring::id::PartitionId;
 use ringfort_wire::message::LinkObstacle;
 
 const LEN: usize = 3_000;
+/// The first two segments that hold anything.
+const FIRST: u64 = 2;
+const SECOND: u64 = 3;
+
+/// A new disk, without the empty segment that it is created with.
+fn new_engine(disk: &SimulatedDisk) -> Engine {
+    let engine = create(disk, options());
+    compact_all(&engine);
+    engine
+}
 
 /// Chunk 1.
 fn source() -> Mutation {
@@ -37,7 +47,7 @@ fn roll(engine: &Engine) {
 
 /// The source is in the first segment. The links 2 and 3 are in the second, which is closed too.
 fn linked(disk: &SimulatedDisk) -> Engine {
-    let engine = create(disk, options());
+    let engine = new_engine(disk);
     write(&engine, source()).unwrap();
     roll(&engine);
     link_as(&engine, 2).unwrap();
@@ -84,7 +94,7 @@ fn a_link_survives_its_source_and_its_segment() {
         assert_holds(&rebuilt(&disk), &[2, 4]);
         // In the smallest steps.
         while now(engine.compact_once(1)).unwrap().has_more {}
-        assert_eq!(engine.segments_left(&[1, 2]), 0);
+        assert_eq!(engine.segments_left(&[FIRST, SECOND]), 0);
         assert_holds(&engine, &[2, 4]);
         assert_holds(&rebuilt(&disk), &[2, 4]);
         now(engine.checkpoint()).unwrap();
@@ -95,7 +105,7 @@ fn a_link_survives_its_source_and_its_segment() {
 #[test]
 fn a_link_outlives_the_segment_of_its_own_record() {
     let disk = SimulatedDisk::new(1);
-    let engine = create(&disk, options());
+    let engine = new_engine(&disk);
     write(&engine, source()).unwrap();
     // This keeps the first segment.
     write(&engine, chunk(chunk_id(9), 9, 14_000)).unwrap();
@@ -103,7 +113,10 @@ fn a_link_outlives_the_segment_of_its_own_record() {
     link_as(&engine, 2).unwrap();
     roll(&engine);
     compact_all(&engine);
-    assert_eq!([1, 2].map(|it| engine.segments_left(&[it])), [1, 0]);
+    assert_eq!(
+        [FIRST, SECOND].map(|it| engine.segments_left(&[it])),
+        [1, 0]
+    );
     delete(&engine, 9);
     assert_holds(&rebuilt(&disk), &[1, 2]);
     assert_eq!(find(&disk, &pattern(1, LEN)).len(), 1);
@@ -111,7 +124,7 @@ fn a_link_outlives_the_segment_of_its_own_record() {
 
 #[test]
 fn only_an_indexed_chunk_of_that_partition_and_digest_is_linked() {
-    let engine = create(&SimulatedDisk::new(1), options());
+    let engine = new_engine(&SimulatedDisk::new(1));
     let refused = |obstacle| Err(EngineError::NotLinked(obstacle));
     let mut stored = engine.submit(source());
     assert_eq!(link_as(&engine, 2), refused(LinkObstacle::Missing));
@@ -129,7 +142,7 @@ fn only_an_indexed_chunk_of_that_partition_and_digest_is_linked() {
 
 #[test]
 fn a_removal_right_behind_a_link_removes_it() {
-    let engine = create(&SimulatedDisk::new(1), options());
+    let engine = new_engine(&SimulatedDisk::new(1));
     write(&engine, source()).unwrap();
     let mut made = engine.submit(link(chunk_id(2), &source()));
     delete(&engine, 2);
@@ -139,7 +152,7 @@ fn a_removal_right_behind_a_link_removes_it() {
 
 #[test]
 fn nothing_links_into_a_segment_that_is_being_compacted() {
-    let engine = create(&SimulatedDisk::new(1), options());
+    let engine = new_engine(&SimulatedDisk::new(1));
     write(&engine, source()).unwrap();
     roll(&engine);
     assert!(now(engine.compact_once(0)).unwrap().has_more);
@@ -220,13 +233,13 @@ fn damaged_bytes_keep_their_segment_until_their_links_are_repaired() {
     assert_eq!(report.lost_chunks, [2, 3].map(chunk_id));
     let steps = (0..10).map(|_| now(engine.compact_once(10_000)).unwrap());
     assert_eq!(steps.map(|step| step.rot.len()).sum::<usize>(), 2);
-    assert_eq!(engine.segments_left(&[1]), 1);
+    assert_eq!(engine.segments_left(&[FIRST]), 1);
     for number in [2, 3] {
         write(&engine, whole_chunk(chunk_id(number), 1, LEN)).unwrap();
     }
-    now(engine.leave_segments(&[1])).unwrap();
+    now(engine.leave_segments(&[FIRST])).unwrap();
     compact_all(&engine);
-    assert_eq!(engine.segments_left(&[1]), 0);
+    assert_eq!(engine.segments_left(&[FIRST]), 0);
     assert_holds(&rebuilt(&disk), &[2, 3]);
 }
 
