@@ -5,10 +5,14 @@ import os
 import subprocess
 
 import pytest
-from harness.clients import error_of, s3_client
-from harness.cluster import Keys
+from botocore.config import Config
+from harness.clients import client_of, error_of, s3_client
+from harness.cluster import REGION, Keys
 from harness.names import fresh_name
-from test_sessions import DENIED, READ, client, trust
+
+
+def policy(**statement):
+    return json.dumps({"Statement": {"Effect": "Allow", **statement}})
 
 
 @pytest.fixture
@@ -40,21 +44,25 @@ def test_a_profiles_token_goes_only_to_its_own_endpoint(cluster, ringfort):
 
 def test_a_disabled_user_loses_its_keys_and_sessions_on_every_gateway(cluster, ringfort, tmp_path):
     name = fresh_name()
-    (tmp_path / "trust").write_text(trust({"AWS": "root"}))
-    (tmp_path / "read").write_text(READ)
+    (tmp_path / "trust").write_text(policy(Principal={"AWS": "root"}, Action="sts:AssumeRole"))
+    (tmp_path / "read").write_text(policy(Action="s3:ListAllMyBuckets", Resource="*"))
     role = ringfort(f"role create {name} --trust trust --policy read --json")
     ringfort(f"user create {name}")
     ringfort(f"policy attach AdministratorAccess --user {name}")
     key = ringfort(f"key create --user {name} --json")
     keys = Keys(key["access_key"], key["secret_key"])
-    sts = client("sts", cluster.endpoints[0], keys)
+    sts = client_of(
+        "sts", endpoint_url=cluster.endpoints[0], region_name=REGION, config=Config(proxies={}),
+        aws_access_key_id=keys.access_key, aws_secret_access_key=keys.secret_key,
+    )  # fmt: skip
     sessions = [sts.get_session_token(), sts.assume_role(RoleArn=role["arn"], RoleSessionName="monday")]
-    signers = [keys, *(session["Credentials"] for session in sessions)]
-    clients = [client("s3", endpoint, signer) for endpoint in cluster.endpoints for signer in signers]
+    issued = [session["Credentials"] for session in sessions]
+    signers = [keys, *(Keys(it["AccessKeyId"], it["SecretAccessKey"], it["SessionToken"]) for it in issued)]
+    clients = [s3_client(endpoint, signer) for endpoint in cluster.endpoints for signer in signers]
     for s3 in clients:
         s3.list_buckets()
     ringfort(f"user disable {name}")
-    assert [error_of(s3.list_buckets) for s3 in clients] == [DENIED] * len(clients)
+    assert [error_of(s3.list_buckets) for s3 in clients] == [(403, "AccessDenied")] * len(clients)
     assert ringfort(f"user show {name} --json")["is_disabled"]
     ringfort(f"user enable {name}")
     for s3 in clients:

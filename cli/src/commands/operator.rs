@@ -55,7 +55,7 @@ pub(crate) struct AddArgs {
     /// Grant only the rights that change nothing and reveal no secret
     #[arg(long, conflicts_with = "right")]
     read_only: bool,
-    /// Grant only this right, such as admin:Maintain (repeatable) [default: all rights]
+    /// Grant only this right, such as admin:Maintain, or '*' for all (repeatable) [default for `create`: all rights]
     #[arg(long, value_delimiter = ',', value_parser = parse_right)]
     right: Vec<&'static str>,
     #[command(flatten)]
@@ -213,7 +213,8 @@ fn granted_by(policy: &InlinePolicy) -> Option<String> {
 }
 
 fn parse_right(text: &str) -> Result<&'static str, String> {
-    let actions: Vec<_> = Right::ALL.iter().map(|right| right.action()).collect();
+    let actions = Right::ALL.iter().map(|right| right.action());
+    let actions: Vec<_> = actions.chain(["admin:*"]).collect();
     let wanted = format!("admin:{}", text.trim().trim_start_matches("admin:"));
     let found = actions
         .iter()
