@@ -46,6 +46,12 @@ impl ObjectHandle<'_> {
 }
 
 impl BodyCipher {
+    /// Whether an upload may take the data key of a source. Complete may lack the key of SSE-C, and with SSE-KMS too, ETags and
+    /// sealed checksums depend on the data key.
+    pub(crate) fn lets_parts_link(&self) -> bool {
+        !self.hides_digests
+    }
+
     /// Whether its key and `other` are both bare, or wrapped by the same kind of encryption and the same generation of a key.
     pub(crate) fn protects_like(&self, other: &StoredKey) -> bool {
         let Some(own) = &self.key else { return false };

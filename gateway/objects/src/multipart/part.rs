@@ -127,7 +127,7 @@ impl ObjectHandle<'_> {
         let mut links = self.link_source(source, &upload.extensions).await?;
         let key = source.body_key().map(BodyKey::stored);
         let is_alike = key.is_some_and(|key| cipher.protects_like(key));
-        if links.is_ok() && (cipher.hides_digests || !is_alike) {
+        if links.is_ok() && !(cipher.lets_parts_link() && is_alike) {
             links = Err(MoveReason::Encryption);
         }
         let offered = key.filter(|_| links.is_ok());

@@ -68,8 +68,7 @@ impl ObjectHandle<'_> {
         cipher.set_label(&mut upload.extensions);
         if let Some(key) = &cipher.key {
             upload.set_key(key.stored());
-            // Complete may lack the key of SSE-C, and sealed checksums would mix two keys.
-            if self.coordinator().may_link() && !cipher.hides_digests {
+            if self.coordinator().may_link() && cipher.lets_parts_link() {
                 upload.set_key_origin(Some(KeyOrigin::Undecided));
             }
         }
