@@ -7,6 +7,7 @@
 //! - [`register`]: the workload that [`recorded`](crate::recorded) judges; [`rounds`]: the same without end;
 //! - [`listings`], [`buckets`], [`counters`]: workloads that judge themselves, and run [`beside`](mod@beside) the register's;
 //! - [`versioned`]: workloads on versions, delete markers, locks and lifecycle rules;
+//! - [`copier`]: copies objects, whole and in parts;
 //! - [`inventory`]: reads and deletes all that buckets list;
 //! - [`document`]: XML, as far as answers need it;
 //! - [`options`]: what the programs that drive them are told.
@@ -19,6 +20,7 @@ pub mod body;
 pub mod buckets;
 pub mod client;
 pub mod cluster;
+pub mod copier;
 pub mod counters;
 pub mod document;
 pub mod inventory;

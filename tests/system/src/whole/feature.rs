@@ -41,6 +41,8 @@ pub enum Feature {
     TwoSites,
     /// An operator takes and deletes snapshots, clones one, and rewinds a bucket to one.
     Snapshots,
+    /// Clients copy and move objects, whole and in parts.
+    Copies,
 }
 
 /// Some features.
@@ -63,6 +65,7 @@ impl Feature {
         Self::FullDisks,
         Self::TwoSites,
         Self::Snapshots,
+        Self::Copies,
     ];
 
     /// The feature of that name.

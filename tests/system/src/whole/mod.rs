@@ -8,6 +8,7 @@
 //! - [`feature`]: which features it uses; [`part`]: how their workloads and checks join a run;
 //! - [`objects`]: clients that use all of a seed's features on the same objects, and their model;
 //! - `snapshots`: chains of writes, and an operator who takes snapshots meanwhile;
+//! - `copies`: clients that copy and move objects;
 //! - [`health`]: the health report against the truth, and the faults that really lose something;
 //! - [`admin`]: the admin API of a gateway; `views`: its exports and searches against the truth;
 //! - [`trace`]: what happened, as a hash and, if asked for, in words;
@@ -35,6 +36,7 @@ pub mod calm;
 pub mod clock;
 mod closing;
 pub mod cluster;
+mod copies;
 mod damage;
 pub mod disk;
 pub mod fault;

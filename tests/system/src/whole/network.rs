@@ -17,7 +17,7 @@ use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
 use ringfort_types::id::Payload;
 use ringfort_wire::error::{CallError, NodeError};
-use ringfort_wire::message::{Request, Response, SPARSE_LISTING};
+use ringfort_wire::message::{LinkChunkReply, Request, Response, SPARSE_LISTING};
 use ringfort_wire::transport::{BoxFuture, Lane, Peer, Service, Transport};
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -76,6 +76,8 @@ pub struct Carried {
     pub sent: u64,
     /// Requests and answers that did not arrive.
     pub lost: u64,
+    /// Links that a member has acknowledged.
+    pub linked: u64,
 }
 
 struct End {
@@ -363,6 +365,9 @@ impl Network {
         let number = fate.number.to_be_bytes();
         match answer {
             Ok((response, payload)) => {
+                if matches!(response, Response::LinkChunk(LinkChunkReply::Linked)) {
+                    self.state.lock().carried.linked += 1;
+                }
                 let of: [&[u8]; 3] = [&number, &response.encode(), payload];
                 let tell = || format!("#{} {response:?}", fate.number);
                 self.trace.note("answer", &of, tell);

@@ -76,6 +76,9 @@ impl Parts {
             }
             parts.push(Box::new(super::objects::Objects::new(cluster, settings)));
             parts.extend(super::stores::parts(cluster, settings));
+            if settings.has(super::feature::Feature::Copies) {
+                parts.push(Box::<super::copies::Copies>::default());
+            }
             if settings.level == Level::NEWEST {
                 parts.push(Box::new(super::views::Views));
             }

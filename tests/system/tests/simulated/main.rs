@@ -1,6 +1,7 @@
 //! Tests on simulated clusters and models. They share one program, because each program costs a link of the whole product.
 
 mod buckets;
+mod copies;
 mod damage;
 mod feed;
 mod fragments;

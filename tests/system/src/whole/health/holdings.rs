@@ -46,6 +46,22 @@ pub(super) fn by_chunk(cluster: &Cluster) -> BTreeMap<ChunkId, Vec<Held>> {
     chunks
 }
 
+/// The chunks that have the same bytes as another. A disk may hold those only once, so rot would hit them all.
+pub(super) async fn copied(cluster: &Cluster) -> BTreeSet<ChunkId> {
+    let mut by_digest = BTreeMap::<_, BTreeSet<_>>::new();
+    for (chunk, pieces) in by_chunk(cluster) {
+        for Held { machine, id } in pieces {
+            if let Some(engine) = engine(cluster, machine)
+                && let Ok(Some(facts)) = engine.chunk_facts(id).await
+            {
+                by_digest.entry(facts.digest).or_default().insert(chunk);
+            }
+        }
+    }
+    let shared = by_digest.into_values().filter(|it| it.len() > 1);
+    shared.flatten().collect()
+}
+
 /// The fewest machines without which the chunk cannot be read. Empty: it is lost already.
 pub(super) fn fatal_set(pieces: &[Held], code: Option<Code>) -> BTreeSet<usize> {
     let copies = pieces.iter().filter(|it| it.fragment().is_none());

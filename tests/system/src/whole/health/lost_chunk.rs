@@ -60,7 +60,9 @@ impl Stage<'_> {
         self.write(&[]).await?;
         await_rest(self.run.cluster, true).await?;
         let versions = census::versions(self.run).await?;
-        let chunks: Vec<_> = versions.iter().flat_map(|it| &it.chunks).collect();
+        let copied = holdings::copied(self.run.cluster).await;
+        let chunks = versions.iter().flat_map(|it| &it.chunks);
+        let chunks: Vec<_> = chunks.filter(|it| !copied.contains(*it)).collect();
         let chunk = *self.random.pick(&chunks);
         let is_lost = |it: &&Counted| it.chunks.contains(&chunk);
         let lost = versions.iter().filter(is_lost).map(|it| it.name.clone());
@@ -202,7 +204,7 @@ async fn save(cluster: &Cluster, held: Held) -> Result<Saved, String> {
     Ok(Saved { held, facts, data })
 }
 
-/// Flips a bit in every copy of the piece's bytes on its disk. Chunks are sealed, so no other has the same.
+/// Flips a bit in every copy of the piece's bytes on its disk. Chunks are sealed, so only a copy has the same.
 fn rot(cluster: &Cluster, piece: &Saved) {
     let machine = cluster.machines[piece.held.machine].lock();
     let (platter, data) = (&machine.disk.platter, &piece.data[..]);
