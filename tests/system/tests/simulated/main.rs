@@ -1,8 +1,10 @@
 //! Tests on simulated clusters and models. They share one program, because each program costs a link of the whole product.
 
 mod buckets;
+mod clones;
 mod copies;
 mod damage;
+mod downloads;
 mod feed;
 mod fragments;
 mod histories;

@@ -33,28 +33,28 @@ use std::time::Duration;
 
 const TIER: &str = "GLACIER";
 const IN_TIER: (&str, &str) = ("x-amz-storage-class", TIER);
-const CHUNKED: usize = 10_000;
+pub(crate) const CHUNKED: usize = 10_000;
 /// Two segments, and a list that is too long for the manifest.
-const LARGE: usize = 400_000;
+pub(crate) const LARGE: usize = 400_000;
 const SHORT_DAY_S: u64 = 10;
 /// No scan begins unless a test asks for it.
-const LONG_DAY_S: u64 = 86_400;
+pub(crate) const LONG_DAY_S: u64 = 86_400;
 
 /// A cluster with a tier, and the bucket `bucket`, which has object lock.
-struct Store {
-    cluster: Arc<Cluster>,
-    remote: Arc<TierStore>,
+pub(crate) struct Store {
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) remote: Arc<TierStore>,
 }
 
 /// A version as clients name it.
 #[derive(Clone, Debug)]
-struct Version {
+pub(crate) struct Version {
     key: String,
     id: String,
     len: usize,
 }
 
-fn on_store(day_s: u64, test: impl AsyncFnOnce(Store) + Send + 'static) {
+pub(crate) fn on_store(day_s: u64, test: impl AsyncFnOnce(Store) + Send + 'static) {
     on_store_with(1, Settings::calm(), day_s, test);
 }
 
@@ -82,7 +82,7 @@ fn definition() -> TierDefinition {
 }
 
 /// Bodies of different lengths differ everywhere.
-fn body(len: usize) -> Bytes {
+pub(crate) fn body(len: usize) -> Bytes {
     (0..=250).cycle().skip(len % 251).take(len).collect()
 }
 
@@ -94,11 +94,11 @@ fn transition(days: u32, class: &str) -> String {
     )
 }
 
-async fn pass_seconds(seconds: u64) {
+pub(crate) async fn pass_seconds(seconds: u64) {
     tokio::time::sleep(Duration::from_secs(seconds)).await;
 }
 
-async fn until(what: &str, mut is_reached: impl AsyncFnMut() -> bool) {
+pub(crate) async fn until(what: &str, mut is_reached: impl AsyncFnMut() -> bool) {
     for _ in 0..300 {
         if is_reached().await {
             return;
@@ -132,7 +132,7 @@ impl Store {
         store
     }
 
-    async fn restart_gateways(&self) {
+    pub(crate) async fn restart_gateways(&self) {
         for gateway in &self.cluster.gateways.0 {
             let mut gateway = gateway.lock();
             gateway.crash();
@@ -142,7 +142,7 @@ impl Store {
     }
 
     /// One that runs, and the first if it does.
-    fn gateway(&self) -> Arc<Gateway> {
+    pub(crate) fn gateway(&self) -> Arc<Gateway> {
         let mut machines = self.cluster.gateways.0.iter();
         let running = machines.find_map(|it| Some(Arc::clone(&it.lock().running.as_ref()?.1)));
         running.unwrap()
@@ -182,7 +182,7 @@ impl Store {
         until("a scan", async || !self.status().await.is_scanning).await;
     }
 
-    async fn bucket(&self) -> Arc<Bucket> {
+    pub(crate) async fn bucket(&self) -> Arc<Bucket> {
         let (gateway, name) = (self.gateway(), BucketName::parse("bucket").unwrap());
         gateway
             .catalog()
@@ -218,17 +218,22 @@ impl Store {
         Box::pin(client.ask(gateway, request)).await.answer.ok()
     }
 
-    async fn ask(&self, line: &str, headers: &[(&str, &str)]) -> Answer {
+    pub(crate) async fn ask(&self, line: &str, headers: &[(&str, &str)]) -> Answer {
         self.try_ask(1, line, headers, Bytes::new()).await.unwrap()
     }
 
-    async fn send(&self, line: &str, headers: &[(&str, &str)], body: impl Into<Bytes>) -> Answer {
+    pub(crate) async fn send(
+        &self,
+        line: &str,
+        headers: &[(&str, &str)],
+        body: impl Into<Bytes>,
+    ) -> Answer {
         let answer = self.try_ask(1, line, headers, body.into()).await.unwrap();
         assert!(answer.status().is_success(), "{line}: {answer:?}");
         answer
     }
 
-    async fn put(&self, key: &str, len: usize, headers: &[(&str, &str)]) -> Version {
+    pub(crate) async fn put(&self, key: &str, len: usize, headers: &[(&str, &str)]) -> Version {
         let line = format!("PUT /bucket/{key}");
         let answer = self.send(&line, headers, body(len)).await;
         Version {
@@ -239,7 +244,7 @@ impl Store {
     }
 
     /// Stores an object in the tier's class, and waits until it has moved.
-    async fn put_in_tier(&self, key: &str, len: usize) -> Version {
+    pub(crate) async fn put_in_tier(&self, key: &str, len: usize) -> Version {
         let version = self.put(key, len, &[IN_TIER]).await;
         self.await_tier(&version, Some(TIER)).await;
         pass_seconds(1).await;
@@ -247,9 +252,20 @@ impl Store {
     }
 
     /// The same, but it stays in the cluster until the store works again.
-    async fn put_in_outage(&self, key: &str, len: usize, headers: &[(&str, &str)]) -> Version {
+    pub(crate) async fn put_in_outage(
+        &self,
+        key: &str,
+        len: usize,
+        headers: &[(&str, &str)],
+    ) -> Version {
         self.remote.behave(Behaviour::RefusesConnections);
         self.put(key, len, &[headers, &[IN_TIER]].concat()).await
+    }
+
+    /// Waits until a version of [`Self::put_in_outage`] has moved.
+    pub(crate) async fn end_outage(&self, version: &Version) {
+        self.remote.behave(Behaviour::Works);
+        self.await_tier(version, Some(TIER)).await;
     }
 
     /// Each rule is a prefix and its actions. They cover objects of every size.
@@ -312,7 +328,7 @@ impl Store {
         assert!(read.body == body(version.len), "{version:?}");
     }
 
-    async fn delete(&self, version: &Version) {
+    pub(crate) async fn delete(&self, version: &Version) {
         self.send(&version.line("DELETE"), &[], "").await;
     }
 
@@ -346,7 +362,7 @@ impl Store {
         .await;
     }
 
-    async fn await_empty_tier(&self) {
+    pub(crate) async fn await_empty_tier(&self) {
         until("an empty tier", async || {
             self.remote.keys().is_empty() && self.status().await.bodies == 0
         })
