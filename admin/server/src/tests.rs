@@ -7,6 +7,7 @@ mod lost_key;
 mod rights;
 mod sessions;
 mod setup;
+mod snapshots;
 mod status;
 mod tiers;
 

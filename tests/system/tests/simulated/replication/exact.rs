@@ -204,3 +204,39 @@ fn replicas_and_reinstated_versions_are_locked() {
         }
     });
 }
+
+#[test]
+fn a_snapshot_at_the_destination_outlasts_a_replicated_deletion() {
+    on_sites(false, async |here, there| {
+        here.define_remote("root", true).await;
+        let id = here.send("PUT /bucket/key", "kept").await;
+        here.replicate(AddReplication {
+            version_deletes: true,
+            ..rule()
+        })
+        .await;
+        let gateway = there.gateway();
+        let (catalog, bucket) = (
+            gateway.catalog(),
+            gateway.catalog().require_bucket("bucket").await.unwrap(),
+        );
+        let snapshot = catalog
+            .create_snapshot(&bucket, "one", false)
+            .await
+            .unwrap();
+        here.send(&format!("DELETE /bucket/key?versionId={id}"), "")
+            .await;
+        here.until(|it| it.parked_keys == 1).await;
+        let read = there
+            .send_with("GET /bucket--one-s3alias/key", &[], "")
+            .await;
+        assert_eq!(read.body, "kept");
+        catalog
+            .delete_snapshot(&bucket, snapshot.generation)
+            .await
+            .unwrap();
+        here.act(LinkAction::Retry).await;
+        here.until(|it| it.parked_keys == 0).await;
+        assert_eq!(there.read("key").await, "NoSuchKey");
+    });
+}

@@ -4,6 +4,7 @@ use super::*;
 use ringfort_admin_api::failover::RoleChange;
 use ringfort_admin_api::setup::{ApplySetup, PostSetup};
 use ringfort_admin_api::site::{self, AddSite, InviteSite, SiteInfo, SiteOptions, SiteRole};
+use ringfort_admin_api::snapshot::{GetSnapshots, PutSnapshotSchedule, SnapshotSchedule};
 use ringfort_catalog::{NewKey, Role};
 use ringfort_s3::versioning::Versioning;
 
@@ -329,5 +330,33 @@ fn only_the_leader_prunes() {
         follower.call(request(false)).await.unwrap();
         let refused = follower.call(request(true)).await.unwrap_err();
         assert!(refused.to_string().contains("at the leading site"));
+    });
+}
+
+#[test]
+fn each_site_has_its_own_snapshots_and_schedule() {
+    on_pair(async |here, there| {
+        let name = || "bucket".to_owned();
+        for (site, keep) in [(&there, 5), (&here, 1)] {
+            let body = SnapshotSchedule {
+                every_seconds: 3600,
+                keep,
+            };
+            let admin = site.cluster.admin(0);
+            admin
+                .call(PutSnapshotSchedule { name: name(), body })
+                .await
+                .unwrap();
+        }
+        here.send("PUT /bucket?cors", CORS).await;
+        here.sync().await;
+        let admin = there.cluster.admin(0);
+        let list = async || admin.call(GetSnapshots { name: name() }).await.unwrap();
+        eventually("the follower's snapshot", async || {
+            list().await.snapshots.len() == 1
+        })
+        .await;
+        assert_eq!(list().await.schedule.unwrap().keep, 5);
+        assert!(here.pairing().await.is_confirmed());
     });
 }

@@ -5,6 +5,7 @@ use bytes::Bytes;
 use hmac::{Hmac, KeyInit as _, Mac as _};
 use http_body_util::{BodyExt as _, Full};
 use hyper_util::rt::TokioIo;
+use ringfort_admin_api::client::AdminClient;
 use ringfort_bench::encode;
 use ringfort_bench::sign::sha256_hex;
 use ringfort_catalog::{NewKey, Role};
@@ -230,6 +231,11 @@ impl Client {
     pub(super) fn gateway(&self) -> Arc<Gateway> {
         let machine = self.cluster.gateways.0[self.gateway].lock();
         Arc::clone(&machine.running.as_ref().unwrap().1)
+    }
+
+    /// The admin API of its gateway, with the admin token.
+    pub(super) fn admin(&self) -> AdminClient {
+        self.cluster.admin(self.gateway)
     }
 
     /// Restarts all gateways with other settings.

@@ -10,6 +10,7 @@ mod notifications;
 mod replicas;
 mod rights;
 mod settings;
+mod snapshots;
 mod spellings;
 mod tiers;
 mod uploads;

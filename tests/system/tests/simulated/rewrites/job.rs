@@ -209,3 +209,31 @@ fn a_long_step_ends_despite_clocks_and_a_kill() {
         assert!(store.get(&id).await.body == body(400_000));
     });
 }
+
+/// `kms retire` goes by the same usage.
+#[test]
+fn a_version_that_only_a_snapshot_shows_is_rewritten_and_uses_its_key() {
+    on_store(async |store| {
+        store.put(CHUNKED).await;
+        store
+            .catalog
+            .create_snapshot(&store.bucket, "one", false)
+            .await
+            .unwrap();
+        store.send(Method::DELETE, KEY, &[], "").await;
+        let alias = "/bucket--one-s3alias";
+        let listing = store.send(Method::GET, alias, &[], "").await.body;
+        for (action, generation) in [(RewriteAction::Encrypt, 1), (RewriteAction::Rewrap, 2)] {
+            store.start(action).await;
+            assert_eq!(store.await_end().await.rewritten, 1);
+            assert_eq!(store.usage().await, [(Some(generation), 1, 0)]);
+            let read = store
+                .send(Method::GET, &format!("{alias}/k"), &[], "")
+                .await;
+            assert!(read.body == body(CHUNKED));
+            let kms = store.catalog.kms();
+            kms.rotate(&KeyName::master(), None, false).await.unwrap();
+        }
+        assert_eq!(store.send(Method::GET, alias, &[], "").await.body, listing);
+    });
+}

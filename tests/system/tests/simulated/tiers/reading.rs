@@ -487,3 +487,32 @@ fn a_backup_before_the_way_back_keeps_the_reminder() {
         assert!(back_up().await.is_empty());
     });
 }
+
+#[test]
+fn a_snapshot_keeps_a_body_that_moves_to_a_tier() {
+    on_store(2, async |store| {
+        let version = store.put("k", 10_000, &[]).await;
+        let (gateway, bucket) = (store.gateway(), store.bucket().await);
+        let catalog = gateway.catalog();
+        let snapshot = catalog
+            .create_snapshot(&bucket, "one", false)
+            .await
+            .unwrap();
+        store.send("DELETE /bucket/k", &[], "").await;
+        let expire = "<NoncurrentVersionExpiration><NoncurrentDays>2</NoncurrentDays></NoncurrentVersionExpiration>";
+        // Both are due by the time that the rules are set.
+        pass_seconds(8).await;
+        store
+            .set_rules("bucket", &[("k", &(transition(1, TIER) + expire))])
+            .await;
+        store.await_tier(&version, Some(TIER)).await;
+        pass_seconds(6).await;
+        let read = store.send("GET /bucket--one-s3alias/k", &[], "").await;
+        assert!(read.body == body(version.len));
+        catalog
+            .delete_snapshot(&bucket, snapshot.generation)
+            .await
+            .unwrap();
+        store.await_empty_tier().await;
+    });
+}
