@@ -3,6 +3,7 @@
 import http.client
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
@@ -15,7 +16,9 @@ from harness.clients import s3_client
 from harness.cluster import Cluster
 from harness.imports import running_target
 from harness.oidc import CodeProvider
+from harness.peers import minio
 from harness.ports import free_ports
+from harness.process import wait_until
 from harness.tiers import TIER_BUCKET, tier_words
 
 CONSOLE = Path(__file__).resolve().parents[2] / "admin" / "console"
@@ -56,9 +59,13 @@ def run_scenario(name, cluster):
         "node": {"pid": cluster.nodes[-1].pid, "argv": [str(word) for word in cluster.nodes[-1].restart_argv]},
         "freePorts": free_ports(2),
     }
+    run_in_chromium(name, setup, cluster.env)
+
+
+def run_in_chromium(name, setup, env):
     argv = [VITEST, "run", "--config", "browser-tests/vitest.config.ts", f"browser-tests/{name}.test.ts"]
     # Chromium names downloads by the locale.
-    env = {**cluster.env, "CONSOLE_SETUP": json.dumps(setup), "LC_ALL": "C.UTF-8", "NO_COLOR": "1"}
+    env = {**env, "CONSOLE_SETUP": json.dumps(setup), "LC_ALL": "C.UTF-8", "NO_COLOR": "1"}
     code = subprocess.run(argv, cwd=CONSOLE, env=env, check=False).returncode
     assert code == 0
 
@@ -123,6 +130,54 @@ def test_scenario_with_a_tier(tmp_path):
         s3.put_object(Bucket="photos", Key="old", Body=b"old", ContentType="text/plain", StorageClass="GLACIER_IR")
         cluster.admin("tier", "sweep", "GLACIER_IR", "--wait")
         run_scenario("tiers", cluster)
+
+
+def printed_by(store):
+    """The addresses and the key that a new server's welcome names."""
+    welcome = wait_until(lambda: re.search(r"(?s)S3 endpoint.*State of the cluster", store.process.log_path.read_text()), "the welcome", 60)
+    line = dict(re.findall(r"(?m)^ *(S3 endpoint|access key|console)  +(.+)$", welcome[0]))
+    key = json.loads(Path(line["access key"].removeprefix("in ")).read_text())
+    return {"admin": line["console"].removesuffix("/console/"), "s3": line["S3 endpoint"], "key": [key["access_key"], key["secret_key"]]}
+
+
+def setup_of_two_sites(store, other):
+    """Without an admin token."""
+    setup = {"chromium": CHROMIUM, "binary": store.binary, "folder": str(store.folder), "disks": [str(disk) for disk in store.disks]}
+    return {**setup, **printed_by(store), "token": "", "other": printed_by(other)}
+
+
+def test_scenario_of_an_operator(tmp_path):
+    with (
+        minio(tmp_path / "minio") as source,
+        running_target(tmp_path / "main", disks=["d1", "d2", "d3", "d4"]) as store,
+        running_target(tmp_path / "other") as other,
+    ):
+        old = source.client()
+        old.create_bucket(Bucket="photos")
+        old.put_bucket_versioning(Bucket="photos", VersioningConfiguration={"Status": "Enabled"})
+        bodies = {f"{year}/{number}.jpg": os.urandom(200_000) for year in (2024, 2025) for number in range(3)}
+        for key, body in bodies.items():
+            old.put_object(Bucket="photos", Key=key, Body=body)
+        old.create_multipart_upload(Bucket="photos", Key="unfinished")
+
+        peer = {"s3": source.endpoint, "key": [source.access_key, source.secret_key]}
+        run_in_chromium("operator", {**setup_of_two_sites(store, other), "minio": peer}, os.environ)
+
+        for key, body in bodies.items():
+            here = store.s3().get_object(Bucket="photos", Key=key)
+            assert (here["ServerSideEncryption"], here["Body"].read() == body) == ("AES256", True), key
+        store.ringfort("replication", "show", "photos", "--wait")
+        for key, body in bodies.items():
+            assert other.s3().get_object(Bucket="photos", Key=key)["Body"].read() == body, key
+
+
+def test_scenario_with_two_sites(tmp_path):
+    with running_target(tmp_path / "main") as store, running_target(tmp_path / "other") as other:
+        other.s3().create_bucket(Bucket="cold")
+        for bucket in ("photos", "reports"):
+            store.s3().create_bucket(Bucket=bucket)
+            store.s3().put_object(Bucket=bucket, Key="first", Body=b"first")
+        run_in_chromium("services", setup_of_two_sites(store, other), os.environ)
 
 
 def test_scenario_with_single_sign_on(tmp_path, request):

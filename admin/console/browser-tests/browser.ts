@@ -6,6 +6,12 @@ import { afterAll, afterEach, beforeAll, beforeEach, expect } from "vitest";
 import { href, type Query, queryString } from "../src/lib/route";
 import { startProxy } from "./proxy";
 
+export interface Site {
+  admin: string;
+  s3: string;
+  key: [string, string];
+}
+
 interface Setup {
   chromium: string;
   python: string;
@@ -18,6 +24,10 @@ interface Setup {
   /** The last node. */
   node: { pid: number; argv: string[] };
   freePorts: number[];
+  /** Only in scenarios with single servers. */
+  disks: string[];
+  other: Site;
+  minio: Omit<Site, "admin">;
 }
 
 export const setup: Setup = JSON.parse(process.env.CONSOLE_SETUP ?? "");

@@ -18,6 +18,12 @@ test("signing in and the cluster", async () => {
   for (const name of ["Overview", "Nodes", "Jobs", "Connect"]) await inspectLink(name);
 });
 
+// The scenarios `services` and `operator` inspect these pages in use.
+test("data services that are not set up", async () => {
+  await signIn();
+  for (const name of ["Encryption keys", "Event targets", "Replication", "Tiers", "Moving in"]) await inspectLink(name);
+});
+
 test("buckets and objects", async () => {
   await api("PUT", "s3/design", {}, undefined, { "x-amz-bucket-object-lock-enabled": "true" });
   for (const key of ["drafts/a", "photos/b", "logo.svg", "README.md", `${"a_long_name_".repeat(8)}.csv`])
