@@ -45,6 +45,8 @@ test("a key is created, exported, rotated and retired", async () => {
   await act("Rotate");
   await press("Encrypt a bucket");
   await act("Start", { Bucket: "reports" });
+  await see("no default encryption", dialog());
+  await submit("Done");
   await see(/^Done$/, region("Existing objects"));
   await inspect("kms");
 
@@ -91,7 +93,7 @@ test("an event that a target refuses is skipped", async () => {
 test("the command of a new tier does the same", async () => {
   await enter("main", "Tiers");
   await press("Create tier");
-  await fill({ ...storeFields(setup.other), "Bucket there": "cold", "Folder in it": "site a" });
+  await fill({ ...storeFields(setup.other), "Bucket there": "cold", "Folder in it": "site-a" });
   await inspect("tier-form");
   const command = await act("Create");
   await see("In use", region("GLACIER_IR"));
@@ -104,7 +106,7 @@ test("the command of a new tier does the same", async () => {
   const at = `--data ${shell(setup.disks[0] ?? "")} --admin-endpoint ${setup.admin}`;
   execFileSync("sh", ["-c", `${command.replace("ringfort", shell(setup.binary))} ${at}`], { cwd: setup.folder });
   await page.reload();
-  await see("cold/site a/", region("GLACIER_IR"));
+  await see("cold/site-a/", region("GLACIER_IR"));
 });
 
 test("a bucket is handed over, and taken back", async () => {

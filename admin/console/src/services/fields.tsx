@@ -150,4 +150,4 @@ export function accountFlags(values: FormValues, isReplacing: boolean): Flags {
   return { account: !isDefault && accounts, "all-accounts": accounts === null, replace: isReplacing };
 }
 
-export const describeAccounts = (accounts: string[] | null) => accounts?.join(", ") ?? "All";
+export const describeAccounts = (accounts: string[] | null) => (accounts ? accounts.join(", ") || "None" : "All");

@@ -21,6 +21,7 @@ import {
 } from "lucide-react";
 import { type ComponentType, lazy } from "react";
 import type { Right } from "../session/session";
+import { PageNotLoaded } from "./ErrorBoundary";
 
 export interface Section {
   /** The first part of the address. */
@@ -43,7 +44,7 @@ export interface Group {
 }
 
 const page = <Name extends string>(load: () => Promise<Record<NoInfer<Name>, ComponentType>>, name: Name) =>
-  lazy<ComponentType>(async () => ({ default: (await load())[name] }));
+  lazy<ComponentType>(async () => ({ default: (await load().catch(() => Promise.reject(new PageNotLoaded())))[name] }));
 
 const access = () => import("../access/routes");
 

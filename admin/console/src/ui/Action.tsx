@@ -98,7 +98,7 @@ function withoutSecrets(form: HTMLFormElement) {
 
 export function Command({ text }: { text: string }) {
   return (
-    <div className="stack tight">
+    <div className="command stack tight">
       <small>The same in a terminal</small>
       <Snippet label="equivalent command" text={text} />
     </div>

@@ -64,6 +64,8 @@ function ColumnTitle<T>({ column: { title, kind, sort } }: { column: Column<T> }
 }
 
 const PAGE_ROWS = 50;
+/** A shorter list is read at a glance. */
+const FILTER_FROM_ROWS = 8;
 
 /** A list that is loaded whole, with a filter on `rowKey` and pages. */
 export function FilteredTable<T>({ rows, empty, ...table }: Props<T> & { empty: ReactNode }) {
@@ -75,16 +77,18 @@ export function FilteredTable<T>({ rows, empty, ...table }: Props<T> & { empty: 
   const end = start + PAGE_ROWS;
   return (
     <>
-      <div className="row">
-        <Search
-          label={`Filter ${table.label.toLowerCase()}`}
-          value={filter}
-          onChange={(text) => {
-            setFilter(text);
-            setOffset(0);
-          }}
-        />
-      </div>
+      {(rows.length >= FILTER_FROM_ROWS || filter) && (
+        <div className="row">
+          <Search
+            label={`Filter ${table.label.toLowerCase()}`}
+            value={filter}
+            onChange={(text) => {
+              setFilter(text);
+              setOffset(0);
+            }}
+          />
+        </div>
+      )}
       {matches.length > 0 ? (
         <Table {...table} rows={matches.slice(start, end)} />
       ) : (
