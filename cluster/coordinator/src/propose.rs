@@ -18,8 +18,8 @@ use super::fanout::Answers;
 use super::retry_budget::RetryBudget;
 use super::view::Place;
 use super::{
-    BucketRef, Change, ClockBounds, Coordinator, OperationContext, Proposed, RegisterState,
-    RowRead, RowWrite, Seen, WriteError,
+    BucketFollower, BucketRef, Change, ClockBounds, Coordinator, OperationContext, Proposed,
+    RegisterState, RowRead, RowWrite, Seen, WriteError,
 };
 use bytes::Bytes;
 use lookup::Lookups;
@@ -27,7 +27,7 @@ use outcome::{AttemptError, Reachability, SentValue};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::quorum::Replica;
-use ringfort_ring::register::acceptor::Claim;
+use ringfort_ring::register::acceptor::{Claim, Reason};
 use ringfort_ring::register::operations::OperationRecord;
 use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value};
 use ringfort_types::id::{BucketId, RowKey};
@@ -72,6 +72,27 @@ impl Coordinator {
         bucket: BucketRef,
         row: &RowKey,
         operation: &OperationContext,
+        decide: F,
+    ) -> Result<Proposed<S, R>, WriteError>
+    where
+        S: RegisterState,
+        R: Send,
+        F: FnMut(Seen<'_, S>) -> Change<S, R> + Send,
+    {
+        self.propose_following((bucket, None), row, operation, decide)
+            .await
+    }
+
+    /// As [`Coordinator::propose`], but it goes on under a later generation if `follower` allows that. Otherwise, a new generation
+    /// leaves every write that is in flight without a known outcome.
+    ///
+    /// # Errors
+    /// As [`Coordinator::propose`].
+    pub async fn propose_following<S, R, F>(
+        &self,
+        (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
+        row: &RowKey,
+        operation: &OperationContext,
         mut decide: F,
     ) -> Result<Proposed<S, R>, WriteError>
     where
@@ -83,7 +104,7 @@ impl Coordinator {
         let mut decide = |seen: Seen<'_, S>| move_refusal(decide(seen), &mut refusal);
         Ok(
             match self
-                .run_attempts(bucket, row, operation, &mut decide)
+                .run_attempts((bucket, follower), row, operation, &mut decide)
                 .await?
             {
                 Proposed::Written {
@@ -106,7 +127,7 @@ impl Coordinator {
     #[boxed]
     async fn run_attempts<S: RegisterState>(
         &self,
-        bucket: BucketRef,
+        (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
         row: &RowKey,
         operation: &OperationContext,
         decide: &mut Decide<'_, S>,
@@ -117,10 +138,20 @@ impl Coordinator {
         let _busy = self.inner.load.enter();
         let mut round = Round::begin(self, bucket, row, operation, deadline)?;
         let outcome = loop {
-            let failure = match round.attempt(decide).await {
+            let mut failure = match round.attempt(decide).await {
                 Ok(done) => break done,
                 Err(failure) => failure,
             };
+            let is_stale = failure
+                .why
+                .is_some_and(|it| it.reason == Reason::Generation);
+            if let Some(follower) = follower.filter(|_| is_stale)
+                && let Some(later) = follower.follow().await
+                && later.generation > round.bucket.generation
+            {
+                (round.bucket, failure.why) = (later, None);
+                round.budget.note_answers();
+            }
             if let Some(error) = round.after(failure).await {
                 break Err(error);
             }

@@ -2,6 +2,7 @@
 
 use crate::ClockBounds;
 use bytes::Bytes;
+use futures_util::future::BoxFuture;
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::{Generation, PartitionId};
 use ringfort_ring::register::lock::Held;
@@ -54,6 +55,12 @@ impl BucketRef {
             latest_snapshot: None,
         }
     }
+}
+
+/// Tells a proposal whether it may go on after its bucket has changed.
+pub trait BucketFollower: Sync {
+    /// The bucket as it is now, unless the change affects what the proposal decides or whether it is allowed.
+    fn follow(&self) -> BoxFuture<'_, Option<BucketRef>>;
 }
 
 /// The state of a row after repair.

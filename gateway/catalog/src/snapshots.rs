@@ -14,6 +14,7 @@ use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
+use std::sync::Arc;
 
 const SNAPSHOTS: Extension<Snapshots> = Extension::new(ExtensionTag::BUCKET_SNAPSHOTS);
 
@@ -159,6 +160,21 @@ impl Bucket {
             as_of: Some(snapshot.generation),
             ..self.clone()
         }
+    }
+
+    /// Whether this later value of a bucket differs only in which snapshots it has.
+    #[must_use]
+    pub fn differs_only_in_snapshots(&self, earlier: &Self) -> bool {
+        let (now, then) = (&self.snapshots, &earlier.snapshots);
+        let without = Self {
+            reference: earlier.reference,
+            snapshots: Arc::clone(then),
+            ..self.clone()
+        };
+        self.reference.id == earlier.reference.id
+            && now.hold == then.hold
+            && now.generations().ne(then.generations())
+            && without == *earlier
     }
 
     /// `AccessDenied` for a version that must stay. It names the snapshot, if one is the reason.

@@ -6,6 +6,7 @@
 
 use crate::events::{self, EventHolder};
 use crate::quota::{QuotaReservation, UsageDelta};
+use crate::snapshot_follower::SnapshotFollower;
 use crate::{ATTEMPTS_MAX, KeyMutation, ObjectHandle};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
@@ -227,10 +228,12 @@ impl ObjectHandle<'_> {
                     Some(Ok(())) | None => write,
                 }
             };
+            let follower = SnapshotFollower::new(self.objects.catalog(), bucket);
             let proposed = self
                 .coordinator()
-                .propose(bucket.reference, row, operation, decide)
+                .propose_following((bucket.reference, Some(&follower)), row, operation, decide)
                 .await;
+            let followed = follower.into_latest();
             reservation.keep_if(&proposed);
             let outcome = match proposed {
                 Ok(Proposed::Written {
@@ -267,6 +270,7 @@ impl ObjectHandle<'_> {
                 }
                 Err(error) => return Err(write_failure(error, condition)),
             };
+            let object = object.in_bucket(followed.as_deref());
             if let (
                 Some(recorder),
                 Proposed::Written { state, .. } | Proposed::AlreadyDone { state, .. },
@@ -280,7 +284,10 @@ impl ObjectHandle<'_> {
                 object.announce_arrival(head);
             }
             mutation.clean_up(object, &outcome);
-            return Ok(CommitResult { outcome, reloaded });
+            return Ok(CommitResult {
+                outcome,
+                reloaded: followed.or(reloaded),
+            });
         }
         Err(ErrorCode::SlowDown.into())
     }

@@ -34,6 +34,7 @@ mod relabel;
 mod resume;
 mod rewind;
 pub mod search;
+mod snapshot_follower;
 pub mod stored_chunks;
 pub mod swap;
 #[cfg(test)]

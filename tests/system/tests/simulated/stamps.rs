@@ -298,6 +298,32 @@ fn a_snapshot_is_found_below_later_versions_folders_and_late_replicas() {
     });
 }
 
+#[test]
+fn writes_in_flight_succeed_while_snapshots_are_taken() {
+    on_store(async |store| {
+        let taking = async {
+            for number in 0..u8::MAX {
+                store.take(&number.to_string()).await;
+                sleep(Duration::from_millis(150)).await;
+            }
+        };
+        let writing = async {
+            for number in 0..12 {
+                store.put(&format!("k{number}"), "1").await;
+            }
+        };
+        // Most writes are between their two rounds when a generation begins.
+        let network = &store.cluster.world.network;
+        network.delay("Accept", Duration::from_millis(100));
+        tokio::select! {
+            biased;
+            () = writing => {}
+            () = taking => panic!("the writes do not end"),
+        }
+        assert_eq!(store.count_versions().await, 13);
+    });
+}
+
 /// A write reaches one replica, and its gateway dies. Readers that ask the other two would miss it, and a repair would add it later.
 #[test]
 fn a_snapshot_is_final_only_once_a_write_on_one_replica_is_decided() {

@@ -1,0 +1,57 @@
+//! Lets a write go on when a snapshot is taken or deleted under it, so that a schedule fails no requests.
+//!
+//! Its next attempt finds out whether the earlier one was applied, and otherwise writes under the new generation. After any other
+//! change, an earlier attempt must not be acknowledged: the bucket may have been found empty, or handed over to another site.
+
+use futures_util::FutureExt as _;
+use futures_util::future::BoxFuture;
+use parking_lot::Mutex;
+use ringfort_catalog::{Bucket, Catalog};
+use ringfort_coordinator::{BucketFollower, BucketRef};
+use ringfort_s3::versioning::Versioning;
+use std::sync::Arc;
+
+pub(crate) struct SnapshotFollower<'a> {
+    catalog: &'a Catalog,
+    /// The bucket that the write was checked against.
+    checked: &'a Bucket,
+    latest: Mutex<Option<Arc<Bucket>>>,
+}
+
+impl<'a> SnapshotFollower<'a> {
+    pub(crate) fn new(catalog: &'a Catalog, checked: &'a Bucket) -> Self {
+        Self {
+            catalog,
+            checked,
+            latest: Mutex::default(),
+        }
+    }
+
+    /// The bucket under which the write has gone on, if it has.
+    pub(crate) fn into_latest(self) -> Option<Arc<Bucket>> {
+        self.latest.into_inner()
+    }
+
+    async fn reload(&self) -> Option<BucketRef> {
+        if self.checked.versioning != Versioning::Enabled {
+            return None;
+        }
+        let found = self
+            .catalog
+            .bucket_for_anyone(&self.checked.name, true)
+            .await;
+        let found = found.inspect_err(
+            |error| tracing::debug!(%error, "cannot reload a bucket that has changed"),
+        );
+        let later = found
+            .ok()?
+            .filter(|it| it.differs_only_in_snapshots(self.checked))?;
+        Some(self.latest.lock().insert(later).reference)
+    }
+}
+
+impl BucketFollower for SnapshotFollower<'_> {
+    fn follow(&self) -> BoxFuture<'_, Option<BucketRef>> {
+        self.reload().boxed()
+    }
+}
