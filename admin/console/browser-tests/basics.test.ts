@@ -5,6 +5,7 @@ import {
   dialog,
   field,
   file,
+  fill,
   follow,
   get,
   page,
@@ -21,7 +22,7 @@ import {
 
 const NAME = "<img src=x onerror=alert(1)> #%41+🦀.txt";
 
-test("an administrator stores, shares and restores; a reader learns why it cannot delete", async () => {
+test("an administrator stores, shares and restores; a reader is not offered to delete, and learns why it cannot write", async () => {
   await signIn();
   await see("3 of 3", region("Is my data safe?"));
   await see("Throughput");
@@ -50,11 +51,16 @@ test("an administrator stores, shares and restores; a reader learns why it canno
   await signIn(reader);
   expect(await page.getByRole("link", { name: "Nodes" }).count()).toBe(0);
   await visit(["buckets", "basics"]);
-  await choose(NAME, "Delete");
-  await press("Delete", dialog());
+  await press(`Actions for ${NAME}`);
+  await page.getByRole("menuitem", { name: "Download" }).waitFor();
+  expect(await page.getByRole("menuitem", { name: "Delete" }).count()).toBe(0);
+  await page.keyboard.press("Escape");
+  expect(await page.getByRole("button", { name: "Upload files" }).count()).toBe(0);
+  await choose(NAME, "Copy");
+  await fill({ "To folder": "more" });
+  await press("Copy", dialog());
   await follow("Why was this denied?");
   await see(/^Denied$/, region("Decision"));
-  expect(await get("basics", NAME)).toBe("first");
 
   expect(await page.evaluate(() => [localStorage.length, sessionStorage.length, document.cookie])).toEqual([0, 0, ""]);
   await page.context().clearCookies();

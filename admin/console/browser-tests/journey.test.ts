@@ -67,9 +67,8 @@ test("from the first bucket to a refused delete", async () => {
   await press("Sign out");
   await signIn(reader);
   await visit(["buckets", "journey", "object"], { key: "notes/plan.txt" });
-  await press("Delete");
-  await press("Delete", dialog());
-  await see("Why was this denied?", dialog());
+  await page.getByRole("button", { name: "Download" }).waitFor();
+  expect(await page.getByRole("button", { name: /^(Delete|Restore|Edit tags)/ }).count()).toBe(0);
   expect(await get("journey", "notes/plan.txt")).toBe("plan.txt");
 });
 

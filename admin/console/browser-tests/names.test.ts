@@ -106,7 +106,7 @@ test("tags and the names of users and keys stay text", async () => {
   // As on AWS, tags and user names cannot contain markup.
   await fill({ "Name of tag 1": odd });
   await press("Save");
-  await see("InvalidTag");
+  await page.getByTitle("InvalidTag").waitFor();
   const tag = "../a+b =日本語";
   await submit("Save", { "Name of tag 1": tag, "Value of tag 1": tag });
   await see(tag, region("Tags"));

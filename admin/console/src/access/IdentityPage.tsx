@@ -12,6 +12,7 @@ import { AttachedPolicies, InlinePolicies } from "./IdentityPolicies";
 import { deleteIdentity, type Identity, iam, identityHref, nameParameter, useIam } from "./iam";
 import { Membership } from "./Membership";
 import { UserKeys } from "./UserKeys";
+import { UserSwitch } from "./UserSwitch";
 
 const LOSSES = {
   User: "Its access keys, sessions and shared links stop working, and its inline policies will be lost. Its objects stay.",
@@ -38,9 +39,12 @@ export function IdentityPage({ identity }: { identity: Identity }) {
       summary={details.data && text(details.data, `${kind} > Arn`)}
       actions={
         details.data && (
-          <Button icon={Trash2} variant="danger" onPress={remove}>
-            {action}
-          </Button>
+          <>
+            {kind === "User" && <UserSwitch name={name} />}
+            <Button icon={Trash2} variant="danger" onPress={remove}>
+              {action}
+            </Button>
+          </>
         )
       }
     >

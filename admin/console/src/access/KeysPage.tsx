@@ -1,5 +1,6 @@
 import { useQuery } from "@tanstack/react-query";
 import { KeyRound, Plus } from "lucide-react";
+import { describeRateLimit, editRateLimit } from "../accounts/limits";
 import { admin, type Received, type Schemas, unwrap } from "../api/admin";
 import { dateTime, splitList } from "../lib/format";
 import { useSession } from "../session/session";
@@ -39,6 +40,7 @@ export function KeysPage() {
 }
 
 function KeyTable({ mayChange }: { mayChange: boolean }) {
+  const mayLimit = useSession().can("SetLimits");
   const list = useQuery({ queryKey: ["keys"], queryFn: () => unwrap(admin.GET("/admin/v1/keys")) });
   return (
     <Loaded query={list}>
@@ -75,8 +77,13 @@ function KeyTable({ mayChange }: { mayChange: boolean }) {
               isWideOnly: true,
               cell: ({ expires_ms }) => <span className="muted">{expires_ms ? dateTime(expires_ms) : "Never"}</span>,
             },
+            keys.some((key) => describeRateLimit(key.rate_limit)) && {
+              title: "Rate limit",
+              isWideOnly: true,
+              cell: (key) => describeRateLimit(key.rate_limit),
+            },
             { title: "State", cell: state },
-            mayChange && { title: "Actions", kind: "controls", cell: menu },
+            mayChange && { title: "Actions", kind: "controls", cell: (key) => menu(key, mayLimit) },
           ]}
         />
       )}
@@ -84,7 +91,8 @@ function KeyTable({ mayChange }: { mayChange: boolean }) {
   );
 }
 
-function permissions({ role, buckets, policy }: Key) {
+function permissions({ role, buckets, policy, is_operator }: Key) {
+  if (is_operator) return "Administrator, and operator of the cluster";
   return `${role === "by-policy" ? "Those of its user" : ROLES[role]}${buckets ? ` in ${buckets.join(", ")}` : ""}${policy ? ", limited by a policy" : ""}`;
 }
 
@@ -93,12 +101,13 @@ function state({ expires_ms, is_inactive }: Key) {
   return is_inactive ? <Badge>Disabled</Badge> : <Badge tone="good">Enabled</Badge>;
 }
 
-function menu({ access_key: id, is_inactive }: Key) {
+function menu({ access_key: id, is_inactive, rate_limit }: Key, mayLimit: boolean) {
   const params = { path: { id } };
   return (
     <KeyMenu
       id={id}
       isActive={!is_inactive}
+      onLimit={mayLimit && (() => editRateLimit("key", id, rate_limit))}
       onToggle={() => unwrap(admin.PUT("/admin/v1/keys/{id}", { params, body: { is_active: is_inactive } }))}
       onDelete={() => unwrap(admin.DELETE("/admin/v1/keys/{id}", { params }))}
     />

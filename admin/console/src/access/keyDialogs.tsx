@@ -26,11 +26,13 @@ export function KeyMenu({
   isActive,
   onToggle,
   onDelete,
+  onLimit = false,
 }: {
   id: string;
   isActive: boolean;
   onToggle: () => Promise<unknown>;
   onDelete: () => Promise<unknown>;
+  onLimit?: false | (() => void);
 }) {
   const warning = useSession().access_key === id ? "You are signed in with this key. " : "";
   const users = `${warning}Programs, sessions and shared links that use it`;
@@ -39,6 +41,7 @@ export function KeyMenu({
     <ActionMenu
       label={`Actions for ${id}`}
       actions={{
+        "Set rate limit": onLimit,
         [verb]: () =>
           confirmAction({
             title: `${verb} ${id}?`,

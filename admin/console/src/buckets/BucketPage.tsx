@@ -1,31 +1,37 @@
 import { href, queryString } from "../lib/route";
 import { ObjectBrowser } from "../objects/ObjectBrowser";
-import { useSetting, versioning } from "../s3/settings";
 import { useSession } from "../session/session";
+import { SnapshotsTab } from "../snapshots/SnapshotsTab";
 import { Page } from "../ui/layout";
 import { Badge } from "../ui/status";
 import { CorsTab } from "./CorsTab";
 import { EventsTab } from "./EventsTab";
 import { LifecycleTab } from "./LifecycleTab";
 import { PolicyTab } from "./PolicyTab";
+import { usePermissions } from "./permissions";
 import { describeUsage, useBucketInfo } from "./queries";
 import { SettingsTab } from "./SettingsTab";
-import { Traits } from "./Traits";
+import { ClosedNotice, Traits } from "./Traits";
 
+/** `needs`: the action that reads the tab. Operators with `right` see it through the admin API instead. */
 const TABS = [
   { id: "objects", label: "Objects", View: ObjectBrowser },
-  { id: "settings", label: "Settings", View: SettingsTab },
-  { id: "policy", label: "Policy", View: PolicyTab },
-  { id: "lifecycle", label: "Lifecycle", View: LifecycleTab },
-  { id: "events", label: "Events", View: EventsTab },
-  { id: "cors", label: "CORS", View: CorsTab },
+  { id: "snapshots", label: "Snapshots", View: SnapshotsTab, needs: "ListBucketVersions", right: "ReadAccounts" },
+  { id: "settings", label: "Settings", View: SettingsTab, needs: "GetBucketVersioning", right: "ReadAccounts" },
+  { id: "policy", label: "Policy", View: PolicyTab, needs: "GetBucketPolicy" },
+  { id: "lifecycle", label: "Lifecycle", View: LifecycleTab, needs: "GetLifecycleConfiguration" },
+  { id: "events", label: "Events", View: EventsTab, needs: "GetBucketNotification" },
+  { id: "cors", label: "CORS", View: CorsTab, needs: "GetBucketCORS" },
 ] as const;
 
 export function BucketPage({ bucket, tab }: { bucket: string; tab?: string }) {
   const current = TABS.find(({ id }) => id === tab) ?? TABS[0];
-  const { account, kind } = useSession();
-  const { usage, owner = account } = useBucketInfo(bucket).data ?? {};
-  const versions = useSetting(versioning, bucket).data;
+  const { account, kind, can } = useSession();
+  const { usage, traits, owner = account } = useBucketInfo(bucket).data ?? {};
+  const may = usePermissions(bucket);
+  const offered = TABS.filter(
+    (tab) => tab === current || !("needs" in tab) || may(tab.needs) || ("right" in tab && can(tab.right)),
+  );
   return (
     <Page
       title={bucket}
@@ -35,19 +41,20 @@ export function BucketPage({ bucket, tab }: { bucket: string; tab?: string }) {
           {usage && (
             <span className="muted">
               {describeUsage(usage)}
-              {versions && " and versions"}
+              {traits?.includes("versioned") && " and versions"}
             </span>
           )}
           {owner !== account && <Badge tone="warn">Belongs to {owner}</Badge>}
           {owner !== account && kind === "token" && (
             <a href={queryString({ account: owner }) + location.hash}>Switch to {owner}</a>
           )}
-          <Traits bucket={bucket} />
+          <Traits traits={traits} />
         </>
       }
     >
+      <ClosedNotice bucket={bucket} traits={traits} />
       <nav className="tabs" aria-label="Bucket">
-        {TABS.map(({ id, label }) => (
+        {offered.map(({ id, label }) => (
           <a key={id} href={href(["buckets", bucket, id])} aria-current={id === current.id ? "page" : undefined}>
             {label}
           </a>

@@ -1,20 +1,26 @@
-import { Database, Plus } from "lucide-react";
+import { Database, Lock, Plus } from "lucide-react";
+import { hasStatus } from "../api/error";
 import { bytes, dateTime, number } from "../lib/format";
 import { navigate } from "../lib/route";
 import { folderHref } from "../objects/links";
-import { s3 } from "../s3/request";
-import { versioning } from "../s3/settings";
+import { useSession } from "../session/session";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
-import { Checkbox, Field } from "../ui/fields";
+import { Field } from "../ui/fields";
 import { NameLink, Page } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { FilteredTable } from "../ui/Table";
+import { CreateBucket } from "./CreateBucket";
+import { FirstSteps } from "./FirstSteps";
+import { usePlaces } from "./permissions";
 import { useBuckets } from "./queries";
+import { Traits } from "./Traits";
 
 export function BucketsPage() {
   const buckets = useBuckets();
+  const places = usePlaces();
+  const mayCreate = useSession().is_account_admin || (places.data?.may_create_buckets ?? places.isError);
   const hasUsage = buckets.data?.[0]?.usage !== undefined;
   return (
     <Page
@@ -22,96 +28,100 @@ export function BucketsPage() {
       actions={
         <>
           <Button onPress={() => openDialog(<OpenBucket />)}>Open by name</Button>
-          <Button
-            icon={Plus}
-            variant="primary"
-            onPress={() => openDialog(<CreateBucket taken={buckets.data?.map(({ name }) => name) ?? []} />)}
-          >
-            Create bucket
-          </Button>
+          {mayCreate && (
+            <Button
+              icon={Plus}
+              variant="primary"
+              onPress={() => openDialog(<CreateBucket taken={buckets.data?.map(({ name }) => name) ?? []} />)}
+            >
+              Create bucket
+            </Button>
+          )}
         </>
       }
     >
-      <Loaded query={buckets}>
-        {(rows) => (
-          <FilteredTable
-            label="Buckets"
-            rows={rows}
-            rowKey={({ name }) => name}
-            empty={
-              <Empty icon={Database} title="No buckets yet">
-                A bucket holds objects, and the rules for them. Create one to start.
-              </Empty>
-            }
-            columns={[
-              { title: "Name", cell: ({ name }) => <NameLink icon={Database} name={name} to={folderHref(name)} /> },
-              rows.some(({ owner }) => owner !== rows[0]?.owner) && {
-                title: "Account",
-                isWideOnly: true,
-                cell: ({ owner }) => owner,
-              },
-              hasUsage && {
-                title: "Objects",
-                kind: "number",
-                isWideOnly: true,
-                cell: ({ usage }) => usage && number(usage.objects),
-              },
-              hasUsage && {
-                title: "Size",
-                kind: "number",
-                cell: ({ usage, quota }) => (
-                  <>
-                    {usage ? bytes(usage.bytes) : "Counting"}
-                    {typeof quota?.bytes === "number" && <span className="muted"> of {bytes(quota.bytes)}</span>}
-                  </>
-                ),
-              },
-              {
-                title: "Created",
-                kind: "number",
-                isWideOnly: true,
-                cell: ({ created_ms }) => <span className="muted">{dateTime(created_ms)}</span>,
-              },
-            ]}
-          />
-        )}
-      </Loaded>
+      {hasStatus(buckets.error, 403) ? (
+        <Loaded query={places}>{({ places }) => <Places places={places} />}</Loaded>
+      ) : (
+        <Loaded query={buckets}>
+          {(rows) => (
+            <FilteredTable
+              label="Buckets"
+              rows={rows}
+              rowKey={({ name }) => name}
+              empty={
+                mayCreate ? (
+                  <FirstSteps />
+                ) : (
+                  <Empty icon={Database} title="No buckets yet">
+                    You may not create one. Ask the account’s administrator.
+                  </Empty>
+                )
+              }
+              columns={[
+                {
+                  title: "Name",
+                  cell: ({ name, traits }) => (
+                    <div className="row">
+                      <NameLink icon={Database} name={name} to={folderHref(name)} />
+                      <Traits traits={traits} />
+                    </div>
+                  ),
+                },
+                rows.some(({ owner }) => owner !== rows[0]?.owner) && {
+                  title: "Account",
+                  isWideOnly: true,
+                  cell: ({ owner }) => owner,
+                },
+                hasUsage && {
+                  title: "Objects",
+                  kind: "number",
+                  isWideOnly: true,
+                  cell: ({ usage }) => usage && number(usage.objects),
+                },
+                hasUsage && {
+                  title: "Size",
+                  kind: "number",
+                  cell: ({ usage, quota }) => (
+                    <>
+                      {usage ? bytes(usage.bytes) : "Counting"}
+                      {typeof quota?.bytes === "number" && <span className="muted"> of {bytes(quota.bytes)}</span>}
+                    </>
+                  ),
+                },
+                {
+                  title: "Created",
+                  kind: "number",
+                  isWideOnly: true,
+                  cell: ({ created_ms }) => <span className="muted">{dateTime(created_ms)}</span>,
+                },
+              ]}
+            />
+          )}
+        </Loaded>
+      )}
     </Page>
   );
 }
 
-function CreateBucket({ taken }: { taken: string[] }) {
-  async function create(values: FormValues) {
-    const bucket = values.text("name").trim();
-    // S3 reports success for a bucket that one already owns.
-    if (taken.includes(bucket)) throw new Error("A bucket of this name exists.");
-    await s3(
-      "PUT",
-      "CreateBucket",
-      { bucket },
-      { headers: values.has("lock") ? { "x-amz-bucket-object-lock-enabled": "true" } : {} },
-    );
-    if (values.has("versioning")) await versioning.put(bucket, "Enabled");
-    navigate(folderHref(bucket));
-  }
+/** For those who may not list all buckets: what their own policies name. */
+function Places({ places }: { places: string[] }) {
+  const rows = places.map((place) => {
+    const slash = place.indexOf("/");
+    return { name: place.replace(/\/$/, ""), to: folderHref(place.slice(0, slash), place.slice(slash + 1)) };
+  });
   return (
-    <FormDialog title="Create a bucket" submit="Create" onSubmit={create}>
-      <Field
-        label="Name"
-        name="name"
-        autoFocus
-        hint="3 to 63 lower-case letters, digits, hyphens and dots."
-        validate={(name) =>
-          /^[a-z0-9][a-z0-9.-]{1,61}[a-z0-9]$/.test(name.trim()) ? null : "This is not a valid bucket name."
-        }
-      />
-      <Checkbox name="versioning" label="Keep versions" hint="You can restore what was overwritten or deleted." />
-      <Checkbox
-        name="lock"
-        label="Object lock"
-        hint="Allows retention and legal holds. Turns versioning on for good."
-      />
-    </FormDialog>
+    <FilteredTable
+      label="Buckets"
+      rows={rows}
+      rowKey={({ name }) => name}
+      empty={
+        <Empty icon={Lock} title="You may not list the buckets">
+          If someone has shared a bucket or a folder with you, choose “Open by name”.
+        </Empty>
+      }
+      columns={[{ title: "Shared with you", cell: (row) => <NameLink icon={Database} {...row} /> }]}
+    />
   );
 }
 

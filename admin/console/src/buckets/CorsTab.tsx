@@ -8,8 +8,10 @@ import { Checkbox, Field } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/Table";
+import { usePermissions } from "./permissions";
 
 export function CorsTab({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutBucketCORS");
   const setting = useSetting(cors, bucket);
   const edit = (rule?: CorsRule) => openDialog(<EditRule bucket={bucket} rule={rule} />);
   const remove = (rule: CorsRule) =>
@@ -24,6 +26,7 @@ export function CorsTab({ bucket }: { bucket: string }) {
       title="Cross-origin requests"
       summary="Which websites may call this bucket from a browser. The first matching rule applies."
       actions={
+        mayEdit &&
         setting.data && (
           <Button icon={Plus} onPress={() => edit()}>
             Add rule
@@ -47,7 +50,7 @@ export function CorsTab({ bucket }: { bucket: string }) {
                 { title: "Methods", cell: (rule) => rule.AllowedMethod.join(", ") },
                 { title: "Allowed headers", isWideOnly: true, cell: (rule) => rule.AllowedHeader.join(", ") },
                 { title: "Exposed headers", isWideOnly: true, cell: (rule) => rule.ExposeHeader.join(", ") },
-                {
+                mayEdit && {
                   title: "Actions",
                   kind: "controls",
                   cell: (rule) => (

@@ -6,6 +6,7 @@ import { Field, Select } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Badge } from "../ui/status";
+import { usePermissions } from "./permissions";
 
 const NO_DEFAULT = "No bucket default";
 const NAMES: Record<string, string> = {
@@ -14,6 +15,7 @@ const NAMES: Record<string, string> = {
 };
 
 export function EncryptionCard({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutEncryptionConfiguration");
   const setting = useSetting(encryption, bucket);
   const current = setting.data;
   return (
@@ -21,6 +23,7 @@ export function EncryptionCard({ bucket }: { bucket: string }) {
       title="Encryption"
       summary="How new objects are encrypted on disk."
       actions={
+        mayEdit &&
         current && (
           <Button onPress={() => openDialog(<EditEncryption bucket={bucket} current={current} />)}>Edit</Button>
         )

@@ -11,6 +11,8 @@ import { Checkbox, Field } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Empty, Loaded } from "../ui/states";
 import { Table } from "../ui/Table";
+import { FeedCard } from "./FeedCard";
+import { usePermissions } from "./permissions";
 
 const EVENTS: Record<string, string> = {
   "s3:ObjectCreated:*": "Created",
@@ -23,7 +25,15 @@ const EVENTS: Record<string, string> = {
 
 const nameOf = (event: string) => EVENTS[event] ?? event;
 
-export function EventsTab({ bucket }: { bucket: string }) {
+export const EventsTab = ({ bucket }: { bucket: string }) => (
+  <>
+    <Rules bucket={bucket} />
+    <FeedCard bucket={bucket} />
+  </>
+);
+
+function Rules({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutBucketNotification");
   const setting = useSetting(notifications, bucket);
   const edit = (rule?: EventRule) => openDialog(<EditRule bucket={bucket} rule={rule} />);
   const remove = (rule: EventRule) =>
@@ -38,6 +48,7 @@ export function EventsTab({ bucket }: { bucket: string }) {
       title="Event notifications"
       summary="Which changes this bucket reports, and to which webhook or queue."
       actions={
+        mayEdit &&
         setting.data && (
           <Button icon={Plus} onPress={() => edit()}>
             Add rule
@@ -63,7 +74,7 @@ export function EventsTab({ bucket }: { bucket: string }) {
                   title: "Keys",
                   cell: ({ prefix, suffix }) => <bdi>{prefix || suffix ? `${prefix}…${suffix}` : "All"}</bdi>,
                 },
-                {
+                mayEdit && {
                   title: "Actions",
                   kind: "controls",
                   cell: (rule) => (

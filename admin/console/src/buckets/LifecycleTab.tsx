@@ -10,8 +10,10 @@ import { Badge } from "../ui/status";
 import { Table } from "../ui/Table";
 import { EditLifecycleRule } from "./EditLifecycleRule";
 import { LifecyclePreview } from "./LifecyclePreview";
+import { usePermissions } from "./permissions";
 
 export function LifecycleTab({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutLifecycleConfiguration");
   const setting = useSetting(lifecycle, bucket);
   const edit = (rule?: LifecycleRule) => openDialog(<EditLifecycleRule bucket={bucket} stored={rule} />);
   const remove = (rule: LifecycleRule) =>
@@ -27,6 +29,7 @@ export function LifecycleTab({ bucket }: { bucket: string }) {
         title="Lifecycle rules"
         summary="Delete objects, older versions and unfinished uploads as they age."
         actions={
+          mayEdit &&
           setting.data && (
             <Button icon={Plus} onPress={() => edit()}>
               Add rule
@@ -57,7 +60,7 @@ export function LifecycleTab({ bucket }: { bucket: string }) {
                   { title: "Applies to", cell: (rule) => <bdi>{scope(rule)}</bdi> },
                   { title: "Deletes", cell: effect },
                   ...(rules.some(moves) ? [{ title: "Moves", cell: moves }] : []),
-                  {
+                  mayEdit && {
                     title: "Actions",
                     kind: "controls",
                     cell: (rule) => (

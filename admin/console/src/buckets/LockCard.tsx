@@ -7,8 +7,10 @@ import { Field, Select } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Badge, Notice } from "../ui/status";
+import { usePermissions } from "./permissions";
 
 export function LockCard({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutBucketObjectLockConfiguration");
   const setting = useSetting(objectLock, bucket);
   const hasVersions = useSetting(versioning, bucket).data === "Enabled";
   const lock = setting.data;
@@ -38,7 +40,9 @@ export function LockCard({ bucket }: { bucket: string }) {
     <Card
       title="Object lock"
       summary="Protects versions from deletion. Needs versioning."
-      actions={setting.isSuccess && hasVersions && <Button onPress={edit}>{lock ? "Edit" : "Enable"}</Button>}
+      actions={
+        mayEdit && setting.isSuccess && hasVersions && <Button onPress={edit}>{lock ? "Edit" : "Enable"}</Button>
+      }
     >
       <Loaded query={setting}>
         {() => (

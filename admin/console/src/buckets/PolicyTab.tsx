@@ -4,11 +4,15 @@ import { Button } from "../ui/Button";
 import { confirmAction } from "../ui/Dialog";
 import { Form } from "../ui/Form";
 import { Card } from "../ui/layout";
+import { Snippet } from "../ui/Snippet";
 import { Loaded } from "../ui/states";
+import { AclCard, OwnershipCard } from "./Acls";
 import { PublicAccess } from "./PublicAccess";
 import { PublicAccessBlockCard } from "./PublicAccessBlockCard";
+import { usePermissions } from "./permissions";
 
 export function PolicyTab({ bucket }: { bucket: string }) {
+  const may = usePermissions(bucket);
   const setting = useSetting(policy, bucket);
   const remove = () =>
     confirmAction({
@@ -28,6 +32,7 @@ export function PolicyTab({ bucket }: { bucket: string }) {
         title="Bucket policy"
         summary="Who may do what in this bucket, in AWS’s policy language."
         actions={
+          may("DeleteBucketPolicy") &&
           setting.data && (
             <Button variant="danger" onPress={remove}>
               Delete policy
@@ -36,14 +41,22 @@ export function PolicyTab({ bucket }: { bucket: string }) {
         }
       >
         <Loaded query={setting}>
-          {(document) => (
-            <Form submit="Save policy" done="Policy saved" onSubmit={(values) => save(values.text("document"))}>
-              <PolicyEditor key={document} kind="bucket" bucket={bucket} initial={document} />
-            </Form>
-          )}
+          {(document) =>
+            !may("PutBucketPolicy") ? (
+              <Snippet label="policy" text={document || "No policy."} />
+            ) : (
+              <Form submit="Save policy" done="Policy saved" onSubmit={(values) => save(values.text("document"))}>
+                <PolicyEditor key={document} kind="bucket" bucket={bucket} initial={document} />
+              </Form>
+            )
+          }
         </Loaded>
       </Card>
       <PublicAccessBlockCard bucket={bucket} />
+      <div className="columns even">
+        <OwnershipCard bucket={bucket} />
+        <AclCard bucket={bucket} />
+      </div>
     </>
   );
 }

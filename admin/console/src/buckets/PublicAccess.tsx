@@ -11,6 +11,7 @@ import { Card } from "../ui/layout";
 import { Snippet } from "../ui/Snippet";
 import { Loaded } from "../ui/states";
 import { Notice } from "../ui/status";
+import { usePermissions } from "./permissions";
 
 /** Someone who may not read the settings cannot rule it out. */
 function useMayHavePublicAcls(bucket: string) {
@@ -21,10 +22,13 @@ function useMayHavePublicAcls(bucket: string) {
 }
 
 export function PublicAccess({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutBucketPolicy");
   const status = useIsPublic(bucket);
   const acls = useMayHavePublicAcls(bucket);
-  const makePrivate = <Button onPress={() => openDialog(<MakePrivate bucket={bucket} />)}>Make private</Button>;
-  const makePublic = (
+  const makePrivate = mayEdit && (
+    <Button onPress={() => openDialog(<MakePrivate bucket={bucket} />)}>Make private</Button>
+  );
+  const makePublic = mayEdit && (
     <Button variant="danger" onPress={() => openDialog(<MakePublic bucket={bucket} />)}>
       Make public
     </Button>

@@ -5,6 +5,7 @@ import { Checkbox } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Badge } from "../ui/status";
+import { usePermissions } from "./permissions";
 
 const WORDS = {
   BlockPublicPolicy: ["Refuse public policies", "A policy that is already stored still applies."],
@@ -14,6 +15,7 @@ const WORDS = {
 } as const;
 
 export function PublicAccessBlockCard({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutBucketPublicAccessBlock");
   const setting = useSetting(publicAccessBlock, bucket);
   const edit = () =>
     openDialog(
@@ -38,7 +40,7 @@ export function PublicAccessBlockCard({ bucket }: { bucket: string }) {
     <Card
       title="Public access block"
       summary="Keeps the bucket from becoming public by mistake."
-      actions={setting.data && <Button onPress={edit}>Edit</Button>}
+      actions={mayEdit && setting.data && <Button onPress={edit}>Edit</Button>}
     >
       <Loaded query={setting}>
         {(blocks) => (

@@ -1,10 +1,7 @@
-import { admin, unwrap } from "../api/admin";
-import { bytes, exactBytes, number, parseBytes } from "../lib/format";
+import { describeRateLimit, editQuota, editRateLimit } from "../accounts/limits";
+import { bytes, number } from "../lib/format";
 import { useSession } from "../session/session";
 import { Button } from "../ui/Button";
-import { FormDialog, openDialog } from "../ui/Dialog";
-import type { FormValues } from "../ui/Form";
-import { Field } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Bar, fillTone } from "../ui/status";
@@ -14,39 +11,11 @@ export function QuotaCard({ bucket }: { bucket: string }) {
   const info = useBucketInfo(bucket);
   const mayEdit = useSession().can("SetLimits");
   const quota = info.data?.quota;
-  function save(values: FormValues) {
-    const [size, objects] = [values.text("size").trim(), values.text("objects")];
-    const body = { bytes: size ? parseBytes(size) : null, objects: objects ? Number(objects) : null };
-    return unwrap(admin.PUT("/admin/v1/buckets/{name}/quota", { params: { path: { name: bucket } }, body }));
-  }
-  const edit = () =>
-    openDialog(
-      <FormDialog title="Quota" submit="Save" onSubmit={save}>
-        <p>Writes beyond the quota are refused. Nothing is deleted.</p>
-        <div className="fields">
-          <Field
-            label="Size"
-            name="size"
-            placeholder="No limit"
-            hint="Such as 500 GiB."
-            defaultValue={typeof quota?.bytes === "number" ? exactBytes(quota.bytes) : ""}
-          />
-          <Field
-            label="Objects"
-            name="objects"
-            placeholder="No limit"
-            type="number"
-            min={0}
-            defaultValue={quota?.objects?.toString()}
-          />
-        </div>
-      </FormDialog>,
-    );
   return (
     <Card
       title="Usage and quota"
       summary={`Versions and unfinished uploads count.${mayEdit ? "" : " Operators set quotas."}`}
-      actions={mayEdit && quota && <Button onPress={edit}>Edit</Button>}
+      actions={mayEdit && quota && <Button onPress={() => editQuota("bucket", bucket, quota)}>Edit</Button>}
     >
       <Loaded query={info}>
         {({ usage, quota }) => (
@@ -56,6 +25,21 @@ export function QuotaCard({ bucket }: { bucket: string }) {
           </div>
         )}
       </Loaded>
+    </Card>
+  );
+}
+
+export function RateLimitCard({ bucket }: { bucket: string }) {
+  const info = useBucketInfo(bucket);
+  const mayEdit = useSession().can("SetLimits");
+  const limit = info.data?.rate_limit;
+  return (
+    <Card
+      title="Rate limit"
+      summary={`For each gateway.${mayEdit ? "" : " Operators set it."}`}
+      actions={mayEdit && limit && <Button onPress={() => editRateLimit("bucket", bucket, limit)}>Edit</Button>}
+    >
+      <Loaded query={info}>{({ rate_limit }) => <p>{describeRateLimit(rate_limit) || "No limit."}</p>}</Loaded>
     </Card>
   );
 }

@@ -10,9 +10,11 @@ import { confirmAction, FormDialog, openDialog } from "../ui/Dialog";
 import { TypeToConfirm } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Notice } from "../ui/status";
+import { usePermissions } from "./permissions";
 import { describeUsage, useBucketInfo } from "./queries";
 
 export function RemovalCard({ bucket }: { bucket: string }) {
+  const may = usePermissions(bucket);
   const remove = () =>
     confirmAction({
       title: `Delete ${bucket}?`,
@@ -21,18 +23,23 @@ export function RemovalCard({ bucket }: { bucket: string }) {
       effect: "Its policy, settings and unfinished uploads will be lost, and any account can take its name.",
       onSubmit: () => s3("DELETE", "DeleteBucket", { bucket }).then(() => navigate(href(["buckets"]))),
     });
+  if (!may("DeleteObject") && !may("DeleteBucket")) return null;
   return (
     <Card
       title="Empty or delete"
       summary="Only an empty bucket can be deleted."
       actions={
         <>
-          <Button variant="danger" onPress={() => openDialog(<EmptyBucket bucket={bucket} />)}>
-            Empty bucket
-          </Button>
-          <Button variant="danger" onPress={remove}>
-            Delete bucket
-          </Button>
+          {may("DeleteObject") && (
+            <Button variant="danger" onPress={() => openDialog(<EmptyBucket bucket={bucket} />)}>
+              Empty bucket
+            </Button>
+          )}
+          {may("DeleteBucket") && (
+            <Button variant="danger" onPress={remove}>
+              Delete bucket
+            </Button>
+          )}
         </>
       }
     />

@@ -2,22 +2,32 @@ import { bucketTags, useSetting } from "../s3/settings";
 import { TagsCard } from "../ui/TagsCard";
 import { EncryptionCard } from "./EncryptionCard";
 import { LockCard } from "./LockCard";
-import { QuotaCard } from "./QuotaCard";
+import { usePermissions } from "./permissions";
+import { QuotaCard, RateLimitCard } from "./QuotaCard";
 import { RemovalCard } from "./RemovalCard";
 import { VersioningCard } from "./VersioningCard";
 import { WebsiteCard } from "./WebsiteCard";
 
 export function SettingsTab({ bucket }: { bucket: string }) {
+  const may = usePermissions(bucket);
   const tags = useSetting(bucketTags, bucket);
   return (
     <>
       <div className="columns even">
-        <VersioningCard bucket={bucket} />
-        <LockCard bucket={bucket} />
-        <EncryptionCard bucket={bucket} />
+        {may("GetBucketVersioning") && <VersioningCard bucket={bucket} />}
+        {may("GetBucketObjectLockConfiguration") && <LockCard bucket={bucket} />}
+        {may("GetEncryptionConfiguration") && <EncryptionCard bucket={bucket} />}
+        {may("GetBucketWebsite") && <WebsiteCard bucket={bucket} />}
         <QuotaCard bucket={bucket} />
-        <WebsiteCard bucket={bucket} />
-        <TagsCard tags={tags} max={50} onSave={(tags) => bucketTags.put(bucket, tags)} />
+        <RateLimitCard bucket={bucket} />
+        {may("GetBucketTagging") && (
+          <TagsCard
+            tags={tags}
+            max={50}
+            mayEdit={may("PutBucketTagging")}
+            onSave={(tags) => bucketTags.put(bucket, tags)}
+          />
+        )}
       </div>
       <RemovalCard bucket={bucket} />
     </>

@@ -4,8 +4,10 @@ import { confirmAction } from "../ui/Dialog";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Badge } from "../ui/status";
+import { usePermissions } from "./permissions";
 
 export function VersioningCard({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutBucketVersioning");
   const setting = useSetting(versioning, bucket);
   const hasLock = useSetting(objectLock, bucket).data;
   const isOn = setting.data === "Enabled";
@@ -24,7 +26,7 @@ export function VersioningCard({ bucket }: { bucket: string }) {
     <Card
       title="Versioning"
       summary="Keeps what is overwritten or deleted."
-      actions={setting.isSuccess && !hasLock && <Button onPress={toggle}>{verb}</Button>}
+      actions={mayEdit && setting.isSuccess && !hasLock && <Button onPress={toggle}>{verb}</Button>}
     >
       <Loaded query={setting}>
         {(status) => (

@@ -8,15 +8,17 @@ import { Field, Select } from "../ui/fields";
 import { Card, Facts } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Badge, Notice } from "../ui/status";
+import { usePermissions } from "./permissions";
 
 export function WebsiteCard({ bucket }: { bucket: string }) {
+  const mayEdit = usePermissions(bucket)("PutBucketWebsite");
   const setting = useSetting(website, bucket);
   const edit = () => openDialog(<EditWebsite bucket={bucket} current={setting.data ?? null} />);
   return (
     <Card
       title="Website"
       summary="Serves public objects as pages."
-      actions={setting.isSuccess && <Button onPress={edit}>{setting.data ? "Edit" : "Enable"}</Button>}
+      actions={mayEdit && setting.isSuccess && <Button onPress={edit}>{setting.data ? "Edit" : "Enable"}</Button>}
     >
       <Loaded query={setting}>
         {(site) =>

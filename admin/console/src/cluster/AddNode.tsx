@@ -1,45 +1,82 @@
 import { admin, unwrap } from "../api/admin";
-import { shell } from "../lib/shell";
-import { FormDialog, InfoDialog, openDialog } from "../ui/Dialog";
+import { ringfort } from "../lib/command";
+import { splitList } from "../lib/format";
+import { given } from "../services/fields";
+import { ActionDialog } from "../ui/Action";
+import { InfoDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
 import { Field } from "../ui/fields";
 import { Snippet } from "../ui/Snippet";
+import type { Node } from "./health";
 
-async function showCommand(values: FormValues) {
-  const { token } = await unwrap(admin.POST("/admin/v1/tokens", { body: { role: "node", valid_for_s: 3600 } }));
-  const flags = ["data", "name", "zone", "listen"]
-    .filter((name) => values.text(name).trim())
-    .map((name) => `--${name} ${shell(values.text(name).trim())}`);
-  openDialog(
-    <InfoDialog title="Run this on the new machine">
-      <Snippet label="command" text={`ringfort node ${flags.join(" ")} --join ${shell(token)}`} />
-      <p>
-        The token works once, within an hour. The node then appears here as unused. Choose “Use” to see the plan and
-        give it data.
-      </p>
-    </InfoDialog>,
-  );
-}
-
-export function AddNode({ control }: { control: string[] }) {
-  return (
-    <FormDialog title="Add a node" submit="Create join command" onSubmit={showCommand}>
-      <p>Install Ringfort on the new machine, and synchronise its clock. No data moves until you have seen the plan.</p>
-      <div className="fields">
-        <Field label="Name" name="name" isRequired autoFocus placeholder="n4" />
-        <Field label="Zone" name="zone" placeholder="Optional" hint="Its rack or site." />
-      </div>
-      <div className="fields">
-        <Field
-          label="Address"
-          name="listen"
-          isRequired
-          placeholder="10.0.0.4:9010"
-          hint="Where the other nodes reach it."
+/** A node that joins with the name of one that is out takes its place. */
+export function AddNode({ control, replaced }: { control: string[]; replaced?: Node }) {
+  async function showCommand(values: FormValues) {
+    const { token } = await unwrap(admin.POST("/admin/v1/tokens", { body: { role: "node", valid_for_s: 3600 } }));
+    const flags = Object.fromEntries(
+      ["data", "name", "zone", "listen", "s3-listen"].map((it) => [it, given(values, it)]),
+    );
+    openDialog(
+      <InfoDialog title="Run this on the new machine">
+        <Snippet
+          label="command"
+          text={ringfort("node", [], { ...flags, disk: splitList(values.text("disks")), join: token })}
         />
-        <Field label="Data folder" name="data" isRequired defaultValue="/srv/ringfort" />
-      </div>
-      <small>Only the control set admits nodes, so do this in the console of {control.join(" or ")}.</small>
-    </FormDialog>
+        <p>
+          The token works once, within an hour.{" "}
+          {replaced
+            ? `The node then takes the place of ${replaced.name}, and its data is rebuilt.`
+            : "The node then appears here as unused. Choose “Use” to see the plan and give it data."}
+        </p>
+      </InfoDialog>,
+    );
+  }
+  const disks = replaced?.disks.filter((disk) => disk.weight_bytes > 0).length ?? 0;
+  return (
+    <ActionDialog
+      title={replaced ? `Replace ${replaced.name}` : "Add a node"}
+      submit="Create join command"
+      effect={`Install Ringfort on the new machine, and synchronise its clock. ${replaced ? "Do not run `ringfort server` there: that creates a second store." : "No data moves until you have seen the plan."}`}
+      command={ringfort("cluster token", [], { role: "node" })}
+      onSubmit={showCommand}
+      fields={
+        <>
+          <div className="fields">
+            <Field
+              label="Name"
+              name="name"
+              isRequired
+              autoFocus={!replaced}
+              isReadOnly={Boolean(replaced)}
+              placeholder="n4"
+              defaultValue={replaced?.name}
+            />
+            {!replaced && <Field label="Zone" name="zone" placeholder="Optional" hint="Its rack or site." />}
+          </div>
+          <div className="fields">
+            <Field
+              label="Address"
+              name="listen"
+              isRequired
+              placeholder="10.0.0.4:9010"
+              hint="Where the other nodes reach it."
+              defaultValue={replaced?.address}
+            />
+            <Field label="S3 port" name="s3-listen" placeholder="None" hint="Such as :9000, if it serves clients." />
+          </div>
+          <div className="fields">
+            <Field label="Data folder" name="data" isRequired defaultValue="/srv/ringfort" />
+            <Field
+              label="Disks"
+              name="disks"
+              isRequired={disks > 1}
+              placeholder="The data folder"
+              hint={disks > 1 ? `The old node had ${disks}.` : "Folders, separated by commas."}
+            />
+          </div>
+          <small>Only the control set admits nodes, so do this in the console of {control.join(" or ")}.</small>
+        </>
+      }
+    />
   );
 }

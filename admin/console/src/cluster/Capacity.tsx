@@ -9,17 +9,17 @@ function canFail({ disks, nodes, zones, partitions_unavailable }: Received<"Faul
   return domains.filter(Boolean).join(" or ");
 }
 
-export function CapacityTable({ capacity }: { capacity: Received<"CapacityState"> }) {
+const room = (size: number | null) => (size === null ? "Unknown" : bytes(size));
+
+/** A plan knows only what would fit on empty disks. The status knows their free space. */
+export function CapacityTable({ capacity, isPlanned }: { capacity: Received<"CapacityState">; isPlanned?: boolean }) {
   const bodies = capacity.bodies.map((storage) => ({
-    name: `${storage.class} bodies`,
+    name: storage.class === "STANDARD" ? "Objects" : `Objects in ${storage.class}`,
     scheme: storage.code ? `Code ${storage.code}` : count(storage.members, "replica"),
-    room: storage.is_current ? bytes(storage.free_bytes ?? storage.usable_bytes) : "Earlier objects only",
+    room: storage.is_current ? room(isPlanned ? storage.usable_bytes : storage.free_bytes) : "Earlier objects only",
     tolerance: storage.can_fail,
   }));
-  const rows = [
-    ...bodies,
-    { name: "Metadata and small objects", scheme: "Replicas", room: "", tolerance: capacity.rows },
-  ];
+  const rows = [...bodies, { name: "Names and small objects", scheme: "Replicas", room: "", tolerance: capacity.rows }];
   return (
     <Table
       label="Capacity"
@@ -29,7 +29,7 @@ export function CapacityTable({ capacity }: { capacity: Received<"CapacityState"
         { title: "Data", cell: (row) => row.name },
         { title: "Stored as", cell: (row) => row.scheme },
         { title: "Can fail", cell: (row) => canFail(row.tolerance) },
-        { title: "Room left", kind: "number", cell: (row) => row.room },
+        { title: isPlanned ? "Room in all" : "Room left", kind: "number", cell: (row) => row.room },
       ]}
     />
   );

@@ -1,10 +1,11 @@
 import { bytes, count, duration } from "../lib/format";
 import { useSession } from "../session/session";
+import { openAction } from "../ui/Action";
 import { Button } from "../ui/Button";
-import { confirmAction } from "../ui/Dialog";
 import { Card } from "../ui/layout";
 import { Bar } from "../ui/status";
 import type { Status } from "./health";
+import { layoutCommand } from "./layoutCommand";
 import { changeLayout } from "./PlanDialog";
 
 export function Moves({ status: { partitions, replication } }: { status: Status }) {
@@ -13,10 +14,10 @@ export function Moves({ status: { partitions, replication } }: { status: Status 
   if (partitions.moving === 0 && !isPaused) return null;
   const verb = isPaused ? "Resume" : "Pause";
   const toggle = () =>
-    confirmAction({
+    openAction({
       title: `${verb} rebalancing?`,
       submit: verb,
-      isDestructive: false,
+      command: layoutCommand(isPaused ? "resume" : "pause"),
       effect: "This affects moves that rebalance or drain. Repairs always continue.",
       onSubmit: () => changeLayout(isPaused ? "resume" : "pause"),
     });

@@ -1,5 +1,6 @@
 import { Plus } from "lucide-react";
 import { bytes, dateTime, duration, number } from "../lib/format";
+import { showResult } from "../services/parts";
 import { useSession } from "../session/session";
 import { ActionMenu, Button } from "../ui/Button";
 import { openDialog } from "../ui/Dialog";
@@ -9,6 +10,7 @@ import { Badge, Notice } from "../ui/status";
 import { Table } from "../ui/Table";
 import { AddNode } from "./AddNode";
 import {
+  type Disk,
   diskVerdict,
   hasWeight,
   holdsData,
@@ -16,11 +18,14 @@ import {
   nodeVerdict,
   presentDisks,
   type Status,
+  shortId,
   sortedNodes,
 } from "./health";
+import type { Change } from "./layoutCommand";
 import { Moves } from "./Moves";
-import { type Change, PlanDialog } from "./PlanDialog";
+import { showPlan } from "./PlanDialog";
 import { useStatus } from "./queries";
+import { DiskSteps, giveUp, Replacements, removeDisk } from "./Replacements";
 import { DiskFill } from "./Topology";
 
 export function NodesPage() {
@@ -47,6 +52,7 @@ export function NodesPage() {
         {(status) =>
           !query.isError && (
             <>
+              <Replacements status={status} />
               <Moves status={status} />
               {sortedNodes(status).map((node) => (
                 <NodeCard key={node.id} node={node} status={status} />
@@ -61,6 +67,7 @@ export function NodesPage() {
 
 function NodeCard({ node, status }: { node: Node; status: Status }) {
   const [tone, label] = nodeVerdict(node);
+  const mayChange = useSession().can("ChangeLayout");
   const facts = [
     node.address,
     node.zone && `zone ${node.zone}`,
@@ -75,7 +82,7 @@ function NodeCard({ node, status }: { node: Node; status: Status }) {
       actions={
         <>
           <Badge tone={tone}>{label}</Badge>
-          <NodeActions node={node} />
+          {mayChange && <NodeActions node={node} />}
         </>
       }
     >
@@ -110,6 +117,11 @@ function NodeCard({ node, status }: { node: Node; status: Status }) {
               isWideOnly: true,
               cell: ({ scrub }) => (scrub?.last ? dateTime(scrub.last.ended_ms) : "None yet"),
             },
+            mayChange && {
+              title: "Actions",
+              kind: "controls",
+              cell: (disk) => <DiskActions disk={disk} node={node} />,
+            },
           ]}
         />
       )}
@@ -117,10 +129,37 @@ function NodeCard({ node, status }: { node: Node; status: Status }) {
   );
 }
 
+const plan = (title: string, change: Change, effect: string) => () => showPlan(title, change, effect);
+
+function DiskActions({ disk, node }: { disk: Disk; node: Node }) {
+  const what = shortId(disk);
+  const isIn = disk.standing === "in";
+  return (
+    <ActionMenu
+      label={`Actions for disk ${what}`}
+      actions={{
+        Use:
+          isIn &&
+          disk.weight_bytes === 0 &&
+          plan(`Store data on disk ${what}?`, { use: { what } }, "It gets a share of the data, by its size."),
+        Drain:
+          isIn &&
+          disk.weight_bytes > 0 &&
+          plan(
+            `Drain disk ${what}?`,
+            { drain: { what } },
+            "Its data moves to other disks. Keep it until it shows as unused.",
+          ),
+        Replace: () => showResult(`Replace disk ${what}`, <DiskSteps disk={disk} node={node} />),
+        "Give up": isIn && (() => giveUp(what, "disk")),
+        Remove: disk.partitions === 0 && (() => removeDisk(disk)),
+      }}
+    />
+  );
+}
+
 function NodeActions({ node }: { node: Node }) {
   const { name } = node;
-  const plan = (title: string, change: Change, effect: string) => () =>
-    openDialog(<PlanDialog title={title} change={change} effect={effect} />);
   const hasUnusedDisk = node.disks.some((disk) => disk.standing === "in" && disk.weight_bytes === 0);
   return (
     <>
@@ -160,6 +199,7 @@ function NodeActions({ node }: { node: Node }) {
           "Return to service":
             node.watch.standing !== "in" &&
             plan(`Return ${name} to service?`, { in: { node: name } }, "It takes part like any other node."),
+          "Give up": !node.is_reachable && node.watch.standing !== "out" && (() => giveUp(name, "node")),
           Remove:
             !holdsData(node) &&
             plan(

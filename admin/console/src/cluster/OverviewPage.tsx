@@ -1,6 +1,9 @@
 import { ShieldAlert, ShieldCheck, ShieldEllipsis } from "lucide-react";
 import { admin, unwrap } from "../api/admin";
+import { FirstSteps } from "../buckets/FirstSteps";
+import { useBuckets } from "../buckets/queries";
 import { bytes, capitalize, dateTime, number, sum, withLocalTimes } from "../lib/format";
+import { useSession } from "../session/session";
 import { Card, Page } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Notice, Prose } from "../ui/status";
@@ -17,6 +20,7 @@ export function OverviewPage() {
   const query = useLive("health", () =>
     Promise.all([unwrap(admin.GET("/admin/v1/status")), unwrap(admin.GET("/admin/v1/doctor"))]),
   );
+  const mayStart = useSession().is_account_admin;
   return (
     <Page title="Overview" actions={query.data && <small>Ringfort {query.data[0].release}</small>}>
       <Loaded query={query}>
@@ -30,10 +34,11 @@ export function OverviewPage() {
             <>
               <Verdict report={report} status={status} />
               <Findings report={report} />
+              {report.state === "healthy" && mayStart && <Start />}
               <Moves status={status} />
               <Topology status={status} />
               {status.capacity.bodies.length > 0 && (
-                <Card title="Capacity" summary="An object needs both its metadata and its body.">
+                <Card title="Capacity" summary="How much more fits into the disks’ free space, and what can fail now.">
                   <CapacityTable capacity={status.capacity} />
                 </Card>
               )}
@@ -49,17 +54,20 @@ export function OverviewPage() {
   );
 }
 
+const Start = () => useBuckets().data?.length === 0 && <FirstSteps />;
+
 function Verdict({ status, report }: { status: Status; report: Report }) {
   const { nodes } = status;
   const [tone, headline] = clusterVerdict(report);
   const calmIcon = tone === "good" ? <ShieldCheck /> : <ShieldEllipsis />;
   const hosts = new Set(nodes.map(({ address }) => address.replace(/:\d+$/, "")));
-  const code = status.capacity.bodies[0]?.code;
+  const { code, free_bytes } = status.capacity.bodies[0] ?? {};
   const figures = {
     "Nodes up": `${nodes.filter((node) => node.is_reachable).length} of ${nodes.length}`,
     Replicas: number(status.replicas),
     ...(code && { "Erasure code": code }),
     "On disks": bytes(sum(nodes.flatMap((node) => node.disks).map((disk) => disk.live_bytes))),
+    ...(typeof free_bytes === "number" && { "Room left": bytes(free_bytes) }),
   };
   return (
     <section className="card verdict" data-tone={tone} aria-label="Is my data safe?">

@@ -1,15 +1,15 @@
 import { useQuery } from "@tanstack/react-query";
-import { admin, type Received, type Schemas, unwrap } from "../api/admin";
+import { admin, type Received, unwrap } from "../api/admin";
 import { bytes, capitalize, count, duration } from "../lib/format";
 import { useSession } from "../session/session";
-import { FormDialog } from "../ui/Dialog";
+import { Command } from "../ui/Action";
+import { FormDialog, openDialog } from "../ui/Dialog";
 import { Facts } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Notice, Prose } from "../ui/status";
 import { Table } from "../ui/Table";
 import { CapacityTable } from "./Capacity";
-
-export type Change = Schemas["WantedChange"];
+import { type Change, layoutCommand } from "./layoutCommand";
 
 export const changeLayout = (change: Change) =>
   unwrap(admin.POST("/admin/v1/layout/changes", { body: { changes: [change] } }));
@@ -19,7 +19,10 @@ const planLayout = (change: Change) => unwrap(admin.POST("/admin/v1/layout/plan"
 /** What must still hold when the user agrees. Sizes change with every write. */
 const outcome = (plan?: Received<"LayoutPlan">) => JSON.stringify([plan?.after, plan?.warnings.length]);
 
-export function PlanDialog({ title, effect, change }: { title: string; effect: string; change: Change }) {
+export const showPlan = (title: string, change: Change, effect: string) =>
+  openDialog(<PlanDialog title={title} change={change} effect={effect} />);
+
+function PlanDialog({ title, effect, change }: { title: string; effect: string; change: Change }) {
   const mayApply = useSession().can("ChangeLayout");
   const plan = useQuery({ queryKey: ["plan", change], gcTime: 0, queryFn: () => planLayout(change) });
   async function apply() {
@@ -39,6 +42,7 @@ export function PlanDialog({ title, effect, change }: { title: string; effect: s
       <p>{effect}</p>
       <Loaded query={plan}>{details}</Loaded>
       {!mayApply && <Notice tone="info">You may see plans, but not apply them.</Notice>}
+      <Command text={layoutCommand(change)} />
     </FormDialog>
   );
 }
@@ -62,7 +66,7 @@ function details(plan: Received<"LayoutPlan">) {
           Afterwards: `Each partition is on at least ${count(plan.after.nodes, "node")} in ${count(plan.after.zones, "zone")}`,
         }}
       />
-      <CapacityTable capacity={plan.capacity} />
+      <CapacityTable capacity={plan.capacity} isPlanned />
       {plan.disks.length > 0 && (
         <Table
           label="Plan"

@@ -40,6 +40,16 @@ export const holdsData = (node: Node) => node.disks.some((disk) => disk.partitio
 export const presentDisks = (node: Node) =>
   node.disks.filter((disk) => !(disk.is_absent && disk.standing === "out" && disk.partitions === 0));
 
+/** Whether a disk of a running node has failed, or was given up. A full one only needs room. */
+export const needsReplacing = (disk: Disk, node: Node, { bad_disks }: Status) =>
+  node.is_reachable &&
+  disk.is_in_layout &&
+  (disk.is_absent ||
+    disk.standing === "out" ||
+    (!disk.health?.is_full && (disk.writes_closed !== null || bad_disks.some((bad) => bad.disk === disk.id))));
+
+export const shortId = ({ id }: Disk) => id.slice(0, 8);
+
 export function nodeVerdict(node: Node): Verdict {
   if (node.watch.standing === "maintenance")
     return ["info", node.is_reachable ? "Maintenance" : "Down for maintenance"];

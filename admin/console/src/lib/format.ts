@@ -33,10 +33,17 @@ export function duration(seconds: number): string {
 
 const DATE_TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
 
-export function dateTime(at: number | string): string {
+const EXACT_TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "medium" });
+
+const formatWith = (format: Intl.DateTimeFormat) => (at: number | string) => {
   const date = new Date(at);
-  return Number.isNaN(date.getTime()) ? "–" : DATE_TIME.format(date);
-}
+  return Number.isNaN(date.getTime()) ? "–" : format.format(date);
+};
+
+export const dateTime = formatWith(DATE_TIME);
+
+/** With seconds, for what can happen several times a minute. */
+export const exactTime = formatWith(EXACT_TIME);
 
 /** Shows the server's UTC timestamps in the user's time zone. */
 export const withLocalTimes = (text: string) => text.replace(/\d{4}-\d\d-\d\dT[\d:]{8}Z/g, dateTime);

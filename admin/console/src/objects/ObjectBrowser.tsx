@@ -3,6 +3,7 @@ import { FolderPlus, FolderUp, RefreshCw, SlidersHorizontal, Upload } from "luci
 import { useEffect, useState } from "react";
 import { type DropItem, DropZone, FileTrigger } from "react-aria-components";
 import { cache } from "../api/cache";
+import { usePermissions } from "../buckets/permissions";
 import { s3 } from "../s3/request";
 import { useSetting, versioning } from "../s3/settings";
 import { Button, IconButton } from "../ui/Button";
@@ -19,6 +20,7 @@ import { folderCrumbs } from "./links";
 
 export function ObjectBrowser({ bucket }: { bucket: string }) {
   const { prefix, deleted, change } = useFolderView();
+  const mayUpload = usePermissions(bucket, prefix)("PutObject");
   const hasVersions = Boolean(useSetting(versioning, bucket).data);
   const drop = useMutation({
     mutationFn: async (items: DropItem[]) => enqueue(bucket, prefix, await droppedFiles(items)),
@@ -28,26 +30,29 @@ export function ObjectBrowser({ bucket }: { bucket: string }) {
     <DropZone
       className="drop-area stack"
       aria-label="Upload into this folder"
+      isDisabled={!mayUpload}
       onDrop={({ items }) => drop.mutate(items)}
     >
       <div className="heading">
         <FolderSearch />
-        <div className="row">
-          <IconButton
-            icon={FolderPlus}
-            label="Create folder"
-            onPress={() => openDialog(<CreateFolder bucket={bucket} prefix={prefix} />)}
-          />
-          <IconButton icon={SlidersHorizontal} label="Upload options" onPress={() => editUploadOptions(bucket)} />
-          <FileTrigger acceptDirectory onSelect={upload}>
-            <Button icon={FolderUp}>Upload folder</Button>
-          </FileTrigger>
-          <FileTrigger allowsMultiple onSelect={upload}>
-            <Button icon={Upload} variant="primary">
-              Upload files
-            </Button>
-          </FileTrigger>
-        </div>
+        {mayUpload && (
+          <div className="row">
+            <IconButton
+              icon={FolderPlus}
+              label="Create folder"
+              onPress={() => openDialog(<CreateFolder bucket={bucket} prefix={prefix} />)}
+            />
+            <IconButton icon={SlidersHorizontal} label="Upload options" onPress={() => editUploadOptions(bucket)} />
+            <FileTrigger acceptDirectory onSelect={upload}>
+              <Button icon={FolderUp}>Upload folder</Button>
+            </FileTrigger>
+            <FileTrigger allowsMultiple onSelect={upload}>
+              <Button icon={Upload} variant="primary">
+                Upload files
+              </Button>
+            </FileTrigger>
+          </div>
+        )}
       </div>
       <UploadOptionsNotice bucket={bucket} />
       {drop.error && <Failure error={drop.error} />}

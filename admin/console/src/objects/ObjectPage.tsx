@@ -1,5 +1,7 @@
 import { useQuery } from "@tanstack/react-query";
 import { Download, FileX, Link, Trash2 } from "lucide-react";
+import { AclCard } from "../buckets/Acls";
+import { usePermissions } from "../buckets/permissions";
 import { bytes, count, dateTime } from "../lib/format";
 import { href, navigate } from "../lib/route";
 import type { Entry } from "../s3/list";
@@ -32,6 +34,8 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
     head.data?.["x-amz-object-lock-legal-hold"];
   const size = Number(head.data?.["content-length"] ?? 0);
   const prefix = parentFolder(key);
+  const may = usePermissions(bucket, key);
+  const mayDelete = may("DeleteObject");
   const entries: Entry[] = [{ kind: "object", key, size, isLatest: true, modified: "" }];
   const remove = () =>
     openDialog(<DeleteObjects bucket={bucket} entries={entries} onDone={() => navigate(folderHref(bucket, prefix))} />);
@@ -44,7 +48,7 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
       actions={
         head.data && (
           <>
-            {!version && (
+            {!version && mayDelete && (
               <Button icon={Trash2} variant="danger" onPress={remove}>
                 Delete
               </Button>
@@ -58,7 +62,11 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
             {!version && (
               <ActionMenu
                 label="More actions"
-                actions={{ Rename: copy("Rename"), Copy: copy("Copy"), Move: copy("Move") }}
+                actions={{
+                  Rename: mayDelete && may("PutObject") && copy("Rename"),
+                  Copy: copy("Copy"),
+                  Move: mayDelete && copy("Move"),
+                }}
               />
             )}
           </>
@@ -83,6 +91,7 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
                 <Details object={object} headers={headers} size={size} />
                 {headers["x-ringfort-tier"] && <LocalCopy object={object} headers={headers} />}
                 <Tags object={object} />
+                <AclCard bucket={bucket} object={object} />
                 {hasLock && (
                   <Protection object={{ bucket, key, version: headers["x-amz-version-id"] }} headers={headers} />
                 )}

@@ -1,5 +1,6 @@
 import { Copy, Download, File, FileX, Folder, FolderInput, History, Trash2, X } from "lucide-react";
 import { type ReactNode, useState } from "react";
+import { usePermissions } from "../buckets/permissions";
 import { bytes, dateTime } from "../lib/format";
 import type { Entry } from "../s3/list";
 import { ActionMenu, Button, IconButton } from "../ui/Button";
@@ -36,6 +37,7 @@ interface Props {
 
 export function ObjectTable({ bucket, prefix, deleted, entries, order, onSort }: Props) {
   const [keys, setKeys] = useState<string[]>([]);
+  const may = usePermissions(bucket, prefix);
   const selected = entries.filter(({ key }) => keys.includes(key));
   const isAllSelected = selected.length === entries.length;
   const nameOf = (key: string) => key.slice(prefix.length) || "(no name)";
@@ -58,14 +60,16 @@ export function ObjectTable({ bucket, prefix, deleted, entries, order, onSort }:
     const open = (dialog: ReactNode) => existing.length > 0 && (() => openDialog(dialog));
     const [first] = existing;
     const object = existing.length === 1 && first?.kind === "object" && { bucket, key: first.key };
+    const [mayRead, mayWrite, mayDelete] = [may("GetObject"), may("PutObject"), may("DeleteObject")];
     return {
-      Restore: restorable.length > 0 && (() => openDialog(<RestoreObjects {...props} entries={restorable} />)),
-      Download: object ? () => download(object) : open(<DownloadObjects {...props} />),
-      Share: object && open(<ShareObject object={object} />),
-      Rename: open(<CopyObjects action="Rename" {...props} />),
-      Copy: open(<CopyObjects action="Copy" {...props} />),
-      Move: open(<CopyObjects action="Move" {...props} />),
-      Delete: open(<DeleteObjects {...props} />),
+      Restore:
+        mayWrite && restorable.length > 0 && (() => openDialog(<RestoreObjects {...props} entries={restorable} />)),
+      Download: mayRead && (object ? () => download(object) : open(<DownloadObjects {...props} />)),
+      Share: mayRead && object && open(<ShareObject object={object} />),
+      Rename: mayRead && mayWrite && mayDelete && open(<CopyObjects action="Rename" {...props} />),
+      Copy: mayRead && open(<CopyObjects action="Copy" {...props} />),
+      Move: mayRead && mayDelete && open(<CopyObjects action="Move" {...props} />),
+      Delete: mayDelete && open(<DeleteObjects {...props} />),
     };
   }
 

@@ -1,3 +1,4 @@
+import { usePermissions } from "../buckets/permissions";
 import { capitalize, dateTime } from "../lib/format";
 import { putLegalHold, putRetention } from "../s3/object";
 import type { HeaderMap, ObjectRef } from "../s3/request";
@@ -9,6 +10,7 @@ import { Card, Facts } from "../ui/layout";
 import { RetentionMode } from "./RetentionMode";
 
 export function Protection({ object, headers }: { object: ObjectRef; headers: HeaderMap }) {
+  const may = usePermissions(object.bucket, object.key);
   const isHeld = headers["x-amz-object-lock-legal-hold"] === "ON";
   const mode = headers["x-amz-object-lock-mode"];
   const until = dateTime(headers["x-amz-object-lock-retain-until-date"] ?? "");
@@ -57,8 +59,8 @@ export function Protection({ object, headers }: { object: ObjectRef; headers: He
       title="Protection"
       actions={
         <>
-          <Button onPress={toggleHold}>{holdAction}</Button>
-          <Button onPress={editRetention}>Set retention</Button>
+          {may("PutObjectLegalHold") && <Button onPress={toggleHold}>{holdAction}</Button>}
+          {may("PutObjectRetention") && <Button onPress={editRetention}>Set retention</Button>}
         </>
       }
     >

@@ -1,9 +1,18 @@
 import { useQuery } from "@tanstack/react-query";
+import { usePermissions } from "../buckets/permissions";
 import { getTags, putTags } from "../s3/object";
 import type { ObjectRef } from "../s3/request";
 import { TagsCard } from "../ui/TagsCard";
 
 export function Tags({ object }: { object: ObjectRef }) {
+  const may = usePermissions(object.bucket, object.key);
   const tags = useQuery({ queryKey: ["tags", object], queryFn: () => getTags(object) });
-  return <TagsCard tags={tags} max={10} onSave={(tags) => putTags(object, tags)} />;
+  return (
+    <TagsCard
+      tags={tags}
+      max={10}
+      mayEdit={may(object.version ? "PutObjectVersionTagging" : "PutObjectTagging")}
+      onSave={(tags) => putTags(object, tags)}
+    />
+  );
 }

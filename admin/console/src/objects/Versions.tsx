@@ -1,7 +1,8 @@
 import { useQuery } from "@tanstack/react-query";
 import { History, Trash2 } from "lucide-react";
 import { useState } from "react";
-import { bytes, dateTime } from "../lib/format";
+import { usePermissions } from "../buckets/permissions";
+import { bytes, exactTime } from "../lib/format";
 import type { Query } from "../lib/route";
 import { copyObject } from "../s3/copy";
 import { type Entry, listVersions } from "../s3/list";
@@ -18,6 +19,7 @@ import { objectHref } from "./links";
 
 export function Versions({ object: { bucket, key } }: { object: ObjectRef }) {
   const [markers, setMarkers] = useState<Query[]>([]);
+  const may = usePermissions(bucket, key);
   const isEnabled = useSetting(versioning, bucket).data === "Enabled";
   const versions = useQuery({
     queryKey: ["versions", bucket, key, markers],
@@ -34,7 +36,7 @@ export function Versions({ object: { bucket, key } }: { object: ObjectRef }) {
       title: "Restore this version?",
       submit: "Restore",
       isDestructive: !isEnabled,
-      effect: `A copy of the version of ${dateTime(modified)} becomes the current object. ${isEnabled ? "All other versions stay." : "While versioning is suspended, this replaces the version “null” for good."}`,
+      effect: `A copy of the version of ${exactTime(modified)} becomes the current object. ${isEnabled ? "All other versions stay." : "While versioning is suspended, this replaces the version “null” for good."}`,
       onSubmit: async () =>
         startTask({
           verbs: ["Restoring", "Restored"],
@@ -56,7 +58,7 @@ export function Versions({ object: { bucket, key } }: { object: ObjectRef }) {
       title: "Delete this version for good?",
       submit: "Delete version",
       done: "Version deleted",
-      effect: `The ${kind === "marker" ? "delete marker" : `content (${bytes(size)})`} of ${dateTime(modified)} will be lost. ${isLatest ? "If there is an older version, it becomes current." : ""}`,
+      effect: `The ${kind === "marker" ? "delete marker" : `content (${bytes(size)})`} of ${exactTime(modified)} will be lost. ${isLatest ? "If there is an older version, it becomes current." : ""}`,
       onSubmit: () => s3("DELETE", "DeleteObjectVersion", { bucket, key, version }),
     });
 
@@ -76,23 +78,19 @@ export function Versions({ object: { bucket, key } }: { object: ObjectRef }) {
                   {
                     title: "Written",
                     cell: ({ kind, version, modified, isLatest }) => (
-                      <div className="row">
-                        {kind === "marker" ? (
-                          dateTime(modified)
-                        ) : (
-                          <a href={objectHref({ bucket, key, version })}>{dateTime(modified)}</a>
-                        )}
-                        {isLatest && <Badge tone="accent">Current</Badge>}
-                      </div>
-                    ),
-                  },
-                  {
-                    title: "Version",
-                    isWideOnly: true,
-                    cell: ({ version }) => (
-                      <code className="muted">
-                        <bdi>{version}</bdi>
-                      </code>
+                      <>
+                        <div className="row">
+                          {kind === "marker" ? (
+                            exactTime(modified)
+                          ) : (
+                            <a href={objectHref({ bucket, key, version })}>{exactTime(modified)}</a>
+                          )}
+                          {isLatest && <Badge tone="accent">Current</Badge>}
+                        </div>
+                        <code className="muted">
+                          <bdi>{version}</bdi>
+                        </code>
+                      </>
                     ),
                   },
                   {
@@ -105,12 +103,14 @@ export function Versions({ object: { bucket, key } }: { object: ObjectRef }) {
                     kind: "controls",
                     cell: (entry) => (
                       <div className="row nowrap end">
-                        {entry.kind === "object" && !entry.isLatest && (
+                        {may("PutObject") && entry.kind === "object" && !entry.isLatest && (
                           <Button icon={History} onPress={() => restore(entry)}>
                             Restore
                           </Button>
                         )}
-                        <IconButton icon={Trash2} label="Delete version" onPress={() => remove(entry)} />
+                        {may("DeleteObjectVersion") && (
+                          <IconButton icon={Trash2} label="Delete version" onPress={() => remove(entry)} />
+                        )}
                       </div>
                     ),
                   },

@@ -34,11 +34,11 @@ function bufferedDownload(name: string) {
     write(chunk) {
       size += chunk.length;
       if (size > BUFFERED_BYTES_MAX)
-        throw new Error(`This browser cannot save an archive of more than ${bytes(BUFFERED_BYTES_MAX)}.`);
+        throw new Error(`This browser cannot save a file of more than ${bytes(BUFFERED_BYTES_MAX)}.`);
       pieces.push(new Blob([chunk]));
     },
     close() {
-      const url = URL.createObjectURL(new Blob(pieces.splice(0), { type: "application/zip" }));
+      const url = URL.createObjectURL(new Blob(pieces.splice(0), { type: "application/octet-stream" }));
       saveAs(url, name);
       // The browser does not say when it has read the address.
       setTimeout(() => URL.revokeObjectURL(url), 60_000);

@@ -175,14 +175,17 @@ export const publicAccessBlock = xmlSetting<string[]>(
       : null,
 );
 
+export const ownership = xmlSetting(
+  "ownershipControls",
+  "BucketOwnershipControls",
+  (root) => text(root, "ObjectOwnership") || "ObjectWriter",
+  (ObjectOwnership) => ({ OwnershipControls: { Rule: { ObjectOwnership } } }),
+);
+
 /** Whether an ACL can make an object public. The bucket's policy status says nothing about objects. */
 export async function honoursPublicAcls(bucket: string): Promise<boolean> {
-  const query = { ownershipControls: "" };
-  const [controls, blocks] = await Promise.all([
-    s3Xml("GET", "GetBucketOwnershipControls", { bucket }, { query }).catch(nullIfUnset),
-    publicAccessBlock.get(bucket),
-  ]);
-  return text(controls, "ObjectOwnership") !== "BucketOwnerEnforced" && !blocks.includes("IgnorePublicAcls");
+  const [mode, blocks] = await Promise.all([ownership.get(bucket), publicAccessBlock.get(bucket)]);
+  return mode !== "BucketOwnerEnforced" && !blocks.includes("IgnorePublicAcls");
 }
 
 export const policy: Setting<string> = {
@@ -203,17 +206,6 @@ export function useIsPublic(bucket: string) {
         nullIfUnset,
       );
       return text(root, "IsPublic").toLowerCase() === "true";
-    },
-  });
-}
-
-export function useIsReplicated(bucket: string) {
-  return useQuery({
-    queryKey: ["replicated", bucket],
-    async queryFn() {
-      const query = { replication: "" };
-      const root = await s3Xml("GET", "GetReplicationConfiguration", { bucket }, { query }).catch(nullIfUnset);
-      return texts(root, "Rule > Status").includes("Enabled");
     },
   });
 }

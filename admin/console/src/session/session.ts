@@ -7,21 +7,31 @@ import { resumable, type Sessions } from "./resume";
 
 export type Session = Received<"SessionInfo">;
 
-export type Right =
-  | "ReadCluster"
-  | "ReadAccounts"
-  | "InspectObjects"
-  | "Maintain"
-  | "ChangeLayout"
-  | "SetLimits"
-  | "ManageAccounts"
-  | "ManageJoinTokens"
-  | "ManageKms"
-  | "ManageTargets"
-  | "ManageReplication"
-  | "ManageTiers"
-  | "Import"
-  | "Recover";
+export const RIGHTS = {
+  ReadCluster: "See health, nodes and jobs",
+  ReadAccounts: "See all accounts, without secrets",
+  InspectObjects: "See the names of objects in any bucket",
+  InspectAudit: "See recent changes",
+  CreateSnapshots: "Take snapshots",
+  ManageSnapshots: "Schedule and delete snapshots",
+  RestoreObjects: "Return any bucket to an earlier state",
+  Maintain: "Start scrubs and repairs",
+  ChangeLayout: "Change nodes, disks and redundancy",
+  SetLimits: "Set quotas and rate limits",
+  ManageAccounts: "Change any account’s keys and users",
+  ManageKms: "Manage encryption keys",
+  ManageTargets: "Manage event targets",
+  ManageReplication: "Manage replication",
+  ManageTiers: "Manage tiers",
+  Import: "Import from other stores",
+  Recover: "Give up lost data",
+  ManageOperators: "Change operators †",
+  ManageJoinTokens: "Admit nodes †",
+  Backup: "Make backups, with all secrets †",
+  Restore: "Load backups †",
+};
+
+export type Right = keyof typeof RIGHTS;
 
 let otherTabs: BroadcastChannel | undefined;
 

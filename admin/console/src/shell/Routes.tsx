@@ -4,12 +4,13 @@ import { useRoute } from "../lib/route";
 import { useSession } from "../session/session";
 import { Page } from "../ui/layout";
 import { Empty, Loading } from "../ui/states";
-import { GROUPS } from "./sections";
+import { findSection } from "./sections";
 
 const OPERATORS_ONLY = (
   <Page title="Cluster">
     <Empty icon={Lock} title="For operators">
-      To see the cluster, sign in with the admin token or with a key from <code>ringfort operator create</code>.
+      You lack the right for this page. Sign in with the admin token, or with a key from{" "}
+      <code>ringfort operator create</code>.
     </Empty>
   </Page>
 );
@@ -29,7 +30,7 @@ export function useSection(): string {
 export function Routes() {
   const { can } = useSession();
   const current = useSection();
-  const section = GROUPS.flatMap(({ sections }) => sections).find(({ path }) => path === current);
+  const section = findSection(current);
   if (!section) return NOT_FOUND;
   if (section.right && !can(section.right)) return OPERATORS_ONLY;
   return (

@@ -3,20 +3,26 @@
 import {
   Activity,
   Archive,
+  Building2,
   CircleHelp,
   CopyPlus,
   Database,
+  FileWarning,
   IdCard,
   Import,
   KeyRound,
+  Layers,
+  ListChecks,
   LockKeyhole,
   type LucideIcon,
+  Save,
   ScrollText,
   Send,
   Server,
   ShieldCheck,
   Terminal,
   User,
+  UserCog,
   Users,
 } from "lucide-react";
 import { type ComponentType, lazy } from "react";
@@ -75,5 +81,14 @@ export const GROUPS: Group[] = [
     { path: "explain", label: "Why denied?", icon: CircleHelp, Page: page(access, "ExplainPage") },
   ] },
   { title: "Administration", isFolded: true, sections: [
+    { path: "accounts", label: "Accounts", icon: Building2, right: "ReadAccounts", Page: page(() => import("../accounts/AccountsPage"), "AccountsPage") },
+    { path: "operators", label: "Operators", icon: UserCog, right: "ReadAccounts", Page: page(() => import("../accounts/OperatorsPage"), "OperatorsPage") },
+    { path: "audit", label: "Audit log", icon: ListChecks, right: "InspectAudit", Page: page(() => import("../accounts/AuditPage"), "AuditPage") },
+    { path: "redundancy", label: "Redundancy", icon: Layers, right: "ReadCluster", Page: page(() => import("../cluster/RedundancyPage"), "RedundancyPage") },
+    { path: "damage", label: "Damaged objects", icon: FileWarning, right: "InspectObjects", Page: page(() => import("../cluster/DamagePage"), "DamagePage") },
+    { path: "backups", label: "Backups", icon: Save, right: "Backup", Page: page(() => import("../backups/BackupsPage"), "BackupsPage") },
   ] },
 ];
+
+export const findSection = (wanted?: string) =>
+  GROUPS.flatMap(({ sections }) => sections).find(({ path }) => path === wanted);

@@ -48,6 +48,7 @@ export function IconButton({ icon: Icon, label, ...props }: ButtonProps & { icon
 
 /** Actions by their labels. Those that are `false` are left out. */
 export function ActionMenu({ label, actions }: { label: string; actions: Record<string, false | (() => void)> }) {
+  if (!Object.values(actions).some(Boolean)) return null;
   return (
     <MenuTrigger>
       <AriaButton className="button icon" aria-label={label}>

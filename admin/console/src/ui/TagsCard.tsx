@@ -11,10 +11,12 @@ type Tags = [string, string][];
 export function TagsCard({
   tags,
   max,
+  mayEdit,
   onSave,
 }: {
   tags: UseQueryResult<Tags>;
   max: number;
+  mayEdit: boolean;
   onSave: (tags: Tags) => Promise<unknown>;
 }) {
   const edit = () =>
@@ -25,7 +27,7 @@ export function TagsCard({
       </FormDialog>,
     );
   return (
-    <Card title="Tags" actions={tags.data && <Button onPress={edit}>Edit tags</Button>}>
+    <Card title="Tags" actions={mayEdit && tags.data && <Button onPress={edit}>Edit tags</Button>}>
       <Loaded query={tags}>
         {(pairs) =>
           pairs.length > 0 ? (

@@ -33,8 +33,8 @@ export function Failure({ error, onRetry }: { error: Error; onRetry?: () => void
   return (
     <div role="alert">
       <Notice tone={isDenied ? "warn" : "bad"}>
-        <p>
-          <Prose text={capitalize(error.message)} /> {!isDenied && <small>{refusal?.code}</small>}
+        <p title={refusal?.code}>
+          <Prose text={capitalize(error.message)} />
         </p>
         {isDenied && refusal.request?.bucket && (
           <p>

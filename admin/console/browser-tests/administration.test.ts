@@ -1,0 +1,135 @@
+import { execFileSync } from "node:child_process";
+import { expect, test } from "vitest";
+import {
+  api,
+  choose,
+  dialog,
+  field,
+  fill,
+  follow,
+  page,
+  press,
+  put,
+  region,
+  see,
+  setup,
+  signIn,
+  snippet,
+  submit,
+  upload,
+  visit,
+} from "./browser";
+import { inspect } from "./inspect";
+
+const JSON_BODY = { "content-type": "application/json" };
+const count = (name: string) => page.getByRole("button", { name, exact: true }).count();
+
+async function shownKey(): Promise<[string, string]> {
+  const key: [string, string] = [await snippet("access key ID"), await snippet("secret key")];
+  await submit("Done");
+  return key;
+}
+
+test("an empty store says what to do, and an account gets limits that the audit log records", async () => {
+  await signIn();
+  await see("Create your first bucket");
+  await inspect("first-steps");
+  await visit(["accounts"]);
+  await press("Create account");
+  await fill({ Name: "acme" });
+  await press("Create", dialog());
+  await shownKey();
+  await choose("acme", "Set quota");
+  await submit("Save", { Size: "500 GiB" });
+  await choose("acme", "Set rate limit");
+  await fill({ "Requests per second": "200" });
+  await see("ringfort account limit acme --requests 200 --bytes none");
+  await inspect("rate-limit");
+  await submit("Save");
+  await see("200 requests/s");
+  await see("of 500 GiB");
+  await inspect("accounts");
+  await follow("Audit log");
+  await see("SetAccountLimit");
+  await inspect("audit");
+});
+
+test("a backup from the console is one for the command, and loads again", async () => {
+  await api("PUT", "s3/kept");
+  await api("PUT", "s3/lost");
+  await put("kept", "a");
+  await signIn();
+  await page.evaluate("window.showSaveFilePicker = undefined");
+  await visit(["backups"]);
+  await see("Create a backup");
+  await inspect("backups");
+  await press("Create a backup");
+  const [download] = await Promise.all([page.waitForEvent("download"), press("Download", dialog())]);
+  const file = `${setup.folder}/console.backup`;
+  await download.saveAs(file);
+  const shown = JSON.parse(execFileSync(setup.binary, ["backup", "show", file, "--json"], { encoding: "utf8" }));
+  expect(shown).toMatchObject({ buckets: 2, objects: 1 });
+  await api("DELETE", "s3/lost");
+  await upload("Load a backup", file);
+  await see("2 buckets", dialog());
+  await inspect("load-backup");
+  await press("Load", dialog());
+  await see("Created 1 bucket and 0 access keys");
+});
+
+test("an erasure code has a plan, and nothing is damaged", async () => {
+  await signIn();
+  await visit(["redundancy"]);
+  await press("Change code");
+  await press("Show plan");
+  await see("--class STANDARD:code=2+1");
+  await see("Code 2+1", dialog());
+  await inspect("code-plan");
+  await submit("Apply");
+  await see("Erasure code 2+1");
+  await inspect("redundancy");
+  await press("Convert");
+  await see(/This converts|Every object is stored/, dialog());
+  await submit("Cancel");
+  await follow("Damaged objects");
+  await see("No damage is known");
+  await inspect("damage");
+  await press("Verify objects");
+  await submit("Start");
+  await see("Verified 1 object");
+});
+
+test("people are offered only what they may do", async () => {
+  await signIn();
+  await visit(["operators"]);
+  await press("Create operator");
+  await fill({ Name: "olga" });
+  await field("Rights").selectOption("");
+  await inspect("create-operator");
+  await field("Rights").selectOption("admin:Read*");
+  await press("Create", dialog());
+  const operator = await shownKey();
+  await see("Read only");
+  await inspect("operators");
+  await press("Sign out");
+  await signIn(operator);
+  await visit(["buckets", "kept", "settings"]);
+  await see("Operators set quotas");
+  await region("Empty or delete").waitFor({ state: "detached" });
+  expect([await count("Empty bucket"), await count("Edit")]).toEqual([0, 0]);
+  await follow("Objects");
+  await page.getByRole("alert").waitFor();
+  expect(await count("Upload files")).toBe(0);
+
+  const change = (body: object) => api("POST", "identities/root", {}, JSON.stringify(body), JSON_BODY);
+  const Statement = { Effect: "Allow", Action: "s3:*", Resource: ["arn:aws:s3:::kept", "arn:aws:s3:::kept/*"] };
+  await change({ change: "create-user", name: "ann" });
+  await change({ change: "set-user-policy", user: "ann", name: "own", document: JSON.stringify({ Statement }) });
+  const key = JSON.parse(await api("POST", "keys", {}, '{"role": "by-policy", "user": "ann"}', JSON_BODY));
+  await press("Sign out");
+  await signIn([key.access_key, key.secret_key]);
+  await see("Shared with you");
+  await inspect("places");
+  await follow("kept");
+  await see("Upload files");
+});
