@@ -7,12 +7,19 @@ import subprocess
 import pytest
 from botocore.config import Config
 from harness.clients import client_of, error_of, s3_client
-from harness.cluster import REGION, Keys
+from harness.cluster import REGION
 from harness.names import fresh_name
 
 
 def policy(**statement):
     return json.dumps({"Statement": {"Effect": "Allow", **statement}})
+
+
+def client(service, endpoint, access_key, secret_key, token=None):
+    return client_of(
+        service, endpoint_url=endpoint, region_name=REGION, config=Config(proxies={}),
+        aws_access_key_id=access_key, aws_secret_access_key=secret_key, aws_session_token=token,
+    )  # fmt: skip
 
 
 @pytest.fixture
@@ -50,15 +57,12 @@ def test_a_disabled_user_loses_its_keys_and_sessions_on_every_gateway(cluster, r
     ringfort(f"user create {name}")
     ringfort(f"policy attach AdministratorAccess --user {name}")
     key = ringfort(f"key create --user {name} --json")
-    keys = Keys(key["access_key"], key["secret_key"])
-    sts = client_of(
-        "sts", endpoint_url=cluster.endpoints[0], region_name=REGION, config=Config(proxies={}),
-        aws_access_key_id=keys.access_key, aws_secret_access_key=keys.secret_key,
-    )  # fmt: skip
+    keys = (key["access_key"], key["secret_key"])
+    sts = client("sts", cluster.endpoints[0], *keys)
     sessions = [sts.get_session_token(), sts.assume_role(RoleArn=role["arn"], RoleSessionName="monday")]
     issued = [session["Credentials"] for session in sessions]
-    signers = [keys, *(Keys(it["AccessKeyId"], it["SecretAccessKey"], it["SessionToken"]) for it in issued)]
-    clients = [s3_client(endpoint, signer) for endpoint in cluster.endpoints for signer in signers]
+    signers = [keys, *((it["AccessKeyId"], it["SecretAccessKey"], it["SessionToken"]) for it in issued)]
+    clients = [client("s3", endpoint, *signer) for endpoint in cluster.endpoints for signer in signers]
     for s3 in clients:
         s3.list_buckets()
     ringfort(f"user disable {name}")
