@@ -162,7 +162,7 @@ impl Catalog {
         self.require(ExtensionTag::LIFECYCLE, "a lifecycle rule")?;
         self.change_rules(bucket, |record| {
             if record.is_closed() {
-                return Err(CatalogError::InvalidState(crate::closed_buckets::CLOSED));
+                return Err(CatalogError::InvalidState(bucket.why_closed()));
             }
             let before = record.lifecycle().map_err(|source| CatalogError::Record {
                 register: register_name(&bucket.name),
