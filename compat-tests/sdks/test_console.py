@@ -161,8 +161,11 @@ def test_scenario_of_an_operator(tmp_path):
         old.create_multipart_upload(Bucket="photos", Key="unfinished")
 
         peer = {"s3": source.endpoint, "key": [source.access_key, source.secret_key]}
-        run_in_chromium("operator", {**setup_of_two_sites(store, other), "minio": peer}, os.environ)
+        node = {"pid": store.process.pid, "argv": store.process.argv}
+        run_in_chromium("operator", {**setup_of_two_sites(store, other), "minio": peer, "node": node}, os.environ)
 
+        # The scenario has replaced the process along with the disk, and ended its own.
+        store.start()
         for key, body in bodies.items():
             here = store.s3().get_object(Bucket="photos", Key=key)
             assert (here["ServerSideEncryption"], here["Body"].read() == body) == ("AES256", True), key

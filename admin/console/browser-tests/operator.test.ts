@@ -4,6 +4,7 @@ import { test } from "vitest";
 import { field, file, fill, follow, press, region, see, setup, signIn, submit, upload } from "./browser";
 import { inspect } from "./inspect";
 import { act, createTarget, replicate, sendEvents, startWebhook, storeFields } from "./services";
+import { deleteFolderAndBringBack, loseAndReplaceDisk, takeSnapshot } from "./steps";
 
 async function moveIn() {
   await follow("Moving in");
@@ -50,4 +51,7 @@ test("import, encrypt, send events, replicate, snapshot, undelete and replace a 
   await webhook.expectEvent("news.txt");
 
   await replicate("photos");
+  await takeSnapshot("photos");
+  await deleteFolderAndBringBack("photos", "2024/");
+  await loseAndReplaceDisk(setup.disks.at(-1) ?? "");
 });

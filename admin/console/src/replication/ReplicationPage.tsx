@@ -33,9 +33,13 @@ function ReplicationPage() {
   const wanted = useRoute().query.bucket;
   useEffect(() => {
     if (!wanted || !start) return;
-    // Neither a reload nor the next answer may open the dialog again.
-    history.replaceState(null, "", href(["replication"]));
-    start(wanted);
+    // Navigation closes dialogs, so this one opens after it.
+    const timer = setTimeout(() => {
+      // Neither a reload nor the next answer may open it again.
+      history.replaceState(null, "", href(["replication"]));
+      start(wanted);
+    });
+    return () => clearTimeout(timer);
   }, [wanted, start]);
   const rows = list.data ?? [];
   const sends = rows.some(({ links }) => links.length > 0);
@@ -88,9 +92,7 @@ function BucketTable({ rows }: { rows: Replicated[] }) {
           cell: ({ bucket, links, role }) => (
             <Subject
               name={<a href={href(["replication", bucket])}>{bucket}</a>}
-              detail={
-                links.length > 0 ? `To ${links.map(destinationOf).join(", ")}` : `From ${role?.peer ?? "another site"}`
-              }
+              detail={describeFlow({ bucket, links, role })}
             />
           ),
         },
@@ -109,6 +111,11 @@ function BucketTable({ rows }: { rows: Replicated[] }) {
       ]}
     />
   );
+}
+
+function describeFlow({ links, role }: Replicated) {
+  if (links.length > 0) return `To ${links.map(destinationOf).join(", ")}`;
+  return role?.role === "primary" || role?.role === "retired" ? "No destination" : `From ${role?.peer ?? "another site"}`;
 }
 
 function describeLag({ links, role }: Replicated) {
