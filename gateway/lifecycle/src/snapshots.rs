@@ -5,7 +5,7 @@ mod pace;
 use pace::{POLL_EVERY, Plan, Watch, after_taking};
 use parking_lot::Mutex;
 use ringfort_catalog::audit::AuditEvent;
-use ringfort_catalog::{Bucket, Catalog, ScheduleProgress, Snapshot, SnapshotError};
+use ringfort_catalog::{Bucket, Catalog, RoleState, ScheduleProgress, Snapshot, SnapshotError};
 use ringfort_jobs::{
     Backoff, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step, report, schedule,
 };
@@ -85,6 +85,10 @@ impl SharedJob for Worker {
             catalog.forget_schedule_job(name).await?;
             return Ok(Step::Done);
         };
+        // A new generation would make the failover start again.
+        if bucket.role_state() == Some(RoleState::HandingOver) {
+            return Ok(Step::Done);
+        }
         let (watch, newest) = (
             self.observe(name, stored),
             bucket.scheduled_snapshots().next_back(),
