@@ -574,6 +574,7 @@ pub enum AfterVersion {
 
 /// One entry of a page of versions.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "nearly all entries are versions")]
 pub enum ListedVersion {
     /// A version.
     Version {
