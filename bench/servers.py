@@ -3,6 +3,7 @@
 import json
 import os
 import shutil
+import subprocess
 import sys
 import tempfile
 from pathlib import Path
@@ -97,6 +98,12 @@ class Encrypted(Ringfort):
     settings = {"RINGFORT_DEFAULT_ENCRYPTION": "AES256"}
 
 
+class Coded(Ringfort):
+    """Ringfort with the erasure code 2+1."""
+
+    code = (2, 1)
+
+
 class ServingNode(Ringfort):
     """Three Ringfort nodes, the first of which serves S3."""
 
@@ -162,6 +169,43 @@ class Minio(Peer):
         self.endpoint = f"http://{addresses[0]}"
         for address in addresses:
             self.wait_for(f"http://{address}/minio/health/cluster")
+
+
+class Garage(Peer):
+    """Three nodes with a copy each, whatever --code says. It does not fsync."""
+
+    keys = Keys("GK" + "a1" * 12, "b2" * 32)
+
+    def start_processes(self) -> None:
+        self.nodes, ports = [], free_ports(6)
+        for i, (rpc, s3) in enumerate(zip(ports[:3], ports[3:], strict=True)):
+            (self.folder / f"n{i}.toml").write_text(f"""
+                metadata_dir = "{self.folder}/n{i}/meta"
+                data_dir = "{self.folder}/n{i}/data"
+                replication_factor = 3
+                rpc_bind_addr = "127.0.0.1:{rpc}"
+                rpc_public_addr = "127.0.0.1:{rpc}"
+                rpc_secret = "{"c3" * 32}"
+                [s3_api]
+                s3_region = "us-east-1"
+                api_bind_addr = "127.0.0.1:{s3}"
+            """)
+            self.nodes.append(self.spawn(f"n{i}", "-c", f"{self.folder}/n{i}.toml", "server", RUST_LOG="warn"))
+            self.wait_for(f"http://127.0.0.1:{s3}", 403)
+        ids = [self.run("node", "id", "-q", node=i).strip() for i in range(3)]
+        for other in ids[1:]:
+            self.run("node", "connect", other)
+        for i, node in enumerate(ids):
+            self.run("layout", "assign", "-z", f"zone{i}", "-c", "100G", node.partition("@")[0])
+        self.run("layout", "apply", "--version", "1")
+        self.run("key", "import", "--yes", self.keys.access_key, self.keys.secret_key)
+        self.run("key", "allow", "--create-bucket", self.keys.access_key)
+        self.endpoint = f"http://127.0.0.1:{ports[3]}"
+
+    def run(self, *args: str, node: int = 0) -> str:
+        done = subprocess.run([self.target, "-c", f"{self.folder}/n{node}.toml", *args], capture_output=True, text=True, check=False)
+        assert done.returncode == 0, f"garage {args[0]} {args[1]}: {done.stderr}"
+        return done.stdout
 
 
 class Seaweed(Peer):
