@@ -41,7 +41,8 @@ def test_a_client_that_waits_less_than_a_copy_takes_is_kept_waiting(cluster):
     hasty.meta.events.register_last("before-send.s3.UploadPartCopy", without_invocation_id)
     bucket, body = fresh_name(), made_bytes(1, SOURCE_MIB * MIB)
     patient.create_bucket(Bucket=bucket)
-    patient.put_object(Bucket=bucket, Key="source", Body=body)
+    # The copies are not encrypted, so they cannot link, and take long.
+    patient.put_object(Bucket=bucket, Key="source", Body=body, ServerSideEncryption="AES256")
     upload = patient.create_multipart_upload(Bucket=bucket, Key="parts")["UploadId"]
     source = {"Bucket": bucket, "Key": "source"}
     slow = SlowSyncs(cluster.nodes[0].pid, SYNC_SECONDS)
