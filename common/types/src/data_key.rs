@@ -11,9 +11,7 @@ pub(crate) const UPLOAD_KEY: Extension<StoredKey> = Extension::new(ExtensionTag:
 pub(crate) const KEY_ORIGIN: Extension<KeyOrigin> = Extension::new(ExtensionTag::KEY_ORIGIN);
 
 #[cfg(test)]
-ringfort_pins::pin!("upload-key", extensions: [UPLOAD_KEY]);
-#[cfg(test)]
-ringfort_pins::pin!("upload-key-origin", types: [KeyOrigin], extensions: [KEY_ORIGIN]);
+ringfort_pins::pin!("upload-key", types: [KeyOrigin], extensions: [UPLOAD_KEY, KEY_ORIGIN]);
 
 /// The random key of one write or multipart upload.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
