@@ -5,7 +5,6 @@ import { appendFileSync, mkdirSync, rmSync, writeFileSync } from "node:fs";
 import { expect, onTestFinished, test } from "vitest";
 import {
   createReader,
-  dialog,
   file,
   follow,
   get,
