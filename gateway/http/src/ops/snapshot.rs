@@ -38,9 +38,9 @@ impl RequestContext {
     /// # Errors
     /// `AccessDenied` for a write, and instead of `None` for a requester who may not list the bucket's versions.
     #[boxed]
-    pub(super) async fn find_snapshot(
+    pub(super) async fn find_snapshot<'a>(
         &self,
-        (name, alias): (&BucketName, Alias<'_>),
+        (name, alias): (&'a BucketName, Alias<'a>),
         access: &RequestedAccess<'_>,
         is_fresh: bool,
     ) -> Result<Option<Arc<Bucket>>, OperationError> {

@@ -53,11 +53,11 @@ impl KeyHistory {
 impl Objects {
     /// The differences between two moments among the next keys.
     #[boxed]
-    pub async fn diff_page(
+    pub async fn diff_page<'a>(
         &self,
-        bucket: &Bucket,
+        bucket: &'a Bucket,
         (from, to): (Moment, Moment),
-        range: KeyRange<'_>,
+        range: KeyRange<'a>,
     ) -> Result<DiffPage, OperationError> {
         let mut page = DiffPage::default();
         let visit = |history: &KeyHistory| {
@@ -79,11 +79,11 @@ impl Objects {
 
     /// The next objects and folders that the bucket showed at a date.
     #[boxed]
-    pub async fn past_page(
+    pub async fn past_page<'a>(
         &self,
-        bucket: &Bucket,
+        bucket: &'a Bucket,
         at_ms: u64,
-        range: KeyRange<'_>,
+        range: KeyRange<'a>,
     ) -> Result<PastPage, OperationError> {
         let mut page = PastPage::default();
         let visit = |history: &KeyHistory| {
