@@ -182,3 +182,20 @@ def test_denied_requests_do_not_count_even_if_the_objects_decide(cluster, s3, ke
     wait_until(lambda: is_told_to_slow_down(owner.get_object, Bucket=bucket, Key="k"), "the owner's reads count", 60)
     wait_until(lambda: is_told_to_slow_down(owner.delete_objects, **delete), "the owner's deletions count", 60)
     cluster.admin("bucket", "limit", bucket, "--requests", "none")
+
+
+def test_an_accounts_limit_covers_the_keys_that_it_creates(cluster):
+    account, bucket = fresh_name(), fresh_name()
+
+    def new_client():
+        made = cluster.admin("key", "create", "--role", "admin", "--owner", account)
+        return s3_client(cluster.endpoints[0], Keys(made["access_key"], made["secret_key"]), retries={"total_max_attempts": 1})
+
+    older = new_client()
+    older.create_bucket(Bucket=bucket)
+    cluster.admin("account", "limit", account, "--requests", "1")
+    for client in (older, new_client()):
+        wait_until(lambda: is_limited(client, bucket), "the limit", 30)  # noqa: B023
+    cluster.admin("account", "limit", account, "--none")
+    wait_until(lambda: not is_limited(older, bucket), "the end of the limit", 30)
+    older.delete_bucket(Bucket=bucket)
