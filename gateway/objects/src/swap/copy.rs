@@ -96,7 +96,7 @@ impl ObjectHandle<'_> {
             None => (chunks.clone(), stored_chunks::whole(coordinator, chunks)),
         };
         let body = self
-            .store_sealed(head, &chunks, from.watched(head, stored), owner.clone())
+            .push_chunks(head, &chunks, from.watched(head, stored), owner.clone())
             .await?;
         let list = BodyList {
             chunks: body.chunks().to_vec(),
@@ -109,7 +109,7 @@ impl ObjectHandle<'_> {
     }
 
     /// `stored` yields the bytes of each chunk in one piece.
-    async fn store_sealed(
+    async fn push_chunks(
         &self,
         head: &ObjectHead,
         chunks: &[ChunkRef],
