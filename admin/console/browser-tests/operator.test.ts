@@ -32,9 +32,9 @@ async function encrypt(Bucket: string) {
   await press("Edit", region("Encryption"));
   await field("Method").selectOption("AES256");
   await submit("Save");
+  await press("Encrypt existing objects");
+  await act("Start");
   await follow("Encryption keys");
-  await press("Encrypt a bucket");
-  await act("Start", { Bucket });
   await see(/^Done$/, region("Existing objects"));
 }
 

@@ -1,5 +1,7 @@
 import { useState } from "react";
+import { encryptExisting } from "../kms/rewriteActions";
 import { encryption, setDefaultEncryption, useSetting } from "../s3/settings";
+import { useSession } from "../session/session";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
 import { Field, Select } from "../ui/fields";
@@ -16,6 +18,7 @@ const NAMES: Record<string, string> = {
 
 export function EncryptionCard({ bucket }: { bucket: string }) {
   const mayEdit = usePermissions(bucket)("PutEncryptionConfiguration");
+  const { can } = useSession();
   const setting = useSetting(encryption, bucket);
   const current = setting.data;
   return (
@@ -33,7 +36,10 @@ export function EncryptionCard({ bucket }: { bucket: string }) {
         {({ algorithm, key }) => (
           <div className="row">
             <Badge tone={algorithm ? "good" : "neutral"}>{NAMES[algorithm] ?? (algorithm || NO_DEFAULT)}</Badge>
-            <code>{key}</code>
+            <code className="grow">{key}</code>
+            {algorithm && can("ManageKms") && (
+              <Button onPress={() => encryptExisting(bucket)}>Encrypt existing objects</Button>
+            )}
           </div>
         )}
       </Loaded>

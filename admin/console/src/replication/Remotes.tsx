@@ -15,6 +15,7 @@ import {
   NameField,
   RegionField,
   StoreFields,
+  shownBytes,
   shownUrl,
   storeFlags,
   storeOf,
@@ -121,7 +122,7 @@ export function defineRemote(old?: Remote, next?: (remote: Remote) => void) {
     command: (values) =>
       ringfort("remote create", [nameOf(values), shownUrl(values)], {
         ...storeFlags(values, "remote"),
-        bandwidth: given(values, "bandwidth"),
+        bandwidth: shownBytes(values, "bandwidth"),
         "allow-version-deletes": values.has("version_deletes"),
         ...accountFlags(values, old !== undefined),
       }),

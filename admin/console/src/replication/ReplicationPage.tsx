@@ -115,7 +115,9 @@ function BucketTable({ rows }: { rows: Replicated[] }) {
 
 function describeFlow({ links, role }: Replicated) {
   if (links.length > 0) return `To ${links.map(destinationOf).join(", ")}`;
-  return role?.role === "primary" || role?.role === "retired" ? "No destination" : `From ${role?.peer ?? "another site"}`;
+  return role?.role === "primary" || role?.role === "retired"
+    ? "No destination"
+    : `From ${role?.peer ?? "another site"}`;
 }
 
 function describeLag({ links, role }: Replicated) {

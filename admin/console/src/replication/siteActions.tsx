@@ -9,6 +9,7 @@ import {
   givenFile,
   MoreOptions,
   SecretField,
+  shownBytes,
   shownUrl,
 } from "../services/fields";
 import { Remark, showResult } from "../services/parts";
@@ -115,7 +116,7 @@ export function lead(site?: Site) {
         "own-url": shownUrl(values, "own_url"),
         "invitation-file": !old && "INVITATION_FILE",
         exclude: splitList(values.text("exclude")),
-        bandwidth: given(values, "bandwidth"),
+        bandwidth: shownBytes(values, "bandwidth"),
         "peer-ca-file": givenFile(values, "ca")?.name ?? (old?.ca_pem && "CA_FILE"),
         "version-deletes": values.has("version_deletes"),
       }),

@@ -4,7 +4,7 @@ import { useQuery } from "@tanstack/react-query";
 import { type ComponentProps, type ReactNode, useId } from "react";
 import { admin, unwrap } from "../api/admin";
 import type { Flags } from "../lib/command";
-import { parseBytes, splitList } from "../lib/format";
+import { exactBytes, parseBytes, splitList } from "../lib/format";
 import { useSession } from "../session/session";
 import type { FormValues } from "../ui/Form";
 import { Checkbox, Field } from "../ui/fields";
@@ -15,6 +15,16 @@ export const given = (values: FormValues, name: string) => values.text(name).tri
 export function givenBytes(values: FormValues, name: string) {
   const text = given(values, name);
   return text === undefined ? undefined : parseBytes(text);
+}
+
+/** A size as the command line reads it, which takes no fractions. */
+export function shownBytes(values: FormValues, name: string) {
+  try {
+    const size = givenBytes(values, name);
+    return size === undefined ? undefined : exactBytes(size).replace(/ B$| /, "");
+  } catch {
+    return "SIZE";
+  }
 }
 
 export function givenFile(values: FormValues, name: string) {
