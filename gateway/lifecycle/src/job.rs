@@ -385,6 +385,7 @@ mod tests {
                 role: None,
                 import: None,
                 feed: Default::default(),
+                snapshot_schedule: None,
                 snapshots: Default::default(),
                 as_of: None,
                 sharing: Sharing::new(ObjectOwnership::default(), ""),
