@@ -387,7 +387,6 @@ mod tests {
                 feed: Default::default(),
                 snapshot_schedule: None,
                 snapshots: Default::default(),
-                snapshot_schedule: None,
                 as_of: None,
                 sharing: Sharing::new(ObjectOwnership::default(), ""),
             };
