@@ -15,7 +15,7 @@ use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::NodeId;
 use ringfort_ring::merkle::Leaves;
-use ringfort_ring::quorum::Replica;
+use ringfort_ring::quorum::{QuorumRule, Replica};
 use ringfort_types::id::{ObjectKey, RowKey};
 use ringfort_types::manifest::KeyState;
 use ringfort_wire::message::{Call, DigestsRequest, LeafSet, ScanRowsReply, ScanRowsRequest};
@@ -66,7 +66,7 @@ impl Coordinator {
         while let Some(from) = after {
             let members = place.recipients().into_iter();
             let pages = members.map(|member| self.scan(place, member, leaves, &from));
-            let (undecided, next) = compare(&from, try_join_all(pages).await?);
+            let (undecided, next) = compare(&place.rule, &from, try_join_all(pages).await?);
             for (row, highest) in undecided {
                 self.decide_above(bucket, place, &row, highest).await?;
             }
@@ -95,7 +95,7 @@ impl Coordinator {
         (to, node): (Replica, NodeId),
         leaves: u32,
         after: &RowKey,
-    ) -> Result<ScanRowsReply, ReadError> {
+    ) -> Result<(Replica, ScanRowsReply), ReadError> {
         let request = ScanRowsRequest {
             wanted: vec![LeafSet {
                 to,
@@ -108,7 +108,7 @@ impl Coordinator {
         };
         let reply = self.ask_member(node, request).await?;
         match reply.refused.is_empty() {
-            true => Ok(reply),
+            true => Ok((to, reply)),
             false => Err(not_voting(place, node)),
         }
     }
@@ -144,25 +144,31 @@ fn not_voting(place: &Place, node: NodeId) -> ReadError {
     ReadError::NotEnoughReplicas(format!("{node}: does not vote in partition {partition}"))
 }
 
-/// Compares one page from each member, which all begin after `from`. Returns the keys of that bucket on which they differ, with their
-/// highest ballots, and where the next pages begin. Version rows do not matter: their key says which of them count.
-fn compare(from: &RowKey, pages: Vec<ScanRowsReply>) -> (Vec<(RowKey, Ballot)>, Option<RowKey>) {
+/// Compares one page from each member, which all begin after `from`. Returns the keys of that bucket whose highest ballot is not
+/// known to be chosen, and where the next pages begin. Version rows do not matter: their key says which of them count.
+fn compare(
+    rule: &QuorumRule,
+    from: &RowKey,
+    pages: Vec<(Replica, ScanRowsReply)>,
+) -> (Vec<(RowKey, Ballot)>, Option<RowKey>) {
     let is_of_bucket = |row: &RowKey| row.bucket == from.bucket && row.part.is_none();
-    let ends = pages.iter().filter_map(|page| page.examined.clone());
-    let (end, members) = (ends.filter(is_of_bucket).min(), pages.len());
-    let mut ballots: BTreeMap<RowKey, Vec<Ballot>> = BTreeMap::new();
-    for (row, _, ballot) in pages.into_iter().flat_map(|page| page.rows) {
-        let is_covered = end.as_ref().is_none_or(|end| row <= *end);
-        if is_covered && is_of_bucket(&row) && row.key.split().1.is_none() {
-            ballots.entry(row).or_default().push(ballot);
+    let ends = pages.iter().filter_map(|(_, page)| page.examined.clone());
+    let end = ends.filter(is_of_bucket).min();
+    let mut accepted: BTreeMap<RowKey, Vec<(Ballot, Replica)>> = BTreeMap::new();
+    for (member, page) in pages {
+        for (row, _, ballot) in page.rows {
+            let is_covered = end.as_ref().is_none_or(|end| row <= *end);
+            if is_covered && is_of_bucket(&row) && row.key.split().1.is_none() {
+                accepted.entry(row).or_default().push((ballot, member));
+            }
         }
     }
-    let differing = ballots.into_iter().filter_map(|(row, ballots)| {
-        let highest = *ballots.iter().max()?;
-        let holders = ballots.iter().filter(|it| **it == highest).count();
-        (holders < members).then_some((row, highest))
+    let undecided = accepted.into_iter().filter_map(|(row, held)| {
+        let highest = held.iter().map(|(ballot, _)| *ballot).max()?;
+        let is_chosen = rule.holds(|member| held.contains(&(highest, member)));
+        (!is_chosen).then_some((row, highest))
     });
-    (differing.collect(), end)
+    (undecided.collect(), end)
 }
 
 #[cfg(test)]
@@ -170,7 +176,7 @@ fn compare(from: &RowKey, pages: Vec<ScanRowsReply>) -> (Vec<(RowKey, Ballot)>, 
 mod tests {
     use super::*;
     use ringfort_ring::hlc::Timestamp;
-    use ringfort_ring::id::PartitionId;
+    use ringfort_ring::id::{DiskId, Epoch, PartitionId};
     use ringfort_types::id::BucketId;
 
     fn row(bucket: u8, key: &str) -> RowKey {
@@ -181,25 +187,39 @@ mod tests {
         Ballot::last_at(Timestamp::from_ms(ms))
     }
 
-    fn page(rows: &[(&str, u64)], examined: Option<RowKey>) -> ScanRowsReply {
-        let rows = rows.iter();
-        ScanRowsReply {
-            rows: (rows.map(|(key, ms)| (row(1, key), PartitionId(0), at(*ms)))).collect(),
-            examined,
-            refused: Vec::new(),
+    fn member(disk: u8) -> Replica {
+        Replica {
+            disk: DiskId([disk; 16]),
+            joined: Epoch(1),
         }
     }
 
+    fn page(disk: u8, rows: &[(&str, u64)], examined: Option<RowKey>) -> (Replica, ScanRowsReply) {
+        let rows = rows
+            .iter()
+            .map(|(key, ms)| (row(1, key), PartitionId(0), at(*ms)));
+        let page = ScanRowsReply {
+            rows: rows.collect(),
+            examined,
+            refused: Vec::new(),
+        };
+        (member(disk), page)
+    }
+
     #[test]
-    fn members_are_compared_as_far_as_all_have_looked() {
+    fn keys_are_undecided_if_a_minority_is_ahead_as_far_as_all_have_looked() {
+        let rule = QuorumRule::stable(vec![member(1), member(2), member(3)]);
         let pages = vec![
-            page(&[("a", 1), ("b", 1), ("e", 1)], None),
-            page(&[("a", 1), ("b", 2), ("c", 3)], Some(row(1, "d"))),
-            page(&[("a", 1), ("b", 1), ("f", 1)], Some(row(2, "a"))),
+            page(1, &[("a", 2), ("b", 1), ("e", 1)], None),
+            page(2, &[("a", 2), ("b", 2), ("c", 3)], Some(row(1, "d"))),
+            page(3, &[("a", 1), ("b", 1), ("f", 1)], Some(row(2, "a"))),
         ];
-        let differing = vec![(row(1, "b"), at(2)), (row(1, "c"), at(3))];
-        assert_eq!(compare(&row(1, "0"), pages), (differing, Some(row(1, "d"))));
-        let last = vec![page(&[], None), page(&[], Some(row(2, "a")))];
-        assert_eq!(compare(&row(1, "d"), last), (Vec::new(), None));
+        let undecided = vec![(row(1, "b"), at(2)), (row(1, "c"), at(3))];
+        assert_eq!(
+            compare(&rule, &row(1, "0"), pages),
+            (undecided, Some(row(1, "d")))
+        );
+        let last = vec![page(1, &[], None), page(2, &[], Some(row(2, "a")))];
+        assert_eq!(compare(&rule, &row(1, "d"), last), (Vec::new(), None));
     }
 }

@@ -16,7 +16,7 @@ use std::collections::HashSet;
 use tokio::time::{Instant, timeout_at};
 
 /// Which members of a partition must hold a generation.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Reach {
     Majority,
     All,
@@ -96,7 +96,8 @@ impl Coordinator {
                 self.await_newer_layout(&view).await;
                 budget.note_answers();
             }
-            if !self.may_try_again(&mut budget).await {
+            // Waiting for a member that is down would keep the caller from its other buckets.
+            if reach == Reach::All || !self.may_try_again(&mut budget).await {
                 return Err(WriteError::OutcomeUnknown(errors.join("; ")));
             }
         }
