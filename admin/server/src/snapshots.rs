@@ -138,7 +138,7 @@ pub(crate) async fn evidence(state: &AdminState) -> SnapshotEvidence {
     if !catalog.supports(ExtensionTag::BUCKET_SNAPSHOTS) {
         return Ok(Vec::new());
     }
-    let buckets = timeout(EVIDENCE_TIMEOUT, catalog.list_buckets()).await;
+    let buckets = timeout(EVIDENCE_TIMEOUT, catalog.buckets_with_snapshots()).await;
     let buckets = buckets.map_err(|_| "reading the buckets took too long".to_owned())?;
     let buckets = buckets.map_err(|error| error.to_string())?;
     let lists = buckets

@@ -54,6 +54,7 @@ mod sign_outs;
 mod site_key;
 mod snapshot_finality;
 mod snapshot_schedule;
+mod snapshot_survey;
 mod snapshots;
 mod strangers;
 mod subscriptions;
@@ -146,6 +147,7 @@ pub struct Catalog {
     has_unsealed: Arc<AtomicBool>,
     coordinator: Arc<Coordinator>,
     live: Arc<Cache<BucketName, Arc<Bucket>>>,
+    without_snapshots: Arc<snapshot_survey::WithoutSnapshots>,
     /// The bucket that each generated alias belongs to.
     aliased_names: Arc<Cache<BucketName, BucketName>>,
     bucket_reads: Arc<Cache<BucketName, Arc<bucket_cache::SingleFlight>>>,
@@ -184,6 +186,7 @@ impl Catalog {
             has_unsealed: Arc::default(),
             coordinator,
             live: Arc::new(Cache::new(BUCKETS_CACHED)),
+            without_snapshots: Arc::default(),
             aliased_names: Arc::new(Cache::new(BUCKETS_CACHED)),
             bucket_reads: Arc::new(Cache::new(BUCKETS_CACHED)),
             looked_up_to: Arc::new(Cache::new(REMOVALS_REMEMBERED)),

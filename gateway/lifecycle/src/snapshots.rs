@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 use tokio::time::Instant;
 
-/// How often a gateway reads all buckets, for schedules that lack their job: a backup or a crash leaves those.
+/// How often a gateway searches the buckets for schedules that lack their job: a backup or a crash leaves those.
 const SEARCH_EVERY: Duration = Duration::from_mins(10);
 const NAME_PREFIX: &str = "auto-";
 
@@ -139,7 +139,7 @@ impl Worker {
             return Ok(());
         }
         *self.searched_at.lock() = Instant::now();
-        for bucket in self.catalog.list_buckets().await? {
+        for bucket in self.catalog.buckets_with_snapshots().await? {
             if bucket.snapshot_schedule.is_some() {
                 self.catalog.add_schedule_job(&bucket.name).await?;
             }

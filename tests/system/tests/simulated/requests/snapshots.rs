@@ -341,6 +341,8 @@ fn a_schedule_keeps_its_newest_snapshots_and_deletes_no_others() {
     as_root(async |root| {
         let (admin, name) = (root.admin(), || BUCKET.to_owned());
         root.create_versioned(BUCKET).await;
+        // The report must notice that a bucket without snapshots has got some.
+        admin.call(GetDiagnosis {}).await.unwrap();
         root.take(BUCKET, "auto-by-hand").await;
         let body = SnapshotSchedule {
             every_seconds: 10,

@@ -1,0 +1,57 @@
+//! Finds the buckets that use snapshots. A store may have very many others, so it reads each of those only once per change.
+
+use crate::bucket_register::{PREFIX, bucket_name};
+use crate::{Bucket, Catalog, CatalogError, Snapshots};
+use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use parking_lot::Mutex;
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::Era;
+use ringfort_wire::task::boxed;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+const READS_AT_ONCE: usize = 16;
+
+/// A state of a bucket's register. The era counts, because the first read after a recovery may add a hold.
+type RegisterState = (String, Ballot, Era);
+
+/// The states in which buckets were found to have nothing to do with snapshots.
+pub(super) type WithoutSnapshots = Mutex<BTreeSet<RegisterState>>;
+
+impl Catalog {
+    /// The buckets that have snapshots, a schedule or a recovery's hold, read fresh. A call that is cancelled shortens the next.
+    ///
+    /// # Errors
+    /// If the buckets could not be listed or read.
+    #[boxed]
+    pub async fn buckets_with_snapshots(&self) -> Result<Vec<Arc<Bucket>>, CatalogError> {
+        let era = self.era();
+        let listed = self.registers.all_versions(PREFIX).await?.into_iter();
+        let mut unknown: BTreeSet<_> = listed.map(|(name, ballot)| (name, ballot, era)).collect();
+        self.without_snapshots
+            .lock()
+            .retain(|it| unknown.remove(it));
+        let reads: Vec<_> = unknown
+            .into_iter()
+            .map(|it| self.survey(it).boxed())
+            .collect();
+        let found: Vec<_> = stream::iter(reads)
+            .buffered(READS_AT_ONCE)
+            .try_collect()
+            .await?;
+        Ok(found.into_iter().flatten().collect())
+    }
+
+    async fn survey(&self, state: RegisterState) -> Result<Option<Arc<Bucket>>, CatalogError> {
+        let Some(name) = bucket_name(&state.0) else {
+            return Ok(None);
+        };
+        let bucket = self.bucket_fresh(&name).await?;
+        let bucket = bucket
+            .filter(|it| it.snapshot_schedule.is_some() || *it.snapshots != Snapshots::default());
+        if bucket.is_none() {
+            self.without_snapshots.lock().insert(state);
+        }
+        Ok(bucket)
+    }
+}
