@@ -279,9 +279,10 @@ fn a_disk_full_of_links_can_be_written_out_and_all_its_space_returns() {
     assert!(engine.is_full());
     assert!(engine.stats().live_bytes > (links + 1) * BYTES);
     assert!(engine.stats().free_bytes < free - (links - 1) * BYTES);
-    drop(engine);
-    let (engine, _) = open(&disk, options);
-    assert!(engine.is_full());
+    let copy = disk.copy_of_synced();
+    let (restarted, _) = open(&copy, options);
+    let claimed = copy.free_bytes().unwrap() - restarted.free_bytes_now();
+    assert!(claimed > (links - 1) * BYTES, "{claimed}");
 
     delete(&engine, 1);
     let all = Vec::from_iter(1..engine.newest_segment());
@@ -294,5 +295,7 @@ fn a_disk_full_of_links_can_be_written_out_and_all_its_space_returns() {
     }
     compact_all(&engine);
     assert!(engine.stats().live_bytes < 5_000);
-    assert!(engine.free_bytes_now() > 24 * BYTES);
+    assert!(engine.stats().garbage_bytes < 2 * BYTES);
+    assert_eq!(engine.free_bytes_now(), disk.free_bytes().unwrap());
+    assert!(!engine.is_full());
 }

@@ -56,6 +56,8 @@ struct Model {
     horizon_tried: Timestamp,
     /// How many links were acknowledged.
     links: u64,
+    /// Whether most changes are of chunks and links.
+    prefers_chunks: bool,
 }
 
 #[derive(Clone, Debug)]
@@ -83,6 +85,7 @@ impl Model {
             horizon: Timestamp::ZERO,
             horizon_tried: Timestamp::ZERO,
             links: 0,
+            prefers_chunks: false,
         }
     }
 
@@ -140,7 +143,11 @@ fn random_change(random: &mut Random, step: u64, model: &Model) -> Change {
     // Mostly rising ballots, some from the past.
     let time = 1 + step * 4 - random.below(step * 4 + 1).min(random.below(12));
     let id = u8::try_from(random.below(u64::from(CHUNKS))).unwrap();
-    match random.below(16) {
+    let kind = match model.prefers_chunks && random.chance(3, 4) {
+        true => [6, 6, 8, 13, 13, 13][usize::try_from(random.below(6)).unwrap()],
+        false => random.below(16),
+    };
+    match kind {
         0..5 => {
             // The engine is told one value a ballot, as the protocol does.
             Change::Row(key, ballot(time * 64 + random.below(64)), len)
@@ -161,9 +168,16 @@ fn random_change(random: &mut Random, step: u64, model: &Model) -> Change {
         8 | 9 | 12 => Change::DeleteChunk(id),
         13.. => {
             // The source may be a link or the chunk itself. Changes that are queued before this one may replace or remove it.
-            let source = u8::try_from(random.below(u64::from(CHUNKS))).unwrap();
-            let held = model.chunks[&source].0.iter().flatten().next_back();
-            let (tag, len) = held.copied().unwrap_or((0, len));
+            let held = model.chunks.iter().flat_map(|(source, possible)| {
+                possible
+                    .0
+                    .iter()
+                    .flatten()
+                    .map(move |held| (*source, *held))
+            });
+            let held = Vec::from_iter(held);
+            let at = usize::try_from(random.below(held.len() as u64)).unwrap();
+            let (source, (tag, len)) = held.get(at).copied().unwrap_or((0, (0, len)));
             Change::Link(id, tag, len, source)
         }
         10 => Change::Floor(ballot(time)),
@@ -405,9 +419,15 @@ fn run(seed: u64) -> (u64, usize, u64) {
     disk.set_files_max(Some(6 + options.segments_open));
     let mut engine = create(&disk, options.clone());
     let mut model = Model::new();
+    model.prefers_chunks = random.chance(1, 2);
     let mut step = 1;
     for _life in 0..4 {
-        let operations_max = if random.chance(1, 3) { 15 } else { 150 };
+        let operations_max = match (random.chance(1, 3), model.prefers_chunks) {
+            (true, _) => 15,
+            (false, false) => 150,
+            // Long enough to link, delete and compact in one life.
+            (false, true) => 400,
+        };
         disk.crash_after(1 + random.below(operations_max));
         for _ in 0..60 {
             if disk.is_down() {
