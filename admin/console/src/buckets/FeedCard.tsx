@@ -109,7 +109,6 @@ function Watch({ name }: { name: string }) {
   const { data: events, error } = useQuery({
     queryKey: ["watch", name],
     gcTime: 0,
-    refetchInterval: ({ state }) => (state.error ? 5000 : 200),
     async queryFn() {
       const before = seen.current;
       const params = { path: { name }, query: { from: before.from } };
@@ -120,6 +119,7 @@ function Watch({ name }: { name: string }) {
       };
       return seen.current.events;
     },
+    refetchInterval: ({ state }) => (state.error ? 5000 : 200),
   });
   return (
     <>
