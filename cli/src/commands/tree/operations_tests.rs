@@ -116,16 +116,28 @@ fn every_admin_command_is_in_a_row() {
 
 #[test]
 fn a_row_names_a_command_exactly_if_the_command_line_calls_its_route() {
-    let declared: String = sources("cluster/admin-api/src").into_values().collect();
-    let code: String = sources("cli/src").into_values().collect();
-    let is_called = |row: &Row| {
-        // As in `pub GetBucket(name): GET "/admin/v1/buckets/{name}"`.
-        let (before, _) = declared.split_once(&format!(":{}\"{}\"", row.method, row.path))?;
-        let endpoint = before.rsplit("pub").next()?.split('(').next()?;
-        Some(code.contains(&format!("{endpoint}{{")))
-    };
+    let api: String = sources("cluster/admin-api/src").into_values().collect();
+    let cli: String = sources("cli/src").into_values().collect();
+    // As in `call(GetBucket { name })`. The API's client makes some calls for the commands.
+    let built: BTreeSet<&str> = [&cli, &api]
+        .into_iter()
+        .flat_map(|code| code.split('{'))
+        .filter_map(|before| before.rsplit(|c: char| !c.is_alphanumeric()).next())
+        .collect();
+    // As in `pub GetBucket(name): GET "/admin/v1/buckets/{name}"`.
+    let called: BTreeSet<(&str, &str)> = api
+        .split("pub")
+        .filter_map(|declared| {
+            let (endpoint, route) = declared.split_once(':')?;
+            let mut route = route.split('"');
+            let route = (route.next()?, route.next()?);
+            built.contains(endpoint.split('(').next()?).then_some(route)
+        })
+        .collect();
     let mut wrong = rows();
-    wrong.retain(|row| is_called(row).unwrap_or(false) == row.commands.is_empty());
+    wrong.retain(|row| {
+        called.contains(&(row.method.as_str(), row.path.as_str())) == row.commands.is_empty()
+    });
     let wrong: Vec<_> = wrong.iter().map(|row| (&row.method, &row.path)).collect();
     assert!(
         wrong.is_empty(),
@@ -135,7 +147,8 @@ fn a_row_names_a_command_exactly_if_the_command_line_calls_its_route() {
 
 #[test]
 fn a_row_names_a_view_exactly_if_the_console_calls_its_route() {
-    let (console, mut wrong) = (sources("admin/console/src"), Vec::new());
+    let (mut console, mut wrong) = (sources("admin/console/src"), Vec::new());
+    console.retain(|_, code| code.contains(&PREFIX[1..]));
     for Row {
         method,
         path,
