@@ -36,6 +36,9 @@ async function encrypt(Bucket: string) {
   await act("Start");
   await follow("Encryption keys");
   await see(/^Done$/, region("Existing objects"));
+  await press("Export keys");
+  await act("Download");
+  await submit("It is saved");
 }
 
 test("import, encrypt, send events, replicate, snapshot, undelete and replace a disk", async () => {
