@@ -71,15 +71,21 @@ function ProgressCard({ job }: { job: Import }) {
       <Facts
         facts={{
           Source: job.state !== "scanning" && `${count(job.buckets, "bucket")}, ${amount(job.total)}`,
-          Space: job.fits !== null && `${job.fits ? "Fits" : "Does not fit"} into ${bytes(job.free_bytes ?? 0)}`,
-          [`Pass ${job.pass}`]:
-            !job.is_dry_run &&
-            `${amount(job.copied)} copied in ${duration(job.pass_ms / 1000)}; ${number(job.deleted)} deleted, ${number(job.relabelled)} retagged`,
+          Space:
+            job.fits !== null &&
+            job.is_dry_run &&
+            `${job.fits ? "Fits" : "Does not fit"} into ${bytes(job.free_bytes ?? 0)}`,
+          [`Pass ${job.pass}`]: !job.is_dry_run && describePass(job),
         }}
       />
       {useSession().can("Import") && <NextActions job={job} />}
     </Card>
   );
+}
+
+function describePass({ state, copied, deleted, relabelled, failed, pass_ms }: Import) {
+  if (!ACTIVITIES[state] && copied.versions + deleted + relabelled + failed === 0) return "Nothing new was copied";
+  return `${amount(copied)} copied in ${duration(pass_ms / 1000)}; ${number(deleted)} deleted, ${number(relabelled)} retagged`;
 }
 
 function NextActions({ job }: { job: Import }) {

@@ -7,6 +7,7 @@ import { Badge, Prose } from "../ui/status";
 import { Pager, Table } from "../ui/Table";
 
 const TONES = { note: "neutral", skipped: "warn", failed: "bad" } as const;
+const RANKS = { failed: 0, skipped: 1, note: 2 };
 
 /** What an import has not carried over as it is. */
 export function ImportReport({ name }: { name: string }) {
@@ -21,7 +22,9 @@ export function ImportReport({ name }: { name: string }) {
         <>
           <Table
             label={`Report of ${name}`}
-            rows={items.map((item, index) => ({ ...item, index }))}
+            rows={items
+              .map((item, index) => ({ ...item, index }))
+              .sort((a, b) => RANKS[a.severity] - RANKS[b.severity])}
             rowKey={({ index }) => String(index)}
             columns={[
               { title: "Item", cell: describe },

@@ -88,7 +88,7 @@ function KeyTable({ keys, mayManage }: { keys: Generation[]; mayManage: boolean 
         { title: "State", cell: (key) => <StateBadge state={stateOf(key)} /> },
         { title: "Kept in", isWideOnly: true, cell: ({ source }) => SOURCES[source] },
         { title: "Fingerprint", isWideOnly: true, cell: ({ fingerprint }) => <code>{fingerprint}</code> },
-        { title: "Created", isWideOnly: true, cell: ({ created_ms }) => dateTime(created_ms) },
+        { title: "Created", isWideOnly: true, cell: ({ created_ms }) => <time>{dateTime(created_ms)}</time> },
         mayManage && {
           title: "Actions",
           kind: "controls",
