@@ -17,6 +17,7 @@ mod repair;
 mod retries;
 mod sealed;
 mod slow_links;
+mod version_listings;
 mod versions;
 
 use super::fake::{FakeCluster, Reply, full};

@@ -18,6 +18,9 @@ use tokio::time::Instant;
 
 /// The fewest versions that are asked for at once.
 const VERSIONS_MIN: usize = 16;
+/// How many versions are asked for, for each that mattered in the page before. Reading past that many is cheaper than a request
+/// that skips them.
+const ASKED_PER_NEEDED: usize = 32;
 
 /// What a snapshot shows of the versions that have been listed so far. Pure.
 struct Cut<'a> {
@@ -234,8 +237,9 @@ impl Coordinator {
             let Some((key, id)) = page.next else {
                 return Ok((cut.entries, End::Complete));
             };
+            asked.after = cut.resume(&key, id);
             // Of a large folder, one key is enough.
-            (asked.after, asked.limit) = (cut.resume(&key, id), needed.saturating_mul(4));
+            asked.limit = needed.saturating_mul(ASKED_PER_NEEDED);
             let examined = match &asked.after {
                 AfterVersion::Key(after) => after.clone(),
                 AfterVersion::Version(..) => After::At(key),

@@ -2,21 +2,25 @@
 //!
 //! The key alone decides which rows count. A version is written to its row before the key moves on to the next version. Rows must
 //! therefore be read after their key; then a version that exists throughout is found in one or the other. A single answer from a
-//! node has this order. If a key has to be read separately, its rows are listed again.
+//! node has this order. If a key has to be read separately, its rows are listed again. The page's other keys on which the
+//! replicas differ are read before that, so a replica that has missed many writes costs one more listing, not one for each.
 
 use super::super::{
     AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionPage,
     VersionQuery,
 };
-use super::merge::{Candidate, LiveRow, MergedPage, resume};
-use super::{Listed, NodePage, PageSize, agreed, locate};
+use super::merge::{Candidate, LiveRow, MergedPage, Name, resume};
+use super::{Listed, NodePage, PageSize, READS_AT_ONCE, agreed, locate};
 use crate::view::ClusterView;
+use futures_util::FutureExt as _;
+use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::overrides::Overrides;
 use ringfort_ring::register::versions::Versions;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, AmendedSummary, ListWhat, common_prefix};
 use ringfort_wire::task::boxed;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use tokio::time::Instant;
 
@@ -32,6 +36,8 @@ struct Page<'a> {
     query: &'a VersionQuery,
     key: Option<Key>,
     entries: Vec<ListedVersion>,
+    /// Keys that were read before the latest listing of their rows.
+    read_ahead: BTreeMap<ObjectKey, Option<LiveRow>>,
 }
 
 impl Coordinator {
@@ -52,6 +58,7 @@ impl Coordinator {
             query,
             key: None,
             entries: Vec::new(),
+            read_ahead: BTreeMap::new(),
         };
         let mut after = match &query.after {
             AfterVersion::Key(after) => after.clone(),
@@ -117,7 +124,8 @@ impl Coordinator {
         view: &Arc<ClusterView>,
         page: &mut Page<'_>,
     ) -> Result<Option<After>, ReadError> {
-        for ((name, _), candidate) in merged.names {
+        let mut names = merged.names.into_iter();
+        while let Some(((name, _), candidate)) = names.next() {
             if page.entries.len() > page.query.limit {
                 return Ok(None);
             }
@@ -157,6 +165,7 @@ impl Coordinator {
                     agreed(pages, shard, place, rows).filter(|it| it.is_some() || !may_be_new)
                 }
             };
+            let found = found.or_else(|| page.read_ahead.remove(&row));
             let is_read = found.is_none();
             let found = match found {
                 Some(found) => found,
@@ -164,11 +173,47 @@ impl Coordinator {
             };
             page.take(row, found.unwrap_or_default());
             if is_key && is_read {
+                let room = page.query.limit.saturating_sub(page.entries.len());
+                let rest = names.by_ref().take(room.saturating_add(1));
+                let keys = disputed_keys(bucket, view, pages, rest);
+                page.read_ahead = self.read_keys(bucket, keys).await?;
                 return Ok(Some(After::Key(name)));
             }
         }
         Ok(None)
     }
+
+    #[boxed]
+    async fn read_keys(
+        &self,
+        bucket: BucketRef,
+        keys: Vec<ObjectKey>,
+    ) -> Result<BTreeMap<ObjectKey, Option<LiveRow>>, ReadError> {
+        let mut reads = Vec::new();
+        for key in keys {
+            let read = self.read_found(bucket, ListWhat::Versions, key.clone());
+            reads.push(read.map(|found| found.map(|it| (key, it))).boxed());
+        }
+        let reads = stream::iter(reads).buffer_unordered(READS_AT_ONCE);
+        reads.try_collect().await
+    }
+}
+
+/// The keys among these names whose value no majority agrees on.
+fn disputed_keys(
+    bucket: BucketRef,
+    view: &Arc<ClusterView>,
+    pages: &[NodePage],
+    names: impl Iterator<Item = (Name, Candidate)>,
+) -> Vec<ObjectKey> {
+    let disputed = names.filter_map(|((name, _), candidate)| {
+        let Candidate::Row(rows) = candidate else {
+            return None;
+        };
+        let (row, shard, place) = locate(bucket, view, &name)?;
+        (row.split().1.is_none() && agreed(pages, shard, place, rows).is_none()).then_some(row)
+    });
+    disputed.collect()
 }
 
 /// The key or row that a position follows.
