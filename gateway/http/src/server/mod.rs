@@ -67,11 +67,6 @@ impl Gateway {
             let (coordinator, until) = (Arc::clone(&coordinator), until.clone());
             async move { coordinator.watch_nodes(until).await }
         });
-        let catalog = self.catalog().clone();
-        jobs.spawn("finalize-snapshots", shutdown, move || {
-            let catalog = catalog.clone();
-            async move { catalog.keep_snapshots_final().await }
-        });
         let objects = self.objects().clone();
         let day = self.config().lifecycle_day;
         let tiers = self.tiers().clone();
@@ -109,11 +104,17 @@ impl Gateway {
         jobs.spawn("site", shutdown, move || sites.clone().run());
     }
 
-    /// Records damage, and renews the Vault token if there is one. A node that serves no S3 needs only these tasks.
+    /// Records damage, makes snapshots final, and renews the Vault token if there is one. A node that serves no S3 needs only these
+    /// tasks: its admin API can take a snapshot that no gateway looks at.
     pub fn start_common_jobs(&self, shutdown: &watch::Receiver<bool>) {
         let (jobs, damage) = (self.coordinator().jobs(), self.damage().clone());
         jobs.spawn("record-damage", shutdown, move || {
             damage.clone().record_damage()
+        });
+        let catalog = self.catalog().clone();
+        jobs.spawn("finalize-snapshots", shutdown, move || {
+            let catalog = catalog.clone();
+            async move { catalog.keep_snapshots_final().await }
         });
         if self.config().kms.vault.is_some() {
             let kms = self.catalog().kms().clone();
