@@ -170,7 +170,7 @@ impl Objects {
             .require(ExtensionTag::REWRITES, "`bucket restore`")
         {
             refusal.to_string()
-        } else if request.snapshot.is_some() && request.to_ms != 0 {
+        } else if request.snapshot.is_some() == (request.to_ms != 0) {
             "choose either a time or a snapshot".to_owned()
         } else if request.snapshot.is_some() && snapshot_of(bucket, request).is_none() {
             "the bucket has no such snapshot: `ringfort snapshot list` shows them".to_owned()
