@@ -23,6 +23,9 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ChunkRef, Extensions};
 use ringfort_wire::task::boxed;
 use std::ops::Range;
 
+/// How many short chunks a copy may inherit, beyond what its size allows.
+const SHORT_CHUNKS_MAX: u64 = 32;
+
 /// What to copy.
 struct SourceRange<'a> {
     object: &'a SourceObject,
@@ -119,12 +122,15 @@ impl ObjectHandle<'_> {
         let Some(whole) = WholeChunks::within(&list.chunks, &range.bytes) else {
             return Ok(Err(MoveReason::Cut));
         };
+        let (source, chunks) = (range.object, &list.chunks[whole.positions]);
+        if is_fragmented(chunks) {
+            return Ok(Err(MoveReason::Small));
+        }
         let to = CopyDestination {
             owner: self.chunk_owner(body_options.owner)?,
             class: labels::storage_class(body_options.labels).map(str::to_owned),
             key: body_options.key.clone(),
         };
-        let (source, chunks) = (range.object, &list.chunks[whole.positions]);
         let linking = async {
             let copied = self.coordinator().copy_chunks(chunks, &to).await;
             copied.map_err(copy_failure)
@@ -202,6 +208,15 @@ impl ObjectHandle<'_> {
         let from = self.objects.object(self.actor, &source.bucket, &source.key);
         Ok(StreamSource(from.read(&source.version, range).await?))
     }
+}
+
+/// Whether the chunks are on average shorter than a quarter of the longest, so that a copy should join them.
+///
+/// Clients append by copying an object as one part and uploading another. Each such append leaves one more short chunk.
+fn is_fragmented(chunks: &[ChunkRef]) -> bool {
+    let lengths = || chunks.iter().map(|it| u64::from(it.len));
+    let (total, longest) = (lengths().sum::<u64>(), lengths().max().unwrap_or(0));
+    (chunks.len() as u64).saturating_sub(SHORT_CHUNKS_MAX) * longest > 4 * total
 }
 
 impl SourceRange<'_> {

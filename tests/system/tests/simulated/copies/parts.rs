@@ -64,6 +64,23 @@ fn other_ranges_link_their_whole_chunks_and_seal_the_cut_ones() {
     });
 }
 
+/// Appends by UploadPartCopy leave such a body. Its list of chunks would grow until no part could hold it.
+#[test]
+fn a_copy_joins_many_short_chunks() {
+    on_store(async |store| {
+        let (client, body) = (&store.client, content(BYTES));
+        let (upload, mut etags) = (client.begin(SOURCE, &[]).await.unwrap(), Vec::new());
+        let appended = (8_000..BYTES).step_by(125).map(|start| start..start + 125);
+        for (number, range) in (1..).zip(std::iter::once(0..8_000).chain(appended)) {
+            let part = client.put_part(&upload, number, body.slice(range));
+            etags.push(part.await.unwrap());
+        }
+        client.complete(&upload, &etags).await.unwrap();
+        let (_, traffic) = store.copy_in_parts((SOURCE, COPY), &[], BYTES).await;
+        assert_eq!((traffic.links, traffic.stores), (0, 3 * 4));
+    });
+}
+
 #[test]
 fn parts_link_only_without_encryption_or_with_sse_s3_on_both_sides() {
     on_store(async |store| {
