@@ -48,14 +48,14 @@ pub(super) fn known_digests(
 /// Whether the ETag of a source in one piece can stand for its MD5.
 ///
 /// Imports, replicas and rewrites keep the ETag that a body had under another encryption. They write under a hidden upload, except
-/// for short foreign bodies. A rewrite never makes a key bare.
+/// for short foreign bodies. So does a clone, whose bucket does not show that its source had foreign versions.
 fn is_etag_reusable(source: &SourceObject) -> bool {
     let (head, is_native) = (&source.version.head, !source.bucket.has_foreign_versions());
     // The copy's ETag is then a keyed hash, which may be made from anything that identifies the bytes.
     source.version.cipher.hides_digests
         || match head.owner {
             BodyOwner::Operation(_) => is_native || head.size > BUFFERED_BYTES_MAX as u64,
-            BodyOwner::Upload(_) => is_native && head.body.envelope().is_none(),
+            BodyOwner::Upload(_) => false,
         }
 }
 
