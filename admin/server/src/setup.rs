@@ -90,7 +90,7 @@ fn store(state: &AdminState) -> Store {
 
 fn options(caller: &Caller, prunes: bool) -> PlanOptions {
     let key = caller.key.as_deref();
-    let key = key.filter(|it| it.owner == OPERATORS_ACCOUNT);
+    let key = key.filter(|it| it.owner == OPERATORS_ACCOUNT || it.is_operator());
     let role = key.and_then(|it| it.session.as_ref()?.role.as_ref());
     PlanOptions {
         prunes,

@@ -39,13 +39,9 @@ impl Draft<'_> {
 
     fn keep_own_access(&mut self) {
         let (key, role) = (&self.options.own_key, &self.options.own_role);
-        let operators = self
-            .before
-            .keys()
-            .filter(|it| it.account == OPERATORS_ACCOUNT);
-        let own = operators.filter(|it| match it.kind {
+        let own = self.before.keys().filter(|it| match it.kind {
             Kind::Key => key.as_ref() == Some(&it.name),
-            Kind::Role => role.as_ref() == Some(&it.name),
+            Kind::Role => it.account == OPERATORS_ACCOUNT && role.as_ref() == Some(&it.name),
             _ => false,
         });
         for item in self.with_links(own.cloned().collect()) {
@@ -56,7 +52,11 @@ impl Draft<'_> {
                 .into_iter()
                 .chain(self.goal.get(&item));
             let mut names = all.flat_map(Fields::keys);
-            let is_harmless = |name: &str| matches!(name, "secret" | "description");
+            // A server's first key, which is in another account, loses its rights with its secret.
+            let is_harmless = |name: &str| match name {
+                "secret" => item.account == OPERATORS_ACCOUNT,
+                _ => name == "description",
+            };
             let changed = names
                 .find(|it| !is_harmless(it) && self.has_changed(&item, it))
                 .cloned();

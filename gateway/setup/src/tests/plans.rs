@@ -105,6 +105,22 @@ accounts:
 }
 
 #[test]
+fn the_first_key_does_not_take_away_its_own_rights() {
+    let other = "other-key: {role: admin, secret: 12345678}";
+    let store = format!("keys: {{first-key: {{role: admin, secret: 12345678}}, {other}}}");
+    let first = PlanOptions {
+        own_key: Some("first-key".to_owned()),
+        ..pruning()
+    };
+    let without = format!("keys: {{{other}}}");
+    assert_eq!(changes(&store, &without, &first), [""; 0]);
+    let same = "keys: {first-key: {role: admin}, other-key: {role: admin}}";
+    assert_eq!(changes(&store, same, &first), [""; 0]);
+    let rotated = format!("keys: {{first-key: {{role: admin, secret: 87654321}}, {other}}}");
+    refuses(&store, &rotated, &first, "your own access");
+}
+
+#[test]
 fn a_stored_secret_goes_to_no_new_address() {
     let usual = PlanOptions::default();
     assert_eq!(changes(HOOK, "targets: {hook: {}}", &usual), [""; 0]);
