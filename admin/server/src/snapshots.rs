@@ -201,7 +201,10 @@ impl From<SnapshotError> for ApiError {
             SnapshotError::NoSuchSnapshot => (StatusCode::NOT_FOUND, "NoSuchSnapshot"),
             SnapshotError::Exists => (StatusCode::CONFLICT, "SnapshotExists"),
             SnapshotError::TooMany => (StatusCode::CONFLICT, "TooManySnapshots"),
-            SnapshotError::NotVersioned => (StatusCode::CONFLICT, "InvalidBucketState"),
+            SnapshotError::NotVersioned => {
+                let why = format!("{error}: `ringfort snapshot create --help` shows how");
+                return Self::new(StatusCode::CONFLICT, "InvalidBucketState", why);
+            }
         };
         Self::new(status, code, error.to_string())
     }

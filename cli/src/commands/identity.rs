@@ -10,6 +10,7 @@ use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::identity::{
     GetIdentities, IdentityChange, IdentityInfo, IdentityList, PostIdentityChange,
 };
+use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use serde_json::json;
 use std::path::Path;
 use std::process::ExitCode;
@@ -189,10 +190,13 @@ pub(super) fn print_all(
 }
 
 fn user_row(user: &IdentityInfo) -> Vec<String> {
+    let mut names = policies(user);
+    // The status shows this mark.
+    names.retain(|name| !user.is_disabled || *name != DISABLED_POLICY);
     vec![
         user.name.clone(),
         user.groups.join(", "),
-        policies(user),
+        names.join(", "),
         user.access_keys.join(", "),
         moment(user.created_ms),
         status(user),
@@ -204,7 +208,7 @@ fn group_row(group: &IdentityInfo, users: &[IdentityInfo]) -> Vec<String> {
     vec![
         group.name.clone(),
         members,
-        policies(group),
+        policies(group).join(", "),
         moment(group.created_ms),
     ]
 }
@@ -226,10 +230,10 @@ pub(super) fn status(user: &IdentityInfo) -> String {
 }
 
 /// The names of all policies that a user or a group has.
-fn policies(identity: &IdentityInfo) -> String {
+fn policies(identity: &IdentityInfo) -> Vec<&str> {
     let inline = identity.inline.iter().map(|policy| policy.name.as_str());
     let attached = identity.attached.iter().map(String::as_str);
-    attached.chain(inline).collect::<Vec<_>>().join(", ")
+    attached.chain(inline).collect()
 }
 
 /// Makes a change and says so.

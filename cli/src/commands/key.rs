@@ -56,7 +56,8 @@ pub(crate) struct CreateArgs {
     /// Only this bucket (repeatable) [default: all buckets of its account]
     #[arg(long = "bucket", value_name = "BUCKET")]
     buckets: Vec<String>,
-    /// Create the key for this user of the account; the user's policies define what it can do
+    /// Create the key for this user of the account; the user's policies define what it can do, not --role or --bucket. See
+    /// `ringfort policy create --help`
     #[arg(long, conflicts_with_all = ["role", "buckets", "name"])]
     user: Option<String>,
     /// Time until the key expires, such as 12h or 30d [default: it does not expire]

@@ -2,14 +2,14 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::identity::{self, AccountArgs};
-use crate::commands::output::{missing, print_json, print_record};
+use crate::commands::output::{missing, print_json, print_record, printable};
 use crate::failure::Failure;
 use clap::{ArgGroup, Args, Subcommand};
 use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::identity::{
     GetIdentities, IdentityChange, IdentityInfo, InlinePolicy, PostIdentityChange,
 };
-use ringfort_admin_api::message::{CreateKey, CreatedKey, KeyRole, PostKey};
+use ringfort_admin_api::message::{CreateKey, CreatedKey, GetKeys, KeyRole, PostKey};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
 use ringfort_catalog::identity_rules::DISABLED_POLICY;
 use serde_json::json;
@@ -66,10 +66,7 @@ pub(crate) struct AddArgs {
 pub(crate) async fn run(command: OperatorCommand) -> Result<ExitCode, Failure> {
     let (admin, change) = match command {
         OperatorCommand::Create(args) => return add(args).await,
-        OperatorCommand::List(admin) => {
-            let users = operators(&admin).list().await?.users;
-            return identity::print_all(&admin, &users, &HEADER, row);
-        }
+        OperatorCommand::List(admin) => return list(&admin).await,
         OperatorCommand::Show(NameArgs { name, admin }) => {
             let operator = find(&admin, &name).await?;
             print_record(admin.json, &operator, &HEADER, &row(&operator))?;
@@ -97,6 +94,20 @@ fn operators(admin: &AdminArgs) -> AccountArgs {
         account: OPERATORS_ACCOUNT.to_owned(),
         admin: admin.clone(),
     }
+}
+
+async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
+    let users = operators(admin).list().await?.users;
+    let code = identity::print_all(admin, &users, &HEADER, row)?;
+    if !admin.json {
+        let keys = admin.client()?.call(GetKeys {}).await;
+        let keys = keys.map_err(Failure::failed)?.keys;
+        for key in keys.iter().filter(|it| it.is_operator) {
+            let id = printable(&key.access_key);
+            anstream::println!("The server's first key, {id}, also has every right.");
+        }
+    }
+    Ok(code)
 }
 
 async fn find(admin: &AdminArgs, name: &str) -> Result<IdentityInfo, Failure> {

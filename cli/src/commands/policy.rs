@@ -11,10 +11,18 @@ use ringfort_policy::Policy;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
+const EXAMPLE: &str = r#"To let the user ann use only the bucket photos, save this as photos.json:
+    {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": "s3:*",
+      "Resource": ["arn:aws:s3:::photos", "arn:aws:s3:::photos/*"]}]}
+Then run:
+    $ ringfort policy create photos --file photos.json
+    $ ringfort policy attach photos --user ann"#;
+
 /// What to do with policies.
 #[derive(Subcommand)]
 pub(crate) enum PolicyCommand {
     /// Create a managed policy
+    #[command(after_help = EXAMPLE)]
     Create(SetArgs),
     /// Create a managed policy, or replace its document
     Set(SetArgs),

@@ -21,9 +21,13 @@ use std::time::Duration;
 /// How long `--wait` waits for a disk that is away.
 const FINAL_PATIENCE: Duration = Duration::from_mins(10);
 
+const HOW_TO_VERSION: &str = "Enable a bucket's versioning in the console, with an S3 client, or, in the account root, like this:
+    $ echo 'buckets: {photos: {versioning: enabled}}' | ringfort apply -";
+
 #[derive(Subcommand)]
 pub(crate) enum SnapshotCommand {
     /// Take a snapshot of a versioned bucket; it copies nothing
+    #[command(after_help = HOW_TO_VERSION)]
     Create(CreateArgs),
     /// List a bucket's snapshots, with the space that they hold
     List(show::ListArgs),
