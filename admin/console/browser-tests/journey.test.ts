@@ -82,6 +82,10 @@ test("a stopped node shows without a reload, and so does its healing", async () 
   await see("n3", region("Findings"));
   await put("journey", "written meanwhile");
   await inspect("node-down");
+  await follow("Go to Nodes");
+  await see("Replace n3, if it is lost");
+  await inspect("dead-node");
+  await follow("Overview");
 
   const restarted = spawn(setup.binary, setup.node.argv.slice(1), { stdio: "ignore" });
   onTestFinished(async () => void (restarted.kill("SIGKILL") && (await once(restarted, "exit"))));

@@ -16,6 +16,11 @@ test("signing in and the cluster", async () => {
   await inspect("sign-in");
   await signIn();
   for (const name of ["Overview", "Nodes", "Jobs", "Connect"]) await inspectLink(name);
+  await follow("Jobs");
+  await page.getByText("of routine work").click();
+  // A job without a title shows its internal name.
+  const titles = await page.getByRole("table", { name: "Jobs" }).locator("td:first-child").allInnerTexts();
+  expect(titles.filter((title) => /^[a-z]/.test(title))).toEqual([]);
 });
 
 // The scenarios `services` and `operator` inspect these pages in use.

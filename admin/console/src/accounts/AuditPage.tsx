@@ -47,7 +47,7 @@ export function AuditPage() {
   );
 }
 
-function change({ action, what, value, code }: Entry) {
+function change({ action, what, value, code, at_ms }: Entry) {
   const text = (
     <code className="muted">
       <bdi>{value}</bdi>
@@ -55,6 +55,7 @@ function change({ action, what, value, code }: Entry) {
   );
   return (
     <>
+      <small>{exactTime(at_ms)}</small>
       <div>
         <strong>{action}</strong> <bdi>{what}</bdi> {code && <Badge tone="bad">Refused: {code}</Badge>}
       </div>
@@ -70,18 +71,15 @@ function change({ action, what, value, code }: Entry) {
   );
 }
 
-function author({ by, client, at_ms }: Entry) {
+function author({ by, client }: Entry) {
   // The ARN repeats the account, so only its last part is news.
   const [, id, name] = /^(\S+) arn:aws:.*\/(.+)$/.exec(by) ?? [];
   return (
-    <>
-      <div>
-        <bdi>{name ?? by}</bdi>{" "}
-        <small>
-          <bdi>{[id, client].filter(Boolean).join(" · ")}</bdi>
-        </small>
-      </div>
-      <small>{exactTime(at_ms)}</small>
-    </>
+    <div className="subject">
+      <bdi>{name ?? by}</bdi>
+      <small>
+        <bdi>{[id, client].filter(Boolean).join(" · ")}</bdi>
+      </small>
+    </div>
   );
 }

@@ -10,7 +10,7 @@ import { Notice, Prose } from "../ui/status";
 import { CapacityTable } from "./Capacity";
 import { ClaimTable } from "./Claims";
 import { Findings } from "./Findings";
-import { clusterVerdict, type Report, type Status } from "./health";
+import { clusterVerdict, hostOf, mayShareSpace, type Report, type Status } from "./health";
 import { Moves } from "./Moves";
 import { useLive } from "./queries";
 import { Topology } from "./Topology";
@@ -37,15 +37,20 @@ export function OverviewPage() {
               {report.state === "healthy" && mayStart && <Start />}
               <Moves status={status} />
               <Topology status={status} />
+              <Traffic />
               {status.capacity.bodies.length > 0 && (
                 <Card title="Capacity" summary="How much more fits into the disks’ free space, and what can fail now.">
                   <CapacityTable capacity={status.capacity} />
+                  {mayShareSpace(status) && (
+                    <small>
+                      If some of these disks are folders of one file system, they share its space, so less fits.
+                    </small>
+                  )}
                 </Card>
               )}
               <Card title="Evidence" summary="What the report rests on.">
                 <ClaimTable report={report} />
               </Card>
-              <Traffic />
             </>
           )
         }
@@ -60,7 +65,7 @@ function Verdict({ status, report }: { status: Status; report: Report }) {
   const { nodes } = status;
   const [tone, headline] = clusterVerdict(report);
   const calmIcon = tone === "good" ? <ShieldCheck /> : <ShieldEllipsis />;
-  const hosts = new Set(nodes.map(({ address }) => address.replace(/:\d+$/, "")));
+  const hosts = new Set(nodes.map(hostOf));
   const { code, free_bytes } = status.capacity.bodies[0] ?? {};
   const figures = {
     "Nodes up": `${nodes.filter((node) => node.is_reachable).length} of ${nodes.length}`,

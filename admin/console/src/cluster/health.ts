@@ -33,6 +33,18 @@ export const causes = ({ findings }: Report) =>
 export const sortedNodes = ({ nodes }: Status) =>
   nodes.toSorted((a, b) => a.name.localeCompare(b.name, "en", { numeric: true }));
 
+export const hostOf = ({ address }: Node) => address.replace(/:\d+$/, "");
+
+/** Whether two disks of one machine report the same size and free space. Each counts that space as its own. */
+export function mayShareSpace({ nodes }: Status) {
+  const disks = nodes.flatMap((node) =>
+    node.disks
+      .filter((it) => it.total_bytes > 0)
+      .map((it) => [hostOf(node), it.total_bytes, Math.round(it.free_bytes / 2 ** 28)].join()),
+  );
+  return new Set(disks).size < disks.length;
+}
+
 export const hasWeight = (node: Node) => node.disks.some((disk) => disk.weight_bytes > 0);
 export const holdsData = (node: Node) => node.disks.some((disk) => disk.partitions > 0);
 

@@ -32,11 +32,11 @@ export function Sidebar() {
         {GROUPS.map((group) => (
           <Links key={group.title} group={group} onFollow={() => setOpen(false)} />
         ))}
-        {kind === "token" && <AccountPicker account={account} section={current} />}
         {!can("ReadCluster") && account === "root" && (
           <small>To see the cluster, sign in with the admin token or as an operator.</small>
         )}
       </nav>
+      {kind === "token" && <AccountPicker account={account} section={current} />}
       <div className="identity row nowrap">
         <div className="grow">
           <strong>
@@ -50,6 +50,9 @@ export function Sidebar() {
     </header>
   );
 }
+
+/** The list of links can be longer than the window. */
+const reveal = (link: HTMLElement | null) => void link?.scrollIntoView({ block: "nearest" });
 
 function Links({ group, onFollow }: { group: Group; onFollow: () => void }) {
   const { can } = useSession();
@@ -70,7 +73,13 @@ function Links({ group, onFollow }: { group: Group; onFollow: () => void }) {
       </summary>
       <div>
         {sections.map(({ path, label, icon: Icon }) => (
-          <a key={path} href={href([path])} aria-current={path === current ? "page" : undefined} onClick={onFollow}>
+          <a
+            key={path}
+            ref={path === current ? reveal : undefined}
+            href={href([path])}
+            aria-current={path === current ? "page" : undefined}
+            onClick={onFollow}
+          >
             <Icon />
             {label}
           </a>

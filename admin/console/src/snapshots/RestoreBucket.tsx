@@ -5,7 +5,7 @@ import { admin, type Received, unwrap } from "../api/admin";
 import { noResponse } from "../api/error";
 import { pages } from "../api/pages";
 import { ringfort } from "../lib/command";
-import { bytes, count, exactTime, number, sum } from "../lib/format";
+import { bytes, count, exactTime, sum } from "../lib/format";
 import { copyObject } from "../s3/copy";
 import type { ObjectRef } from "../s3/request";
 import { showResult } from "../services/parts";
@@ -96,12 +96,16 @@ export function RestoreBucket(props: Props) {
 function Preview({ changes, failures, unchanged, isComplete }: Awaited<ReturnType<typeof preview>>) {
   const returning = changes.filter(({ version_id }) => version_id !== null);
   const leaving = changes.length - returning.length;
+  const sentences = [
+    returning.length > 0 &&
+      `This brings back ${count(returning.length, "object")} (${bytes(sum(returning.map((it) => it.bytes)))}).`,
+    leaving > 0 && `This removes ${count(leaving, "object")} that did not exist then.`,
+    unchanged > 0 && `Unchanged: ${count(unchanged, "object")}.`,
+  ];
   return (
     <>
       <Notice tone={leaving > 0 || !isComplete ? "warn" : "info"}>
-        {isComplete && changes.length === 0
-          ? "There is nothing to restore here."
-          : `This brings back ${count(returning.length, "object")} (${bytes(sum(returning.map((it) => it.bytes)))}), removes ${number(leaving)} that came later, and leaves ${number(unchanged)} unchanged.`}
+        {isComplete && changes.length === 0 ? "There is nothing to restore here." : sentences.filter(Boolean).join(" ")}
         {!isComplete && " That covers only the first keys: the restore also goes through all the others."}
       </Notice>
       {failures[0] && (

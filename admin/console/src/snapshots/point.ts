@@ -17,7 +17,7 @@ export function pointIn({ snapshot, at }: Query): Point | undefined {
 }
 
 export const describePoint = (point: Point) =>
-  point.snapshot === undefined ? exactTime(point.ms) : `snapshot ${point.snapshot}`;
+  point.snapshot === undefined ? exactTime(point.ms) : `the snapshot “${point.snapshot}”`;
 
 export const pointHref = (bucket: string, point?: Point, query: Query = {}) =>
   href(["buckets", bucket, "snapshots"], { snapshot: point?.snapshot, at: point?.ms?.toString(), ...query });
