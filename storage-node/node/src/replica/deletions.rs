@@ -116,7 +116,12 @@ impl Deletions {
             return None;
         }
         // A piece whose owner cannot be read serves no download either.
-        let facts = self.engine.chunk_facts(piece).await.ok()??;
+        let facts = self.engine.chunk_facts(piece).await;
+        let facts = facts
+            .inspect_err(
+                |error| tracing::warn!(%error, %piece, "cannot read the owner of a deleted chunk"),
+            )
+            .ok()??;
         self.held_until(facts.owner.owner)
     }
 
