@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Makes a release: static binaries, .deb, .rpm, images, the Helm chart, an SBOM and checksums.
+# Makes a release: static binaries, .deb, .rpm, images, the source of their BusyBox, the Helm chart, an SBOM and checksums.
 #
 #   deploy/release.sh VERSION [--arch amd64|arm64]... [--binary FILE] [--compression 1-9] [--output FOLDER]
 #
@@ -7,7 +7,7 @@
 # to target/release-VERSION, which is emptied first, or to FOLDER, which must be new or empty. The same commit and the same tools
 # give the same bytes. Needs, as Debian packages: dpkg, rpm, python3, ca-certificates; to build, also gcc and for arm64
 # gcc-aarch64-linux-gnu and libc6-dev-arm64-cross. Node.js, for the web console, is installed if it is missing, and busybox-static,
-# for the image, is downloaded.
+# for the image, is downloaded with its source.
 set -euo pipefail
 root=$(cd "$(dirname "$0")/.." && pwd)
 usage() { sed -n '4p' "$0" | cut -c5-; exit 2; }
@@ -54,15 +54,31 @@ work=$(mktemp -d)
 trap 'rm -rf "$work"' EXIT
 
 # busybox ARCH: the shell and tools of the standard image, as Debian's package busybox-static, unpacked in $busybox.
+# Adds a line to $work/busybox: the architecture, the version, and the source packages that the program is made from.
 busybox() {
+  local format='${Architecture}\t${Version}\t${source:Package} (= ${source:Version}), ${Built-Using}\n'
   busybox=/
-  [ "$(dpkg-query -W -f '${db:Status-Status} ${Architecture}' busybox-static 2>/dev/null)" != "installed $1" ] || return 0
+  if [ "$(dpkg-query -W -f '${db:Status-Status} ${Architecture}' busybox-static 2>/dev/null)" = "installed $1" ]; then
+    dpkg-query -W -f "$format" busybox-static >>"$work/busybox"
+    return
+  fi
   busybox=$work/busybox-$1
   mkdir -p "$busybox/lists/partial"
   local apt=(apt-get -qq -o "APT::Architecture=$1" -o "APT::Architectures::=$1" -o "Dir::State::Lists=$busybox/lists" -o "Dir::Cache=$busybox"
     -o Dir::State::status=/dev/null -o "APT::Sandbox::User=$(id -un)")
   (cd "$busybox" && "${apt[@]}" update && "${apt[@]}" download busybox-static && dpkg-deb -x busybox-static_*.deb .) >&2 ||
     fail "cannot download Debian's package busybox-static for $1"
+  dpkg-deb -W --showformat="$format" "$busybox"/busybox-static_*.deb >>"$work/busybox"
+}
+
+# The GPL requires the source beside the program. BusyBox is static, so that includes its C library.
+busybox_source() {
+  local name=ringfort-$version-busybox-source package
+  for package in $(cut -f3 "$work/busybox" | tr -d ' ()' | tr , '\n' | sort -u); do
+    "$root/deploy/packages/debian-source.sh" "$package" "$work/$name" >&2 ||
+      fail "cannot download the source package $package. If the installed busybox-static is out of date, upgrade or remove it"
+  done
+  archive "$output/$name.tar.gz" "$work" "$name"
 }
 
 # archive FILE FOLDER NAME: what is in the folder under that name, in the same bytes each time.
@@ -132,6 +148,7 @@ for arch in "${arches[@]}"; do
   busybox "$arch"
   "${image[@]}" --output "$output/ringfort-$version-image-$arch.tar" --busybox "$busybox"
 done
+busybox_source
 if [ -d "$root/deploy/helm/ringfort" ]; then
   mkdir "$work/chart"
   cp -r "$root/deploy/helm/ringfort" "$work/chart/"
@@ -139,6 +156,6 @@ if [ -d "$root/deploy/helm/ringfort" ]; then
   chmod -R u=rwX,go=rX "$work/chart"
   archive "$output/ringfort-$version-chart.tgz" "$work/chart" ringfort
 fi
-python3 "$root/deploy/packages/sbom.py" --root "$root" --version "$version" >"$output/ringfort-$version-sbom.cdx.json"
+python3 "$root/deploy/packages/sbom.py" --root "$root" --version "$version" --busybox "$work/busybox" >"$output/ringfort-$version-sbom.cdx.json"
 (cd "$output" && sha256sum -- * >"$work/sums" && mv "$work/sums" SHA256SUMS)
 echo "$output"

@@ -6,6 +6,7 @@ import os
 import re
 import shutil
 import subprocess
+import tarfile
 import time
 import tomllib
 
@@ -37,7 +38,7 @@ def test_two_clones_give_the_same_bytes(tmp_path):
         sums.append((made / "SHA256SUMS").read_text())
     assert sums[0] == sums[1]
     listed = dict(reversed(line.split("  ")) for line in sums[0].splitlines())
-    assert set(listed) | {"SHA256SUMS"} == {file.name for file in made.iterdir()} and len(listed) == 7
+    assert set(listed) | {"SHA256SUMS"} == {file.name for file in made.iterdir()} and len(listed) == 8
     for name, digest in listed.items():
         assert hashlib.sha256((made / name).read_bytes()).hexdigest() == digest
 
@@ -48,6 +49,14 @@ def test_two_clones_give_the_same_bytes(tmp_path):
     assert found["tokio"]["hashes"] == [{"alg": "SHA-256", "content": locked["tokio"]["checksum"]}]
     assert "react" in found and "vite" not in found
     assert "proptest" in locked and "proptest" not in found, "what only tests need is not in the binary"
+
+    busybox = found["busybox-static"]
+    assert busybox["licenses"] == [{"license": {"id": "GPL-2.0-only"}}]
+    with tarfile.open(made / busybox["externalReferences"][0]["url"]) as source:
+        names = {os.path.basename(name) for name in source.getnames()}
+    # File names have no epoch, and a rebuild (+b1) has the same source.
+    version = re.sub(r"^\d+:|\+b\d+$", "", busybox["version"])
+    assert f"busybox_{version}.dsc" in names and any(re.match(r"busybox_.*\.orig\.tar", name) for name in names)
 
 
 def run(*arguments, **env):

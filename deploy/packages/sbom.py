@@ -1,15 +1,17 @@
 """Prints the bill of materials of the binary, as CycloneDX JSON, from Cargo.lock and the console's package-lock.json.
 
 It has the crates that the binary or its build needs, those for other platforms included. What only tests need is left out: for the
-workspace's own crates, their manifests tell.
+workspace's own crates, their manifests tell. It also has the BusyBox of the standard image.
 """
 
 import argparse
 import datetime
 import json
 import os
+import platform
 import tomllib
 from pathlib import Path
+from urllib.parse import quote
 
 PROGRAM = "ringfort-cli"
 
@@ -86,10 +88,27 @@ def console_components(root: Path) -> list[dict[str, str]]:
     return list(found.values())
 
 
+def busybox_component(line: str, release: str) -> dict[str, object]:
+    """From a line that release.sh has written: the architecture, the version and the source packages."""
+    arch, version, sources = line.split("\t")
+    purl = f"pkg:deb/{platform.freedesktop_os_release()['ID']}/busybox-static@{quote(version, safe=':')}?arch={arch}"
+    return {
+        "type": "application",
+        "bom-ref": purl,
+        "name": "busybox-static",
+        "version": version,
+        "description": f"Only in ringfort-{release}-image-{arch}.tar. Built from {sources.rstrip(', ')}.",
+        "licenses": [{"license": {"id": "GPL-2.0-only"}}],
+        "purl": purl,
+        "externalReferences": [{"type": "distribution", "url": f"ringfort-{release}-busybox-source.tar.gz", "comment": "its source"}],
+    }
+
+
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--root", type=Path, required=True)
     parser.add_argument("--version", required=True)
+    parser.add_argument("--busybox", type=Path, required=True, help="the list of the images' BusyBox packages")
     args = parser.parse_args()
     found = crates(args.root)
     program = next(crate for crate in found if crate[0] == PROGRAM)
@@ -114,6 +133,7 @@ def main():
         ],
     }
     bill["components"] += console_components(args.root)
+    bill["components"] += [busybox_component(line, args.version) for line in sorted(set(args.busybox.read_text().splitlines()))]
     print(json.dumps(bill, indent=1))
 
 
