@@ -21,6 +21,10 @@ LONG_TESTS = tuple(line for line in (HERE / "long-tests.txt").read_text().splitl
 _live_clusters = []
 
 
+def pytest_addoption(parser):
+    parser.addoption("--shard", metavar="K/N", help="run only the K-th of every N test files")
+
+
 def pytest_configure(config):
     config.addinivalue_line("markers", "gap(reason): a known gap, from expectations.toml")
     config.addinivalue_line("markers", "long: only `./run-tests full` runs it, from long-tests.txt")
@@ -31,7 +35,23 @@ def pytest_itemcollected(item):
         item.add_marker(pytest.mark.long)
 
 
-def pytest_collection_modifyitems(items):
+def pytest_collection_modifyitems(config, items):
+    mark_gaps(items)
+    if shard := config.getoption("shard"):
+        keep_shard(config, items, shard)
+
+
+def keep_shard(config, items, shard):
+    """Files stay whole, because their tests share clusters."""
+    numbers = re.fullmatch(r"([1-9]\d*)/(\d+)", shard)
+    if not numbers or int(numbers[1]) > int(numbers[2]):
+        raise pytest.UsageError(f"there is no shard {shard}: write it as 2/4")
+    files = sorted({item.path for item in items})[int(numbers[1]) - 1 :: int(numbers[2])]
+    config.hook.pytest_deselected(items=[item for item in items if item.path not in files])
+    items[:] = [item for item in items if item.path in files]
+
+
+def mark_gaps(items):
     """A gap is a strict xfail: the day it is closed, the run says so and the entry must go."""
     with open(HERE / "expectations.toml", "rb") as f:
         gaps = tomllib.load(f).get("gap", [])

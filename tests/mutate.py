@@ -3,6 +3,7 @@
 
     tests/mutate.py            every mutation of tests/mutations/
     tests/mutate.py NAME...    some of them
+    tests/mutate.py --shard=2/4   the second of every four
     tests/mutate.py --check    only whether each still finds its place and its test; builds nothing
 
 All of them are made at once in a copy of the sources under target/, each behind a switch that an environment variable
@@ -184,20 +185,28 @@ def main(words):
         print(f"{len(mutations)} mutations find their place")
         return
     names = {one["name"] for one in mutations}
+    if len(words) == 1 and (shard := re.fullmatch(r"--shard=([1-9]\d*)/(\d+)", words[0])):
+        index, count = map(int, shard.groups())
+        if not index <= count <= len(mutations):
+            sys.exit(f"there is no shard {index} of {count}")
+        # In the order of their checks, so that each shard gets its share of the slow ones.
+        words = [one["name"] for one in sorted(mutations, key=lambda one: one["caught_by"])][index - 1 :: count]
     if unknown := set(words) - names:
         sys.exit(f"no mutation is called {', '.join(sorted(unknown))}")
     copy(texts)
     programs = build()
-    missed = 0
+    tried = missed = 0
     print(f"{'mutation':<40} {'promise':<78} seen by")
     for one in mutations:
         if words and one["name"] not in words:
             continue
         began = time.monotonic()
         what = look(programs, one)
+        tried += 1
         missed += what.startswith("NOT CAUGHT")
         seconds = time.monotonic() - began
         print(f"{one['name']:<40} {one['breaks']:<78} {what} [{seconds:.0f} s]", flush=True)
+    print(f"{tried - missed} of {tried} mutations caught")
     sys.exit(f"{missed} not caught" if missed else 0)
 
 

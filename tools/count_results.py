@@ -19,6 +19,7 @@ EXPECTED_SKIPS = (
     "needs --full",
     "needs a Kubernetes cluster",
     "helm is not installed",
+    "hadolint is missing",
     "neither OpenTofu nor Terraform is installed",
     "this awscli has no CRT",
     "S3's pages do not say",
@@ -31,6 +32,11 @@ def count_log(log: Path) -> Counter[str]:
     for summary in SUMMARIES:
         for numbers in re.findall(summary, text, re.MULTILINE):
             counts.update(dict(zip(OUTCOMES, map(int, numbers), strict=True)))
+    for caught, tried in re.findall(r"^(\d+) of (\d+) mutations caught", text, re.MULTILINE):
+        counts.update(passed=int(caught), failed=int(tried) - int(caught))
+    if log.name.startswith("mutations-"):
+        # The simulators print a row for each mutation that they catch: its name, the number of seeds, and the promise.
+        counts.update(passed=len(re.findall(r"^\S+ +\d+  (?!NOT CAUGHT)", text, re.MULTILINE)))
     for vitest in re.findall(r"^ +Tests +(.*)", text, re.MULTILINE):
         counts.update({outcome: int(number) for number, outcome in re.findall(r"(\d+) (passed|failed|skipped)", vitest)})
     return counts

@@ -32,6 +32,17 @@ need_vault() {
   fi
 }
 
+# need_cargo_deny FOLDER: from conda-forge, or else compiled from crates.io.
+need_cargo_deny() {
+  local version=0.19.0
+  command -v cargo-deny >/dev/null && return 0
+  if command -v micromamba >/dev/null; then
+    micromamba create -q -y -p "$1" -c conda-forge "cargo-deny=$version"
+  else
+    cargo install --locked --root "$1" "cargo-deny@$version"
+  fi
+}
+
 # need_peers FOLDER: the stores that the tests import from, also from conda-forge. Without them, those tests are skipped.
 need_peers() {
   [ -x "$1/bin/minio" ] && return 0

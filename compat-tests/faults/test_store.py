@@ -46,7 +46,7 @@ def test_one_folder_has_one_replica_and_takes_little_more_space_than_the_data(tm
         store.process.terminate()
 
 
-@pytest.mark.skipif(os.environ.get("RINGFORT_FULL") != "1", reason="writes 1 GiB: needs --full")
+@pytest.mark.skipif("1" not in map(os.environ.get, ("RINGFORT_FULL", "RINGFORT_LONG")), reason="writes 1 GiB: needs --full")
 def test_footprint_of_one_gib(tmp_path):
     def show(when):
         memory = store.process.memory()

@@ -4,6 +4,7 @@ Unless target/releases has it, it is built from its commit, beside today's and f
 today's versions of them, today's profile, and another version of its own packages, so that only these are compiled.
 """
 
+import fcntl
 import os
 import re
 import shutil
@@ -29,6 +30,14 @@ def long_unless_built(commit):
 
 def binary_of(commit):
     """A path to it; skips the test where there is neither a binary nor the history to build it from."""
+    (TARGET / "releases").mkdir(parents=True, exist_ok=True)
+    # Two workers may want the same release at once.
+    with open(TARGET / "releases" / f"{commit}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        return find_or_build(commit)
+
+
+def find_or_build(commit):
     place = TARGET / "releases" / commit
     binary, source = path_of(commit), place / "source"
     # A commit never changes.
