@@ -1,0 +1,52 @@
+# Tests, builds and publishes a tag such as v0.4.0, for amd64 and arm64. Only the last job may write, and it compiles nothing.
+name: Release
+
+on:
+  push:
+    tags: ["v[0-9]*"]
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    uses: ./.github/workflows/tests.yml
+
+  build:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 180
+    container: buildpack-deps:bookworm-scm
+    defaults:
+      run:
+        shell: bash
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - run: .ci/prepare release
+      - run: deploy/release.sh "${GITHUB_REF_NAME#v}" --output target/published
+      - uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: release
+          path: target/published
+          if-no-files-found: error
+          compression-level: 0
+
+  publish:
+    needs: [test, build]
+    runs-on: ubuntu-24.04
+    timeout-minutes: 30
+    permissions:
+      contents: write
+      packages: write
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          persist-credentials: false
+      - uses: actions/download-artifact@3e5f45b2cfb9172054b4087a40e8e0b5a5461e7c # v8.0.1
+        with:
+          name: release
+          path: target/published
+      - run: deploy/publish.sh "${GITHUB_REF_NAME#v}" "$GITHUB_REPOSITORY" target/published
+        env:
+          GH_TOKEN: ${{ github.token }}

@@ -1,0 +1,55 @@
+# Runs ./run-tests on every change. The other workflows call this one, with or without a part of ./run-tests full.
+name: Tests
+
+on:
+  push:
+    branches: [main]
+  pull_request:
+  workflow_call:
+    inputs:
+      part:
+        description: A part of ./run-tests full
+        type: string
+        default: ""
+
+permissions:
+  contents: read
+
+jobs:
+  test:
+    name: ${{ inputs.part || 'run-tests' }}
+    runs-on: ubuntu-24.04
+    timeout-minutes: 120
+    container:
+      # Debian, whose packages the tests install, with Git and the Go of compat-tests/sdks/go.
+      image: golang:1.26-bookworm
+      # The fault tests need namespaces, mounts and loop devices.
+      options: --privileged --init --shm-size 1g --volume /dev:/dev
+    env:
+      CARGO_INCREMENTAL: "0"
+    steps:
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
+        with:
+          # The tests of upgrades build earlier releases from their commits.
+          fetch-depth: 0
+          persist-credentials: false
+      - run: .ci/prepare tests
+      # For Vault, other S3 stores and cargo-deny.
+      - if: inputs.part
+        uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
+        with:
+          init-shell: none
+      - name: ./run-tests, with fixed seeds
+        if: ${{ !inputs.part }}
+        run: .ci/run
+      - if: inputs.part
+        run: ./run-tests full "$PART"
+        env:
+          PART: ${{ inputs.part }}
+      - if: always()
+        uses: actions/upload-artifact@bbbca2ddaa5d8feaa63e36b76fdaad77386f024f # v7.0.0
+        with:
+          name: test-reports-${{ inputs.part || 'default' }}
+          path: target/test-reports
+          retention-days: 14
+          overwrite: true
