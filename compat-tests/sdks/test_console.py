@@ -94,7 +94,10 @@ def test_basics():
         run_scenario("basics", cluster)
 
 
-@pytest.mark.parametrize("name", ["objects", "files", "sessions", "buckets", "settings", "access", "names", "views", "journey", "nodes", "snapshots", "administration"])
+@pytest.mark.parametrize(
+    "name",
+    ["objects", "files", "sessions", "buckets", "settings", "access", "names", "views", "journey", "nodes", "snapshots", "administration"],
+)
 def test_scenario(name):
     with three_nodes() as cluster:
         run_scenario(name, cluster)
