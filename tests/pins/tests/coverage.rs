@@ -14,6 +14,7 @@ const UNPINNED: &[&str] = &[
     "cluster/admin-api/src/",
     "admin/server/src/auth/oidc.rs StartOidc",
     "admin/server/src/auth/sign_in.rs",
+    "admin/server/src/permissions.rs",
     "admin/server/src/policy_validation.rs",
     "admin/server/src/s3/",
     // Settings, whose keys are the flags.

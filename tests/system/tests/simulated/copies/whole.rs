@@ -3,7 +3,6 @@
 use super::*;
 use ringfort_admin_api::bucket_restore::{BucketRestoreRequest, PostBucketRewind};
 use ringfort_ring::change::LayoutChange;
-use ringfort_ring::level::Level;
 use ringfort_ring::pool::PoolId;
 
 #[test]
@@ -80,11 +79,7 @@ fn only_long_chunks_link_and_only_into_their_pool() {
 
 #[test]
 fn nothing_links_below_level_4() {
-    let settings = Settings {
-        level: Level(3),
-        ..Settings::calm()
-    };
-    on_store_with(settings, async |store| {
+    on_store_with(Settings::calm_at(3), async |store| {
         store.upload(SOURCE, &[], 8_000).await;
         assert_eq!(store.head(SOURCE).await.part_digests(0), None);
         assert_eq!(store.copy(&[]).await.1.links, 0);
