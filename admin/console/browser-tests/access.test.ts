@@ -7,6 +7,7 @@ import {
   createReader,
   dialog,
   field,
+  file,
   fill,
   follow,
   page,
@@ -17,6 +18,7 @@ import {
   signIn,
   snippet,
   submit,
+  upload,
   visit,
 } from "./browser";
 
@@ -146,4 +148,29 @@ test("a read-only operator sees the cluster and cannot change it", async () => {
   await choose("n2", "Start maintenance");
   await see("To copy");
   expect(await dialog().getByRole("button", { name: "Apply" }).isDisabled()).toBe(true);
+});
+
+test("a user of one bucket can write there, and is offered nothing else", async () => {
+  await api("PUT", "s3/only");
+  await signIn(setup.key);
+  await visit(["users"]);
+  await press("Create user");
+  await field("Permissions").selectOption("Read and write one bucket");
+  await fill({ Name: "app", Bucket: "*" });
+  await press("Create");
+  await see("Enter the name of one bucket");
+  await fill({ Bucket: "only" });
+  await field("Bucket").blur();
+  await press("Create");
+  const key: [string, string] = [await snippet("access key ID"), await snippet("secret key")];
+  await submit("Done");
+  await press("Sign out");
+  await signIn(key);
+  await follow("only");
+  await upload("Upload files", file("note.txt", "hello"));
+  await see("1 of 1 file uploaded");
+  await follow("note.txt");
+  await see("5 bytes");
+  await region("Uploads").waitFor({ state: "detached" });
+  expect([await region("Tags").count(), await page.getByRole("link", { name: "Access keys" }).count()]).toEqual([0, 0]);
 });

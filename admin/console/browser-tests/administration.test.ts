@@ -117,7 +117,8 @@ test("people are offered only what they may do", async () => {
   await see("Operators set quotas");
   await region("Empty or delete").waitFor({ state: "detached" });
   expect([await count("Empty bucket"), await count("Edit")]).toEqual([0, 0]);
-  await follow("Objects");
+  expect(await page.getByRole("link", { name: "Objects", exact: true }).count()).toBe(0);
+  await visit(["buckets", "kept", "objects"]);
   await page.getByRole("alert").waitFor();
   expect(await count("Upload files")).toBe(0);
 

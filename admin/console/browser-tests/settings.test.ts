@@ -2,7 +2,24 @@ import { once } from "node:events";
 import { createServer } from "node:http";
 import type { AddressInfo } from "node:net";
 import { expect, onTestFinished, test } from "vitest";
-import { api, choose, dialog, field, fill, follow, openBucket, page, press, put, region, see, submit } from "./browser";
+import {
+  api,
+  choose,
+  dialog,
+  field,
+  fill,
+  follow,
+  openBucket,
+  page,
+  press,
+  put,
+  region,
+  see,
+  signIn,
+  snippet,
+  submit,
+  visit,
+} from "./browser";
 import { inspect } from "./inspect";
 
 const header = () => page.locator("main header").first();
@@ -88,4 +105,23 @@ test("a rule sends events to a webhook, and editing it keeps what the form does 
   await choose("hook", "Delete");
   await submit("Delete rule");
   await see("No event rules");
+});
+
+test("a bucket's default cannot name a missing key, which the dialog offers to create", async () => {
+  await api("PUT", "s3/sealed");
+  await signIn();
+  await visit(["buckets", "sealed", "settings"]);
+  await press("Edit", region("Encryption"));
+  await field("Method").selectOption("aws:kms");
+  await fill({ "KMS key": "fresh" });
+  await press("Save");
+  await see("every upload would fail");
+  await page.getByLabel("Create the key “fresh”").check();
+  await submit("Save");
+  await put("sealed", "first");
+
+  // The command line reads no fractions.
+  await press("Edit", region("Usage and quota"));
+  await fill({ Size: "1.5 GiB" });
+  await expect.poll(() => snippet("equivalent command")).toContain("--bytes 1536MiB");
 });

@@ -1,9 +1,10 @@
 import { IdCard, Plus, User, Users } from "lucide-react";
-import { useRef } from "react";
+import { useRef, useState } from "react";
 import { dateTime } from "../lib/format";
-import { policyOf } from "../policy/documents";
+import { oneBucketPolicy, policyOf } from "../policy/documents";
 import { PolicyEditor } from "../policy/PolicyEditor";
 import { text } from "../s3/xml";
+import { BucketField } from "../services/fields";
 import { useSession } from "../session/session";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
@@ -75,8 +76,13 @@ export function IdentitiesPage({ kind }: { kind: Kind }) {
   );
 }
 
+/** A wildcard in the name would grant more than one bucket. */
+const checkBucket = (text: string) => (/^[\w.-]+$/.test(text.trim()) ? null : "Enter the name of one bucket.");
+
 function CreateIdentity({ kind }: { kind: Kind }) {
   const { account } = useSession();
+  const [policy, setPolicy] = useState("");
+  const isOneBucket = policy === "read-one" || policy === "write-one";
   // If a later step fails, the next attempt continues with the identity that exists.
   const created = useRef<string>(null);
   async function create(values: FormValues) {
@@ -85,8 +91,13 @@ function CreateIdentity({ kind }: { kind: Kind }) {
     if (created.current !== name)
       await iam(`Create${kind}`, { ...own, AssumeRolePolicyDocument: values.text("document") || undefined });
     created.current = name;
-    if (values.text("policy"))
-      await iam(`Attach${kind}Policy`, { ...own, PolicyArn: `arn:aws:iam::aws:policy/${values.text("policy")}` });
+    if (isOneBucket)
+      await iam(`Put${kind}Policy`, {
+        ...own,
+        PolicyName: "one-bucket",
+        PolicyDocument: oneBucketPolicy(values.text("bucket").trim(), policy === "write-one"),
+      });
+    else if (policy) await iam(`Attach${kind}Policy`, { ...own, PolicyArn: `arn:aws:iam::aws:policy/${policy}` });
     if (values.has("key")) await createUserKey(name);
   }
   return (
@@ -94,15 +105,19 @@ function CreateIdentity({ kind }: { kind: Kind }) {
       <Field label="Name" name="name" isRequired autoFocus hint="Letters, digits and + = , . @ _ -" />
       <Select
         label="Permissions"
-        name="policy"
+        value={policy}
+        onChange={(event) => setPolicy(event.target.value)}
         hint="You can add finer policies afterwards."
         options={[
           ["", "None yet"],
+          ["read-one", "Read one bucket"],
+          ["write-one", "Read and write one bucket"],
           ["AmazonS3ReadOnlyAccess", "Read all buckets"],
           ["AmazonS3FullAccess", "Full access to all buckets"],
           ["AdministratorAccess", "Administer this account"],
         ]}
       />
+      {isOneBucket && <BucketField validate={checkBucket} />}
       {kind === "User" && (
         <Checkbox name="key" label="Create an access key" hint="The user needs one to sign in." defaultChecked />
       )}

@@ -44,7 +44,7 @@ export const useIamList = (action: string, parameters?: Query) =>
   useQuery({ queryKey: ["iam-list", action, parameters], queryFn: () => iamList(action, parameters) });
 
 /** Finds out, once for each session, whether to offer a list. */
-export function useMayList(what: `${Kind}s` | "Policies"): boolean {
+export function useMayList(what: `${Kind}s` | "Policies" | "AccessKeys"): boolean {
   const { is_account_admin, kind, arn } = useSession();
   const isAdmin = is_account_admin || kind === "token";
   const probe = useQuery({

@@ -2,7 +2,8 @@
 
 import { admin, type Received, unwrap } from "../api/admin";
 import { ringfort } from "../lib/command";
-import { bytes, count, exactBytes, parseBytes } from "../lib/format";
+import { bytes, count, exactBytes } from "../lib/format";
+import { given, givenBytes, shownBytes } from "../services/fields";
 import { openAction } from "../ui/Action";
 import type { FormValues } from "../ui/Form";
 import { Field } from "../ui/fields";
@@ -11,8 +12,9 @@ type Quota = Received<"QuotaInfo">;
 type RateLimit = Received<"RateLimitInfo">;
 
 const readCount = (values: FormValues, name: string) => (values.text(name) ? Number(values.text(name)) : null);
-const readSize = (values: FormValues) => (values.text("size").trim() ? parseBytes(values.text("size")) : null);
-const flag = (values: FormValues, name: string) => values.text(name).replace(/\s/g, "") || "none";
+const readSize = (values: FormValues) => givenBytes(values, "size") ?? null;
+const flag = (values: FormValues, name: string) => given(values, name) ?? "none";
+const sizeFlag = (values: FormValues) => shownBytes(values, "size") ?? "none";
 const sizeText = (size: number | null) => (size === null ? "" : exactBytes(size));
 
 export const editQuota = (of: "account" | "bucket", name: string, quota: Quota) =>
@@ -39,8 +41,7 @@ export const editQuota = (of: "account" | "bucket", name: string, quota: Quota) 
         />
       </div>
     ),
-    command: (values) =>
-      ringfort(`${of} quota`, [name], { bytes: flag(values, "size"), objects: flag(values, "objects") }),
+    command: (values) => ringfort(`${of} quota`, [name], { bytes: sizeFlag(values), objects: flag(values, "objects") }),
     async onSubmit(values) {
       const body = { bytes: readSize(values), objects: readCount(values, "objects") };
       const request = { params: { path: { name } }, body };
@@ -83,7 +84,7 @@ export const editRateLimit = (of: keyof typeof COVERS, name: string, limit: Rate
       </div>
     ),
     command: (values) =>
-      ringfort(`${of} limit`, [name], { requests: flag(values, "requests"), bytes: flag(values, "size") }),
+      ringfort(`${of} limit`, [name], { requests: flag(values, "requests"), bytes: sizeFlag(values) }),
     async onSubmit(values) {
       const body = { requests: readCount(values, "requests"), bytes: readSize(values) };
       const request = { params: { path: { name } }, body };

@@ -1,3 +1,4 @@
+import { OPERATORS } from "../accounts/operators";
 import { href, queryString } from "../lib/route";
 import { ObjectBrowser } from "../objects/ObjectBrowser";
 import { useSession } from "../session/session";
@@ -25,12 +26,14 @@ const TABS = [
 ] as const;
 
 export function BucketPage({ bucket, tab }: { bucket: string; tab?: string }) {
-  const current = TABS.find(({ id }) => id === tab) ?? TABS[0];
   const { account, kind, can } = useSession();
   const { usage, traits, owner = account } = useBucketInfo(bucket).data ?? {};
   const may = usePermissions(bucket);
+  // Others may be allowed to list only some folders, so they always get the objects.
+  const hasObjects = account !== OPERATORS || may("ListBucket");
+  const current = TABS.find(({ id }) => id === (tab || (hasObjects ? "objects" : "settings"))) ?? TABS[0];
   const offered = TABS.filter(
-    (tab) => tab === current || !("needs" in tab) || may(tab.needs) || ("right" in tab && can(tab.right)),
+    (tab) => tab === current || ("needs" in tab ? may(tab.needs) || ("right" in tab && can(tab.right)) : hasObjects),
   );
   return (
     <Page

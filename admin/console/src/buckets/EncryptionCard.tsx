@@ -1,10 +1,12 @@
-import { useState } from "react";
+import { type ReactNode, useState } from "react";
+import { ensureKey, isMissing, useKeyList } from "../kms/keyList";
 import { encryptExisting } from "../kms/rewriteActions";
 import { encryption, setDefaultEncryption, useSetting } from "../s3/settings";
 import { useSession } from "../session/session";
 import { Button } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
-import { Field, Select } from "../ui/fields";
+import type { FormValues } from "../ui/Form";
+import { Checkbox, Field, Select } from "../ui/fields";
 import { Card } from "../ui/layout";
 import { Loaded } from "../ui/states";
 import { Badge } from "../ui/status";
@@ -48,18 +50,30 @@ export function EncryptionCard({ bucket }: { bucket: string }) {
 }
 
 function EditEncryption({ bucket, current }: { bucket: string; current: Awaited<ReturnType<typeof encryption.get>> }) {
+  const { can } = useSession();
+  async function save(values: FormValues) {
+    const key = values.text("key").trim();
+    // As at AWS, the server accepts any name, and then refuses every upload.
+    if (key && can("ReadCluster")) await ensureKey(key, values.has("create"));
+    await setDefaultEncryption(bucket, values.text("algorithm"), key);
+  }
+  const offer = (name: string) =>
+    can("ManageKms") && (
+      <Checkbox
+        name="create"
+        label={`Create the key “${name}”`}
+        hint="It does not exist yet. Export it afterwards, under Encryption keys."
+      />
+    );
   return (
-    <FormDialog
-      title="Default encryption"
-      submit="Save"
-      onSubmit={(values) => setDefaultEncryption(bucket, values.text("algorithm"), values.text("key").trim())}
-    >
+    <FormDialog title="Default encryption" submit="Save" onSubmit={save}>
       <EncryptionFields
         label="Method"
         none={NO_DEFAULT}
         hint="Objects that are already stored do not change."
         algorithm={current.algorithm}
         kmsKey={current.key}
+        ifMissing={offer}
       />
     </FormDialog>
   );
@@ -70,9 +84,12 @@ export function EncryptionFields({
   label,
   none,
   hint,
+  ifMissing,
   ...initial
-}: Record<"label" | "none" | "hint" | "algorithm" | "kmsKey", string>) {
+}: Record<"label" | "none" | "hint" | "algorithm" | "kmsKey", string> & { ifMissing?: (name: string) => ReactNode }) {
   const [algorithm, setAlgorithm] = useState(initial.algorithm);
+  const [key, setKey] = useState(initial.kmsKey);
+  const keys = useKeyList(algorithm === "aws:kms");
   return (
     <>
       <Select
@@ -84,7 +101,17 @@ export function EncryptionFields({
         hint={hint}
       />
       {algorithm === "aws:kms" && (
-        <Field label="KMS key" name="key" defaultValue={initial.kmsKey} hint="Leave empty for the default key." />
+        <>
+          <Field
+            label="KMS key"
+            name="key"
+            value={key}
+            onChange={setKey}
+            suggestions={keys?.filter((it) => it.is_current && !it.is_retired).map(({ name }) => name) ?? []}
+            hint="Leave empty for the default key. Uploads fail if the key does not exist."
+          />
+          {keys && isMissing(keys, key.trim()) && ifMissing?.(key.trim())}
+        </>
       )}
     </>
   );

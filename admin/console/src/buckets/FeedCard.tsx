@@ -7,6 +7,7 @@ import { ringfort } from "../lib/command";
 import { duration, exactTime } from "../lib/format";
 import { Remark, showResult } from "../services/parts";
 import { useSession } from "../session/session";
+import { acceptGaps } from "../targets/actions";
 import { Command, openAction } from "../ui/Action";
 import { ActionMenu, Button } from "../ui/Button";
 import { Field } from "../ui/fields";
@@ -61,14 +62,6 @@ export function FeedCard({ bucket: name }: { bucket: string }) {
         onSubmit: (values) => change({ retention_s: Number(values.text("days")) * DAY_S }),
       }),
   });
-  const acceptGaps = () =>
-    openAction({
-      title: "Accept that events were lost?",
-      submit: "Accept",
-      effect: "The overview no longer reports it. The events do not come back.",
-      command: ringfort("bucket feed accept-gaps", [name]),
-      onSubmit: () => unwrap(admin.POST("/admin/v1/buckets/{name}/feed/accept-gaps", { params })),
-    });
   return (
     <Card
       title="Change feed"
@@ -89,13 +82,13 @@ export function FeedCard({ bucket: name }: { bucket: string }) {
     >
       <Loaded query={feed}>
         {({ subscriptions }) =>
-          subscriptions.map(({ name, last_error, last_gap_ms }) =>
+          subscriptions.map(({ name: reader, last_error, last_gap_ms }) =>
             last_gap_ms ? (
-              <Remark key={name} tone="warn" text={`${name} has missed events, last on ${exactTime(last_gap_ms)}.`}>
-                {can("Maintain") && <Button onPress={acceptGaps}>Accept the loss</Button>}
+              <Remark key={reader} tone="warn" text={`${reader} has missed events, last on ${exactTime(last_gap_ms)}.`}>
+                {can("Maintain") && <Button onPress={() => acceptGaps(name)}>Accept the loss</Button>}
               </Remark>
             ) : (
-              last_error && <Remark key={name} tone="warn" text={`${name} fails: ${last_error}`} />
+              last_error && <Remark key={reader} tone="warn" text={`${reader} fails: ${last_error}`} />
             ),
           )
         }

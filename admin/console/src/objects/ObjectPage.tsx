@@ -90,7 +90,7 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
               <div className="stack">
                 <Details object={object} headers={headers} size={size} />
                 {headers["x-ringfort-tier"] && <LocalCopy object={object} headers={headers} />}
-                <Tags object={object} />
+                {may(version ? "GetObjectVersionTagging" : "GetObjectTagging") && <Tags object={object} />}
                 <AclCard bucket={bucket} object={object} />
                 {hasLock && (
                   <Protection object={{ bucket, key, version: headers["x-amz-version-id"] }} headers={headers} />
@@ -104,7 +104,7 @@ export function ObjectPage({ object }: { object: ObjectRef }) {
           )
         }
       </Loaded>
-      {hasVersions && <Versions object={object} />}
+      {hasVersions && may("ListBucketVersions") && <Versions object={object} />}
     </Page>
   );
 }

@@ -15,6 +15,25 @@ export const EXAMPLE_POLICY = policyOf({
   Resource: ["arn:aws:s3:::my-bucket", "arn:aws:s3:::my-bucket/*"],
 });
 
+const BUCKET_ACCESS = {
+  read: ["s3:ListBucket", "s3:GetBucketLocation", "s3:GetObject"],
+  write: [
+    "s3:PutObject",
+    "s3:DeleteObject",
+    "s3:AbortMultipartUpload",
+    "s3:ListMultipartUploadParts",
+    "s3:ListBucketMultipartUploads",
+  ],
+};
+
+/** Access to the objects of one bucket, without its settings and older versions. */
+export const oneBucketPolicy = (bucket: string, mayWrite: boolean) =>
+  policyOf({
+    Effect: "Allow",
+    Action: [...BUCKET_ACCESS.read, ...(mayWrite ? BUCKET_ACCESS.write : [])],
+    Resource: [`arn:aws:s3:::${bucket}`, `arn:aws:s3:::${bucket}/*`],
+  });
+
 export const statementsOf = (document: string): Statement[] =>
   document ? [JSON.parse(document).Statement].flat() : [];
 

@@ -52,9 +52,10 @@ export function NameField(props: Partial<ComponentProps<typeof Field>>) {
 }
 
 export function BucketField(props: Partial<ComponentProps<typeof Field>>) {
+  const { can, is_account_admin } = useSession();
   const { data } = useQuery({
     queryKey: ["bucket-names"],
-    enabled: useSession().can("ReadAccounts"),
+    enabled: is_account_admin || can("ReadAccounts"),
     queryFn: async () => (await unwrap(admin.GET("/admin/v1/buckets"))).buckets.map(({ name }) => name),
   });
   return <NameField label="Bucket" name="bucket" suggestions={data ?? []} {...props} />;

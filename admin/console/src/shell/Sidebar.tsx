@@ -58,15 +58,20 @@ function Links({ group, onFollow }: { group: Group; onFollow: () => void }) {
   const { can } = useSession();
   const current = useSection();
   const mayList = {
+    AccessKeys: useMayList("AccessKeys") || can("ReadAccounts"),
     Users: useMayList("Users"),
     Groups: useMayList("Groups"),
     Roles: useMayList("Roles"),
     Policies: useMayList("Policies"),
   };
   const sections = group.sections.filter(({ right, lists }) => (!right || can(right)) && (!lists || mayList[lists]));
+  const [wasOpened, setOpened] = useState(false);
   if (sections.length === 0) return null;
   return (
-    <details open={!group.isFolded || sections.some(({ path }) => path === current)}>
+    <details
+      onToggle={(event) => event.currentTarget.open && setOpened(true)}
+      open={!group.isFolded || wasOpened || sections.some(({ path }) => path === current)}
+    >
       <summary>
         {group.title}
         <ChevronRight />

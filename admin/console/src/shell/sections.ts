@@ -39,7 +39,7 @@ export interface Section {
   /** Without this right there is neither link nor page. */
   right?: Right;
   /** The link is offered only to those who may list these. */
-  lists?: "Users" | "Groups" | "Roles" | "Policies";
+  lists?: "AccessKeys" | "Users" | "Groups" | "Roles" | "Policies";
 }
 
 export interface Group {
@@ -73,7 +73,7 @@ export const GROUPS: Group[] = [
     { path: "imports", label: "Moving in", icon: Import, right: "ReadCluster", Page: page(() => import("../imports/ImportsPage"), "ImportRoutes") },
   ] },
   { title: "Access", sections: [
-    { path: "keys", label: "Access keys", icon: KeyRound, Page: page(access, "KeysPage") },
+    { path: "keys", label: "Access keys", icon: KeyRound, lists: "AccessKeys", Page: page(access, "KeysPage") },
     { path: "users", label: "Users", icon: User, lists: "Users", Page: page(access, "UserRoutes") },
     { path: "groups", label: "Groups", icon: Users, lists: "Groups", Page: page(access, "GroupRoutes") },
     { path: "roles", label: "Roles", icon: IdCard, lists: "Roles", Page: page(access, "RoleRoutes") },

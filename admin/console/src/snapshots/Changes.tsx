@@ -3,7 +3,7 @@ import { admin, type Received, type Schemas, unwrap } from "../api/admin";
 import { ringfort } from "../lib/command";
 import { bytes, capitalize, number } from "../lib/format";
 import { navigate, useRoute } from "../lib/route";
-import { objectHref } from "../objects/links";
+import { objectHref, parentFolder } from "../objects/links";
 import { Command } from "../ui/Action";
 import { Select } from "../ui/fields";
 import { MorePages, usePages } from "../ui/MorePages";
@@ -38,6 +38,17 @@ export function Changes({ bucket, point, prefix, snapshots }: Props) {
     ({ changes }) => changes.length > 0,
   );
   const later = point.snapshot ? snapshots.slice(snapshots.findIndex(({ name }) => name === point.snapshot) + 1) : [];
+  // The link leads to the folder's own changes, from where only that folder can be restored.
+  function name(key: string) {
+    const folder = parentFolder(key);
+    if (folder.length <= prefix.length) return <bdi>{key.slice(prefix.length) || key}</bdi>;
+    return (
+      <bdi>
+        <a href={pointHref(bucket, point, { prefix: folder, view: "changes", to })}>{folder.slice(prefix.length)}</a>
+        {key.slice(folder.length)}
+      </bdi>
+    );
+  }
   const version = (side: "from" | "to") => (change: Received<"KeyDifference">) => {
     const shown = change[side];
     return shown ? (
@@ -86,7 +97,7 @@ export function Changes({ bucket, point, prefix, snapshots }: Props) {
                   )
                 }
                 columns={[
-                  { title: "Object", cell: ({ key }) => <bdi>{key.slice(prefix.length) || key}</bdi> },
+                  { title: "Object", cell: ({ key }) => name(key) },
                   { title: "Change", cell: ({ kind }) => <ChangeBadge kind={kind} /> },
                   { title: "Then", kind: "number", cell: version("from") },
                   { title: to ? "Later" : "Now", kind: "number", isWideOnly: true, cell: version("to") },

@@ -81,7 +81,7 @@ export function RestoreBucket(props: Props) {
       title={`Restore ${subject} to ${describePoint(point)}?`}
       submit="Restore"
       isDisabled={!plan.data || (plan.data.isComplete && plan.data.changes.length === 0)}
-      effect="Stop whatever writes here first. Nothing is deleted for good: today’s objects stay as older versions."
+      effect="Stop whatever writes here first. Nothing is deleted for good: today’s objects stay as older versions, and “Go back to a date” finds them."
       fields={<Loaded query={plan}>{(it) => <Preview {...it} />}</Loaded>}
       command={ringfort("bucket restore", [bucket], {
         snapshot: point.snapshot,

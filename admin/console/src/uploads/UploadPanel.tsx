@@ -1,11 +1,12 @@
 import { ChevronDown, ChevronUp, X } from "lucide-react";
-import { useState } from "react";
+import { useEffect, useState } from "react";
 import { hasStatus } from "../api/error";
 import { bytes, count, number, sum } from "../lib/format";
+import { onNavigation } from "../lib/route";
 import { Button, IconButton } from "../ui/Button";
 import { Failure } from "../ui/states";
 import { Bar } from "../ui/status";
-import { cancelUploads, clearUploads, start, useUploads } from "./queue";
+import { cancelUploads, clearUploads, forgetIfAllDone, start, useUploads } from "./queue";
 import type { Upload } from "./Upload";
 import { editUploadOptions } from "./UploadOptions";
 
@@ -15,6 +16,7 @@ export function UploadPanel() {
   const uploads = useUploads();
   const [isExpanded, setExpanded] = useState(true);
   const isActive = uploads.some((upload) => upload.isActive);
+  useEffect(() => onNavigation(forgetIfAllDone), []);
   if (uploads.length === 0) return null;
 
   const unfinished = uploads.filter(({ state }) => state !== "done");

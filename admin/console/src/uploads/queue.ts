@@ -57,6 +57,11 @@ export async function clearUploads() {
   await cancelled;
 }
 
+/** Keeps whatever still needs the user. */
+export function forgetIfAllDone() {
+  if (uploads.every(({ state }) => state === "done")) void clearUploads();
+}
+
 async function work() {
   workers++;
   for (const upload of waiting) {
