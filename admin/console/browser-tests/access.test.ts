@@ -5,7 +5,6 @@ import {
   api,
   choose,
   createReader,
-  dialog,
   field,
   file,
   fill,
@@ -145,9 +144,8 @@ test("a read-only operator sees the cluster and cannot change it", async () => {
   );
   await signIn([key.access_key, key.secret_key]);
   await follow("Nodes");
-  await choose("n2", "Start maintenance");
-  await see("To copy");
-  expect(await dialog().getByRole("button", { name: "Apply" }).isDisabled()).toBe(true);
+  await see("n2");
+  expect(await page.getByRole("button", { name: /^Actions for|^Add/ }).count()).toBe(0);
 });
 
 test("a user of one bucket can write there, and is offered nothing else", async () => {
