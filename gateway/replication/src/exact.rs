@@ -8,6 +8,7 @@ use crate::protocol::{Message, VERSIONS_MAX, VersionEntry, VersionPosition};
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState};
+use ringfort_remote::RemoteError;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_wire::task::boxed;
@@ -73,7 +74,18 @@ impl KeyTask<'_> {
         if link.replicates_deletes(key) {
             for (id, etag) in &self.work.removed {
                 let message = Message::Remove(id.clone(), etag.clone());
-                link.call::<bool>(key, message, None).await?;
+                let mut removed = link.call::<bool>(key, message, None).await;
+                if let Err(ReplicationError::Remote(RemoteError::Refused {
+                    status: 403,
+                    message,
+                    ..
+                })) = &mut removed
+                {
+                    *message = format!(
+                        "{message} (if a lock or a snapshot holds version {id} there, end that)"
+                    );
+                }
+                removed?;
             }
         }
         Ok(())

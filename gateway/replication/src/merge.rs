@@ -12,7 +12,8 @@ use crate::survey::KeySurvey;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{
-    Clocks, HistoryEntry, Insertion, LabelMerge, Merge, ReplicaLabels, ReplicationState, SITES_MAX,
+    Clocks, HistoryEntry, Insertion, LabelMerge, Merge, ReplicaDelivery, ReplicaLabels,
+    ReplicationState, SITES_MAX,
 };
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
@@ -417,8 +418,16 @@ impl KeyTask<'_> {
         };
         let message = Message::MergeLabels(id.to_owned(), Box::new(merge));
         self.link.call::<bool>(self.key(), message, None).await?;
-        self.record(version.position, |it| it.labels = Some(digest))
-            .await?;
+        // This may be the object's first record, if the one of its arrival has failed.
+        let site = self
+            .link
+            .incarnation()
+            .filter(|_| exchange.present.contains(id));
+        let note = |it: &mut ReplicaDelivery| {
+            it.labels = Some(digest);
+            it.version_id = site.map(str::to_owned).or(it.version_id.take());
+        };
+        self.record(version.position, note).await?;
         self.sending = None;
         Ok(())
     }

@@ -79,6 +79,15 @@ impl BucketClient {
         Ok(id.unwrap_or("null").to_owned())
     }
 
+    pub(super) async fn release_hold(&mut self, key: &str, id: Option<&str>) -> Result<(), String> {
+        const RELEASE: &str = "<LegalHold><Status>OFF</Status></LegalHold>";
+        let mut query = vec![("legal-hold", "")];
+        query.extend(id.map(|id| ("versionId", id)));
+        self.send(Method::PUT, key, &query, &[], RELEASE)
+            .await
+            .map(drop)
+    }
+
     pub(super) async fn delete_version(&mut self, key: &str, id: &str) -> Result<(), String> {
         let query = [("versionId", id)];
         let deleted = self.send(Method::DELETE, key, &query, &[], "").await;

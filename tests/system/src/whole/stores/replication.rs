@@ -195,6 +195,23 @@ impl Replication {
         gone.map_or(Ok(()), |key| Err(format!("the destination has lost {key}")))
     }
 
+    /// Releases the holds that keep versions at the destination which were released and deleted here at once.
+    async fn release_deleted(&self, run: Run<'_>, bucket: &str) -> Result<(), String> {
+        if !self.rule.sends_deletions {
+            return Ok(());
+        }
+        let (kept, mut there) = (here(run, bucket).listing().await?, self.there(bucket)?);
+        for (key, entries) in there.contents().await? {
+            let is_kept = |id: &str| kept.get(&key).into_iter().flatten().any(|it| it.id == id);
+            for entry in entries.iter().filter(|it| !is_kept(&it.id)) {
+                if entry.object.as_ref().is_some_and(|it| it.has_hold) {
+                    there.release_hold(&key, Some(&entry.id)).await?;
+                }
+            }
+        }
+        Ok(())
+    }
+
     /// Runs the commands that `doctor` names. Faults are accepted only if the destination has really lost versions, and a
     /// `resync` has not mended them.
     async fn follow_advice(&self, run: Run<'_>, resyncs: &Cell<u32>) -> Result<(), String> {
@@ -209,7 +226,10 @@ impl Replication {
                 let action = match problem {
                     LinkProblem::Paused => LinkAction::Resume,
                     LinkProblem::NoDestination => LinkAction::Repair,
-                    LinkProblem::FailingKeys => LinkAction::Retry,
+                    LinkProblem::FailingKeys => {
+                        self.release_deleted(run, &link.bucket).await?;
+                        LinkAction::Retry
+                    }
                     LinkProblem::Faults if link.is_mending() => continue,
                     LinkProblem::Faults if !may_accept => LinkAction::Resync,
                     LinkProblem::Faults | LinkProblem::Gap => {

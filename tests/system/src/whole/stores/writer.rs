@@ -66,7 +66,6 @@ impl Writer<'_> {
 
     /// Deletes one of a key's versions for good, or gives it other tags.
     async fn change_version(&mut self, key: &str) -> Result<(), String> {
-        const RELEASE: &str = "<LegalHold><Status>OFF</Status></LegalHold>";
         let (bucket, random) = (&mut self.bucket, &mut self.random);
         let Some(mut entries) = bucket.listing().await?.remove(key) else {
             return Ok(());
@@ -83,8 +82,7 @@ impl Writer<'_> {
             return tagged.map(drop);
         }
         if entry.object.is_some() && self.settings.has(Feature::Locks) {
-            let query = [("legal-hold", ""), version];
-            bucket.send(Method::PUT, key, &query, &[], RELEASE).await?;
+            bucket.release_hold(key, Some(&entry.id)).await?;
         }
         bucket.delete_version(key, &entry.id).await
     }

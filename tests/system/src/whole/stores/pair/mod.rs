@@ -25,7 +25,6 @@ use crate::whole::settings::Settings;
 use crate::whole::theme::Theme;
 use ends::{End, HOSTS};
 use history::History;
-use http::Method;
 use revocations::Revocation;
 use ringfort_admin_api::replication::LinkAction;
 use ringfort_gateway::config::GatewayConfig;
@@ -343,12 +342,8 @@ impl Part for Pair {
 
 /// A run ends by deleting everything.
 async fn release_hold(run: Run<'_>, end: &End) -> Result<(), String> {
-    const RELEASE: &str = "<LegalHold><Status>OFF</Status></LegalHold>";
     if run.settings.has(Feature::Locks) {
-        let query = [("legal-hold", "")];
-        end.bucket()
-            .send(Method::PUT, LABELLED, &query, &[], RELEASE)
-            .await?;
+        end.bucket().release_hold(LABELLED, None).await?;
     }
     Ok(())
 }
