@@ -146,6 +146,6 @@ test("default encryption applies to uploads, and a rewrite shows its progress", 
   await api("POST", "rewrites", {}, '{"action": "encrypt", "bucket": "sealed"}', {
     "content-type": "application/json",
   });
-  await follow("Jobs");
-  await see("2 rewritten", region("Rewrites"));
+  await visit(["kms"]);
+  await see("2 rewritten");
 });
