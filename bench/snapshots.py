@@ -22,7 +22,9 @@ import time
 import urllib.error
 import urllib.request
 from collections import defaultdict
+from collections.abc import Callable, Iterator
 from concurrent.futures import ThreadPoolExecutor
+from typing import Any
 
 from botocore.exceptions import BotoCoreError, ClientError
 from cpu_per_request import Client, cpu_ms
@@ -34,11 +36,14 @@ VERSIONING = b"<VersioningConfiguration><Status>Enabled</Status></VersioningConf
 # The gateways' clocks, in seconds. They differ by as much as --max-clock-skew-ms allows.
 SKEWS = ("-0.24", "+0", "+0.24")
 CHAINS = 6
+# Each key with its version and ETag.
+Listing = list[tuple[str, str, str]]
+Worker = Callable[[threading.Event], None]
 _opener = urllib.request.build_opener(urllib.request.ProxyHandler({}))
 
 
 @contextlib.contextmanager
-def new_cluster(gateways):
+def new_cluster(gateways: int) -> Iterator[Cluster]:
     cluster = Cluster(gateways=gateways).start()
     try:
         yield cluster
@@ -47,27 +52,27 @@ def new_cluster(gateways):
         cluster.stop()
 
 
-def create_bucket(cluster, bucket):
+def create_bucket(cluster: Cluster, bucket: str) -> None:
     client = Client(cluster)
     client.send("PUT", f"/{bucket}")
     client.send("PUT", f"/{bucket}", [("versioning", "")], VERSIONING)
 
 
-def snapshots(cluster, bucket, body=None, gateway=0):
+def snapshots(cluster: Cluster, bucket: str, body: dict[str, str] | None = None, gateway: int = 0) -> Any:
     """Lists a bucket's snapshots, or takes one. Unlike the command, this starts no process."""
     url = f"http://{cluster.gateway_admin[gateway]}/admin/v1/buckets/{bucket}/snapshots"
     headers = {"Authorization": f"Bearer {cluster.admin_token}", "Content-Type": "application/json"}
-    with _opener.open(urllib.request.Request(url, body and json.dumps(body).encode(), headers), timeout=60) as answer:
+    with _opener.open(urllib.request.Request(url, json.dumps(body).encode() if body else None, headers), timeout=60) as answer:
         return json.load(answer)
 
 
-def listing(s3, bucket):
+def listing(s3: Any, bucket: str) -> Listing:
     pages = s3.get_paginator("list_object_versions").paginate(Bucket=bucket)
     return [(it["Key"], it["VersionId"], it["ETag"]) for page in pages for it in page.get("Versions", [])]
 
 
 @contextlib.contextmanager
-def meanwhile(*workers):
+def meanwhile(*workers: Worker) -> Iterator[None]:
     """Runs each worker on a thread, until the event that it gets is set."""
     is_over = threading.Event()
     with ThreadPoolExecutor(len(workers)) as pool:
@@ -80,7 +85,7 @@ def meanwhile(*workers):
             one.result()
 
 
-def skew_clocks(cluster):
+def skew_clocks(cluster: Cluster) -> None:
     library = next(iter(glob.glob("/usr/lib/*/faketime/libfaketimeMT.so.1")), None)
     assert library, "install libfaketime"
     for gateway, skew in zip(cluster.gateways, SKEWS, strict=True):
@@ -92,18 +97,18 @@ def skew_clocks(cluster):
             assert "libfaketime" in maps.read(), "the binary does not load libfaketime"
 
 
-def chain_lengths(listed):
+def chain_lengths(listed: Listing) -> list[int]:
     """Fails if a chain has a gap."""
     numbers = defaultdict(list)
     for key, _, _ in listed:
         chain, number = key.split("/")
         numbers[int(chain)].append(int(number))
-    for chain, found in numbers.items():
-        assert found == list(range(len(found))), f"chain {chain} lacks {sorted(set(range(max(found))) - set(found))}"
+    for name, found in numbers.items():
+        assert found == list(range(len(found))), f"chain {name} lacks {sorted(set(range(max(found))) - set(found))}"
     return [len(numbers[chain]) for chain in range(CHAINS)]
 
 
-def chains(asked):
+def chains(asked: argparse.Namespace) -> None:
     with new_cluster(gateways=3) as cluster:
         skew_clocks(cluster)
         create_bucket(cluster, "chains")
@@ -111,8 +116,8 @@ def chains(asked):
         readers = [s3_client(endpoint, cluster.keys, retries={"total_max_attempts": 10}) for endpoint in cluster.endpoints]
         acknowledged, retries = [0] * CHAINS, [0] * CHAINS
 
-        def writer(chain):
-            def write(is_over):
+        def writer(chain: int) -> Worker:
+            def write(is_over: threading.Event) -> None:
                 for s3 in itertools.takewhile(lambda _: not is_over.is_set(), itertools.cycle(clients)):
                     try:
                         s3.put_object(Bucket="chains", Key=f"{chain}/{acknowledged[chain]:08}", Body=b"x")
@@ -160,8 +165,8 @@ def chains(asked):
         print(f"        {sum(retries)} writes and {refusals} snapshots were repeated; all were final {waited:.1f} s after the last")
 
 
-def fill(cluster, bucket, count):
-    def put(first):
+def fill(cluster: Cluster, bucket: str, count: int) -> None:
+    def put(first: int) -> None:
         client = Client(cluster)
         for number in range(first, count, 8):
             client.send("PUT", f"/{bucket}/{number:08}", body=b"x")
@@ -171,7 +176,7 @@ def fill(cluster, bucket, count):
         list(pool.map(put, range(8)))
 
 
-def timed(asked):
+def timed(asked: argparse.Namespace) -> None:
     with new_cluster(gateways=1) as cluster:
         counts, times = {"few": 10, "many": asked.objects}, defaultdict(list)
         for bucket, count in counts.items():
@@ -186,7 +191,7 @@ def timed(asked):
             print(f"time:   a snapshot of {count} objects takes {statistics.median(times[bucket]) * 1000:.1f} ms")
 
 
-def cpu(asked):
+def cpu(asked: argparse.Namespace) -> None:
     with new_cluster(gateways=1) as cluster:
         client, body, buckets = Client(cluster), os.urandom(4096), ("without", "with")
         for bucket in buckets:
@@ -208,7 +213,7 @@ def cpu(asked):
             print(f"cpu:    {case:17} {none:.3f} ms without snapshots, {many:.3f} ms with 100 ({many / none - 1:+.1%})")
 
 
-def table(asked):
+def table(asked: argparse.Namespace) -> None:
     import pyarrow
     from pyarrow import dataset, fs, parquet
 
@@ -217,7 +222,7 @@ def table(asked):
         create_bucket(cluster, "lake")
         s3, written = s3_client(cluster.endpoints[0], cluster.keys), [0]
 
-        def write(edition):
+        def write(edition: int) -> None:
             """Overwrites most files, and replaces one with a file of another name."""
             for file in range(files):
                 columns = {"id": range(file * rows, (file + 1) * rows), "edition": [edition] * rows}
@@ -226,12 +231,13 @@ def table(asked):
             s3.delete_object(Bucket="lake", Key=f"table/0-{edition - 1}.parquet")
             written[0] = edition
 
-        def rewrite(is_over):
+        def rewrite(is_over: threading.Event) -> None:
             while not is_over.is_set():
                 write(written[0] + 1)
 
         write(1)
         alias = snapshots(cluster, "lake", {"name": "first"})["alias"]
+        assert cluster.keys
         keys = {"access_key": cluster.keys.access_key, "secret_key": cluster.keys.secret_key}
         store, reads = fs.S3FileSystem(endpoint_override=cluster.endpoints[1], region=REGION, **keys), 0
         with meanwhile(rewrite):
@@ -246,7 +252,7 @@ def table(asked):
 CASES = {"chains": chains, "time": timed, "cpu": cpu, "table": table}
 
 
-def main():
+def main() -> None:
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("binary", type=os.path.abspath)
     parser.add_argument("cases", nargs="+", choices=CASES)

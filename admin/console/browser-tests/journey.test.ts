@@ -78,7 +78,7 @@ test("a stopped node shows without a reload, and so does its healing", async () 
   await see("Your data is safe");
   process.kill(setup.node.pid, "SIGKILL");
   await see("Down", node);
-  await see(/^n3 (is down|does not answer)/, region("Is my data safe?"));
+  await see(/^Node n3 is down/, region("Is my data safe?"));
   await see("n3", region("Findings"));
   await put("journey", "written meanwhile");
   await inspect("node-down");

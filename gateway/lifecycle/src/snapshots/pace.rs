@@ -117,6 +117,16 @@ mod tests {
         keep: 2,
     };
 
+    const fn scheduled(generation: u64, created_ms: u64) -> Snapshot {
+        Snapshot {
+            name: String::new(),
+            generation: Generation(generation),
+            created_ms,
+            is_scheduled: true,
+            is_final: true,
+        }
+    }
+
     /// Runs gateways whose clocks are ahead by so many hours, and restarts them at the given minutes after a pause of `down` minutes.
     /// Returns the minutes of the snapshots, with a star where the surplus was deleted.
     fn run(ahead: &[u64], restarts: &[u64], down: u64, minutes: u64) -> String {
@@ -141,13 +151,7 @@ mod tests {
                     Plan::Save(progress) => stored = progress,
                     Plan::Take { progress, prunes } => {
                         taken.push(format!("{minute}{}", if prunes { "*" } else { "" }));
-                        let snapshot = newest.insert(Snapshot {
-                            name: String::new(),
-                            generation: Generation(taken.len() as u64),
-                            created_ms: date_ms,
-                            is_scheduled: true,
-                            is_final: true,
-                        });
+                        let snapshot = newest.insert(scheduled(taken.len() as u64, date_ms));
                         stored = after_taking(progress, snapshot);
                         if prunes {
                             stored.pruned_at_ms = stored.running_ms;
@@ -165,6 +169,13 @@ mod tests {
         assert_eq!(run(&[0, 0], &[], 0, 150), "0 60* 120*");
         assert_eq!(run(&[0, 24], &[], 0, 150), "0 0 60* 120*");
         assert_eq!(run(&[24, 0], &[], 0, 150), "0 60* 120*");
+
+        // A gateway whose clock is ahead sees another take a snapshot.
+        let (now, taken) = (Instant::now(), scheduled(1, 0));
+        let mut watch = Watch::new(ScheduleProgress::default(), now);
+        watch.observe(after_taking(ScheduleProgress::default(), &taken), now);
+        let plan = watch.plan(HOURLY, Some(&taken), (now, 24 * HOUR_MS));
+        assert!(matches!(plan, Plan::Rest(_)), "{plan:?}");
     }
 
     #[test]

@@ -191,6 +191,7 @@ fn nothing_takes_a_version_from_a_snapshot() {
         // A version that becomes current again belongs to later snapshots too.
         store.remove("gone", &gone).await.unwrap();
         store.remove("k", &brief).await.unwrap();
+        assert_eq!(store.shown(&first).await, "k=1 old=null");
         let second = store.take("second").await;
         let third = store.put("k", "3").await;
         let (stale, catalog) = (store.bucket().await, store.gateway.catalog());
