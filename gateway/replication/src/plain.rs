@@ -260,7 +260,7 @@ impl KeyTask<'_> {
     }
 
     /// Records the destination's current object as the copy of a version, if it is the same: an earlier try has stored it, or it was
-    /// copied there in another way. Returns whether it has.
+    /// copied there in another way. Returns whether the backlog may go on top.
     #[boxed]
     async fn adopt(&self, backlog: &mut Backlog<'_>, top: &Top) -> Result<bool, ReplicationError> {
         let Top::Object(current) = top else {
@@ -287,11 +287,17 @@ impl KeyTask<'_> {
             };
             let is_same = ((current.length, &current.etag) == (head.size, &head.etag)
                 || self.is_reshaped_copy(entry, current).await?)
-                && (head.body.envelope().is_none() || current.headers.contains_key(SSE_HEADER))
                 && ObjectHeaders::from_request(&current.headers)
                     .is_ok_and(|it| it.headers == head.headers && it.metadata == head.metadata);
             if !is_same {
                 continue;
+            }
+            if head.body.envelope().is_some() && !current.headers.contains_key(SSE_HEADER) {
+                if backlog.pending.is_empty() {
+                    continue;
+                }
+                // The version was encrypted after it was sent. It is sent again, and covers only its own contents.
+                return Ok(true);
             }
             let (stored, labels) = (
                 StoredObject::of(&current.headers),
