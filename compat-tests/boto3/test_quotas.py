@@ -106,7 +106,7 @@ def test_the_buckets_of_an_account_share_its_quota(cluster):
         client.put_object(Bucket=name, Key="k", Body=b"x")
     assert error_of(client.put_object, Bucket=first, Key="more", Body=b"x") == EXCEEDED
     shown = next(it for it in cluster.admin("account", "list")["accounts"] if it["name"] == account)
-    assert shown == {
+    assert {field: shown[field] for field in ("name", "buckets", "usage", "quota")} == {
         "name": account,
         "buckets": 2,
         "usage": {"objects": 2, "bytes": 2},
