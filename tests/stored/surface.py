@@ -163,7 +163,9 @@ def observe(binary, options, probe, ask, is_enough):
 
 def surface(binary, wanted=frozenset()):
     """All that the binary offers. It stops looking once it has all that is wanted."""
-    seen = set(commands(binary, [entry.split()[1:] for entry in wanted if entry.startswith("command ")]))
+    named = [entry.split()[1:] for entry in wanted if entry.startswith("command ")]
+    named += [entry.split()[1:-1] for entry in wanted if entry.startswith(("flag ", "variable "))]
+    seen = set(commands(binary, [words for words in named if words]))
     of_findings = {entry for entry in wanted if entry.startswith("json doctor.findings[]")}
     if of_findings or not wanted:
         full = ("--disk-reserve-mib", "100000000")
