@@ -63,11 +63,11 @@ class Ringfort(Server):
     """Three nodes and a gateway."""
 
     is_peer = False
-    cluster = settings = None
+    cluster = settings = advertise = None
 
     def start(self):
         os.environ["RINGFORT_BIN"] = self.target
-        self.cluster = Cluster(nodes=self.node_count, gateways=1, settings=self.settings).start()
+        self.cluster = Cluster(nodes=self.node_count, gateways=1, settings=self.settings, advertise=self.advertise).start()
         if self.code:
             self.cluster.admin("layout", "apply", "--yes", "--class", "STANDARD:code={}+{}".format(*self.code))
             wait_until(self.cluster.is_whole, "the code's partitions", READY_SECONDS)

@@ -14,6 +14,7 @@ mod client;
 mod report;
 mod run;
 mod scenario;
+mod schedule;
 mod usage;
 mod worker;
 
@@ -46,6 +47,10 @@ pub(crate) struct Options {
     /// Connections, each with one request at a time.
     #[arg(long, default_value_t = 16)]
     pub(crate) concurrency: usize,
+    /// Requests per second, on a fixed schedule. Latency then counts from when a request was due, so every request that a stall
+    /// holds up counts.
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) rate: Option<u32>,
     /// How long each scenario runs.
     #[arg(long, default_value_t = 10, conflicts_with = "requests")]
     pub(crate) seconds: u64,

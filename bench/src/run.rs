@@ -1,10 +1,10 @@
 //! Runs scenarios in phases: prepare, warm up, measure, clean up.
 //!
-//! Each worker has one request under way at a time (a closed loop), so a slower server is asked less. No request
-//! crosses from one phase into the next, so the measured phase contains all the cost of its requests and no other.
+//! Each worker has one request under way at a time (a closed loop), so a slower server is asked less, unless
+//! `--rate` sets a schedule. No request crosses from one phase into the next, so the measured phase contains all the cost
+//! of its requests and no other.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use hdrhistogram::Histogram;
@@ -12,6 +12,7 @@ use hdrhistogram::Histogram;
 use crate::Options;
 use crate::report::Report;
 use crate::scenario::{KEYS_PER_DELETE, Kind, Scenario};
+use crate::schedule::Schedule;
 use crate::usage::Usage;
 use crate::worker::{Shared, Worker};
 
@@ -21,7 +22,8 @@ const PAUSE: Duration = Duration::from_millis(20);
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Prepare,
-    Load,
+    /// At this rate, if any.
+    Load(Option<u32>),
     CleanUp,
 }
 
@@ -104,10 +106,10 @@ async fn run(options: &Options, mut scenario: Scenario) -> Result<Report, String
         requests = requests.min(scenario.keys / KEYS_PER_DELETE);
     } else {
         let warmup = Duration::from_secs(options.warmup_seconds);
-        drive(&mut workers, Phase::Load, u64::MAX, warmup).await?;
+        drive(&mut workers, Phase::Load(options.rate), u64::MAX, warmup).await?;
     }
     let (before, began) = (usage()?, Instant::now());
-    let seen = drive(&mut workers, Phase::Load, requests, time).await?;
+    let seen = drive(&mut workers, Phase::Load(options.rate), requests, time).await?;
     let report = report(
         options,
         scenario,
@@ -131,28 +133,31 @@ async fn drive(
     requests: u64,
     time: Duration,
 ) -> Result<Seen, String> {
-    let (next, began) = (Arc::new(AtomicU64::new(0)), Instant::now());
+    let rate = match phase {
+        Phase::Load(rate) => rate,
+        Phase::Prepare | Phase::CleanUp => None,
+    };
+    let schedule = Schedule::start(requests, time, rate);
     let mut tasks = Vec::new();
     for mut worker in workers.drain(..) {
-        let (next, mut seen) = (Arc::clone(&next), Seen::new()?);
+        let (schedule, mut seen) = (Arc::clone(&schedule), Seen::new()?);
         tasks.push(tokio::spawn(async move {
             loop {
-                let (number, sent) = (next.fetch_add(1, Ordering::Relaxed), Instant::now());
-                if number >= requests || sent - began >= time {
+                let Some((number, due)) = schedule.next().await else {
                     return Ok((worker, seen));
-                }
+                };
                 let outcome = match phase {
                     Phase::Prepare => worker.put(number).await,
-                    Phase::Load => worker.request().await,
+                    Phase::Load(_) => worker.request().await,
                     Phase::CleanUp => worker.delete_batch(number).await,
                 };
                 match outcome {
                     Ok(bytes) => {
-                        let took_us = u64::try_from(sent.elapsed().as_micros()).unwrap_or(u64::MAX);
+                        let took_us = u64::try_from(due.elapsed().as_micros()).unwrap_or(u64::MAX);
                         seen.latency_us.saturating_record(took_us.max(1));
                         seen.bytes += bytes as u64;
                     }
-                    Err(reason) if phase == Phase::Load => {
+                    Err(reason) if matches!(phase, Phase::Load(_)) => {
                         seen.errors += 1;
                         seen.first_error.get_or_insert(reason);
                         tokio::time::sleep(PAUSE).await;

@@ -78,7 +78,7 @@ class ExternalCluster:
 
 
 class Cluster:
-    def __init__(self, nodes=3, gateways=2, replicas=3, folder=None, settings=None, disks=1):
+    def __init__(self, nodes=3, gateways=2, replicas=3, folder=None, settings=None, disks=1, advertise=None):
         self.binary = os.environ.get("RINGFORT_BIN")
         assert self.binary, "set RINGFORT_BIN to the ringfort binary (or RINGFORT_ENDPOINTS to a running server)"
         self.binary = str(Path(self.binary).resolve())
@@ -87,6 +87,8 @@ class Cluster:
         self.env = {**os.environ, **(settings or {})}
         self.node_count, self.gateway_count, self.replicas = nodes, gateways, replicas
         self.disk_count = disks
+        # Takes the address that a node listens at, and returns that of a proxy for it.
+        self.advertise = advertise
         self.nodes, self.gateways = [], []
         self.node_admin, self.gateway_admin, self.endpoints = [], [], []
         self.keys = self.admin_token = self.cluster_id = None
@@ -117,11 +119,12 @@ class Cluster:
         node_more = shlex.split(os.environ.get("RINGFORT_NODE_ARGS", ""))
         gateway_more = shlex.split(os.environ.get("RINGFORT_GATEWAY_ARGS", f"--base-domain {BASE_DOMAIN}"))
 
+        advertised = [["--advertise", self.advertise(address)] if self.advertise else [] for address in node_listen]
         first = self.folder / "n1"
         made = self.run(
             "cluster", "init", "--data", first, "--listen", node_listen[0],
             "--admin-listen", self.node_admin[0], "--name", "n1", "--nodes", n,
-            "--replicas", self.replicas, "--gateways", g, "--json", *self._disks("n1"),
+            "--replicas", self.replicas, "--gateways", g, "--json", *self._disks("n1"), *advertised[0],
         )  # fmt: skip
         self.cluster_id = made["cluster_id"]
         self.keys = Keys(made["access_key"], made["secret_key"])
@@ -131,7 +134,7 @@ class Cluster:
 
         self.nodes = [self._process("n1", ["node", "--data", first, *node_more])]
         for i in range(1, n):
-            again = ["node", "--data", self.folder / f"n{i + 1}", "--listen", node_listen[i],
+            again = ["node", "--data", self.folder / f"n{i + 1}", "--listen", node_listen[i], *advertised[i],
                      "--admin-listen", self.node_admin[i], "--name", f"n{i + 1}", *self._disks(f"n{i + 1}"), *node_more]  # fmt: skip
             self.nodes.append(self._process(f"n{i + 1}", again, node_tokens[i - 1]))
         for i in range(g):
