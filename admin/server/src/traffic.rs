@@ -1,4 +1,4 @@
-//! The whole cluster's recent S3 traffic, for graphs.
+//! The whole cluster's recent S3 traffic, for graphs, and for background work to yield to.
 
 use crate::AdminState;
 use crate::caller::Caller;
@@ -6,7 +6,9 @@ use crate::error::ApiError;
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ringfort_admin_api::endpoints;
-use ringfort_coordinator::Coordinator;
+use ringfort_coordinator::{Coordinator, metrics};
+use ringfort_ring::id::NodeId;
+use ringfort_ring::layout::Layout;
 use ringfort_ring::level::Level;
 use ringfort_wire::message::{
     Call, ReadTrafficRequest, ReportTrafficRequest, TRAFFIC_INTERVAL_MS, TRAFFIC_INTERVALS,
@@ -48,14 +50,14 @@ struct TrafficSample {
     latency_p99_ms: Option<f64>,
 }
 
-/// Keeps a process's traffic, and reports it to the control set.
+/// Keeps a process's traffic, and reports it to the nodes.
 #[derive(Clone, Default)]
 pub struct TrafficReporter(Arc<Mutex<TrafficHistory>>);
 
 impl TrafficReporter {
     /// Runs forever. `take` returns what was counted since its last call. An idle process sends nothing.
     pub async fn run(self, coordinator: Arc<Coordinator>, take: fn() -> TrafficCounts) {
-        let environment = coordinator.environment();
+        let (environment, clients) = (coordinator.environment(), coordinator.clients());
         loop {
             let now_ms = environment.now_ms();
             sleep(Duration::from_millis(
@@ -68,8 +70,17 @@ impl TrafficReporter {
             };
             if *report.counts != TrafficCounts::default() {
                 self.0.lock().record(&report, environment.now_ms());
-                ask_control_set(&coordinator, report).await;
+                clients.note(&report.counts);
+                let all = |layout: &Layout| layout.nodes.iter().map(|node| node.id).collect();
+                ask(&coordinator, all, report).await;
             }
+            // A gateway gets no reports, and its jobs disturb the clients of other gateways too.
+            if clients.take_asked() && coordinator.is_only_a_gateway() {
+                for history in ask(&coordinator, control_set, ReadTrafficRequest {}).await {
+                    clients.note_history(&history, environment.now_ms());
+                }
+            }
+            metrics::background_yielding(clients.are_active());
         }
     }
 }
@@ -83,7 +94,7 @@ endpoints! {
 pub(crate) async fn show(state: AdminState, _: Caller, _: GetTraffic) -> Result<Traffic, ApiError> {
     // Reports for later intervals may still be on their way.
     let end = state.now_ms().saturating_sub(CALL_TIMEOUT_MS) / TRAFFIC_INTERVAL_MS;
-    let mut histories = ask_control_set(&state.coordinator, ReadTrafficRequest {}).await;
+    let mut histories = ask(&state.coordinator, control_set, ReadTrafficRequest {}).await;
     let is_cluster_wide = !histories.is_empty();
     if !is_cluster_wide {
         histories.push(state.traffic.0.lock().clone());
@@ -98,14 +109,19 @@ pub(crate) async fn show(state: AdminState, _: Caller, _: GetTraffic) -> Result<
     })
 }
 
-/// The replies that arrive in time. One is enough, and `status` reports the silent nodes.
-async fn ask_control_set<C: Call + Clone>(coordinator: &Coordinator, request: C) -> Vec<C::Reply> {
+fn control_set(layout: &Layout) -> Vec<NodeId> {
+    layout.control_ids().0
+}
+
+/// The replies that arrive in time. `status` reports the silent nodes.
+async fn ask<C: Call + Clone>(
+    coordinator: &Coordinator,
+    nodes: fn(&Layout) -> Vec<NodeId>,
+    request: C,
+) -> Vec<C::Reply> {
     let layout = coordinator.layout().filter(|layout| layout.level >= LEVEL);
     let mut calls = Vec::new();
-    for node in layout
-        .map(|layout| layout.control_ids().0)
-        .unwrap_or_default()
-    {
+    for node in layout.as_deref().map(nodes).unwrap_or_default() {
         calls.push(timeout(
             Duration::from_millis(CALL_TIMEOUT_MS),
             coordinator.ask_node(node, request.clone()),

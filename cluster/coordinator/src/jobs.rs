@@ -2,7 +2,7 @@
 
 use crate::Coordinator;
 use futures_util::future::join_all;
-use ringfort_jobs::{JobRunner, report};
+use ringfort_jobs::{Clients, JobRunner, RateLimiter, report};
 use ringfort_ring::id::NodeId;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
@@ -17,6 +17,30 @@ impl Coordinator {
     #[must_use]
     pub fn jobs(&self) -> &JobRunner {
         &self.inner.jobs
+    }
+
+    /// What this process knows of the cluster's clients.
+    #[must_use]
+    pub fn clients(&self) -> &Clients {
+        &self.inner.clients
+    }
+
+    /// The bytes per second to which a kind of background work slows down while clients are active.
+    #[must_use]
+    pub fn background_floor_bytes_per_s(&self) -> u64 {
+        self.inner.options.background_floor_bytes_per_s
+    }
+
+    /// Paces this process's jobs that store bodies again: rewrites, transitions, moves to and from tiers, and clones.
+    #[must_use]
+    pub fn rewrite_limiter(&self) -> &RateLimiter {
+        &self.inner.rewrite_limiter
+    }
+
+    /// Whether this process is a gateway without a node, which nobody can call.
+    #[must_use]
+    pub fn is_only_a_gateway(&self) -> bool {
+        self.inner.gateway.get().is_some()
     }
 
     /// Keeps reporting this process's jobs to the control set. Only a gateway without a node needs to.

@@ -85,7 +85,7 @@ use hints::Hints;
 use key_queue::KeyQueue;
 use parking_lot::Mutex;
 use read_repair::RecheckQueue;
-use ringfort_jobs::JobRunner;
+use ringfort_jobs::{Clients, JobRunner, RateLimiter};
 use ringfort_ring::change::{UNCHANGED, is_for_newer_releases};
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::NodeId;
@@ -131,6 +131,8 @@ pub struct CoordinatorOptions {
     pub busy_from: usize,
     /// How many versions or buckets garbage collection and `verify` list at once, 1 to 1,000.
     pub scan_page: usize,
+    /// The bytes per second to which a kind of background work slows down while clients are active.
+    pub background_floor_bytes_per_s: u64,
 }
 
 impl Default for CoordinatorOptions {
@@ -146,6 +148,7 @@ impl Default for CoordinatorOptions {
             repairs_max: 32,
             busy_from: 4,
             scan_page: 1_000,
+            background_floor_bytes_per_s: 32 << 20,
         }
     }
 }
@@ -173,6 +176,8 @@ struct Inner {
     clocks: clocks::ClockSamples,
     hints: Hints,
     jobs: JobRunner,
+    clients: Clients,
+    rewrite_limiter: RateLimiter,
     /// The id and name under which a gateway reports its jobs.
     gateway: OnceLock<(NodeId, String)>,
     version_cache: owners::VersionCache,
@@ -209,6 +214,7 @@ impl Coordinator {
             layout: layout.clone(),
         };
         let memory = memory::MemoryBudget::new(options.body_memory_bytes);
+        let (clients, floor) = (Clients::default(), options.background_floor_bytes_per_s);
         let straggling_bytes = chunks::STRAGGLING_CHUNKS * options.chunk_bytes;
         Self {
             inner: Arc::new(Inner {
@@ -223,6 +229,8 @@ impl Coordinator {
                 clocks: clocks::ClockSamples::default(),
                 hints: Hints::default(),
                 jobs: JobRunner::default(),
+                rewrite_limiter: RateLimiter::default().yielding_to(&clients, floor),
+                clients,
                 gateway: OnceLock::new(),
                 version_cache: owners::VersionCache::default(),
                 repairs: Arc::new(Semaphore::new(options.repairs_max)),

@@ -9,6 +9,9 @@ pub const HINTS_WAITING: &str = "ringfort_hints_waiting";
 /// Partitions by `state`: `whole`, `degraded`, `without_quorum`; and, counted separately, `moving`.
 pub const PARTITIONS: &str = "ringfort_partitions";
 
+/// 1 while background work yields to clients.
+pub const BACKGROUND_YIELDING: &str = "ringfort_background_yielding";
+
 /// Whole copies of coded chunks that were sent because too few fragments could be stored.
 pub const FALLBACK_COPIES: &str = "ringfort_fallback_copies_total";
 
@@ -54,6 +57,11 @@ pub fn describe() {
     counter!(FALLBACK_COPIES).increment(0);
     counter!(DEGRADED_READS).increment(0);
     describe_gauge!(
+        BACKGROUND_YIELDING,
+        "1 while clients are active, so that background work slows down to `--background-floor-mib`."
+    );
+    background_yielding(false);
+    describe_gauge!(
         HINTS_WAITING,
         "Writes that a replica missed and has not received yet. Labels: `kind` (`rows`, `chunks`)."
     );
@@ -62,6 +70,11 @@ pub fn describe() {
         "Partitions, as this process saw them within the last half second. Labels: `state` (`whole`, `degraded`: a majority \
          is available, `without_quorum`: requests get 503, `moving`: also counted in another state)."
     );
+}
+
+/// Publishes whether background work yields to clients.
+pub fn background_yielding(is_yielding: bool) {
+    gauge!(BACKGROUND_YIELDING).set(f64::from(u8::from(is_yielding)));
 }
 
 pub(crate) fn whole_copy_sent() {

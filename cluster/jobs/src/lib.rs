@@ -4,7 +4,7 @@
 //! - [`report`] records a job's progress and errors.
 //! - [`schedule`] runs a [`SharedJob`]: work that every gateway looks for, and one at a time does under a lease.
 //! - [`LeaseHolder`] takes and renews that lease. [`run_steps`] uses it for work that resumes at a cursor.
-//! - [`RateLimiter`] throttles jobs that copy bytes.
+//! - [`RateLimiter`] throttles jobs that copy bytes, and makes them yield to [`Clients`].
 
 mod backoff;
 mod health;
@@ -12,6 +12,7 @@ mod holder;
 mod item;
 mod lease;
 mod outcome;
+mod pace;
 mod queue;
 mod rate_limiter;
 pub mod report;
@@ -24,7 +25,7 @@ pub use holder::{LeaseHolder, Renew};
 pub use item::{HANGS, Heartbeat};
 pub use lease::{Lease, LeaseTerms};
 pub use outcome::{Interrupted, Step};
-pub use rate_limiter::RateLimiter;
+pub use rate_limiter::{Clients, RateLimiter};
 pub use runner::JobRunner;
 pub use scheduler::{Schedule, SharedJob, schedule};
 pub use steps::{Checkpoint, SteppedJob, run_steps};

@@ -1,7 +1,8 @@
-//! Work that proceeds in steps from a stored cursor, with pauses between them.
+//! Work that proceeds in steps from a stored cursor, with pauses between them while clients are active.
 
 use crate::{Interrupted, Lease, LeaseHolder, Renew, Step, report};
 use parking_lot::Mutex;
+use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 /// Work that resumes at a cursor. After a crash or an error, the steps since the last checkpoint are repeated.
@@ -16,6 +17,9 @@ pub trait SteppedJob: Sync {
         &self,
         cursor: &mut Self::Cursor,
     ) -> impl Future<Output = Result<Step, Interrupted>> + Send;
+
+    /// Whether to stay idle now, for as long as the last step took.
+    fn should_rest(&self) -> bool;
 
     /// Stores the cursor and the lease, unless the record has changed.
     fn save(
@@ -103,8 +107,11 @@ async fn step_for_a_while<J: SteppedJob>(
         }
         latest.lock().clone_from(cursor);
         report::note_progress();
-        // Clients come first: stay idle for half of the time.
-        sleep(began.elapsed().min(length)).await;
+        let rest = match job.should_rest() {
+            true => began.elapsed().min(length),
+            false => Duration::ZERO,
+        };
+        sleep(rest).await;
     }
     Ok(Step::More)
 }
@@ -114,7 +121,6 @@ mod tests {
     use super::*;
     use crate::LeaseTerms;
     use ringfort_wire::environment::Environment;
-    use std::time::Duration;
 
     const RENEW: Checkpoint = Checkpoint::Renew(Lease {
         holder: [0; 16],
@@ -141,6 +147,10 @@ mod tests {
             } else {
                 Ok(Step::More)
             }
+        }
+
+        fn should_rest(&self) -> bool {
+            true
         }
 
         async fn save(

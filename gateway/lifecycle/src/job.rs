@@ -65,6 +65,10 @@ impl SteppedJob for BucketPass<'_> {
     type Cursor = (ScanCursor, Removed);
     type Claim = JobClaim<LifecycleJob>;
 
+    fn should_rest(&self) -> bool {
+        self.worker.objects.coordinator().clients().should_yield()
+    }
+
     /// Removes what is due on one page.
     async fn step(&self, (scan_cursor, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
         let page = self.survey.page(scan_cursor.clone()).await;

@@ -92,6 +92,10 @@ impl SteppedJob for Filler<'_> {
     type Cursor = CloneProgress;
     type Claim = JobClaim<CloneJob>;
 
+    fn should_rest(&self) -> bool {
+        self.objects.coordinator().clients().should_yield()
+    }
+
     async fn step(&self, progress: &mut CloneProgress) -> Result<Step, Interrupted> {
         progress.error = None;
         let stepped = self.advance(progress).await;

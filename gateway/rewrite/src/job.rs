@@ -15,7 +15,7 @@ use ringfort_jobs::{
     SteppedJob, report, run_steps, schedule,
 };
 use ringfort_kms::KmsError;
-use ringfort_objects::swap::RewriteOutcome;
+use ringfort_objects::swap::{RewriteOutcome, SWAP_COST_BYTES};
 use ringfort_objects::{Objects, System};
 use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
@@ -92,6 +92,11 @@ struct BucketRewrite<'a> {
 impl SteppedJob for BucketRewrite<'_> {
     type Cursor = RewriteProgress;
     type Claim = JobClaim<RewriteJob>;
+
+    /// It gives way within its steps, which may take hours.
+    fn should_rest(&self) -> bool {
+        false
+    }
 
     async fn step(&self, progress: &mut RewriteProgress) -> Result<Step, Interrupted> {
         report_progress(progress);
@@ -177,10 +182,15 @@ impl BucketRewrite<'_> {
         versions: &'v [ListedObject],
     ) -> Vec<(&'v ListedObject, VersionResult)> {
         let mut results = Vec::new();
+        let limiter = self.worker.objects.coordinator().rewrite_limiter();
         for listed in versions {
             let object = self.worker.objects.object(&System, bucket, &listed.key);
             let result = rewrite_version(object, &listed.id, self.job.action).await;
             let must_stop = result.as_ref().is_err_and(is_outage);
+            let is_unchanged = matches!(result, Ok(RewriteOutcome::Unchanged));
+            limiter
+                .give_way(if is_unchanged { 0 } else { SWAP_COST_BYTES })
+                .await;
             results.push((listed, result));
             if must_stop {
                 break;

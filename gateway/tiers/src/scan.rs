@@ -330,6 +330,10 @@ impl SteppedJob for TierScan {
     type Cursor = ScanCursor;
     type Claim = LedgerRegister<ScanRecord>;
 
+    fn should_rest(&self) -> bool {
+        self.tiers.coordinator().clients().should_yield()
+    }
+
     async fn step(&self, cursor: &mut ScanCursor) -> Result<Step, Interrupted> {
         if !self.tiers.has_room_for_garbage(self.tier) {
             let why = "the scan waits until more of the tier's garbage is deleted";

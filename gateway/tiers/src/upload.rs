@@ -147,7 +147,8 @@ impl TierHandle<'_> {
             let source = source.clone();
             let key = client.key_of(name, Piece::Segment(number));
             store(&client, &key, length, move || {
-                source.chunks(indexes.clone())
+                let limiter = source.coordinator.rewrite_limiter();
+                limiter.paced(length, source.chunks(indexes.clone()))
             })
             .await?;
         }

@@ -13,6 +13,7 @@ use ringfort_jobs::{
     Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob, Step, report,
 };
 use ringfort_objects::System;
+use ringfort_objects::swap::SWAP_COST_BYTES;
 use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
@@ -223,6 +224,10 @@ impl QueueJob {
         let object = tiers.objects.object(&System, &bucket, key);
         // Opening another upload would end that one, and two long transfers would end each other for ever.
         let coordinator = tiers.coordinator();
+        coordinator
+            .rewrite_limiter()
+            .give_way(SWAP_COST_BYTES)
+            .await;
         let row = object.row();
         let is_busy =
             coordinator.is_being_rewritten(bucket.reference, &row, task.version, WRITER_ALIVE_MS);

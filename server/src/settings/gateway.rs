@@ -12,6 +12,7 @@ const ADMIN_PORT_SETTINGS: &[&str] = &[
     "default-encryption",
     "allow-sse-c-over-http",
     "lifecycle-day",
+    "background-floor-",
     "verify-interval",
     "oidc-",
     "public-url",
@@ -162,6 +163,11 @@ macro_rules! with_gateway_settings {
             #[arg(long, env = "RINGFORT_BODY_MEMORY_MIB")]
             #[serde(skip_serializing_if = "Option::is_none")]
             body_memory_mib: Option<u32>,
+            /// The speed to which background work slows down while clients are active, in MiB per second; at least 8. Rebuilds get
+            /// twice as much [default: 32]
+            #[arg(long, env = "RINGFORT_BACKGROUND_FLOOR_MIB")]
+            #[serde(skip_serializing_if = "Option::is_none")]
+            background_floor_mib: Option<u32>,
             /// How often every version's chunks and key are verified; 0: never. Use the same in every process [default: 7d]
             #[arg(long, env = "RINGFORT_VERIFY_INTERVAL")]
             #[serde(skip_serializing_if = "Option::is_none")]

@@ -57,6 +57,12 @@ impl GatewayFlags {
             Some(..32) => return Err(Failure::usage("--body-memory-mib must be at least 32")),
             Some(mib) => options.body_memory_bytes = (mib as usize).saturating_mul(1 << 20),
         }
+        match self.background_floor_mib {
+            None => {}
+            // With less, one of many disks could wait so long for its turn that its repair counts as stalled.
+            Some(..8) => return Err(Failure::usage("--background-floor-mib must be at least 8")),
+            Some(mib) => options.background_floor_bytes_per_s = u64::from(mib) << 20,
+        }
         Ok(options)
     }
 

@@ -1,5 +1,6 @@
 //! A storage node: its disks, and the jobs that maintain them. Cheap to clone.
 
+mod compaction;
 mod disks;
 mod jobs;
 mod late_writes;
@@ -26,7 +27,8 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::error::{NodeError, NodeErrorCode};
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{
-    DiskScrub, DiskStatus, JobStatus, StartScrubReply, StartScrubRequest, TrafficHistory,
+    DiskScrub, DiskStatus, JobStatus, ReportTrafficRequest, StartScrubReply, StartScrubRequest,
+    TrafficHistory,
 };
 use std::io;
 use std::path::{Path, PathBuf};
@@ -291,6 +293,15 @@ impl Node {
         drop(board);
         self.inner.scrub_ordered.notify_waiters();
         StartScrubReply { passes }
+    }
+
+    /// Records a gateway's report, to which this process's background work yields.
+    pub(crate) fn note_traffic(&self, report: &ReportTrafficRequest) {
+        let now_ms = self.inner.environment.now_ms();
+        self.inner.traffic.lock().record(report, now_ms);
+        if let Some(coordinator) = self.inner.coordinator.get() {
+            coordinator.clients().note(&report.counts);
+        }
     }
 
     /// The S3 traffic that gateways have reported.

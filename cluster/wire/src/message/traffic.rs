@@ -1,4 +1,4 @@
-//! S3 traffic figures. Nobody can call a gateway, so each reports to the control set, which keeps the sums in memory.
+//! S3 traffic figures. Nobody can call a gateway, so each reports to the nodes, which keep the sums in memory.
 
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;

@@ -260,6 +260,10 @@ impl SteppedJob for PassSteps<'_> {
     type Cursor = Pass;
     type Claim = LedgerRegister<TaskRecord>;
 
+    fn should_rest(&self) -> bool {
+        self.log.coordinator().clients().should_yield()
+    }
+
     async fn step(&self, pass: &mut Pass) -> Result<Step, Interrupted> {
         let stepped = match pass.position.clone() {
             Position::Records(after) => self.recheck_page(pass, after.as_deref()).await,

@@ -239,8 +239,9 @@ impl ObjectHandle<'_> {
             .body_writer(chunk_owner.clone(), inline_max, to.key.clone())
             .in_class(class);
         writer.expect(old.size);
-        let mut plaintext =
+        let plaintext =
             source.plaintext(&old, version.inline, 0..old.size, from.data_key().cloned());
+        let mut plaintext = coordinator.rewrite_limiter().paced(old.size, plaintext);
         let mut hasher = blake3::Hasher::new();
         while let Some(bytes) = writer.await_input(plaintext.try_next()).await?? {
             hasher.update(&bytes);
@@ -275,16 +276,17 @@ impl ObjectHandle<'_> {
 
     /// Reads the new body as a client would, from its manifest alone.
     async fn read_back(&self, staged: &StagedBody) -> Result<(), OperationError> {
+        let (coordinator, new) = (self.coordinator(), &staged.new);
+        let limiter = coordinator.rewrite_limiter();
         let Some(digest) = staged.digest else {
-            let (coordinator, new) = (self.coordinator(), &staged.new);
             let chunks = coordinator.data_chunks(&new.body, new.size).await?;
-            let mut stored = stored_chunks::whole(coordinator, chunks);
+            let mut stored = limiter.paced(new.size, stored_chunks::whole(coordinator, chunks));
             while stored.try_next().await?.is_some() {}
             return Ok(());
         };
-        let key = self.data_key_of(&staged.new).await?;
-        let mut plaintext =
-            self.plaintext(&staged.new, staged.inline.clone(), 0..staged.new.size, key);
+        let key = self.data_key_of(new).await?;
+        let plaintext = self.plaintext(new, staged.inline.clone(), 0..new.size, key);
+        let mut plaintext = limiter.paced(new.size, plaintext);
         let mut hasher = blake3::Hasher::new();
         while let Some(bytes) = plaintext.try_next().await? {
             hasher.update(&bytes);

@@ -95,8 +95,11 @@ impl ObjectHandle<'_> {
             None if head.body.is_inline() => stored_chunks::inline(head, inline)?,
             None => (chunks.clone(), stored_chunks::whole(coordinator, chunks)),
         };
+        let stored = coordinator
+            .rewrite_limiter()
+            .paced(head.size, from.watched(head, stored));
         let body = self
-            .push_chunks(head, &chunks, from.watched(head, stored), owner.clone())
+            .push_chunks(head, &chunks, stored, owner.clone())
             .await?;
         let list = BodyList {
             chunks: body.chunks().to_vec(),

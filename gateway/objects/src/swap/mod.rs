@@ -10,6 +10,9 @@ pub use body::StagedBody;
 
 use ringfort_coordinator::{SwapOutcome, WriteError};
 
+/// The writes that rewrite one version disturb clients about as much as copying this many bytes.
+pub const SWAP_COST_BYTES: u64 = 256 << 10;
+
 /// What became of a version.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum RewriteOutcome {

@@ -87,7 +87,10 @@ impl TierClient {
     ) -> Result<(), ReadError> {
         let stored = self.open_for(ReadPurpose::Evidence, body, size).await?;
         let count = stored.list.chunks.len();
-        stored.verify(coordinator, 0..count).await
+        let chunks = stored.chunks(coordinator, 0..count);
+        let mut chunks = coordinator.rewrite_limiter().paced(size, chunks);
+        while chunks.try_next().await?.is_some() {}
+        Ok(())
     }
 
     async fn open_for(

@@ -4,6 +4,7 @@
 //! garbage collection) skip such a disk.
 
 use super::Node;
+use super::compaction::compact;
 use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use crate::claim::claim_disk;
@@ -54,11 +55,18 @@ impl Node {
         // A node runs once; a second call would set the same coordinator.
         let _ = self.inner.coordinator.set(Arc::clone(&coordinator));
         let jobs = coordinator.jobs().for_node(self.id());
+        let (clients, floor) = (
+            coordinator.clients(),
+            coordinator.background_floor_bytes_per_s(),
+        );
+        let pace = self.inner.config.join;
         let joiner = Joiner {
             transport: Arc::clone(&transport),
             coordinator: Arc::clone(&coordinator),
-            repair: RateLimiter::new(self.inner.config.join.repair_bytes_per_s),
-            balance: RateLimiter::new(self.inner.config.join.balance_bytes_per_s),
+            // Durability outranks latency.
+            repair: RateLimiter::new(pace.repair_bytes_per_s)
+                .yielding_to(clients, floor.saturating_mul(2)),
+            balance: RateLimiter::new(pace.balance_bytes_per_s).yielding_to(clients, floor),
             totals: Arc::clone(&self.inner.joins),
             layouts: self.inner.layout.clone(),
         };
@@ -113,6 +121,11 @@ impl Node {
         scrubber: &Scrubber<'_>,
     ) {
         let taken = Notify::new();
+        let coordinator = &joiner.coordinator;
+        let compaction = RateLimiter::default().yielding_to(
+            coordinator.clients(),
+            coordinator.background_floor_bytes_per_s(),
+        );
         tokio::join!(
             jobs.supervise("claim-disk", || async {
                 claim_disk(self.id(), disk, transport, self.inner.layout.clone()).await;
@@ -123,7 +136,7 @@ impl Node {
             jobs.supervise("fetch-chunks", || self.fetch_missing(disk, joiner)),
             jobs.supervise("scrub", || scrubber.run(disk)),
             jobs.supervise("rebuild-fragments", || self.rebuild(disk, joiner)),
-            jobs.supervise("compact", || compact(disk)),
+            jobs.supervise("compact", || compact(disk, &compaction)),
             jobs.supervise("build-index", || build_index_lists(disk)),
             jobs.supervise("move-partitions", || self.join_and_leave(disk, joiner)),
         );
@@ -203,7 +216,10 @@ impl Node {
     async fn fetch_missing(&self, disk: &DiskReplica, joiner: &Joiner) {
         loop {
             let has_more = match self.layout() {
-                Some(layout) => disk.fetch_missing(joiner.transport.as_ref(), &layout).await,
+                Some(layout) => {
+                    disk.fetch_missing(joiner.transport.as_ref(), &layout, &joiner.repair)
+                        .await
+                }
                 None => false,
             };
             judge_unfetchable(&joiner.coordinator, disk).await;
@@ -418,28 +434,6 @@ async fn run_deletions(disk: &DiskReplica, pulse: Pulse) {
         report::progress(disk.deletions().len() as u64, None, "chunks waiting");
         report::pass_finished();
         pulse.wait(Duration::from_millis(500)).await;
-    }
-}
-
-async fn compact(disk: &DiskReplica) {
-    /// Compaction runs in pieces, so that client writes get their turn.
-    const PIECE_BYTES: u64 = 16 << 20;
-    report::progress(0, None, "bytes freed");
-    loop {
-        let is_wanted = match disk.compact(PIECE_BYTES).await {
-            // On a full disk, deletes wait for compaction.
-            Ok(has_more) => has_more || disk.is_full(),
-            Err(error) => {
-                tracing::warn!(%error, disk = %disk.id(), "compaction failed; trying again");
-                report::error(error);
-                false
-            }
-        };
-        if !is_wanted {
-            report::pass_finished();
-        }
-        let pause = if is_wanted { 100 } else { 5_000 };
-        tokio::time::sleep(Duration::from_millis(pause)).await;
     }
 }
 

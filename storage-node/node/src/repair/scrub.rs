@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use ringfort_coordinator::Coordinator;
 use ringfort_engine::scrub::{CorruptLocation, Corruption, ScrubCursor};
 use ringfort_engine::{Engine, EngineError};
-use ringfort_jobs::report;
+use ringfort_jobs::{RateLimiter, report};
 use ringfort_ring::id::DiskId;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::message::ScrubCounts;
@@ -162,16 +162,23 @@ impl Scrubber<'_> {
             0 => None,
             _ => Some(self.turn.lock().await),
         };
+        let scheduled_rate = own_rate(&self.pace, disk.engine().bytes_from(ScrubCursor::default()));
         let rate = match under_way.bytes_per_s {
             0 if under_way.pass.is_ordered => self.pace.bytes_per_s_max,
-            0 => own_rate(&self.pace, disk.engine().bytes_from(ScrubCursor::default())),
+            0 => scheduled_rate,
             ordered => ordered,
         };
+        // A scheduled pass must end in time, however active clients are.
+        let floor = self
+            .coordinator
+            .background_floor_bytes_per_s()
+            .max(scheduled_rate);
         let mut pass = Pass {
             scrubber: self,
             disk,
             id,
             rate: rate.max(1),
+            limiter: RateLimiter::new(rate).yielding_to(self.coordinator.clients(), floor),
             mending: PendingRepairs::default(),
             under_way,
         };
@@ -240,6 +247,7 @@ struct Pass<'a> {
     id: DiskId,
     /// Bytes per second.
     rate: u64,
+    limiter: RateLimiter,
     mending: PendingRepairs,
     under_way: UnderWay,
 }
@@ -299,11 +307,16 @@ impl Pass<'_> {
         board.show(self.id, &self.under_way.pass);
     }
 
-    /// Waits as long as this many bytes take at the pass's rate.
+    /// Waits until this many bytes are within the pass's pace.
     async fn pace(&self, bytes: u64) {
-        let us = u128::from(bytes).saturating_mul(1_000_000) / u128::from(self.rate);
-        let pause = Duration::from_micros(u64::try_from(us).unwrap_or(u64::MAX));
-        tokio::time::sleep(pause).await;
+        self.limiter
+            .take(usize::try_from(bytes).unwrap_or(usize::MAX))
+            .await;
+    }
+
+    fn piece_bytes(&self, most: u64) -> u64 {
+        self.limiter
+            .piece(usize::try_from(most).unwrap_or(usize::MAX)) as u64
     }
 
     async fn read_segments(&mut self) -> Result<PassEnd, EngineError> {
@@ -316,9 +329,10 @@ impl Pass<'_> {
             if self.scrubber.board.lock().has_order(self.id) {
                 return Ok(PassEnd::Superseded);
             }
-            let begun = Instant::now();
-            let (until, piece_bytes) = (self.under_way.until, self.scrubber.pace.piece_bytes);
-            let piece = self.engine().scrub_piece(at, until, piece_bytes);
+            let piece_bytes = self.piece_bytes(self.scrubber.pace.piece_bytes);
+            let piece = self
+                .engine()
+                .scrub_piece(at, self.under_way.until, piece_bytes);
             // A hung disk must not keep its turn for ever.
             let piece = tokio::time::timeout(HANGS_AFTER, piece).await;
             let piece = piece.unwrap_or_else(|_| Err(hung()))?;
@@ -353,11 +367,7 @@ impl Pass<'_> {
                     .kept_with(self.id, &self.under_way);
                 self.scrubber.keep(self.disk, &kept).await;
             }
-            // Subtract the time that the read itself took.
-            let took = u64::try_from(begun.elapsed().as_micros()).unwrap_or(u64::MAX);
-            let credit = u128::from(took) * u128::from(self.rate) / 1_000_000;
-            let credit = u64::try_from(credit).unwrap_or(u64::MAX);
-            self.pace(piece.bytes.saturating_sub(credit)).await;
+            self.pace(piece.bytes).await;
         }
         Ok(PassEnd::Finished)
     }
@@ -488,7 +498,10 @@ impl Pass<'_> {
         self.engine().leave_segments(&numbers).await?;
         let mut idle = 0;
         while self.engine().segments_left(&numbers) > 0 && idle < IDLE_MAX {
-            let report = self.engine().compact_once(PIECE_BYTES).await?;
+            let report = self
+                .engine()
+                .compact_once(self.piece_bytes(PIECE_BYTES))
+                .await?;
             // Repeating a segment's removals takes pieces that neither copy nor free anything.
             let is_busy = report.has_more || report.bytes_copied + report.bytes_freed > 0;
             idle = if is_busy { 0 } else { idle + 1 };

@@ -6,7 +6,7 @@ use super::backlog::{QueueBacklog, owed_from};
 use super::chunks::verify;
 use parking_lot::Mutex;
 use ringfort_engine::Mutation;
-use ringfort_jobs::report;
+use ringfort_jobs::{RateLimiter, report};
 use ringfort_ring::id::PartitionId;
 use ringfort_ring::layout::Layout;
 use ringfort_ring::merkle::chunk_term;
@@ -294,7 +294,12 @@ impl DiskReplica {
 
     /// Fetches some of the chunks that are due, and returns whether there were any. None are due while there is no space: a full
     /// disk would make the others read all its missing chunks again and again.
-    pub(crate) async fn fetch_missing(&self, transport: &dyn Transport, layout: &Layout) -> bool {
+    pub(crate) async fn fetch_missing(
+        &self,
+        transport: &dyn Transport,
+        layout: &Layout,
+        limiter: &RateLimiter,
+    ) -> bool {
         report::progress(self.inner.missing.count(), None, "chunks missing");
         if !self.has_room_for_copies() {
             return false;
@@ -310,7 +315,8 @@ impl DiskReplica {
             let fetched = if is_here {
                 FetchOutcome::Here
             } else {
-                self.fetch_one(transport, layout, *chunk, wanted).await
+                self.fetch_one(transport, layout, *chunk, wanted, limiter)
+                    .await
             };
             match fetched {
                 FetchOutcome::Here => self.inner.missing.found(*chunk),
@@ -375,6 +381,7 @@ impl DiskReplica {
         layout: &Layout,
         id: ChunkId,
         wanted: &WantedChunk,
+        limiter: &RateLimiter,
     ) -> FetchOutcome {
         let described = self.description(transport, layout, id, wanted).await;
         let (chunk, owner) = match described {
@@ -396,8 +403,10 @@ impl DiskReplica {
         }
         match self.fetch_from_peers(transport, layout, &chunk).await {
             Ok(data) => {
-                let is_kept = self.keep(partition, row.epoch, &chunk, &owner, data);
-                if is_kept.await {
+                let is_kept = self.keep(partition, row.epoch, &chunk, &owner, data).await;
+                // Afterwards, so that chunks that nobody can deliver use up none of the floor.
+                limiter.give_way(chunk.len.into()).await;
+                if is_kept {
                     FetchOutcome::Here
                 } else {
                     FetchOutcome::NotYet

@@ -36,7 +36,9 @@ use lines::PrepareQueues;
 use members::Members;
 use missing::MissingChunks;
 use rebuild_queue::RebuildQueue;
-use ringfort_engine::{CorruptContent, Engine, EngineError, Mutation, RecoveryReport};
+use ringfort_engine::{
+    CompactReport, CorruptContent, Engine, EngineError, Mutation, RecoveryReport,
+};
 use ringfort_ring::control::place;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::{DiskId, Epoch, Generation, PartitionId};
@@ -272,8 +274,8 @@ impl DiskReplica {
         self.inner.engine.is_full()
     }
 
-    /// Runs one bounded piece of compaction, and returns whether there is more to do.
-    pub(crate) async fn compact(&self, max_bytes: u64) -> Result<bool, EngineError> {
+    /// Runs one bounded piece of compaction.
+    pub(crate) async fn compact(&self, max_bytes: u64) -> Result<CompactReport, EngineError> {
         let report = self.inner.engine.compact_once(max_bytes).await?;
         for rot in &report.rot {
             // A damaged row is left to the next scrub: repairing it takes more than fetching bytes.
@@ -282,7 +284,7 @@ impl DiskReplica {
             }
         }
         ringfort_jobs::report::advance(report.bytes_freed);
-        Ok(report.has_more)
+        Ok(report)
     }
 
     /// How the list of jobs names this disk.

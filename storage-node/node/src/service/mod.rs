@@ -202,9 +202,7 @@ async fn answer(node: &Node, peer: &Peer, request: Request, payload: Payload) ->
         Request::NodeHealth(_) => plain(Response::NodeHealth(health::node_health(node))),
         Request::ClusterHealth(_) => plain(Response::ClusterHealth(health::cluster_health(node))),
         Request::ReportTraffic(report) => {
-            node.traffic()
-                .lock()
-                .record(&report, node.environment().now_ms());
+            node.note_traffic(&report);
             plain(Response::ReportTraffic(ReportTrafficReply {}))
         }
         Request::ReadTraffic(_) => plain(Response::ReadTraffic(node.traffic().lock().clone())),

@@ -395,7 +395,7 @@ async fn space_comes_back() {
     cluster.comes_to_chunks([0; 3]).await;
     assert_eq!(cluster.sizes(), [(10, 0); 3]);
     for disk in cluster.disks() {
-        while disk.compact(64 << 20).await.unwrap() {}
+        while disk.compact(64 << 20).await.unwrap().has_more {}
     }
     // Of segments of 1 MiB only the one that is being written, and markers of what was removed.
     let empty = written(&cluster);

@@ -1,7 +1,7 @@
 //! Copies the chunks of a batch: every chunk that any old member of an answering majority reports, referenced or not. A writer
 //! that has stored a chunk on a majority of the old members may still refer to it in a later Accept.
 
-use super::{Batch, Joiner, PIECE, Source};
+use super::{Batch, Joiner, LISTING_COST_BYTES, PIECE, Source};
 use futures_util::stream::{self, StreamExt};
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::{ChunkId, Payload};
@@ -80,6 +80,7 @@ impl Joiner {
                 return;
             }
             let partitions: Vec<_> = wanted.iter().map(|set| set.partition).collect();
+            batch.limiter.give_way(LISTING_COST_BYTES).await;
             let request = ScanChunksRequest {
                 wanted,
                 after,
@@ -147,12 +148,9 @@ impl Joiner {
                         .await
                 };
                 if let FetchOutcome::Copied(bytes) = fetched {
-                    {
-                        let mut totals = self.totals.lock();
-                        totals.chunks += 1;
-                        totals.bytes += u64::try_from(bytes).unwrap_or(0);
-                    }
-                    batch.limiter.take(bytes).await;
+                    let mut totals = self.totals.lock();
+                    totals.chunks += 1;
+                    totals.bytes += u64::try_from(bytes).unwrap_or(0);
                 }
                 Some((chunk.id, partition, fetched))
             })
@@ -179,6 +177,7 @@ impl Joiner {
         if !batch.disk.has_room_for_copies() {
             return FetchOutcome::NoRoom;
         }
+        batch.limiter.take(chunk.len as usize).await;
         let request = FetchChunkRequest {
             to: *to,
             partition,

@@ -36,6 +36,8 @@ const DEADLINE: Duration = Duration::from_secs(20);
 const BATCH: usize = 128;
 /// Rows or chunks listed in one answer.
 const PIECE: u16 = 1_000;
+/// One such answer disturbs clients about as much as copying this many bytes.
+const LISTING_COST_BYTES: u64 = 512 << 10;
 
 /// How much may be copied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

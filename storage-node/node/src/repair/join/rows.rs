@@ -2,7 +2,7 @@
 //! an undecided (open) row is settled by an identity round, in which this disk votes.
 
 use super::judge::{RowVerdict, judge};
-use super::{Batch, Joiner, PIECE};
+use super::{Batch, Joiner, LISTING_COST_BYTES, PIECE};
 use futures_util::stream::{self, StreamExt};
 use ringfort_coordinator::BucketRef;
 use ringfort_engine::compare::row_order_key;
@@ -16,6 +16,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 const STORED_AT_ONCE: usize = 128;
 /// Rows settled at the same time.
 const SETTLED_AT_ONCE: usize = 8;
+/// Besides its bytes, a row disturbs clients about as much as copying this many more. Settling it takes a whole write.
+const ROW_COST_BYTES: u64 = 8 << 10;
+const SETTLING_COST_BYTES: u64 = 64 << 10;
 
 type Order = (bool, Vec<u8>);
 
@@ -97,6 +100,7 @@ impl Joiner {
                     break;
                 }
                 let partitions: Vec<_> = wanted.iter().map(|set| set.partition).collect();
+                batch.limiter.give_way(LISTING_COST_BYTES).await;
                 let request = ScanRowsRequest {
                     wanted,
                     after: cursor.after.clone(),
@@ -161,7 +165,12 @@ impl Joiner {
         let Some(source) = batch.sources.get(&holder) else {
             return 0;
         };
-        let asked = rows.iter().take(FetchRowsRequest::MAX).filter_map(|row| {
+        let at_once = batch.limiter.piece(FetchRowsRequest::MAX).min(rows.len());
+        batch
+            .limiter
+            .give_way(at_once as u64 * ROW_COST_BYTES)
+            .await;
+        let asked = rows.iter().take(at_once).filter_map(|row| {
             let learning = batch.learning.get(&row.partition)?;
             let to = *source.of.get(&row.partition)?;
             Some((to, row.partition, learning.epoch, row.key.clone()))
@@ -230,9 +239,10 @@ impl Joiner {
         let under_way = open
             .into_iter()
             .filter(|(_, partition)| !batch.failed.contains_key(partition));
-        let disk = batch.disk;
+        let (disk, limiter) = (batch.disk, batch.limiter);
         let ended = stream::iter(under_way)
             .map(|(row, partition)| async move {
+                limiter.give_way(SETTLING_COST_BYTES).await;
                 let held = disk.generation_of(row.bucket);
                 let bucket = BucketRef::of_row(row.bucket, held, partition);
                 let mended = self.coordinator.repair_row(bucket, &row).await;

@@ -289,6 +289,7 @@ impl<'a> Rebuilder<'a> {
         to: Replica,
         request: C,
     ) -> Option<C::Reply> {
+        self.limiter.give_way(0).await;
         let reply = self.call(partition, to, request, Payload::new()).await;
         reply.ok().map(|(reply, _)| reply)
     }

@@ -69,13 +69,18 @@ async fn a_full_disk_leaves_what_it_misses_until_there_is_room() {
     room_for(31 << 20);
     // What was known to be free before is asked anew by whoever writes.
     assert!(rig.replica.engine().free_bytes_now() < 32 << 20);
-    let fetched = rig.replica.fetch_missing(transport.as_ref(), &layout);
+    let limiter = ringfort_jobs::RateLimiter::default();
+    let fetched = rig
+        .replica
+        .fetch_missing(transport.as_ref(), &layout, &limiter);
     assert!(!fetched.await);
     assert_eq!(rig.replica.inner.missing.count(), 1);
     // The upper half of the reserve is for repair.
     room_for(40 << 20);
     rig.replica.engine().probe(false).await.unwrap();
-    let fetched = rig.replica.fetch_missing(transport.as_ref(), &layout);
+    let fetched = rig
+        .replica
+        .fetch_missing(transport.as_ref(), &layout, &limiter);
     assert!(fetched.await);
     // Nobody else holds the partition: it is nowhere.
     assert_eq!(rig.replica.inner.missing.count(), 0);
