@@ -63,3 +63,11 @@ def test_a_missing_temporary_folder_is_not_replaced_by_another(tmp_path):
 def test_a_mistake_gets_a_sentence(arguments, said):
     done = subprocess.run(command(*arguments), capture_output=True, text=True)
     assert done.returncode != 0 and said in done.stderr and "Traceback" not in done.stderr
+
+
+def test_small_requests_succeed_at_a_fixed_rate_during_background_work():
+    argv = command()[:4]
+    argv[1] = COMPARE.with_name("steady.py")
+    done = subprocess.run([*argv, "--ringfort", BINARY, "--seconds", "2", "--objects", "4"], capture_output=True, text=True)
+    assert done.returncode == 0, done.stderr
+    assert all(case in done.stdout for case in ("| rebuild | put-4k", "| conversion | get-4k", "Added round trips"))

@@ -137,9 +137,15 @@ impl Joiner {
         let lacking = chunks
             .into_iter()
             .filter(|(chunk, _)| !batch.disk.has_chunk(chunk.id));
+        // Waiting first spaces the copies. But a run of failures must end quickly, or the move would look stalled.
+        let is_copying = &AtomicBool::new(true);
         stream::iter(lacking)
             .map(|(chunk, owner)| async move {
                 let partition = batch.disk.partition_of_chunk(chunk.id)?;
+                let waits_first = is_copying.load(Ordering::Relaxed);
+                if waits_first {
+                    batch.limiter.take(chunk.len as usize).await;
+                }
                 // Do not ask a silent holder for each of a thousand chunks: the others have them too.
                 let fetched = if has_gone.load(Ordering::Relaxed) {
                     FetchOutcome::Failed("its holder no longer answers".to_owned())
@@ -147,10 +153,19 @@ impl Joiner {
                     self.fetch_one(batch, source, partition, chunk, &owner, has_gone)
                         .await
                 };
+                is_copying.store(
+                    matches!(fetched, FetchOutcome::Copied(_)),
+                    Ordering::Relaxed,
+                );
                 if let FetchOutcome::Copied(bytes) = fetched {
-                    let mut totals = self.totals.lock();
-                    totals.chunks += 1;
-                    totals.bytes += u64::try_from(bytes).unwrap_or(0);
+                    {
+                        let mut totals = self.totals.lock();
+                        totals.chunks += 1;
+                        totals.bytes += u64::try_from(bytes).unwrap_or(0);
+                    }
+                    if !waits_first {
+                        batch.limiter.take(bytes).await;
+                    }
                 }
                 Some((chunk.id, partition, fetched))
             })
@@ -177,7 +192,6 @@ impl Joiner {
         if !batch.disk.has_room_for_copies() {
             return FetchOutcome::NoRoom;
         }
-        batch.limiter.take(chunk.len as usize).await;
         let request = FetchChunkRequest {
             to: *to,
             partition,

@@ -7,6 +7,7 @@ mod job;
 mod memory;
 mod relocation;
 mod rules;
+mod yielding;
 
 use bytes::Bytes;
 use http::Method;

@@ -100,3 +100,23 @@ async fn a_node_that_is_out_is_not_waited_for_to_read_what_no_other_can() {
     cluster.joiner().join(cluster.disk(3), &layout).await;
     assert!(cluster.is_synced(3, &layout));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_move_that_yields_to_clients_copies_everything_in_its_smaller_pieces() {
+    let cluster = Cluster::new().await;
+    fill(&cluster, 0..40).await;
+    let layout = cluster.take_in(2, joint()).await;
+    let clients = cluster.coordinator.clients();
+    clients.note(&ringfort_wire::message::TrafficCounts {
+        bytes_sent: u64::MAX,
+        ..Default::default()
+    });
+    let joiner = Joiner {
+        balance: RateLimiter::default().yielding_to(clients, 1 << 30),
+        ..cluster.joiner()
+    };
+    let joined = joiner.join(cluster.disk(3), &layout).await;
+    assert_eq!(joined, BatchOutcome::Idle);
+    let totals = *joiner.totals.lock();
+    assert_eq!((totals.rows + totals.settled, totals.partitions), (40, 8));
+}

@@ -1,0 +1,51 @@
+//! Rewrites yield to clients, whichever gateway serves them.
+
+use super::*;
+use ringfort_admin_server::TrafficReporter;
+use ringfort_catalog::RewriteAction::Reencrypt;
+use ringfort_coordinator::Coordinator;
+use ringfort_rewrite::rewrite_version;
+use ringfort_ring::id::NodeId;
+use ringfort_wire::message::TrafficCounts;
+use tokio::time::Instant;
+
+fn busy() -> TrafficCounts {
+    TrafficCounts {
+        latencies: [100; 32],
+        ..TrafficCounts::default()
+    }
+}
+
+impl Store {
+    /// How many seconds a rewrite takes when it comes after other work that has 3 s of the floor.
+    async fn seconds_in_line(&self, id: &VersionId) -> u64 {
+        let (coordinator, began) = (self.objects.coordinator(), Instant::now());
+        let earlier = 3 * coordinator.background_floor_bytes_per_s();
+        coordinator.rewrite_limiter().give_way(earlier).await;
+        rewrite_version(self.object(), id, Reencrypt).await.unwrap();
+        began.elapsed().as_secs()
+    }
+}
+
+#[test]
+fn a_gateway_without_clients_yields_to_those_of_another_until_they_leave() {
+    on_store(async |store| {
+        let id = store.put(CHUNKED).await;
+        let own = Arc::clone(store.objects.coordinator());
+        let other = {
+            let gateway = store.cluster.gateways.0[1].lock();
+            Arc::clone(gateway.running.as_ref().unwrap().1.coordinator())
+        };
+        tokio::spawn(Coordinator::clone(&own).report_jobs(NodeId::from_u128(99), "g".to_owned()));
+        tokio::spawn(TrafficReporter::default().run(own, TrafficCounts::default));
+        let clients = tokio::spawn(TrafficReporter::default().run(other, busy));
+        pass_seconds(5).await;
+        // It finds out only once it has work.
+        assert_eq!(store.seconds_in_line(&id).await, 0);
+        pass_seconds(3).await;
+        assert_eq!(store.seconds_in_line(&id).await, 3);
+        clients.abort();
+        pass_seconds(12).await;
+        assert_eq!(store.seconds_in_line(&id).await, 0);
+    });
+}
