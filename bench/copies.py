@@ -10,23 +10,29 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any, NamedTuple
 
+import servers
+
 MIB = 1 << 20
+SECTOR_BYTES = 512
 BUCKET = "ringfort-bench-copies"
 COPIES_PER_ROUND = 5
 
 
 class Cost(NamedTuple):
-    """Of one copy or move. Only servers that `compare` starts have the last two."""
+    """Of one copy or move. Only servers that `compare` starts have the last two, and only those on a block device the last."""
 
     seconds: float
     cpu_seconds: float | None
     written_bytes: float | None
 
 
-def written_bytes(process: Any) -> int:
-    """What a process has sent to a block device, or left for it in the page cache."""
-    counters = dict(line.split(": ") for line in Path(f"/proc/{process.pid}/io").read_text().splitlines())
-    return int(counters["write_bytes"])
+def written_bytes(stat: Path) -> int:
+    """What a block device has written, once nothing is left in the page cache.
+
+    /proc/PID/io would overstate small commits up to 64 times: it counts a whole large folio whenever one block of it is dirtied.
+    """
+    os.sync()
+    return int(stat.read_text().split()[6]) * SECTOR_BYTES
 
 
 class Case:
@@ -55,11 +61,11 @@ class Case:
         raise NotImplementedError
 
     def timed(self, work: Callable[[str], object], keys: list[str]) -> Cost:
-        def used() -> tuple[float, int]:
-            running = self.server.running
-            return sum(process.cpu_seconds() for process in running), sum(map(written_bytes, running))
+        stat = servers.device_stat() if self.server.processes else None
 
-        os.sync()
+        def used() -> tuple[int, float]:
+            return written_bytes(stat) if stat else 0, sum(process.cpu_seconds() for process in self.server.running)
+
         before, times = used(), []
         for key in keys:
             began = time.perf_counter()
@@ -67,8 +73,8 @@ class Case:
             times.append(time.perf_counter() - began)
         # Replicas that are slower than their majority count too.
         time.sleep(0.5)
-        each = [(after - first) / len(keys) if self.server.processes else None for first, after in zip(before, used(), strict=True)]
-        return Cost(statistics.median(times), each[0], each[1])
+        written, cpu = ((after - first) / len(keys) for first, after in zip(before, used(), strict=True))
+        return Cost(statistics.median(times), cpu if self.server.processes else None, written if stat else None)
 
     def finish(self) -> None:
         """Reads the last copy, whose sources are all deleted, and deletes it too."""

@@ -14,6 +14,15 @@ from harness.ports import free_filer_port, free_ports  # noqa: E402
 from harness.process import ManagedProcess, wait_until  # noqa: E402
 
 
+def device_stat() -> Path | None:
+    """The statistics of the block device below the servers' folders, if there is one."""
+    device = os.stat(tempfile.gettempdir()).st_dev
+    folder = Path(f"/sys/dev/block/{os.major(device)}:{os.minor(device)}").resolve()
+    # Only whole disks count flushes.
+    stat = (folder.parent if (folder / "partition").exists() else folder) / "stat"
+    return stat if stat.exists() else None
+
+
 class Server:
     """`endpoint`, `keys`, all its `processes`, and those of them that store data: `nodes`."""
 

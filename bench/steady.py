@@ -23,7 +23,6 @@ from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
 
-import copies
 import servers
 from harness.long_line import long_line
 from harness.process import wait_until
@@ -88,7 +87,8 @@ class Load:
             yield [stack.enter_context(self.running(scenario, "--rate", rate, *args)) for scenario, rate in self.rates.items()]
 
     def written(self) -> int:
-        return sum(copies.written_bytes(process) for process in self.server.running)
+        counters = (Path(f"/proc/{process.pid}/io").read_text().split() for process in self.server.running)
+        return sum(int(words[words.index("write_bytes:") + 1]) for words in counters)
 
     def measure(self, case: str, is_going_on: Callable[[], bool] = lambda: True, fault: Callable[[], None] | None = None) -> None:
         """Prints the rows of a case. `fault` strikes a second into it."""

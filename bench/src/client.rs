@@ -1,7 +1,7 @@
 //! The load generator's connection: signs by the system's time, and compares what arrives as it arrives.
 
 use bytes::Bytes;
-use http::StatusCode;
+use http::response::Parts;
 use ringfort_bench::connection::{self, Tcp};
 use ringfort_bench::sign::Signer;
 
@@ -28,20 +28,20 @@ impl Connection {
         Ok(Self(connection))
     }
 
-    /// Sends, and reads the whole answer: into `check` when it is given and the status is 200, else into the result.
+    /// Sends, and reads the whole answer: into `check` when it is given and the request succeeds, else into the result.
     pub(crate) async fn send(
         &mut self,
         call: Call<'_>,
         mut check: Option<&mut Checker>,
-    ) -> Result<(StatusCode, Bytes), String> {
+    ) -> Result<(Parts, Bytes), String> {
         let now = time::OffsetDateTime::now_utc();
         let mut pieces = Vec::new();
-        let take = |head: &http::response::Parts, piece: Bytes| match &mut check {
-            Some(check) if head.status == StatusCode::OK => check.take(&piece),
+        let take = |head: &Parts, piece: Bytes| match &mut check {
+            Some(check) if head.status.is_success() => check.take(&piece),
             _ => pieces.push(piece),
         };
         let head = self.0.send_to(call, now, take).await;
         let head = head.map_err(|failure| failure.to_string())?;
-        Ok((head.status, connection::joined(pieces)))
+        Ok((head, connection::joined(pieces)))
     }
 }

@@ -11,6 +11,7 @@
 
 mod body;
 mod client;
+mod parts;
 mod report;
 mod run;
 mod scenario;

@@ -6,11 +6,21 @@ const MIB: usize = 1 << 20;
 /// Keys in one DeleteObjects.
 pub(crate) const KEYS_PER_DELETE: u64 = 100;
 
+/// The size of the aws CLI's parts.
+pub(crate) const PART_BYTES: usize = 8 * MIB;
+/// Parts of one upload that are sent at once.
+pub(crate) const PARTS_AT_ONCE: usize = 4;
+pub(crate) const RANGE_BYTES: usize = 64 * KIB;
+
 /// What a request of a scenario is.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Kind {
     Put,
+    /// A whole multipart upload.
+    Parts,
     Get,
+    /// A GET of [`RANGE_BYTES`] from anywhere in an object.
+    Range,
     Head,
     /// A page of 1,000 keys; pages follow each other through the whole listing.
     List,
@@ -29,7 +39,7 @@ pub(crate) struct Scenario {
     pub(crate) keys: u64,
 }
 
-const ALL: [Scenario; 10] = [
+const ALL: [Scenario; 12] = [
     Scenario::new("put-4k", Kind::Put, 4 * KIB, u64::MAX),
     Scenario::new("get-4k", Kind::Get, 4 * KIB, 1000),
     Scenario::new("head", Kind::Head, 4 * KIB, 1000),
@@ -37,6 +47,8 @@ const ALL: [Scenario; 10] = [
     Scenario::new("get-1m", Kind::Get, MIB, 64),
     Scenario::new("put-64m", Kind::Put, 64 * MIB, 16),
     Scenario::new("get-64m", Kind::Get, 64 * MIB, 4),
+    Scenario::new("parts-64m", Kind::Parts, 64 * MIB, 16),
+    Scenario::new("range-64k", Kind::Range, 64 * MIB, 4),
     Scenario::new("list-10k", Kind::List, 0, 10_000),
     Scenario::new("delete-100", Kind::Delete, KIB, 10_000),
     Scenario::new("mixed-64k", Kind::Mixed, 64 * KIB, 500),
@@ -57,7 +69,10 @@ impl Scenario {
 
     /// How many objects have to exist before it starts.
     pub(crate) fn prepared(self) -> u64 {
-        if self.kind == Kind::Put { 0 } else { self.keys }
+        match self.kind {
+            Kind::Put | Kind::Parts => 0,
+            _ => self.keys,
+        }
     }
 
     pub(crate) fn key(self, number: u64) -> String {

@@ -7,14 +7,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
+use http::response::Parts;
 use http::{Method, StatusCode};
 use md5::{Digest as _, Md5};
 use ringfort_bench::sign::Signer;
 
 use crate::Options;
-use crate::body::{Bodies, Checker};
+use crate::body::{Bodies, Checker, cut};
 use crate::client::{Call, Connection};
-use crate::scenario::{KEYS_PER_DELETE, Kind, Scenario};
+use crate::parts;
+use crate::scenario::{KEYS_PER_DELETE, Kind, PARTS_AT_ONCE, RANGE_BYTES, Scenario};
 
 const KEYS_PER_PAGE: u64 = 1000;
 
@@ -52,6 +54,8 @@ impl Shared {
 pub(crate) struct Worker {
     shared: Arc<Shared>,
     connection: Connection,
+    /// For the parts of an upload. A connection opens when it is first used.
+    more_connections: Vec<Connection>,
     /// The number of the first key of its next page.
     listed: u64,
     /// What it has written in a mixed scenario, and will delete.
@@ -65,10 +69,16 @@ impl Worker {
         index: usize,
     ) -> Result<Self, String> {
         let endpoint = &options.endpoint[index % options.endpoint.len()];
-        let signer = Signer::new(&options.access_key, &options.secret_key, &options.region);
+        let connection = || {
+            let signer = Signer::new(&options.access_key, &options.secret_key, &options.region);
+            Connection::new(endpoint, signer, options.signed_payload)
+        };
         Ok(Self {
             shared: Arc::clone(shared),
-            connection: Connection::new(endpoint, signer, options.signed_payload)?,
+            connection: connection()?,
+            more_connections: (1..PARTS_AT_ONCE)
+                .map(|_| connection())
+                .collect::<Result<_, _>>()?,
             listed: 0,
             written: VecDeque::new(),
         })
@@ -76,7 +86,7 @@ impl Worker {
 
     pub(crate) async fn create_bucket(&mut self) -> Result<(), String> {
         let call = Call::new(Method::PUT, &self.shared.bucket);
-        let (status, body) = self.connection.send(call, None).await?;
+        let (Parts { status, .. }, body) = self.connection.send(call, None).await?;
         // 409: ours already.
         if status.is_success() || status == StatusCode::CONFLICT {
             return Ok(());
@@ -89,12 +99,16 @@ impl Worker {
         let turn = self.shared.requests_begun.fetch_add(1, Ordering::Relaxed);
         let number = turn % self.shared.scenario.keys.max(1);
         match self.shared.scenario.kind {
-            Kind::Put => {
+            kind @ (Kind::Put | Kind::Parts) => {
                 self.shared
                     .keys_used
                     .fetch_max(number + 1, Ordering::Relaxed);
-                self.put(number).await
+                match kind {
+                    Kind::Parts => self.put_in_parts(number).await,
+                    _ => self.put(number).await,
+                }
             }
+            Kind::Range => self.get_range(turn, number).await,
             Kind::Get => self.get(number).await,
             Kind::Head => self.plain(Method::HEAD, number).await,
             Kind::List => self.list_page().await,
@@ -141,6 +155,38 @@ impl Worker {
         Ok(size)
     }
 
+    async fn get_range(&mut self, turn: u64, number: u64) -> Result<usize, String> {
+        let (path, size) = (self.shared.path(number), self.shared.scenario.size_bytes);
+        // A large odd step scatters the ranges, and aligns them with nothing.
+        let start = turn.wrapping_mul(0x9e37_79b1) % (size - RANGE_BYTES) as u64;
+        let start = usize::try_from(start).unwrap_or(0);
+        let pieces = self.shared.bodies.pieces(number, size);
+        let mut checker = Checker::new(cut(&pieces, start..start + RANGE_BYTES));
+        let range = format!("bytes={start}-{}", start + RANGE_BYTES - 1);
+        let call = Call {
+            headers: &[("range", &range)],
+            ..Call::new(Method::GET, &path)
+        };
+        succeed(&mut self.connection, call, Some(&mut checker)).await?;
+        if !checker.is_complete() {
+            return Err(format!("GET {path}, {range}: not the bytes that were put"));
+        }
+        Ok(RANGE_BYTES)
+    }
+
+    async fn put_in_parts(&mut self, number: u64) -> Result<usize, String> {
+        let (path, size) = (self.shared.path(number), self.shared.scenario.size_bytes);
+        let pieces = self.shared.bodies.pieces(number, size);
+        parts::upload(
+            &mut self.connection,
+            &mut self.more_connections,
+            &path,
+            &pieces,
+        )
+        .await?;
+        Ok(size)
+    }
+
     /// A request without a body in either direction.
     async fn plain(&mut self, method: Method, number: u64) -> Result<usize, String> {
         let path = self.shared.path(number);
@@ -164,7 +210,7 @@ impl Worker {
             pieces: vec![document.into()],
             ..Call::new(Method::POST, &self.shared.bucket)
         };
-        let body = succeed(&mut self.connection, call, None).await?;
+        let (_, body) = succeed(&mut self.connection, call, None).await?;
         if memchr::memmem::find_iter(&body, "<Deleted>").count() != entries.len() {
             return Err(refusal("DeleteObjects left keys", StatusCode::OK, &body));
         }
@@ -186,7 +232,7 @@ impl Worker {
             query: &query.replace('/', "%2F"),
             ..Call::new(Method::GET, &self.shared.bucket)
         };
-        let body = succeed(&mut self.connection, call, None).await?;
+        let (_, body) = succeed(&mut self.connection, call, None).await?;
         let end = scenario.keys.min(first + KEYS_PER_PAGE);
         if !scenario.listed(&body).eq((first..end).map(Some)) {
             return Err(format!(
@@ -200,26 +246,30 @@ impl Worker {
     }
 }
 
-/// The body of the answer, if that is a success.
-async fn succeed(
+/// The answer, if that is a success.
+pub(crate) async fn succeed(
     connection: &mut Connection,
     call: Call<'_>,
     checker: Option<&mut Checker>,
-) -> Result<Bytes, String> {
+) -> Result<(Parts, Bytes), String> {
     let method = call.method.clone();
-    let (status, body) = connection.send(call, checker).await?;
-    if status.is_success() {
-        Ok(body)
+    let (head, body) = connection.send(call, checker).await?;
+    if head.status.is_success() {
+        Ok((head, body))
     } else {
-        Err(refusal(method.as_str(), status, &body))
+        Err(refusal(method.as_str(), head.status, &body))
     }
 }
 
-fn refusal(what: &str, status: StatusCode, body: &Bytes) -> String {
+pub(crate) fn refusal(what: &str, status: StatusCode, body: &Bytes) -> String {
     let text = String::from_utf8_lossy(body);
-    let element = |tag: &str| Some(text.split_once(tag)?.1.split_once('<')?.0);
-    match element("<Code>").zip(element("<Message>")) {
+    match element(&text, "<Code>").zip(element(&text, "<Message>")) {
         Some((code, message)) => format!("{what}: {status}: {code}: {message}"),
         None => format!("{what}: {status} {text:.300}"),
     }
+}
+
+/// The text after the first `tag`.
+pub(crate) fn element<'a>(document: &'a str, tag: &str) -> Option<&'a str> {
+    Some(document.split_once(tag)?.1.split_once('<')?.0)
 }
