@@ -5,7 +5,7 @@
 
 mod aligned;
 
-pub use aligned::{ALIGNED_BYTES, with_aligned};
+pub use aligned::{AlignedBuffer, HUGE_PAGE_BYTES};
 
 use bytes::Bytes;
 use parking_lot::Mutex;

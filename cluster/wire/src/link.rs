@@ -10,7 +10,7 @@ pub use pulse::Pulse;
 
 pub(crate) use progress::Progress;
 
-use crate::buffers::Buffer;
+use crate::buffers::{AlignedBuffer, Buffer, HUGE_PAGE_BYTES};
 use crate::environment::{OsClock, WallClock as _};
 use crate::file_range::FileRange;
 use crate::frame::{Frame, FrameError, FrameType, HEADER_BYTES, Header, Label, PayloadChecksums};
@@ -154,42 +154,57 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
 
     /// Body and payload, checked unless the payload is sealed. Not cancel-safe: cancelling it ends the connection.
     pub(crate) async fn data(&mut self, header: &Header) -> Result<(Bytes, Bytes), LinkError> {
-        let (silence_max, progress) = (self.silence_max, &*self.progress);
-        let body = read_exactly(&mut self.stream, header.body_len, silence_max, progress).await?;
-        let payload = match &mut self.bypass {
-            Some(bypass) if header.is_sealed() => {
-                let marker = within(silence_max, poll_fn(|cx| bypass.poll_marker(cx))).await;
-                marker.map_err(|_| LinkError::Silent(silence_max))??;
-                read_exactly(bypass, header.payload_len, silence_max, progress).await?
-            }
-            _ => read_exactly(&mut self.stream, header.payload_len, silence_max, progress).await?,
-        };
-        header.check(&body, &payload, self.sums)?;
+        let payload_len = header.payload_len as usize;
+        let mut body = Buffer::to_overwrite(header.body_len as usize);
+        let is_request = header.frame_type == FrameType::Request;
+        // A disk takes a chunk from there without a copy.
+        if header.is_sealed() && is_request && payload_len >= HUGE_PAGE_BYTES {
+            let mut payload = AlignedBuffer::to_overwrite(payload_len)?;
+            self.read_data(header, &mut body, &mut payload).await?;
+            return Ok((body.freeze(), Bytes::from_owner(payload)));
+        }
+        let mut payload = Buffer::to_overwrite(payload_len);
+        self.read_data(header, &mut body, &mut payload).await?;
         // The caller decrypts a sealed reply in place.
-        let payload = if header.is_sealed() && header.frame_type != FrameType::Request {
+        let payload = if header.is_sealed() && !is_request {
             payload.into_unique()
         } else {
             payload.freeze()
         };
         Ok((body.freeze(), payload))
     }
+
+    async fn read_data(
+        &mut self,
+        header: &Header,
+        body: &mut [u8],
+        payload: &mut [u8],
+    ) -> Result<(), LinkError> {
+        let (silence_max, progress) = (self.silence_max, &*self.progress);
+        read_exactly(&mut self.stream, body, silence_max, progress).await?;
+        match &mut self.bypass {
+            Some(bypass) if header.is_sealed() => {
+                let marker = within(silence_max, poll_fn(|cx| bypass.poll_marker(cx))).await;
+                marker.map_err(|_| LinkError::Silent(silence_max))??;
+                read_exactly(bypass, payload, silence_max, progress).await?;
+            }
+            _ => read_exactly(&mut self.stream, payload, silence_max, progress).await?,
+        }
+        Ok(header.check(body, payload, self.sums)?)
+    }
 }
 
 async fn read_exactly(
     stream: &mut (impl AsyncRead + Unpin),
-    len: u32,
+    bytes: &mut [u8],
     silence_max: Duration,
     progress: &Progress,
-) -> Result<Buffer, LinkError> {
-    let Ok(want) = usize::try_from(len) else {
-        return Err(FrameError::PayloadTooLong(len).into());
-    };
-    let mut bytes = Buffer::to_overwrite(want);
+) -> Result<(), LinkError> {
     let on_read = |count| progress.note_received(count);
-    if fill(stream, &mut bytes, silence_max, on_read).await? < want {
+    if fill(stream, bytes, silence_max, on_read).await? < bytes.len() {
         return Err(cut_short());
     }
-    Ok(bytes)
+    Ok(())
 }
 
 /// Reads until `bytes` is full or the stream ends. Returns how much it has read.

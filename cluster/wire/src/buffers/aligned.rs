@@ -3,42 +3,85 @@
 //! A device takes only a few hundred pieces of memory per request. In ordinary pages a chunk is a thousand pieces, each of which
 //! has to be pinned; in huge pages it is two.
 
-use super::Spares;
+use super::{Spares, size_for};
 use memmap2::{Advice, MmapMut};
 use parking_lot::Mutex;
 use std::io;
+use std::ops::{Deref, DerefMut};
 
-/// The length of an aligned buffer.
-pub const ALIGNED_BYTES: usize = 4 << 20;
-const HUGE_PAGE_BYTES: usize = 2 << 20;
-/// Leaves room to align. What is never touched takes no memory.
-const MAPPED_BYTES: usize = ALIGNED_BYTES + HUGE_PAGE_BYTES;
-/// Enough for each of 32 busy disks to keep its buffer. A new one may have to wait until the kernel has compacted memory.
-const SPARES_MAX: usize = 32;
+/// The size of a huge page, and the alignment of an [`AlignedBuffer`].
+pub const HUGE_PAGE_BYTES: usize = 2 << 20;
+/// Enough for each of 32 busy disks to keep a buffer for a chunk. A new one may have to wait until the kernel has compacted memory.
+const SPARE_BYTES_MAX: usize = 200 << 20;
 
-pub(super) static SPARES: Mutex<Spares<MmapMut>> =
-    Mutex::new(Spares::new(SPARES_MAX * MAPPED_BYTES));
+pub(super) static SPARES: Mutex<Spares<MmapMut>> = Mutex::new(Spares::new(SPARE_BYTES_MAX));
 
-/// Lends `work` a buffer of [`ALIGNED_BYTES`] that starts on a page boundary and has arbitrary contents.
-///
-/// # Errors
-/// Those of `work`, or a lack of memory.
-pub fn with_aligned<T>(work: impl FnOnce(&mut [u8]) -> io::Result<T>) -> io::Result<T> {
-    let spare = SPARES.lock().take(MAPPED_BYTES);
-    let mut memory = spare.map_or_else(map, Ok)?;
-    let padding = memory.as_ptr().addr().wrapping_neg() % HUGE_PAGE_BYTES;
-    let done = work(&mut memory[padding..][..ALIGNED_BYTES]);
-    let surplus = SPARES.lock().put(memory);
-    drop(surplus);
-    done
+/// Memory that starts on a huge page, and may hold the bytes of an earlier use.
+pub struct AlignedBuffer {
+    /// `None` only while it is dropped.
+    memory: Option<MmapMut>,
+    start: usize,
+    len: usize,
 }
 
-fn map() -> io::Result<MmapMut> {
-    let memory = MmapMut::map_anon(MAPPED_BYTES)?;
-    if let Err(error) = memory.advise(Advice::HugePage) {
-        tracing::debug!(%error, "cannot use huge pages");
+impl AlignedBuffer {
+    /// A buffer of `len` bytes with arbitrary contents. It takes at least one huge page.
+    ///
+    /// # Errors
+    /// A lack of memory.
+    pub fn to_overwrite(len: usize) -> io::Result<Self> {
+        let size = size_for(len.max(HUGE_PAGE_BYTES));
+        // Leaves room to align. What is never touched takes no memory.
+        let mapped = size + HUGE_PAGE_BYTES;
+        let spare = SPARES.lock().take(mapped);
+        let is_new = spare.is_none();
+        let memory = spare.map_or_else(|| MmapMut::map_anon(mapped), Ok)?;
+        let start = memory.as_ptr().addr().wrapping_neg() % HUGE_PAGE_BYTES;
+        // A chunk's tags make it a little longer than its huge pages. They must not take a whole one.
+        let huge = size - size % HUGE_PAGE_BYTES;
+        if is_new && let Err(error) = memory.advise_range(Advice::HugePage, start, huge) {
+            tracing::debug!(%error, "cannot use huge pages");
+        }
+        Ok(Self {
+            memory: Some(memory),
+            start,
+            len,
+        })
     }
-    Ok(memory)
+}
+
+impl Drop for AlignedBuffer {
+    fn drop(&mut self) {
+        let surplus = self.memory.take().map(|memory| SPARES.lock().put(memory));
+        // Freed without the lock.
+        drop(surplus);
+    }
+}
+
+impl Deref for AlignedBuffer {
+    type Target = [u8];
+
+    fn deref(&self) -> &[u8] {
+        match &self.memory {
+            Some(memory) => &memory[self.start..][..self.len],
+            None => &[],
+        }
+    }
+}
+
+impl DerefMut for AlignedBuffer {
+    fn deref_mut(&mut self) -> &mut [u8] {
+        match &mut self.memory {
+            Some(memory) => &mut memory[self.start..][..self.len],
+            None => &mut [],
+        }
+    }
+}
+
+impl AsRef<[u8]> for AlignedBuffer {
+    fn as_ref(&self) -> &[u8] {
+        self
+    }
 }
 
 #[cfg(test)]
@@ -46,13 +89,13 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_buffer_is_aligned_and_is_reused_only_after_its_work() {
-        let outer = |first: &mut [u8]| {
+    fn a_buffer_is_aligned_and_is_not_reused_while_it_lives() {
+        for len in [0, 1, HUGE_PAGE_BYTES + 512, 3 * HUGE_PAGE_BYTES - 1] {
+            let mut first = AlignedBuffer::to_overwrite(len).unwrap();
             assert_eq!(first.as_ptr().addr() % HUGE_PAGE_BYTES, 0);
-            first[ALIGNED_BYTES - 1] = 1;
-            with_aligned(|second| Ok(std::mem::replace(&mut second[ALIGNED_BYTES - 1], 2)))
-        };
-        assert_eq!(with_aligned(outer).unwrap(), 0);
-        assert_eq!(with_aligned(|it| Ok(it[ALIGNED_BYTES - 1])).unwrap(), 1);
+            first.fill(1);
+            AlignedBuffer::to_overwrite(len).unwrap().fill(2);
+            assert!(*first == vec![1; len], "{len}");
+        }
     }
 }

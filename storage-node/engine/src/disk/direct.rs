@@ -2,17 +2,22 @@
 //!
 //! The kernel spends more time on allocating, filling and writing back pages than on anything else in a large write. Only whole
 //! pages go directly. The partial pages at both ends go through the cache, so no page is ever written both ways at once.
+//!
+//! Huge pages that fall on whole pages of the file are written from where they are. Everything else is first copied into huge pages,
+//! because ordinary ones would slow the device down by more than the copy takes.
 
-use ringfort_wire::buffers::{ALIGNED_BYTES, with_aligned};
+use super::os::write_parts_at;
+use ringfort_wire::buffers::{AlignedBuffer, HUGE_PAGE_BYTES};
 use rustix::fs::{Mode, OFlags};
 use std::fs::File;
 use std::io::{self, IoSlice};
 use std::ops::Range;
-use std::os::unix::fs::FileExt as _;
 use std::path::Path;
 
 /// Offsets, lengths and buffers are multiples of this, which suits disks with sectors of 512 and of 4,096 bytes.
-const PAGE_BYTES: usize = 4096;
+pub(crate) const PAGE_BYTES: usize = 4096;
+/// The most that is copied for one write.
+const COPIED_BYTES_MAX: usize = 4 << 20;
 /// A direct write waits for the device, which is not worthwhile below this size.
 const WRITE_MIN_BYTES: usize = 512 << 10;
 
@@ -46,22 +51,30 @@ impl DirectFile {
             return cached(offset, parts);
         }
         cached(offset, &cut(parts, 0..pages.start))?;
-        for start in pages.clone().step_by(ALIGNED_BYTES) {
-            with_aligned(|buffer| {
-                let mut end = 0;
-                for part in cut(parts, start..pages.end.min(start + ALIGNED_BYTES)) {
-                    buffer[end..][..part.len()].copy_from_slice(&part);
-                    end += part.len();
-                }
-                let (piece, at) = (&buffer[..end], offset + start as u64);
-                match self.0.write_all_at(piece, at) {
-                    // Some file systems accept the flag, but need a larger alignment.
-                    Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
-                        cached(at, &[IoSlice::new(piece)])
-                    }
-                    written => written,
-                }
-            })?;
+        let mut buffer = AlignedBuffer::to_overwrite(COPIED_BYTES_MAX)?;
+        let mut in_place = huge_pages(offset, parts).into_iter().peekable();
+        let mut next = pages.start;
+        while next < pages.end {
+            let (at, mut room, mut pieces) = (offset + next as u64, &mut buffer[..], Vec::new());
+            while next < pages.end && !room.is_empty() {
+                let piece = if let Some((_, bytes)) = in_place.next_if(|it| it.0 == next) {
+                    bytes
+                } else {
+                    let end = in_place.peek().map_or(pages.end, |it| it.0);
+                    let copy;
+                    let len = room.len().min(end - next);
+                    (copy, room) = std::mem::take(&mut room).split_at_mut(len);
+                    gather(&cut(parts, next..next + len), copy);
+                    &*copy
+                };
+                next += piece.len();
+                pieces.push(IoSlice::new(piece));
+            }
+            match write_parts_at(&self.0, at, &pieces) {
+                // Some file systems accept the flag, but need a larger alignment.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => cached(at, &pieces)?,
+                written => written?,
+            }
         }
         cached(offset + pages.end as u64, &cut(parts, pages.end..len))
     }
@@ -72,6 +85,28 @@ fn whole_pages(offset: u64, len: usize) -> Range<usize> {
     let to_next_page = offset.wrapping_neg() % PAGE_BYTES as u64;
     let start = usize::try_from(to_next_page).map_or(len, |start| start.min(len));
     start..len - (len - start) % PAGE_BYTES
+}
+
+/// The whole huge pages that start a part and a page of the file, each run with its position in the parts' concatenation.
+fn huge_pages<'a>(offset: u64, parts: &'a [IoSlice<'_>]) -> Vec<(usize, &'a [u8])> {
+    let mut end = 0;
+    let runs = parts.iter().filter_map(|part| {
+        let start = end;
+        end += part.len();
+        let is_aligned = part.as_ptr().addr().is_multiple_of(HUGE_PAGE_BYTES)
+            && (offset + start as u64).is_multiple_of(PAGE_BYTES as u64);
+        let run = &part[..part.len() - part.len() % HUGE_PAGE_BYTES];
+        (is_aligned && !run.is_empty()).then_some((start, run))
+    });
+    runs.collect()
+}
+
+fn gather(parts: &[IoSlice<'_>], into: &mut [u8]) {
+    let mut end = 0;
+    for part in parts {
+        into[end..][..part.len()].copy_from_slice(part);
+        end += part.len();
+    }
 }
 
 /// A range of the parts' concatenation.
@@ -111,7 +146,13 @@ mod tests {
     fn readers_see_uncached_writes_and_their_neighbours() {
         let folder = tempfile::tempdir().unwrap();
         let disk = OsDisk::open(folder.path()).unwrap();
-        let lengths = [100, WRITE_MIN_BYTES + 9000, 1, ALIGNED_BYTES + 12_345, 4096];
+        let lengths = [
+            100,
+            WRITE_MIN_BYTES + 9000,
+            1,
+            COPIED_BYTES_MAX + 12_345,
+            4096,
+        ];
         let bytes = numbered(lengths.iter().sum());
         let file = disk.create("segment", 2 * bytes.len() as u64).unwrap();
         let mut read = vec![1; bytes.len()];
@@ -128,6 +169,30 @@ mod tests {
         }
         file.sync().unwrap();
         file.read_exact_at(0, &mut read).unwrap();
+        assert!(read == bytes);
+    }
+
+    #[test]
+    fn huge_pages_are_written_in_place_between_what_is_copied() {
+        let folder = tempfile::tempdir().unwrap();
+        let disk = OsDisk::open(folder.path()).unwrap();
+        let (mut chunk, other) = (
+            AlignedBuffer::to_overwrite(HUGE_PAGE_BYTES + 512).unwrap(),
+            numbered(PAGE_BYTES),
+        );
+        blake3::Hasher::new().finalize_xof().fill(&mut chunk);
+        let (gap, chunk) = (&other[..PAGE_BYTES - 512], &chunk[..]);
+        // The last three chunks start no page, and take more than one write.
+        let parts = [gap, chunk, gap, chunk, &other[..7], chunk, chunk, chunk];
+        let slices = parts.map(IoSlice::new);
+        let starts = huge_pages(512, &slices).into_iter().map(|it| it.0);
+        assert!(starts.eq([gap.len(), 2 * gap.len() + chunk.len()]));
+
+        let bytes = parts.concat();
+        let file = disk.create("segment", 2 * bytes.len() as u64).unwrap();
+        file.write_uncached_at(512, &slices).unwrap();
+        let mut read = vec![1; bytes.len()];
+        file.read_exact_at(512, &mut read).unwrap();
         assert!(read == bytes);
     }
 

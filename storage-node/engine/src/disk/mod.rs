@@ -15,6 +15,8 @@ pub mod simulated;
 pub mod watchdog;
 pub(crate) mod watched;
 
+pub(crate) use direct::PAGE_BYTES;
+
 /// One data folder, held by one process at a time. Names are flat: no separators.
 pub trait Disk: Send + Sync + Debug {
     /// Creates a file of `len_bytes` zeros, preallocated if the file system supports it.

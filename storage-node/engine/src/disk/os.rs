@@ -228,25 +228,8 @@ impl DiskFile for OsFile {
         preadv2(&self.file, &mut parts, offset, ReadWriteFlags::NOWAIT) == Ok(len)
     }
 
-    fn write_all_at(&self, mut offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
-        // Linux takes at most 1,024 parts in one call.
-        const PARTS_AT_ONCE: usize = 1024;
-        let mut parts = parts.to_vec();
-        let mut rest = parts.as_mut_slice();
-        IoSlice::advance_slices(&mut rest, 0);
-        while !rest.is_empty() {
-            let some = &rest[..rest.len().min(PARTS_AT_ONCE)];
-            match rustix::io::pwritev(&self.file, some, offset) {
-                Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Ok(written) => {
-                    offset += written as u64;
-                    IoSlice::advance_slices(&mut rest, written);
-                }
-                Err(rustix::io::Errno::INTR) => {}
-                Err(error) => return Err(error.into()),
-            }
-        }
-        Ok(())
+    fn write_all_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
+        write_parts_at(&self.file, offset, parts)
     }
 
     fn write_uncached_at(&self, offset: u64, parts: &[IoSlice<'_>]) -> io::Result<()> {
@@ -268,6 +251,31 @@ impl DiskFile for OsFile {
     fn set_len(&self, len_bytes: u64) -> io::Result<()> {
         self.file.set_len(len_bytes)
     }
+}
+
+pub(super) fn write_parts_at(
+    file: &File,
+    mut offset: u64,
+    parts: &[IoSlice<'_>],
+) -> io::Result<()> {
+    // Linux takes at most 1,024 parts in one call.
+    const PARTS_AT_ONCE: usize = 1024;
+    let mut parts = parts.to_vec();
+    let mut rest = parts.as_mut_slice();
+    IoSlice::advance_slices(&mut rest, 0);
+    while !rest.is_empty() {
+        let some = &rest[..rest.len().min(PARTS_AT_ONCE)];
+        match rustix::io::pwritev(file, some, offset) {
+            Ok(0) => return Err(io::ErrorKind::WriteZero.into()),
+            Ok(written) => {
+                offset += written as u64;
+                IoSlice::advance_slices(&mut rest, written);
+            }
+            Err(rustix::io::Errno::INTR) => {}
+            Err(error) => return Err(error.into()),
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]

@@ -12,7 +12,8 @@
 //!            24 16  position synced before this commit: segment, offset
 //!            40 20  zero, reserved
 //!            60  4  crc32c over salt ‖ head[0..60] ‖ fields ‖ frame sums
-//! fields  := by kind, below; a reader ignores what follows the fields it knows (room for later ones)
+//! fields  := by kind, below; a reader ignores what follows the fields it knows (room for later ones). Zeros may follow
+//!            those of a Chunk, to start its payload on a page
 //! sums    := crc32c of each 64 KiB frame of the payload
 //! payload := Row: state ‖ inline body.  Chunk: its bytes.  Others: nothing.
 //! ```
@@ -319,6 +320,13 @@ pub(crate) struct EncodedRecord {
     pub front: Vec<u8>,
     pub(crate) meta_len: u32,
     pub(crate) payload_len: u32,
+}
+
+/// Appends zeros to the fields of a record at `offset`, until its payload starts at a multiple of `align`.
+pub(crate) fn align_payload(fields: &mut Vec<u8>, offset: u64, payload_len: usize, align: usize) {
+    let front_len = HEAD_LEN + fields.len() + 4 * payload_len.div_ceil(FRAME_LEN);
+    let padding = (offset + front_len as u64).wrapping_neg() % align as u64;
+    fields.resize(fields.len() + usize::try_from(padding).unwrap_or(0), 0);
 }
 
 /// Encodes everything before the payload.

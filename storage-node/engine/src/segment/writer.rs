@@ -14,17 +14,18 @@ pub(crate) use roll::write_end_marker;
 use super::file::SegmentFile;
 use super::location::{Location, Position};
 use super::record_format::{
-    COMMIT_ALIGN, EncodedRecord, Entry, HEAD_LEN, encode, frame_count, record_len,
+    COMMIT_ALIGN, EncodedRecord, Entry, HEAD_LEN, align_payload, encode, frame_count, record_len,
 };
 use super::zeros::Preallocation;
 use crate::checkpoint::Checkpointer;
-use crate::disk::{is_transient, sync_failed};
+use crate::disk::{PAGE_BYTES, is_transient, sync_failed};
 use crate::index::rows::index_key;
 use crate::queue::{QueuedRecord, RecordSource, Wakeup, WriteQueue};
 use crate::store::{DurableRecord, Store};
-use crate::types::EngineError;
+use crate::types::{CachePolicy, EngineError};
 use bytes::Bytes;
 use link::LinkAdmission;
+use ringfort_wire::buffers::HUGE_PAGE_BYTES;
 use ringfort_wire::glance::{mentions_rewrites, mentions_uploads, overrides_rows};
 use ringfort_wire::message::AcceptRequest;
 use std::collections::HashSet;
@@ -154,7 +155,9 @@ impl Writer {
         // The key length bounds the fields. This upper bound is only used to check that the item fits.
         let payload_len = u32::try_from(item.payload_len()).unwrap_or(u32::MAX);
         let key_len = 1024 + 256;
-        record_len(key_len + 4 * frame_count(payload_len), payload_len) + HEAD_LEN as u64
+        let padding = if starts_on_page(item) { PAGE_BYTES } else { 0 };
+        record_len(key_len + 4 * frame_count(payload_len), payload_len)
+            + (HEAD_LEN + padding) as u64
     }
 
     /// Dequeues as much as fits in one commit, keeping the items that are admitted.
@@ -322,7 +325,10 @@ impl Writer {
                 (sequence, true)
             }
         };
-        let fields = item.entry.encode_fields();
+        let mut fields = item.entry.encode_fields();
+        if starts_on_page(&item) {
+            align_payload(&mut fields, offset, item.second.len(), PAGE_BYTES);
+        }
         let Some(encoded) = encode(
             &segment.salt,
             &item.entry,
@@ -474,6 +480,16 @@ impl Writer {
             self.free_asked_at = appended;
         }
     }
+}
+
+/// Whether a record's payload is placed so that the disk can take it without a copy. Compaction's copies are not, so that they
+/// never grow.
+fn starts_on_page(item: &QueuedRecord) -> bool {
+    matches!(
+        (&item.origin, &item.entry),
+        (RecordSource::Submitted, Entry::Chunk { .. })
+    ) && item.caching == CachePolicy::Bypass
+        && item.second.len() >= HUGE_PAGE_BYTES
 }
 
 fn finish_all(commit: Vec<PendingRecord>, result: &Result<(), EngineError>) {

@@ -362,3 +362,17 @@ fn compaction_beside_rot_and_removals_written_again_takes_nothing_that_counts() 
     }
     assert!(rotten > 10, "{rotten}");
 }
+
+#[test]
+fn a_long_chunk_starts_on_a_page_and_reads_back_after_a_rebuild_of_the_index() {
+    let (disk, len) = (SimulatedDisk::new(1), (2 << 20) + 512);
+    let (engine, long) = (create(&disk, options()), chunk(chunk_id(1), 1, len));
+    let Mutation::Chunk { data, .. } = long.clone() else {
+        unreachable!();
+    };
+    write(&engine, long).unwrap();
+    assert_eq!(find(&disk, &data[..32])[0].1 % 4096, 0);
+    drop(engine);
+    let (engine, _) = Engine::rebuild_index(shared(&disk), options()).unwrap();
+    assert!(read_chunk(&engine, chunk_id(1)).unwrap() == data);
+}
