@@ -5,8 +5,9 @@ use super::chunk_builder::ChunkBuilder;
 use super::chunks::OutgoingChunk;
 use super::destination::{ChunkSpec, code_of};
 use super::memory::{ChunkDemand, Reservation, SMALLEST_BUFFER_BYTES};
-use super::{Body, Coordinator, StoredBody, WriteError};
+use super::{Body, Coordinator, PooledMd5, StoredBody, WriteError};
 use bytes::{Bytes, BytesMut};
+use ringfort_md5::Md5;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::code::Code;
 use ringfort_types::data_key::{BodyKey, DataKey};
@@ -127,10 +128,12 @@ impl BodyWriter {
         self.expected = usize::try_from(bytes).unwrap_or(usize::MAX);
     }
 
-    /// Memory for reading ahead of the writer, unless too many uploads do.
+    /// Continues the body's MD5 on other threads, unless too many uploads read ahead of theirs. `lend` is called only if there is room.
     #[must_use]
-    pub fn reserve_read_ahead(&self) -> Option<Reservation> {
-        self.coordinator.inner.memory.reserve_read_ahead()
+    pub fn pool_md5(&self, lend: impl FnOnce() -> Option<Md5>) -> Option<PooledMd5> {
+        let inner = &self.coordinator.inner;
+        let memory = inner.memory.reserve_read_ahead()?;
+        Some(inner.md5_pool.join(lend()?, memory))
     }
 
     /// Waits for the body's next bytes. If they are slow to come while other uploads need memory, stores what it has.

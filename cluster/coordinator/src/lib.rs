@@ -28,6 +28,7 @@ mod jobs;
 mod key_queue;
 mod link;
 mod list;
+mod md5_pool;
 mod memory;
 pub mod metrics;
 mod outboxes;
@@ -60,6 +61,7 @@ pub use copy::{CopyDestination, CopyError, MoveReason};
 pub use destination::CODED_MIN_BYTES;
 pub use health::{is_standard, replicas_on};
 pub use jobs::JOB_REPORT_EVERY;
+pub use md5_pool::PooledMd5;
 pub use memory::Reservation;
 pub use outboxes::FeedSurvey;
 pub use owners::Owned;
@@ -192,6 +194,7 @@ struct Inner {
     suspicions: suspicions::Suspicions,
     flows: chunks::Flows,
     memory: memory::MemoryBudget,
+    md5_pool: Arc<md5_pool::Md5Pool>,
     /// In pages.
     listing: Arc<Window>,
     /// In entries of batches.
@@ -243,6 +246,7 @@ impl Coordinator {
                 )),
                 linking: Semaphore::new(link::LINKS_IN_FLIGHT_MAX),
                 flows: chunks::Flows::new(&links, options.chunk_bytes),
+                md5_pool: md5_pool::Md5Pool::new(memory.read_ahead_bytes()),
                 memory,
                 listing: Window::new(16, links.probe(Lane::Metadata)),
                 batching: Window::new(200, links.probe(Lane::Metadata)),

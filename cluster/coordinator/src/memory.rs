@@ -20,8 +20,8 @@ const SMALL_BUFFER_BYTES: usize = 256 << 10;
 const MEDIUM_BUFFER_BYTES: usize = 1 << 20;
 /// 128 KiB for each of the 1,024 requests that a gateway admits.
 const REQUESTS_BYTES_MAX: usize = 128 << 20;
-/// What an upload holds while it reads, hashes and seals at the same time.
-const READ_AHEAD_BYTES: usize = 2 << 20;
+/// The least that an upload may read ahead of its MD5. Fewer uploads share the whole pool.
+const READ_AHEAD_BYTES: usize = 1 << 20;
 
 pub(super) struct MemoryBudget {
     requests_bytes: usize,
@@ -74,6 +74,11 @@ impl MemoryBudget {
     /// The memory for the small buffers of all requests.
     pub(super) fn requests_bytes(&self) -> usize {
         self.requests_bytes
+    }
+
+    /// What all uploads together may read ahead of their MD5.
+    pub(super) fn read_ahead_bytes(&self) -> usize {
+        self.read_ahead.bytes
     }
 
     /// The most that transfers to slow replicas may keep.

@@ -5,7 +5,7 @@ use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use futures_util::{StreamExt as _, TryStreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{Body, BodyStream, BodyWriter, ReadError, Reservation};
+use ringfort_coordinator::{Body, BodyStream, BodyWriter, ReadError};
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_s3::stored_checksums;
@@ -17,7 +17,7 @@ use ringfort_types::manifest::{
 use ringfort_wire::blocking::spawn_blocking;
 use std::ops::Range;
 
-/// Bodies up to this size are hashed by the task that reads them; longer ones on other threads, if memory allows.
+/// Up to this size, the task that reads a body computes its MD5. Longer ones join the pool, if memory allows.
 const IN_PLACE_BYTES_MAX: u64 = 256 * 1024;
 
 /// How much another thread hashes in one call.
@@ -156,9 +156,7 @@ impl ObjectHandle<'_> {
             )
             .in_class(labels::storage_class(body_options.labels));
         writer.expect(decoder.length());
-        if let Some(_memory) = transfer_in_place(source, &mut decoder, &mut writer).await? {
-            decoder = transfer_pipelined(source, decoder, &mut writer).await?;
-        }
+        transfer(source, &mut decoder, &mut writer).await?;
         let digests = decoder.finish()?;
         Ok(WrittenBody {
             body: writer.finish().await?,
@@ -173,68 +171,30 @@ impl ObjectHandle<'_> {
     }
 }
 
-/// Transfers the body to its end, or until it gets the memory to go on in a pipeline.
-async fn transfer_in_place(
+/// Decodes and seals each piece as it arrives, while it is in the processor's cache. Only the MD5 lags behind.
+async fn transfer(
     source: &mut impl BodySource,
     decoder: &mut PayloadReader,
     writer: &mut BodyWriter,
-) -> Result<Option<Reservation>, OperationError> {
+) -> Result<(), OperationError> {
     let (mut decoded, is_long) = (Vec::new(), decoder.length() > IN_PLACE_BYTES_MAX);
-    loop {
-        if is_long && let Some(memory) = writer.reserve_read_ahead() {
-            return Ok(Some(memory));
+    let mut pooled = None;
+    while let Some(raw) = writer.await_input(source.next_bytes()).await?? {
+        if is_long && pooled.is_none() {
+            pooled = writer.pool_md5(|| decoder.lend_md5());
         }
-        let Some(raw) = writer.await_input(source.next_bytes()).await?? else {
-            return Ok(None);
-        };
         decoder.push(raw, &mut decoded)?;
+        if let Some(md5) = &pooled {
+            md5.update(&decoded).await;
+        }
         for bytes in decoded.drain(..) {
             writer.push(bytes).await?;
         }
     }
-}
-
-/// While one piece is hashed on another thread, the previous one is stored and the next is read.
-async fn transfer_pipelined(
-    source: &mut impl BodySource,
-    mut decoder: Box<PayloadReader>,
-    writer: &mut BodyWriter,
-) -> Result<Box<PayloadReader>, OperationError> {
-    let mut raw = writer.await_input(next_piece(source)).await??;
-    let mut decoded = Vec::new();
-    while !raw.is_empty() {
-        let hashing = spawn_blocking(move || {
-            let mut decoded = Vec::with_capacity(raw.len());
-            let pushed = raw
-                .into_iter()
-                .try_for_each(|bytes| decoder.push(bytes, &mut decoded));
-            pushed.map(|()| (decoder, decoded))
-        });
-        for bytes in decoded {
-            writer.push(bytes).await?;
-        }
-        raw = writer.await_input(next_piece(source)).await??;
-        (decoder, decoded) = hashing.await.map_err(|error| {
-            tracing::error!(%error, "cannot hash a body");
-            ErrorCode::InternalError
-        })??;
+    if let Some(md5) = pooled {
+        decoder.return_md5(md5.finish().await.ok_or(ErrorCode::InternalError)?);
     }
-    for bytes in decoded {
-        writer.push(bytes).await?;
-    }
-    Ok(decoder)
-}
-
-/// At least [`PIECE_BYTES`], except for the last piece; empty at the end.
-async fn next_piece(source: &mut impl BodySource) -> Result<Vec<Bytes>, OperationError> {
-    let (mut piece, mut length) = (Vec::new(), 0);
-    while length < PIECE_BYTES
-        && let Some(bytes) = source.next_bytes().await?
-    {
-        length += bytes.len();
-        piece.push(bytes);
-    }
-    Ok(piece)
+    Ok(())
 }
 
 /// Hashes the next `left` bytes. `rest` is what has been read beyond them.

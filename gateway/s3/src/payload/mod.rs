@@ -2,7 +2,7 @@
 //!
 //! Promises: data passes through in order, without a copy; nothing counts until `finish` succeeds, which it does only if length,
 //! signatures, SHA-256, `Content-MD5` and checksum are all as promised. Bounded memory. The caller reads from the network, and
-//! may move the hashing to another thread: a reader is `Send`.
+//! may borrow the MD5, the slowest digest, to compute it elsewhere.
 
 mod length;
 mod reader;

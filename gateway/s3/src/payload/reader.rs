@@ -9,6 +9,7 @@ use crate::error::{ErrorCode, S3Error};
 use crate::sigv4::{FileSize, PayloadMode, VerifiedRequest};
 use bytes::Bytes;
 use http::HeaderMap;
+use ringfort_md5::Md5;
 
 /// Reads one body: raw bytes in, data out, digests at the end.
 pub struct PayloadReader {
@@ -137,6 +138,16 @@ impl PayloadReader {
     /// As [`BodyVerifier::compute_crc64`].
     pub fn compute_crc64(&mut self) {
         self.verifier.compute_crc64();
+    }
+
+    /// As [`BodyVerifier::lend_md5`].
+    pub const fn lend_md5(&mut self) -> Option<Md5> {
+        self.verifier.lend_md5()
+    }
+
+    /// As [`BodyVerifier::return_md5`].
+    pub const fn return_md5(&mut self, md5: Md5) {
+        self.verifier.return_md5(md5);
     }
 
     /// What the headers say about checksums.

@@ -5,7 +5,7 @@ use crate::checksum_headers::RequestChecksums;
 use crate::error::{ErrorCode, S3Error};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use fast_md5::Md5;
+use ringfort_md5::Md5;
 
 /// The expectations that a body must meet.
 #[derive(Clone, Debug)]
@@ -37,7 +37,8 @@ pub struct BodyDigests {
 pub struct BodyVerifier {
     expectation: BodyExpectation,
     size: u64,
-    md5: Md5,
+    /// `None` while it is [lent](Self::lend_md5).
+    md5: Option<Md5>,
     /// For the signed hash; also the checksum, where that is SHA-256.
     sha256: Option<Hasher>,
     checksum: Option<Hasher>,
@@ -61,7 +62,7 @@ impl BodyVerifier {
             sha256,
             expectation,
             size: 0,
-            md5: Md5::new(),
+            md5: Some(Md5::default()),
             crc64: None,
         }
     }
@@ -74,6 +75,16 @@ impl BodyVerifier {
         }
     }
 
+    /// Leaves the MD5 to the caller, which must feed it all further data and [return it](Self::return_md5) before the end.
+    pub const fn lend_md5(&mut self) -> Option<Md5> {
+        self.md5.take()
+    }
+
+    /// Takes back the MD5 that was lent.
+    pub const fn return_md5(&mut self, md5: Md5) {
+        self.md5 = Some(md5);
+    }
+
     /// Consumes more data.
     ///
     /// # Errors
@@ -84,7 +95,9 @@ impl BodyVerifier {
             .and_then(|len| self.size.checked_add(len))
             .filter(|size| *size <= self.expectation.length)
             .ok_or_else(|| S3Error::new(ErrorCode::IncompleteBody))?;
-        self.md5.update(data);
+        if let Some(md5) = &mut self.md5 {
+            md5.update(data);
+        }
         let hashers = [&mut self.sha256, &mut self.checksum, &mut self.crc64];
         for hasher in hashers.into_iter().flatten() {
             hasher.update(data);
@@ -128,7 +141,9 @@ impl BodyVerifier {
                 .with_extra("ClientComputedContentSHA256", hex::encode(expected))
                 .with_extra("S3ComputedContentSHA256", hex::encode(computed.as_bytes())));
         }
-        let md5 = md5.finalize();
+        // A borrower that has missed bytes must not cause a wrong ETag.
+        let md5 = md5.filter(|md5| md5.hashed_bytes() == size);
+        let md5 = md5.ok_or(ErrorCode::InternalError)?.finish();
         if let Some(expected) = expectation.checksums.content_md5()
             && expected != md5
         {

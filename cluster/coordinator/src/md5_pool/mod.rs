@@ -1,0 +1,101 @@
+//! Computes the MD5 of a process's long uploads on other threads, several uploads at once.
+//!
+//! An upload hands over its bytes and goes on. It waits only for a thread that is hashing, never for another client or a timer.
+
+mod schedule;
+#[cfg(test)]
+mod tests;
+
+use crate::Reservation;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use ringfort_md5::{Md5, update_together};
+use ringfort_wire::blocking::spawn_blocking;
+use schedule::{Schedule, StreamId};
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::Waker;
+use tokio::runtime::Handle;
+
+/// The uploads of a process that share threads for their MD5.
+pub(super) struct Md5Pool(Mutex<Schedule>);
+
+/// One upload's MD5 in the pool. Dropping it abandons the hash.
+pub struct PooledMd5 {
+    pool: Arc<Md5Pool>,
+    id: StreamId,
+    _memory: Reservation,
+}
+
+impl Md5Pool {
+    /// A pool whose uploads together keep about `shared_bytes` that are not hashed yet.
+    pub(super) fn new(shared_bytes: usize) -> Arc<Self> {
+        Arc::new(Self(Mutex::new(Schedule::new(shared_bytes))))
+    }
+
+    /// Continues `md5` in the pool.
+    pub(super) fn join(self: &Arc<Self>, md5: Md5, memory: Reservation) -> PooledMd5 {
+        // A stream is fastest alone, so streams share threads only once half of the cores are hashing.
+        let spread = Handle::current().metrics().num_workers() / 2;
+        PooledMd5 {
+            id: self.change(|schedule| schedule.open(md5, spread)),
+            pool: Arc::clone(self),
+            _memory: memory,
+        }
+    }
+
+    /// Changes the schedule, and starts a thread if there is new work for one.
+    fn change<T>(self: &Arc<Self>, change: impl FnOnce(&mut Schedule) -> T) -> T {
+        let mut schedule = self.0.lock();
+        let changed = change(&mut schedule);
+        let needs_thread = schedule.start_thread();
+        drop(schedule);
+        // Without a runtime, the process is ending and drops its uploads.
+        if needs_thread && Handle::try_current().is_ok() {
+            let pool = Arc::clone(self);
+            drop(spawn_blocking(move || pool.work()));
+        }
+        changed
+    }
+
+    /// Hashes until too little is waiting. Streams join and leave between batches.
+    fn work(self: &Arc<Self>) {
+        let mut batch = Vec::new();
+        loop {
+            let woken = self.change(|schedule| schedule.exchange(&mut batch));
+            woken.into_iter().for_each(Waker::wake);
+            if batch.is_empty() {
+                return;
+            }
+            let lanes = batch
+                .iter_mut()
+                .map(|lane| (&mut lane.md5, &lane.bytes[..]));
+            update_together(&mut Vec::from_iter(lanes));
+        }
+    }
+}
+
+impl PooledMd5 {
+    /// Appends bytes, and waits while too many of them are not hashed.
+    pub async fn update(&self, pieces: &[Bytes]) {
+        self.pool.change(|schedule| schedule.push(self.id, pieces));
+        self.until_ready().await;
+    }
+
+    /// The hash of all bytes. `None` would be a bug.
+    pub async fn finish(self) -> Option<Md5> {
+        self.pool.change(|schedule| schedule.end(self.id));
+        self.until_ready().await;
+        self.pool.change(|schedule| schedule.close(self.id))
+    }
+
+    async fn until_ready(&self) {
+        poll_fn(|cx| self.pool.0.lock().poll_ready(self.id, cx.waker())).await;
+    }
+}
+
+impl Drop for PooledMd5 {
+    fn drop(&mut self) {
+        self.pool.change(|schedule| schedule.close(self.id));
+    }
+}

@@ -1,0 +1,203 @@
+//! Decides which streams are hashed together, and when. Pure.
+//!
+//! Uploads arrive in bursts that rarely coincide, so hashing bytes as they come would leave each stream alone. Bytes therefore stay in
+//! their stream's *backlog* until enough streams have some to fill a thread, or until their stream is *due*: it has ended, or has used
+//! half of its memory. A stream that has a thread to itself is always enough.
+
+use bytes::Bytes;
+use ringfort_md5::{LANES, Md5};
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, VecDeque};
+use std::task::{Poll, Waker};
+
+/// Two chunks, which is a typical burst. A longer backlog would delay the end of an upload.
+const BACKLOG_BYTES_MAX: usize = 8 << 20;
+/// The least work for which a thread is woken.
+const WAKE_BYTES: usize = 256 << 10;
+/// The most of one stream in a batch. A stream that becomes due waits no longer than a batch takes.
+const BATCH_BYTES: usize = 64 << 10;
+/// A piece keeps a whole buffer of its connection alive, however short it is.
+const PIECE_OVERHEAD_BYTES: usize = 8 << 10;
+
+pub(super) type StreamId = u64;
+
+#[derive(Default)]
+pub(super) struct Schedule {
+    /// For the backlogs of all streams.
+    shared_bytes: usize,
+    /// Over how many threads streams are spread. More start only if their lanes are full.
+    spread: usize,
+    streams: BTreeMap<StreamId, Stream>,
+    next_id: StreamId,
+    threads: usize,
+    /// Whether a thread has been started, and has not asked for its first batch.
+    is_thread_starting: bool,
+}
+
+/// One stream's part of a batch.
+pub(super) struct Lane {
+    id: StreamId,
+    pub(super) md5: Md5,
+    pub(super) bytes: Bytes,
+}
+
+#[derive(Default)]
+struct Stream {
+    /// `None` while it is in a batch.
+    md5: Option<Md5>,
+    pieces: VecDeque<Bytes>,
+    bytes: usize,
+    has_ended: bool,
+    waiting: Option<Waker>,
+}
+
+impl Schedule {
+    pub(super) fn new(shared_bytes: usize) -> Self {
+        Self {
+            shared_bytes,
+            ..Self::default()
+        }
+    }
+
+    pub(super) fn open(&mut self, md5: Md5, spread: usize) -> StreamId {
+        let stream = Stream {
+            md5: Some(md5),
+            ..Stream::default()
+        };
+        (self.spread, self.next_id) = (spread, self.next_id + 1);
+        self.streams.insert(self.next_id, stream);
+        self.next_id
+    }
+
+    pub(super) fn push(&mut self, id: StreamId, pieces: &[Bytes]) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.bytes += pieces.iter().map(Bytes::len).sum::<usize>();
+            stream.pieces.extend(pieces.iter().cloned());
+        }
+    }
+
+    pub(super) fn end(&mut self, id: StreamId) {
+        if let Some(stream) = self.streams.get_mut(&id) {
+            stream.has_ended = true;
+        }
+    }
+
+    /// Forgets a stream. Returns its hash, unless a thread has it.
+    pub(super) fn close(&mut self, id: StreamId) -> Option<Md5> {
+        self.streams.remove(&id)?.md5
+    }
+
+    /// Whether a stream has room for more or, after its end, is completely hashed. If not, [`Self::exchange`] returns the waker later.
+    pub(super) fn poll_ready(&mut self, id: StreamId, waker: &Waker) -> Poll<()> {
+        let backlog_max = self.backlog_max();
+        match self.streams.get_mut(&id) {
+            Some(stream) if !stream.is_ready(backlog_max) => {
+                stream.waiting = Some(waker.clone());
+                Poll::Pending
+            }
+            _ => Poll::Ready(()),
+        }
+    }
+
+    /// Whether the caller must start a thread, which calls [`Self::exchange`] until it gets an empty batch.
+    pub(super) fn start_thread(&mut self) -> bool {
+        let is_needed = !self.is_thread_starting
+            && self.threads < self.threads_max()
+            && self.is_worth_hashing(WAKE_BYTES.min(self.backlog_max() / 4));
+        self.threads += usize::from(is_needed);
+        self.is_thread_starting |= is_needed;
+        is_needed
+    }
+
+    /// Takes back a thread's batch, which is empty at first, and gives it the next. Returns whom to wake.
+    pub(super) fn exchange(&mut self, batch: &mut Vec<Lane>) -> Vec<Waker> {
+        self.is_thread_starting &= !batch.is_empty();
+        // Waking an upload for each batch would cost more than the batch.
+        let wake_below = self.backlog_max() - self.backlog_max() / 4;
+        let mut woken = Vec::new();
+        for Lane { id, md5, .. } in batch.drain(..) {
+            if let Some(stream) = self.streams.get_mut(&id) {
+                stream.md5 = Some(md5);
+            }
+        }
+        // All streams, because their shares grow when one closes.
+        for stream in self.streams.values_mut() {
+            if stream.is_ready(wake_below) {
+                woken.extend(stream.waiting.take());
+            }
+        }
+        if self.threads <= self.threads_max() && self.is_worth_hashing(0) {
+            self.fill(batch);
+        }
+        self.threads -= usize::from(batch.is_empty());
+        woken
+    }
+
+    /// Takes equally many bytes from the most urgent streams.
+    fn fill(&mut self, batch: &mut Vec<Lane>) {
+        let width = self.width();
+        let mut chosen = Vec::from_iter(self.streams.iter_mut().filter(|(_, it)| it.has_work()));
+        chosen.sort_by_key(|(_, it)| Reverse((it.has_ended, it.backlog())));
+        chosen.truncate(width);
+        let firsts = chosen.iter().filter_map(|(_, it)| it.pieces.front());
+        let len = firsts.map(Bytes::len).fold(BATCH_BYTES, usize::min);
+        batch.extend(chosen.into_iter().filter_map(|(id, it)| it.take(*id, len)));
+    }
+
+    /// Whether a stream is due, or enough have a backlog. Starting takes `margin` more than going on.
+    fn is_worth_hashing(&self, margin: usize) -> bool {
+        let due_from = self.backlog_max() / 2 + margin;
+        let streams = || self.streams.values().filter(|it| it.has_work());
+        streams().any(|it| it.has_ended || it.backlog() >= due_from)
+            || streams().filter(|it| it.backlog() >= margin).count() >= self.width()
+    }
+
+    /// How many streams share a thread.
+    fn width(&self) -> usize {
+        self.streams
+            .len()
+            .div_ceil(self.spread.max(1))
+            .clamp(1, LANES)
+    }
+
+    /// As many as the streams with a backlog can fill.
+    fn threads_max(&self) -> usize {
+        let is_busy = |it: &&Stream| it.md5.is_none() || it.has_work();
+        self.streams
+            .values()
+            .filter(is_busy)
+            .count()
+            .div_ceil(self.width())
+    }
+
+    fn backlog_max(&self) -> usize {
+        BACKLOG_BYTES_MAX.min(self.shared_bytes / self.streams.len().max(1))
+    }
+}
+
+impl Stream {
+    /// The memory that waits to be hashed.
+    fn backlog(&self) -> usize {
+        self.bytes + self.pieces.len() * PIECE_OVERHEAD_BYTES
+    }
+
+    fn has_work(&self) -> bool {
+        self.md5.is_some() && !self.pieces.is_empty()
+    }
+
+    fn is_ready(&self, backlog_max: usize) -> bool {
+        match self.has_ended {
+            true => self.md5.is_some() && self.pieces.is_empty(),
+            false => self.backlog() <= backlog_max,
+        }
+    }
+
+    /// Its next `len` bytes, which must be in one piece.
+    fn take(&mut self, id: StreamId, len: usize) -> Option<Lane> {
+        let bytes = self.pieces.front_mut()?.split_to(len);
+        self.pieces.pop_front_if(|rest| rest.is_empty());
+        self.bytes -= len;
+        let md5 = self.md5.take()?;
+        Some(Lane { id, md5, bytes })
+    }
+}

@@ -1,0 +1,100 @@
+#![allow(clippy::unwrap_used, reason = "test code")]
+
+use super::schedule::Lane;
+use super::*;
+use crate::memory::MemoryBudget;
+use futures_util::FutureExt as _;
+
+const MIB: usize = 1 << 20;
+
+fn piece(tag: usize, len: usize) -> Bytes {
+    let mut bytes = vec![0; len];
+    let mut hasher = blake3::Hasher::new();
+    hasher.update(&tag.to_le_bytes());
+    hasher.finalize_xof().fill(&mut bytes);
+    bytes.into()
+}
+
+fn schedule_of<const N: usize>(spread: usize) -> (Schedule, [StreamId; N]) {
+    let mut schedule = Schedule::new(32 * MIB);
+    let ids = [(); N].map(|()| schedule.open(Md5::default(), spread));
+    (schedule, ids)
+}
+
+fn push(schedule: &mut Schedule, id: StreamId, len: usize) {
+    schedule.push(id, &[Bytes::from(vec![0; len])]);
+}
+
+fn first_batch(schedule: &mut Schedule) -> Vec<Lane> {
+    let mut batch = Vec::new();
+    if schedule.start_thread() {
+        schedule.exchange(&mut batch);
+    }
+    batch
+}
+
+#[test]
+fn a_stream_with_a_thread_to_itself_is_hashed_as_it_arrives() {
+    let (mut schedule, [only]) = schedule_of(1);
+    push(&mut schedule, only, MIB / 4);
+    assert_eq!(first_batch(&mut schedule).len(), 1);
+
+    let (mut schedule, ids) = schedule_of::<3>(4);
+    for id in ids {
+        push(&mut schedule, id, MIB / 4);
+        assert_eq!(first_batch(&mut schedule).len(), 1);
+    }
+}
+
+#[test]
+fn bursts_that_follow_each_other_are_hashed_together() {
+    let (mut schedule, ids) = schedule_of::<3>(1);
+    for (id, lanes) in ids.into_iter().zip([0, 0, 3]) {
+        push(&mut schedule, id, 4 * MIB - MIB / 2);
+        assert!(schedule.poll_ready(id, Waker::noop()).is_ready());
+        assert_eq!(first_batch(&mut schedule).len(), lanes);
+    }
+}
+
+#[test]
+fn tiny_pieces_count_with_the_buffers_that_they_keep() {
+    let (mut schedule, [only]) = schedule_of(1);
+    schedule.push(only, &vec![Bytes::from_static(b"x"); 2000]);
+    assert!(schedule.poll_ready(only, Waker::noop()).is_pending());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_stalled_upload_holds_up_no_other() {
+    let (pool, budget) = (Md5Pool::new(MIB), MemoryBudget::new(256 * MIB));
+    let join = || pool.join(Md5::default(), budget.reserve_read_ahead().unwrap());
+    let (_stalled, busy, bytes) = (join(), join(), [piece(1, MIB)]);
+    let upload = async {
+        assert!(busy.update(&bytes).now_or_never().is_none());
+        busy.update(&bytes).await;
+        busy.finish().await.unwrap().hashed_bytes()
+    };
+    let hashed = tokio::time::timeout(std::time::Duration::from_millis(1), upload).await;
+    assert_eq!(hashed.unwrap(), 2 << 20);
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn uploads_that_come_and_go_get_their_own_digests() {
+    let (pool, budget) = (Md5Pool::new(MIB), MemoryBudget::new(256 * MIB));
+    let mut uploads = tokio::task::JoinSet::new();
+    for number in 0..30 {
+        let (pool, memory) = (Arc::clone(&pool), budget.reserve_read_ahead().unwrap());
+        uploads.spawn(async move {
+            let (pooled, mut alone) = (pool.join(Md5::default(), memory), Md5::default());
+            for turn in 0..number {
+                let bytes = piece(number * 100 + turn, (number * 7919 + turn * 331) % 40_000);
+                alone.update(&bytes);
+                pooled.update(&[bytes]).await;
+            }
+            // The others are abandoned, perhaps while a thread has them.
+            if number % 4 != 3 {
+                assert_eq!(pooled.finish().await.unwrap().finish(), alone.finish());
+            }
+        });
+    }
+    uploads.join_all().await;
+}

@@ -1,0 +1,164 @@
+//! MD5 ([RFC 1321](https://www.rfc-editor.org/rfc/rfc1321)) over several streams at once.
+//!
+//! Each step of MD5 waits for the one before, so a single stream leaves most of a core idle. [`update_together`] fills that time with
+//! the steps of other streams. This is a crate of its own so that every profile can optimise it.
+
+mod rounds;
+
+use fast_md5::transform;
+use fearless_simd::{Level, dispatch};
+
+/// The most streams that share their steps.
+pub const LANES: usize = 8;
+
+const BLOCK_BYTES: usize = 64;
+/// The padding ends with the length in bits.
+const LENGTH_AT: usize = BLOCK_BYTES - size_of::<u64>();
+
+type Block = [u8; BLOCK_BYTES];
+type State = [u32; 4];
+
+/// The hash of one stream so far.
+#[derive(Clone, Debug)]
+pub struct Md5 {
+    state: State,
+    len: u64,
+    /// Its first `buffered` bytes are the stream's last, which fill no block yet.
+    block: Block,
+    buffered: usize,
+}
+
+impl Default for Md5 {
+    fn default() -> Self {
+        Self {
+            state: [0x6745_2301, 0xefcd_ab89, 0x98ba_dcfe, 0x1032_5476],
+            len: 0,
+            block: [0; BLOCK_BYTES],
+            buffered: 0,
+        }
+    }
+}
+
+impl Md5 {
+    /// Hashes the stream's next bytes.
+    pub fn update(&mut self, bytes: &[u8]) {
+        let bytes = self.complete_block(bytes);
+        let (blocks, rest) = bytes.as_chunks();
+        let mut state = self.state;
+        for block in blocks {
+            transform(&mut state, block);
+        }
+        self.state = state;
+        self.block[self.buffered..][..rest.len()].copy_from_slice(rest);
+        self.buffered += rest.len();
+        self.len += bytes.len() as u64;
+    }
+
+    /// The stream's length so far.
+    #[must_use]
+    pub const fn hashed_bytes(&self) -> u64 {
+        self.len
+    }
+
+    /// The digest.
+    #[must_use]
+    pub fn finish(mut self) -> [u8; 16] {
+        let bits = self.len.wrapping_mul(8);
+        self.update(&[0x80]);
+        let zeros = (BLOCK_BYTES + LENGTH_AT - self.buffered) % BLOCK_BYTES;
+        self.update(&[0; BLOCK_BYTES][..zeros]);
+        self.update(&bits.to_le_bytes());
+        let words = self.state.map(u32::to_le_bytes);
+        std::array::from_fn(|at| words.as_flattened()[at])
+    }
+
+    /// Adds to a block that has begun. Returns the other bytes, which start a block.
+    fn complete_block<'a>(&mut self, bytes: &'a [u8]) -> &'a [u8] {
+        if self.buffered == 0 {
+            return bytes;
+        }
+        let (first, rest) = bytes.split_at(bytes.len().min(BLOCK_BYTES - self.buffered));
+        self.block[self.buffered..][..first.len()].copy_from_slice(first);
+        self.buffered += first.len();
+        self.len += first.len() as u64;
+        if self.buffered == BLOCK_BYTES {
+            transform(&mut self.state, &self.block);
+            self.buffered = 0;
+        }
+        rest
+    }
+}
+
+/// Does [`Md5::update`] for each stream. It is fastest for [`LANES`] streams with equally many bytes.
+pub fn update_together(streams: &mut [(&mut Md5, &[u8])]) {
+    for group in streams.chunks_mut(LANES) {
+        let mut shared = usize::MAX;
+        for (md5, bytes) in &mut *group {
+            *bytes = md5.complete_block(bytes);
+            shared = shared.min(bytes.len() / BLOCK_BYTES);
+        }
+        // Spare lanes repeat the last stream.
+        let lane = |at: usize| &group[at.min(group.len() - 1)];
+        let mut states = std::array::from_fn(|at| lane(at).0.state);
+        let blocks = std::array::from_fn(|at| &lane(at).1.as_chunks().0[..shared]);
+        match group.len() {
+            1 => shared = 0,
+            2 => rounds::two(&mut states, &blocks),
+            3 | 4 => dispatch!(Level::new(), simd => rounds::four(simd, &mut states, &blocks)),
+            _ => dispatch!(Level::new(), simd => rounds::eight(simd, &mut states, &blocks)),
+        }
+        for ((md5, bytes), state) in group.iter_mut().zip(states) {
+            let (hashed, rest) = bytes.split_at(shared * BLOCK_BYTES);
+            md5.state = state;
+            md5.len += hashed.len() as u64;
+            md5.update(rest);
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use md5::Digest as _;
+
+    fn stream(number: usize, len: usize) -> Vec<u8> {
+        let byte = |at: usize| ((at + 1) * (at + number * 31) / 7).to_le_bytes()[0];
+        (0..len).map(byte).collect()
+    }
+
+    fn reference(bytes: &[u8]) -> [u8; 16] {
+        md5::Md5::digest(bytes).into()
+    }
+
+    #[test]
+    fn every_length_and_cut_gives_the_standard_digest() {
+        for len in 0..200 {
+            let bytes = stream(0, len);
+            for cut in 0..=len {
+                let mut md5 = Md5::default();
+                md5.update(&bytes[..cut]);
+                md5.update(&bytes[cut..]);
+                assert_eq!(md5.finish(), reference(&bytes), "{cut} of {len}");
+            }
+        }
+    }
+
+    #[test]
+    fn streams_that_are_hashed_together_keep_their_own_digests() {
+        for count in 0..=2 * LANES + 1 {
+            for (first_len, skew) in [(0, 0), (1, 0), (64, 64), (63, 1), (300, 37), (700, 0)] {
+                let streams: Vec<_> = (0..count).map(|it| stream(it, 4000 + it)).collect();
+                let mut hashes = vec![Md5::default(); count];
+                let cut = |number: usize| streams[number].split_at(first_len + skew * number);
+                let mut update = |pieces: Vec<&[u8]>| {
+                    update_together(&mut Vec::from_iter(hashes.iter_mut().zip(pieces)));
+                };
+                update((0..count).map(|it| cut(it).0).collect());
+                update((0..count).map(|it| cut(it).1).collect());
+                for (md5, bytes) in hashes.into_iter().zip(&streams) {
+                    assert_eq!(md5.finish(), reference(bytes), "{count} {first_len}");
+                }
+            }
+        }
+    }
+}
