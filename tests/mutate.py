@@ -8,7 +8,7 @@
 
 All of them are made at once in a copy of the sources under target/, each behind a switch that an environment variable
 turns on: one build is enough. A check has seen a mutation if it fails with the switch on and passes with it off.
-A test that only runs out of time has not: a slow machine does that too.
+A test that only runs out of time has not: a slow machine does that too. Mutations run side by side, on all cores.
 """
 
 import json
@@ -18,6 +18,8 @@ import subprocess
 import sys
 import time
 import tomllib
+from concurrent.futures import ThreadPoolExecutor, as_completed
+from functools import cache
 from pathlib import Path
 
 ROOT = Path(__file__).resolve().parent.parent
@@ -34,18 +36,32 @@ pub(crate) fn is_on(name: &str) -> bool {{
 }}
 """
 
-# By the first word of `caught_by`: arguments of `simulate`, and how many seeds are run at a time.
+# Fixed seeds make a verdict repeatable. The rest saves what a failing test does for its reader.
+TEST_SETTINGS = {
+    "PROPTEST_RNG_SEED": "1",
+    "RINGFORT_POLICY_SEED": "1",
+    "PROPTEST_MAX_SHRINK_ITERS": "0",
+    "PROPTEST_DISABLE_FAILURE_PERSISTENCE": "1",
+    "RUST_BACKTRACE": "0",
+}
+
+# The tests that macros of tests/pins define.
+PINNING = {"the_bytes_are_pinned": "pin!", "the_json_is_pinned": "pin_json!"}
+
+SIMULATOR = "tests/system/simulate"
+# By the first word of `caught_by`: arguments of the simulator, and how many seeds it runs at a time.
 SIMULATIONS = {
-    "rows": ([], 500),
-    "clusters": (["--cluster"], 100),
-    "whole": (["--whole"], 4),
-    "mixed": (["--whole", "--theme", "Mixed"], 8),
+    "rows": ([], 100),
+    "clusters": (["--cluster"], 20),
+    "whole": (["--whole"], 1),
+    "mixed": (["--whole", "--theme", "Mixed"], 1),
 }
 # What a simulation says of a seed that a slow machine alone may have kept from its end: no proof.
 SLOW = "a run comes to its end"
 # The exit code of a program of Rust that panicked.
 PANICKED = 101
-HANGS_AFTER_SECONDS = 300
+# A mutated test gets this much more time than it takes without the mutation.
+HANGS_AFTER_SECONDS = 120
 
 
 def crate_of(path: Path) -> Path:
@@ -53,12 +69,44 @@ def crate_of(path: Path) -> Path:
     return next(folder for folder in (path, *path.parents) if (folder / "Cargo.toml").exists())
 
 
+@cache
+def text_of(path: Path) -> str:
+    return path.read_text()
+
+
+def has_test(program: str, test: str) -> bool:
+    """Follows the test's path through the modules of a library, or of a test program, which is named after its crate's folder."""
+    crate = crate_of(ROOT / program)
+    name = Path(program).name
+    roots = ["src/lib.rs"] if crate == ROOT / program else [f"tests/{name}.rs", f"tests/{name}/main.rs"]
+    file = next((crate / root for root in roots if (crate / root).exists()), None)
+    if file is None:
+        return False
+    *modules, function = test.split("::")
+    text, folder = text_of(file), file.parent
+    for module in modules:
+        declared = re.search(rf'(?:#\[path = "([^"]+)"\](?:\s*#\[[^]]*\])*\s*)?(?:pub\S* )?\bmod {module}(;| \{{)', text)
+        if declared is None:
+            return False
+        if declared[2] != ";":
+            text, folder = text[declared.end() :], folder / module
+            continue
+        if declared[1]:
+            file = file.parent / declared[1]
+            folder = file.parent
+        else:
+            folder /= module
+            file = folder / "mod.rs" if (folder / "mod.rs").exists() else folder.with_suffix(".rs")
+        text = text_of(file) if file.exists() else ""
+    return f"fn {function}(" in text or (function in PINNING and PINNING[function] in text)
+
+
 def edit(mutations):
     """The files that change, as they will be; and what is wrong with the table, in words."""
     texts, wrong = {}, []
     for one in mutations:
         name, path, find = one["name"], ROOT / one["file"], one["find"]
-        text = path.read_text()
+        text = text_of(path)
         if text.count(find) != 1:
             wrong.append(f"{name}: its text occurs {text.count(find)} times in {one['file']}")
         elif texts.get(path, text).count(find) != 1:
@@ -69,10 +117,10 @@ def edit(mutations):
             broken = one["replace"].replace("MUTATED", f'crate::mutation_switch::is_on("{name}")')
             texts[path] = texts.get(path, text).replace(find, broken)
         program, test = one["caught_by"].split()
-        function = f"fn {test.split('::')[-1]}("
-        sources = (file for folder in ("src", "tests") for file in (crate_of(ROOT / program) / folder).rglob("*.rs"))
-        if program not in SIMULATIONS and not any(function in source.read_text() for source in sources):
-            wrong.append(f"{name}: there is no test {test}")
+        if program not in SIMULATIONS and not has_test(program, test):
+            wrong.append(f"{name}: {program} has no test {test}")
+    names = [one["name"] for one in mutations]
+    wrong += [f"{name}: two mutations have this name" for name in sorted(set(names)) if names.count(name) > 1]
     return texts, wrong
 
 
@@ -80,8 +128,8 @@ def copy(texts):
     """Writes the sources with their mutations. What is the same stays as it is, so that it is not built again."""
     workspace = tomllib.loads((ROOT / "Cargo.toml").read_text())["workspace"]
     files = [ROOT / name for name in ("Cargo.toml", "Cargo.lock", "rust-toolchain.toml", ".cargo/config.toml", "run-server")]
-    # Some tests read the reference and the example deployments.
-    folders = [*workspace["members"], "docs/reference", "deploy"]
+    # Some tests read the reference, the example deployments and the pins.
+    folders = [*workspace["members"], "docs/reference", "deploy", "tests/stored/pins"]
     files += [file for folder in folders for file in (ROOT / folder).rglob("*") if file.is_file()]
     files = [file for file in files if "node_modules" not in file.parts]
     wanted = {file: file.read_bytes() for file in files}
@@ -103,10 +151,17 @@ def copy(texts):
             file.write_bytes(content)
 
 
-def build():
-    """Everything that may be asked, by its crate's folder and its own name."""
-    command = ["cargo", "test", "--workspace", "--profile", "checked", "--no-run", "--lib"]
-    command += ["--test", "simulated", "--test", "engine"]
+def build(mutations):
+    """Builds the programs that these mutations name. Returns their paths, by their crate's folder and their own name."""
+    named = {one["caught_by"].split()[0] for one in mutations}
+    # Cargo builds the simulator along with its crate's test program.
+    named = {"tests/system/simulated" if name in SIMULATIONS else name for name in named}
+    crates = {name: crate_of(ROOT / name) for name in sorted(named)}
+    command = ["cargo", "test", "--profile", "checked", "--no-run"]
+    # With tests/features, the dependencies are those of every other test build.
+    for crate in sorted({*crates.values(), ROOT / "tests/features"}):
+        command += ["-p", tomllib.loads(text_of(crate / "Cargo.toml"))["package"]["name"]]
+    command += sorted({"--lib" if crate == ROOT / name else f"--test={Path(name).name}" for name, crate in crates.items()})
     command += ["--message-format", "json-render-diagnostics"]
     places = {"CARGO_TARGET_DIR": str(TARGET / "mutations"), "CARGO_BUILD_BUILD_DIR": str(TARGET)}
     built = subprocess.run(command, cwd=COPY, env={**os.environ, **places}, stdout=subprocess.PIPE, text=True)
@@ -123,32 +178,47 @@ def build():
 
 
 def run(mutation, command, seconds=None):
-    """Runs a program with one mutation, or none. Returns its exit code (`None` after a timeout) and its output."""
-    environment = {**os.environ, SWITCH: mutation or ""}
+    """Runs a program with one mutation, or none. Returns its exit code (`None` after a timeout) and its standard output."""
+    environment = {**os.environ, **TEST_SETTINGS, SWITCH: mutation or ""}
     try:
-        # In the copy: a property test keeps what it found beside the sources.
-        done = subprocess.run(command, cwd=COPY, env=environment, capture_output=True, text=True, timeout=seconds)
+        done = subprocess.run(command, cwd=COPY, env=environment, capture_output=True, text=True, errors="replace", timeout=seconds)
     except subprocess.TimeoutExpired:
         return None, ""
-    return done.returncode, done.stdout + done.stderr
+    return done.returncode, done.stdout
 
 
-def exit_code(programs, program, test, mutation):
-    """Runs one test. Only a mutated test has a time limit."""
-    command = [programs[program], test, "--exact", "--test-threads", "1"]
-    code, said = run(mutation, command, HANGS_AFTER_SECONDS if mutation else None)
-    if "running 0 tests" in said:
-        sys.exit(f"{program} has no test {test}")
-    return code
+@cache
+def without_mutation(program: str, test: str) -> tuple[str | None, float]:
+    """What is wrong with the test itself, and its seconds. Many mutations name the same test."""
+    began = time.monotonic()
+    code, said = run(None, [program, test, "--exact"], 10 * HANGS_AFTER_SECONDS)
+    fault = "fails without it too" if code != 0 else None if " 1 passed;" in said else "does not exist, or is ignored"
+    return fault, time.monotonic() - began
 
 
-def broken_seed(programs, simulation, first, count, mutation):
+def try_test(program, test, mutation):
+    """Why the test does not see the mutation; `None`: it does."""
+    fault, seconds = without_mutation(program, test)
+    if fault:
+        return f"{test} {fault}"
+    limit = round(HANGS_AFTER_SECONDS + 5 * seconds)
+    code, _ = run(mutation, [program, test, "--exact"], limit)
+    return {None: f"{test} did not end in {limit} s", 0: f"{test} passes"}.get(code)
+
+
+@cache
+def broken_seed(simulator, simulation, first, count, mutation):
     """The first of some seeds that breaks a promise, and which; `None`: none does."""
-    options = [*SIMULATIONS[simulation][0], "--first", str(first), "--seeds", str(count)]
-    code, said = run(mutation, [programs["tests/system/simulate"], *options])
-    if code == PANICKED:
-        return first, "no panic"
-    broken = re.findall(r"^seed (\d+): ([^:\n]+)", said, re.MULTILINE)
+    options = SIMULATIONS[simulation][0]
+    if "--whole" in options:
+        # As the simulator runs a seed itself, but without a second run, and without shrinking it.
+        code, said = run(mutation, [simulator, *options, "--whole-seed", str(first)], HANGS_AFTER_SECONDS if mutation else None)
+        broken = [(first, promise) for promise, _ in json.loads(said.splitlines()[-1])["violations"]] if code == 0 else []
+    else:
+        code, said = run(mutation, [simulator, *options, "--first", str(first), "--seeds", str(count)])
+        if code == PANICKED:
+            return first, "no panic"
+        broken = re.findall(r"^seed (\d+): ([^:\n]+)", said, re.MULTILINE)
     return min(((int(seed), promise) for seed, promise in broken if promise != SLOW), default=None)
 
 
@@ -156,23 +226,47 @@ def look(programs, one):
     """By what a mutation is seen, in words."""
     name, (program, bound) = one["name"], one["caught_by"].split()
     if program not in SIMULATIONS:
-        code = exit_code(programs, program, bound, name)
-        if code is None:
-            return f"NOT CAUGHT: {bound} did not end in {HANGS_AFTER_SECONDS} s"
-        if code == 0:
-            return f"NOT CAUGHT by {bound}"
-        if exit_code(programs, program, bound, None) != 0:
-            return f"NOT CAUGHT: {bound} fails without it too"
-        return f"a test of {program}"
+        missed = try_test(programs[program], bound, name)
+        return f"NOT CAUGHT: {missed}" if missed else f"a test of {program}"
     block = SIMULATIONS[program][1]
     for first in range(0, int(bound), block):
-        found = broken_seed(programs, program, first, min(block, int(bound) - first), name)
-        if found:
+        count = min(block, int(bound) - first)
+        if found := broken_seed(programs[SIMULATOR], program, first, count, name):
             seed, promise = found
-            if broken_seed(programs, program, seed, 1, None):
+            # A panic does not tell which seed of the block it was.
+            if broken_seed(programs[SIMULATOR], program, seed, count if promise == "no panic" else 1, None):
                 return f"NOT CAUGHT: seed {seed} of {program} is broken without it too"
             return f"{program}, after {seed + 1} seeds: {promise}"
     return f"NOT CAUGHT by {bound} seeds of {program}"
+
+
+def look_at_all(programs, mutations):
+    """Prints a line for each, and returns the names of those that are not caught."""
+
+    def timed(one):
+        began = time.monotonic()
+        return one, look(programs, one), time.monotonic() - began
+
+    simulated = [one for one in mutations if one["caught_by"].split()[0] in SIMULATIONS]
+    tested = [one for one in mutations if one not in simulated]
+    missed = []
+    print(f"{'mutation':<40} {'promise':<78} seen by")
+    # One more than there are cores, because some tests wait for real timers.
+    pool = ThreadPoolExecutor(len(os.sched_getaffinity(0)) + 1)
+    try:
+        # The simulations take longest, so they begin.
+        looking = [pool.submit(timed, one) for one in simulated]
+        for program, test in sorted({tuple(one["caught_by"].split()) for one in tested}):
+            pool.submit(without_mutation, programs[program], test)
+        looking += [pool.submit(timed, one) for one in tested]
+        for done in as_completed(looking):
+            one, what, seconds = done.result()
+            print(f"{one['name']:<40} {one['breaks']:<78} {what} [{seconds:.0f} s]", flush=True)
+            if what.startswith("NOT CAUGHT"):
+                missed.append(one["name"])
+    finally:
+        pool.shutdown(cancel_futures=True)
+    return sorted(missed)
 
 
 def main(words):
@@ -193,21 +287,11 @@ def main(words):
         words = [one["name"] for one in sorted(mutations, key=lambda one: one["caught_by"])][index - 1 :: count]
     if unknown := set(words) - names:
         sys.exit(f"no mutation is called {', '.join(sorted(unknown))}")
+    chosen = [one for one in mutations if not words or one["name"] in words]
     copy(texts)
-    programs = build()
-    tried = missed = 0
-    print(f"{'mutation':<40} {'promise':<78} seen by")
-    for one in mutations:
-        if words and one["name"] not in words:
-            continue
-        began = time.monotonic()
-        what = look(programs, one)
-        tried += 1
-        missed += what.startswith("NOT CAUGHT")
-        seconds = time.monotonic() - began
-        print(f"{one['name']:<40} {one['breaks']:<78} {what} [{seconds:.0f} s]", flush=True)
-    print(f"{tried - missed} of {tried} mutations caught")
-    sys.exit(f"{missed} not caught" if missed else 0)
+    missed = look_at_all(build(chosen), chosen)
+    print(f"{len(chosen) - len(missed)} of {len(chosen)} mutations caught")
+    sys.exit(f"not caught: {' '.join(missed)}" if missed else 0)
 
 
 if __name__ == "__main__":
