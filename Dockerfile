@@ -17,10 +17,11 @@ WORKDIR /source
 COPY . .
 COPY --from=console /source/admin/console/dist admin/console/dist
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/source/target \
-    cp "$(deploy/packages/build-static.sh "$(dpkg --print-architecture)")" /ringfort
+    arch=$(dpkg --print-architecture) && cp "$(deploy/packages/build-static.sh "$arch")" /ringfort && \
+    glibc=$(deploy/packages/glibc-source.sh "$arch") && python3 deploy/packages/notices.py --glibc "$glibc" >/NOTICES
 
 FROM scratch AS binary
-COPY --from=build /ringfort /ringfort
+COPY --from=build /ringfort /NOTICES /
 
 FROM alpine:3.22 AS base
 
@@ -31,7 +32,9 @@ RUN install -D -m 644 /etc/ssl/certs/ca-certificates.crt /files/etc/ssl/certs/ca
 FROM scratch AS minimal
 COPY --from=minimal-files /files/ /
 COPY --from=binary --chmod=755 /ringfort /usr/bin/ringfort
-LABEL org.opencontainers.image.title="Ringfort" org.opencontainers.image.licenses="Apache-2.0"
+# A pattern, because a folder may have only the binary.
+COPY --from=binary /NOTICE[S] /usr/share/doc/ringfort/
+LABEL org.opencontainers.image.title="Ringfort" org.opencontainers.image.licenses="Apache-2.0 AND LGPL-2.1-or-later"
 ENV PATH=/usr/bin RINGFORT_DATA=/data
 USER 10001:10001
 WORKDIR /data
@@ -43,8 +46,9 @@ CMD ["server", "--listen", ":9000", "--admin-listen", ":9001"]
 
 FROM base AS standard
 COPY --from=binary --chmod=755 /ringfort /usr/bin/ringfort
+COPY --from=binary /NOTICE[S] /usr/share/doc/ringfort/
 RUN --mount=source=deploy/packages/image-files.sh,target=/image-files.sh sh /image-files.sh standard /
-LABEL org.opencontainers.image.title="Ringfort" org.opencontainers.image.licenses="Apache-2.0 AND GPL-2.0-only"
+LABEL org.opencontainers.image.title="Ringfort" org.opencontainers.image.licenses="Apache-2.0 AND LGPL-2.1-or-later AND GPL-2.0-only"
 # The binary starts as root, takes over its empty volumes, and goes on as this user.
 ENV RINGFORT_DATA=/data RINGFORT_RUN_AS=10001:10001
 WORKDIR /data

@@ -10,18 +10,23 @@ version=$1 repository=$2 image=ghcr.io/${2,,}
 : "${GH_TOKEN:?set it to a token that may write releases and packages}"
 cd "$3"
 sha256sum --check --quiet SHA256SUMS
-for file in "ringfort-$version"-{{image,minimal}-{amd64,arm64}.tar,busybox-source.tar.gz}; do
+for file in "ringfort-$version"-{{image,minimal}-{amd64,arm64}.tar,source.tar.gz}; do
   [ -f "$file" ] || { echo "publish: $3 lacks $file: run deploy/release.sh $version for both architectures" >&2; exit 1; }
 done
 
-# The files go first: the image must never be public without the source of its BusyBox.
-if ! gh release view "v$version" --repo "$repository" >/dev/null 2>&1; then
+# The files go first, into a draft: no binary or image may be public without its sources, and an immutable release takes no more files.
+release() { gh release "$1" "v$version" --repo "$repository" "${@:2}"; }
+if ! release view >/dev/null 2>&1; then
   flags=()
   [[ $version != *-* ]] || flags=(--prerelease)
-  gh release create "v$version" --repo "$repository" --verify-tag --title "Ringfort $version" "${flags[@]}" --notes \
+  release create --draft --verify-tag --title "Ringfort $version" "${flags[@]}" --notes \
     "See the [changelog](https://github.com/$repository/blob/v$version/CHANGELOG.md). The image is \`$image:$version\`."
 fi
-gh release upload "v$version" --repo "$repository" --clobber -- *
+is_published=$(release view --json isDraft,assets --jq '(.isDraft | not) and any(.assets[]; .name == "SHA256SUMS")')
+if [ "$is_published" != true ]; then
+  release upload --clobber -- *
+  release edit --draft=false
+fi
 
 docker login ghcr.io --username "${GITHUB_ACTOR:-${repository%/*}}" --password-stdin <<<"$GH_TOKEN"
 for kind in image minimal; do

@@ -3,7 +3,7 @@
 import os
 import shutil
 import subprocess
-from pathlib import Path
+import tarfile
 
 import pytest
 from harness.containers import Engine
@@ -13,10 +13,11 @@ from harness.packages import NEXT_VERSION, VERSION, make_release
 
 @pytest.fixture(scope="session")
 def release(tmp_path_factory):
-    """The files of a release. RINGFORT_RELEASE names a folder that has them, and in `next` those of the one after it."""
-    if named := os.environ.get("RINGFORT_RELEASE"):
-        return Path(named).resolve()
+    """The files of a release: those in the folder RINGFORT_RELEASE, or else made from the binary under test."""
     folder = tmp_path_factory.mktemp("release")
+    if named := os.environ.get("RINGFORT_RELEASE"):
+        # A copy, because tests write keys there.
+        return shutil.copytree(named, folder / "files", ignore=shutil.ignore_patterns("*arm64*", "*aarch64*"))
     binary = folder / "binary"
     shutil.copy(os.environ["RINGFORT_BIN"], binary)
     if shutil.which("strip"):
@@ -28,7 +29,10 @@ def release(tmp_path_factory):
 def next_release(release):
     """The same one with a higher version, in `next` of its folder."""
     if not (release / "next").exists():
-        make_release(NEXT_VERSION, release.parent / "binary", release / "next")
+        name = f"ringfort-{VERSION}-linux-amd64"
+        with tarfile.open(release / f"{name}.tar.gz") as archive:
+            archive.extract(f"{name}/ringfort", release.parent)
+        make_release(NEXT_VERSION, release.parent / name / "ringfort", release / "next")
 
 
 @pytest.fixture

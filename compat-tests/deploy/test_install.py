@@ -2,15 +2,19 @@
 data stay."""
 
 import json
+import os
+import re
+import shlex
 import shutil
+import subprocess
 import sys
 import time
 from pathlib import Path
 
 import pytest
 from harness.machine import PATH
-from harness.packages import NEXT_VERSION, VERSION
-from harness.page import blocks, commands
+from harness.packages import NEXT_VERSION, ROOT, VERSION
+from harness.page import DOCS, blocks, commands
 
 HARNESS = str(Path(__file__).resolve().parents[1])
 DATA = "/var/lib/ringfort"
@@ -167,6 +171,29 @@ def test_container(machine, next_release):
         machine.run(run.replace(f":{VERSION}", f":{version}"))
         machine.wait_for(status, f"the container of {version}")
         client(machine, "get", keys)
+
+
+def test_minimal_container(machine):
+    needs("crun")
+    load, run, status, copy = blocks("Containers")[0].replace("-image-", "-minimal-").replace(VERSION, f"{VERSION}-minimal").splitlines()
+    began = time.monotonic()
+    machine.run(f"{load}\n{run}")
+    machine.wait_for(status, "the server in the container")
+    machine.run(f"cd /tmp\n{copy}")
+    client(machine, "get", first_object(machine, began, "/tmp/root-key.json"))
+
+
+@pytest.mark.skipif(os.environ.get("RINGFORT_FULL") != "1", reason="compiles an optimised binary: needs --full")
+@pytest.mark.timeout(7200)
+def test_cargo_install(machine, tmp_path):
+    """The last commit of this clone, from a folder that has none of its settings."""
+    (command,) = re.findall(r"`(cargo install --locked --git URL [^`]*)`", (DOCS / "install.md").read_text())
+    subprocess.run([*shlex.split(command.replace("URL", ROOT.as_uri())), "--root", tmp_path], cwd=tmp_path, check=True)
+    shutil.move(tmp_path / "bin/ringfort", machine.release / "installed")
+    began = time.monotonic()
+    machine.run("mv installed /usr/local/bin/ringfort; cd /; ringfort server --data /srv/ringfort >/run/installed.log 2>&1 &")
+    machine.wait_for("ringfort status --data /srv/ringfort", "the installed server")
+    client(machine, "get", first_object(machine, began, "/srv/ringfort/root-key.json"))
 
 
 def test_container_with_minios_command(machine):

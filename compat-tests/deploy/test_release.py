@@ -4,6 +4,7 @@ import hashlib
 import json
 import os
 import re
+import shlex
 import shutil
 import subprocess
 import tarfile
@@ -52,11 +53,41 @@ def test_two_clones_give_the_same_bytes(tmp_path):
 
     busybox = found["busybox-static"]
     assert busybox["licenses"] == [{"license": {"id": "GPL-2.0-only"}}]
-    with tarfile.open(made / busybox["externalReferences"][0]["url"]) as source:
-        names = {os.path.basename(name) for name in source.getnames()}
+    names = {os.path.basename(name) for name in members(made / busybox["externalReferences"][0]["url"])}
     # File names have no epoch, and a rebuild (+b1) has the same source.
     version = re.sub(r"^\d+:|\+b\d+$", "", busybox["version"])
     assert f"busybox_{version}.dsc" in names and any(re.match(r"busybox_.*\.orig\.tar", name) for name in names)
+    assert "glibc" not in found, "a dynamic binary has no C library in it"
+
+
+def members(archive):
+    with tarfile.open(archive) as opened:
+        return opened.getnames()
+
+
+def test_a_static_binary_comes_with_its_notices_and_sources(tmp_path):
+    made = make_release(f"{VERSION}-rc.1", "/sbin/ldconfig", tmp_path / "files")
+    assert all(re.fullmatch(r"[\w.-]+", file.name) for file in made.iterdir()), "GitHub would rename a file"
+    (bill,) = made.glob("*.cdx.json")
+    found = {part["name"]: part for part in json.loads(bill.read_text())["components"]}
+    glibc, archive = found["glibc"], found["glibc"]["externalReferences"][0]["url"]
+    assert glibc["licenses"] == [{"license": {"id": "LGPL-2.1-or-later"}}]
+    sources = {name.partition("/")[2] for name in members(made / archive)}
+    tokio = f"crates/tokio-{found['tokio']['version']}.crate"
+    assert {f"debian/glibc_{glibc['version']}.dsc", "ringfort/Cargo.lock", "ringfort/deploy/packages/build-static.sh", tokio} <= sources
+
+    def shell(script):
+        return subprocess.run(["bash", "-euc", script], cwd=made, check=True, capture_output=True, text=True).stdout
+
+    notices = shell("tar -xzOf *-linux-amd64.tar.gz --wildcards '*/NOTICES'")
+    for text in (f"glibc {glibc['version']}", "GNU LESSER GENERAL PUBLIC LICENSE", archive, "Tokio Contributors", "Microsoft Corporation"):
+        assert text in notices
+    path = "usr/share/doc/ringfort/copyright"
+    assert shell(f"dpkg-deb --fsys-tarfile *.deb | tar -xO ./{path}") == notices
+    assert f"/{path}" in shell("rpm -qlp *.rpm").split()
+    for kind in ("image", "minimal"):
+        (image,) = json.loads(shell(f"tar -xOf *-{kind}-amd64.tar manifest.json"))
+        assert shell(f"tar -xOf *-{kind}-amd64.tar {image['Layers'][0]} | tar -xzO {path}") == notices
 
 
 def run(*arguments, **env):
@@ -105,7 +136,8 @@ def test_an_image_needs_a_static_binary(tmp_path):
     tools = tmp_path / "tools"
     tools.mkdir()
     copies = 'install -D "$PROGRAM" "$CARGO_TARGET_DIR/x86_64-unknown-linux-gnu/release/ringfort"'
-    build = f'test -z "${{RUSTFLAGS+set}}${{CARGO_ENCODED_RUSTFLAGS+set}}" && {copies}'
+    real = f'[ "$1" != metadata ] || PATH={shlex.quote(os.environ["PATH"])} exec cargo "$@"'
+    build = f'{real}\ntest -z "${{RUSTFLAGS+set}}${{CARGO_ENCODED_RUSTFLAGS+set}}" && {copies}'
     for name, does in (("cargo", build), ("rustc", "true"), ("rustup", "true"), ("x86_64-linux-gnu-gcc", "true")):
         (tools / name).write_text(f"#!/bin/sh\n{does}\n")
         (tools / name).chmod(0o755)
@@ -118,3 +150,29 @@ def test_an_image_needs_a_static_binary(tmp_path):
     assert made.returncode == 0 and "not static" not in made.stderr, made
     refused = release("/bin/true", "dynamic")
     assert refused.returncode == 1 and "the binary is not static" in refused.stderr, refused
+
+
+def test_nothing_is_public_before_its_sources(tmp_path):
+    """With a gh and a docker that only take notes."""
+    made, tools, calls = tmp_path / "files", tmp_path / "tools", tmp_path / "calls"
+    made.mkdir()
+    tools.mkdir()
+    names = ["source.tar.gz", *(f"{kind}-{arch}.tar" for kind in ("image", "minimal") for arch in ("amd64", "arm64"))]
+    subprocess.run(f"touch ringfort-{VERSION}-{{{','.join(names)}}}; sha256sum r* >SHA256SUMS", shell=True, executable="bash", cwd=made)
+    gh = 'case "$2 $6" in "view ") [ -n "$PUBLISHED" ] ;; "view --json") echo "$PUBLISHED" ;; esac'
+    for name, does in (("gh", gh), ("docker", "")):
+        (tools / name).write_text(f'#!/bin/sh\necho {name} "$@" >>{calls}\n{does}\n')
+        (tools / name).chmod(0o755)
+
+    def publish(is_published):
+        calls.write_text("")
+        env = {"PATH": f"{tools}:{os.environ['PATH']}", "GH_TOKEN": "none", "PUBLISHED": is_published}
+        subprocess.run([ROOT / "deploy/publish.sh", VERSION, "Owner/Ringfort", made], env=env, check=True)
+        return calls.read_text()
+
+    first = publish("")
+    assert re.search(r"(?s)release create [^\n]*--draft .*release upload [^\n]*source\.tar\.gz.*--draft=false.*docker push", first)
+    image = f"ghcr.io/owner/ringfort:{VERSION}"
+    assert f"--tag {image} {image}-amd64 {image}-arm64\n" in first
+    again = publish("true")
+    assert "upload" not in again and "docker push" in again

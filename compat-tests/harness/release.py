@@ -8,6 +8,7 @@ import fcntl
 import os
 import re
 import shutil
+import signal
 import subprocess
 import tomllib
 from pathlib import Path
@@ -33,8 +34,13 @@ def binary_of(commit):
     (TARGET / "releases").mkdir(parents=True, exist_ok=True)
     # Two workers may want the same release at once.
     with open(TARGET / "releases" / f"{commit}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
-        return find_or_build(commit)
+        # A build, or the wait for one, can take longer than the test's time limit, which is this timer.
+        seconds_left, _ = signal.setitimer(signal.ITIMER_REAL, 0)
+        try:
+            fcntl.flock(lock, fcntl.LOCK_EX)
+            return find_or_build(commit)
+        finally:
+            signal.setitimer(signal.ITIMER_REAL, seconds_left)
 
 
 def find_or_build(commit):

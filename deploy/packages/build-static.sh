@@ -10,7 +10,7 @@ case ${1:-} in
   arm64) triple=aarch64-unknown-linux-gnu linker=aarch64-linux-gnu-gcc ;;
   *) fail "no architecture ${1:-}: amd64 or arm64" ;;
 esac
-command -v $linker >/dev/null || fail "$linker is missing: apt-get install gcc gcc-aarch64-linux-gnu libc6-dev-arm64-cross"
+command -v $linker >/dev/null || fail "$linker is missing: apt-get install gcc libc6-dev gcc-aarch64-linux-gnu libc6-dev-arm64-cross"
 target=$(realpath -m "${CARGO_TARGET_DIR:-$root/target}") cargo_home=${CARGO_HOME:-$HOME/.cargo} upper=${triple//-/_}
 cd "$root"
 # A toolchain from elsewhere than rustup has its targets already, or says which is missing.

@@ -1,4 +1,4 @@
-"""Writes an OCI image, without a container engine: one layer with the binary, CA certificates and an empty /data.
+"""Writes an OCI image, without a container engine: one layer with the binary, its notices, CA certificates and an empty /data.
 
 With --busybox it is the standard image, and otherwise the minimal one. The Dockerfile builds the same two with an engine.
 
@@ -94,13 +94,17 @@ def add_busybox(archive, package, arch):
     add(archive, "etc/busybox-license", Path("/usr/share/common-licenses/GPL-2").read_bytes())
 
 
-def layer(binary, busybox, arch):
+def layer(binary, notices, busybox, arch):
     out = io.BytesIO()
     with tarfile.open(fileobj=out, mode="w", format=tarfile.GNU_FORMAT) as archive:
         add_shared_files(archive, "standard" if busybox else "minimal")
         add(archive, "etc/ssl", mode=0o755)
         add(archive, "etc/ssl/certs", mode=0o755)
         add(archive, "etc/ssl/certs/ca-certificates.crt", public_authorities())
+        for folder in ("usr/share", "usr/share/doc", "usr/share/doc/ca-certificates", "usr/share/doc/ringfort"):
+            add(archive, folder, mode=0o755)
+        add(archive, "usr/share/doc/ca-certificates/copyright", Path("/usr/share/doc/ca-certificates/copyright").read_bytes())
+        add(archive, "usr/share/doc/ringfort/copyright", notices)
         add(archive, "usr/bin/ringfort", binary, mode=0o755)
         if busybox:
             add_busybox(archive, busybox, arch)
@@ -112,7 +116,7 @@ def image_config(arch, version, revision, diff_id, is_minimal):
     labels = {
         "org.opencontainers.image.title": "Ringfort",
         "org.opencontainers.image.description": "S3-compatible, replicated object store",
-        "org.opencontainers.image.licenses": "Apache-2.0" if is_minimal else "Apache-2.0 AND GPL-2.0-only",
+        "org.opencontainers.image.licenses": "Apache-2.0 AND LGPL-2.1-or-later" + ("" if is_minimal else " AND GPL-2.0-only"),
         "org.opencontainers.image.version": version,
         "org.opencontainers.image.created": created,
         **({"org.opencontainers.image.revision": revision} if revision else {}),
@@ -144,7 +148,7 @@ def image_config(arch, version, revision, diff_id, is_minimal):
 
 def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
-    for name in ("binary", "arch", "version", "output"):
+    for name in ("binary", "notices", "arch", "version", "output"):
         parser.add_argument(f"--{name}", required=True)
     parser.add_argument("--revision", default="")
     parser.add_argument("--compression", type=int, default=9)
@@ -169,7 +173,7 @@ def main():
     def dump(value):
         return json.dumps(value, sort_keys=True, separators=(",", ":")).encode()
 
-    plain = layer(binary, args.busybox, args.arch)
+    plain = layer(binary, Path(args.notices).read_bytes(), args.busybox, args.arch)
     packed = blob(gzip.compress(plain, compresslevel=args.compression, mtime=0), "application/vnd.oci.image.layer.v1.tar+gzip")
     diff_id = f"sha256:{hashlib.sha256(plain).hexdigest()}"
     config = image_config(args.arch, args.version, args.revision, diff_id, not args.busybox)

@@ -11,7 +11,7 @@ Name: ringfort
 Version: %{given_version}
 Release: 1
 Summary: S3-compatible, replicated object store
-License: Apache-2.0
+License: Apache-2.0 AND LGPL-2.1-or-later
 AutoReqProv: no
 Requires(post): /usr/sbin/useradd
 

@@ -1,7 +1,7 @@
 """Prints the bill of materials of the binary, as CycloneDX JSON, from Cargo.lock and the console's package-lock.json.
 
 It has the crates that the binary or its build needs, those for other platforms included. What only tests need is left out: for the
-workspace's own crates, their manifests tell. It also has the BusyBox of the standard image.
+workspace's own crates, their manifests tell. It also has the C library of a static binary, and the BusyBox of the standard image.
 """
 
 import argparse
@@ -88,20 +88,32 @@ def console_components(root: Path) -> list[dict[str, str]]:
     return list(found.values())
 
 
+def debian_component(kind: str, name: str, version: str, arch: str, licence: str, description: str, release: str) -> dict[str, object]:
+    purl = f"pkg:deb/{platform.freedesktop_os_release()['ID']}/{name}@{quote(version, safe=':')}?arch={arch}"
+    return {
+        "type": kind,
+        "bom-ref": purl,
+        "name": name,
+        "version": version,
+        "description": description,
+        "licenses": [{"license": {"id": licence}}],
+        "purl": purl,
+        "externalReferences": [{"type": "distribution", "url": f"ringfort-{release}-source.tar.gz", "comment": "its source"}],
+    }
+
+
 def busybox_component(line: str, release: str) -> dict[str, object]:
     """From a line that release.sh has written: the architecture, the version and the source packages."""
     arch, version, sources = line.split("\t")
-    purl = f"pkg:deb/{platform.freedesktop_os_release()['ID']}/busybox-static@{quote(version, safe=':')}?arch={arch}"
-    return {
-        "type": "application",
-        "bom-ref": purl,
-        "name": "busybox-static",
-        "version": version,
-        "description": f"Only in ringfort-{release}-image-{arch}.tar. Built from {sources.rstrip(', ')}.",
-        "licenses": [{"license": {"id": "GPL-2.0-only"}}],
-        "purl": purl,
-        "externalReferences": [{"type": "distribution", "url": f"ringfort-{release}-busybox-source.tar.gz", "comment": "its source"}],
-    }
+    description = f"Only in ringfort-{release}-image-{arch}.tar. Built from {sources.rstrip(', ')}."
+    return debian_component("application", "busybox-static", version, arch, "GPL-2.0-only", description, release)
+
+
+def glibc_component(line: str, release: str) -> dict[str, object]:
+    """From a line that release.sh has written: the architecture and the source package."""
+    arch, source = line.split("\t")
+    name, version = source.split("=")
+    return debian_component("library", name, version, arch, "LGPL-2.1-or-later", f"Linked statically into the binary for {arch}.", release)
 
 
 def main():
@@ -109,6 +121,7 @@ def main():
     parser.add_argument("--root", type=Path, required=True)
     parser.add_argument("--version", required=True)
     parser.add_argument("--busybox", type=Path, required=True, help="the list of the images' BusyBox packages")
+    parser.add_argument("--glibc", type=Path, required=True, help="the list of the binaries' C libraries")
     args = parser.parse_args()
     found = crates(args.root)
     program = next(crate for crate in found if crate[0] == PROGRAM)
@@ -134,6 +147,7 @@ def main():
     }
     bill["components"] += console_components(args.root)
     bill["components"] += [busybox_component(line, args.version) for line in sorted(set(args.busybox.read_text().splitlines()))]
+    bill["components"] += [glibc_component(line, args.version) for line in sorted(set(args.glibc.read_text().splitlines()))]
     print(json.dumps(bill, indent=1))
 
 
