@@ -86,20 +86,16 @@ class Load:
             args = ("--prepared", "--concurrency", 32, "--seconds", seconds, "--warmup-seconds", WARMUP_SECONDS)
             yield [stack.enter_context(self.running(scenario, "--rate", rate, *args)) for scenario, rate in self.rates.items()]
 
-    def written(self) -> int:
-        counters = (Path(f"/proc/{process.pid}/io").read_text().split() for process in self.server.running)
-        return sum(int(words[words.index("write_bytes:") + 1]) for words in counters)
-
     def measure(self, case: str, is_going_on: Callable[[], bool] = lambda: True, fault: Callable[[], None] | None = None) -> None:
         """Prints the rows of a case. `fault` strikes a second into it."""
         with self.steady(self.asked.seconds) as processes:
             time.sleep(WARMUP_SECONDS)
-            before = self.written()
+            before = written_mib()
             if fault:
                 time.sleep(1)
                 fault()
             reports = [report_of(process) for process in processes]
-        written = None if fault else (self.written() - before) / self.asked.seconds / (1 << 20)
+        written = (written_mib() - before) / self.asked.seconds or None
         if not is_going_on():
             compare.warn(f"{self.server.name}: the {case} ended before its measurement did; raise --objects")
         self.at_rest = self.at_rest or reports
@@ -108,6 +104,12 @@ class Load:
             compare.row(self.server.name, case, report["scenario"], self.rates[report["scenario"]], *times, report["errors"], written)
             # Only Ringfort has promised that no request fails.
             assert self.server.is_peer or not report["errors"], report["first_error"]
+
+
+def written_mib() -> float:
+    """By the block device, if there is one. A sync would disturb the measurement, so the page cache is left out."""
+    stat = servers.device_stat()
+    return int(stat.read_text().split()[6]) * 512 / (1 << 20) if stat else 0
 
 
 def report_of(process: "subprocess.Popen[str]") -> Report:
