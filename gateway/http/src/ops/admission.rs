@@ -10,6 +10,7 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::unsupported::check_expected_owner;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 /// The request's bucket, once the request is allowed and within the bucket's rate limit.
@@ -67,6 +68,7 @@ impl RequestContext {
 
     /// Whether the request is known to be allowed. [`RequestContext::authorize_bucket`] leaves some decisions to the operation, and a request that is
     /// going to be denied must not use up the bucket's limit.
+    #[boxed]
     async fn is_allowed_now(&self, bucket: &Bucket) -> Result<bool, OperationError> {
         if !self.is_authorized_by_object(bucket) {
             // DeleteObjects charges for itself once it knows its entries.
@@ -125,6 +127,7 @@ impl RequestContext {
     ///
     /// # Errors
     /// The failure, if `bucket` is current.
+    #[boxed]
     pub(super) async fn retry_with(
         &self,
         bucket: &Bucket,

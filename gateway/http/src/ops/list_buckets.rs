@@ -11,6 +11,7 @@ use ringfort_s3::names::BucketName;
 use ringfort_s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
 use ringfort_s3::token;
 use ringfort_s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
+use ringfort_wire::task::boxed;
 
 /// Any of these makes the answer paginated, and adds the region of every bucket.
 const PAGED: [&str; 4] = [
@@ -26,6 +27,7 @@ fn scope(account: &str) -> String {
 }
 
 /// Shows the buckets that the key is valid for.
+#[boxed]
 pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, OperationError> {
     let (signer, query) = (request.signer()?, &request.routed.query);
     match request.decide_in_account(signer, "s3:ListAllMyBuckets", "*") {

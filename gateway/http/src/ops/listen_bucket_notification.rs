@@ -17,6 +17,7 @@ use ringfort_s3::listen::Listen;
 use ringfort_s3::sigv4::session_token;
 use ringfort_types::event::KeyEvent;
 use ringfort_types::form::ExtensionTag;
+use ringfort_wire::task::boxed;
 use serde_json::json;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,7 @@ const PING: &str = "{\"Records\":null}\n";
 /// How soon a listener notices that the gateway is stopping.
 const WAIT: Duration = Duration::from_millis(500);
 
+#[boxed]
 pub(super) async fn listen(
     request: RequestContext,
     pace: &mut Throttle,

@@ -81,6 +81,7 @@ use ringfort_s3::sigv4::VerifiedRequest;
 use ringfort_s3::xml::write::Owner;
 use ringfort_types::id::{ObjectKey, UploadId};
 use ringfort_types::labels::Tags;
+use ringfort_wire::task::boxed;
 use std::sync::{Arc, LazyLock};
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 use tokio::sync::OwnedSemaphorePermit;
@@ -297,6 +298,7 @@ fn client_error(request: &RequestContext, failure: &OperationError) -> S3Error {
 }
 
 /// Reads the document first, because a policy may have conditions on what it sets.
+#[boxed]
 async fn run_with_document(
     request: &mut RequestContext,
     incoming: RequestBody,
@@ -337,6 +339,7 @@ async fn run_inner(
 }
 
 /// Runs an operation that streams a body. It can start over with a reloaded bucket until it has taken the body.
+#[boxed]
 async fn upload(
     request: &RequestContext,
     mut bucket: Arc<Bucket>,

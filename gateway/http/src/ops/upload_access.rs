@@ -29,6 +29,7 @@ use ringfort_types::form::ExtensionTag;
 use ringfort_types::labels;
 use ringfort_types::locks::lock;
 use ringfort_types::manifest::{Extensions, OpenUpload};
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 
 /// Older releases keep this extension of an upload without reading it.
@@ -187,6 +188,7 @@ impl RequestContext {
         }
     }
 
+    #[boxed]
     async fn named_upload(&self, bucket: &Bucket) -> Result<UploadLookup, OperationError> {
         let Ok(id) = self.upload_id() else {
             return Ok(UploadLookup::Unknown);
