@@ -39,7 +39,7 @@ WAIT_SECONDS = 120
 Report = dict[str, Any]
 
 
-class CodedNode(servers.ServingNode):  # type: ignore[misc]
+class CodedNode(servers.ServingNode):
     """Like --ringfort, with the erasure code 2+1. It has no conversion."""
 
     code = (2, 1)
