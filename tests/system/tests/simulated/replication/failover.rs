@@ -102,6 +102,29 @@ fn a_planned_switch_and_back_loses_no_write() {
 }
 
 #[test]
+fn a_planned_switch_waits_for_the_last_write_before_its_fence() {
+    on_pair(async |here, there| {
+        let has_switched = Cell::new(false);
+        let writing = async {
+            while !has_switched.get() && here.accepts_writes().await {}
+            here.wire
+                .misbehave(|line| match line.contains("=ReplicateObject") {
+                    true => Fate::Dropped,
+                    false => Fate::Answered,
+                });
+            pass_seconds(3).await;
+            here.wire.mend();
+        };
+        let switching = async {
+            here.fail_over().await;
+            has_switched.set(true);
+            assert_eq!(there.history().await, here.history().await);
+        };
+        tokio::join!(writing, switching);
+    });
+}
+
+#[test]
 fn a_copy_that_does_not_stand_by_is_not_handed_to() {
     on_sites(false, async |here, there| {
         here.replicate(rule()).await;

@@ -64,6 +64,8 @@ fn small_keys_pass_a_large_one_and_the_status_waits_for_it() {
     on_sites(false, async |here, there| {
         here.limit_bandwidth(64 << 10).await;
         here.replicate(rule()).await;
+        // Until the comparison that follows the copy, every run begins at a key's oldest unsent version.
+        pass_seconds(90).await;
         here.send("PUT /bucket/large", &text(2_000_000)).await;
         let written_ms = here.now_ms();
         pass_seconds(3).await;
@@ -103,8 +105,12 @@ fn pieces_survive_a_cut_and_restarts() {
         there.restart_gateways().await;
         let before = here.requests_with(PIECE);
         here.wire.mend();
-        here.catch_up().await;
-        assert!(here.requests_with(PIECE) - before <= 5);
+        let mended_ms = here.now_ms();
+        here.until(|it| {
+            assert!(here.requests_with(PIECE) - before <= 5);
+            it.arrived_before_ms > Some(mended_ms)
+        })
+        .await;
         assert_eq!(there.history().await, here.history().await);
     });
 }

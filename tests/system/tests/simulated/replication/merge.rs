@@ -2,7 +2,7 @@
 
 use super::*;
 use ringfort_objects::System;
-use ringfort_objects::history::{ForeignVersion, Insertion, Merge};
+use ringfort_objects::history::{ForeignVersion, Insertion, Merge, ReplicationState};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
@@ -312,5 +312,22 @@ fn another_store_follows_deletions_for_good_without_a_pause() {
         here.send("PUT /bucket/key", "again").await;
         here.catch_up().await;
         assert_eq!(there.read("key").await, "again");
+    });
+}
+
+#[test]
+fn a_version_whose_answer_was_lost_still_records_its_site() {
+    on_sites(false, async |here, _| {
+        here.replicate(rule()).await;
+        here.wire.once("=ReplicateObject", Fate::Unanswered);
+        here.send("PUT /bucket/key", "x").await;
+        here.catch_up().await;
+        let gateway = here.gateway();
+        let bucket = gateway.catalog().require_bucket("bucket").await.unwrap();
+        let key = ObjectKey::parse("key").unwrap();
+        let object = gateway.objects().object(&System, &bucket, &key);
+        let found = object.find(None, false).await.unwrap();
+        let deliveries = ReplicationState::of(&found.head.extensions).deliveries;
+        assert!(deliveries[0].version_id.is_some(), "{deliveries:?}");
     });
 }

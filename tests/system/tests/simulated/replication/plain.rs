@@ -81,6 +81,23 @@ fn an_unrecorded_copy_of_a_deleted_version_is_covered() {
 }
 
 #[test]
+fn an_unrecorded_plaintext_copy_of_an_encrypted_version_is_covered() {
+    const SSE: &str = "x-amz-server-side-encryption";
+    on_sites(true, async |here, there| {
+        here.send("PUT /bucket/key", "old").await;
+        here.replicate(rule()).await;
+        here.wire.cut();
+        // As if the link had sent the version before a rewrite encrypted it.
+        here.send_with("PUT /bucket/key", &[(SSE, "AES256")], "new")
+            .await;
+        there.send("PUT /bucket/key", "new").await;
+        here.wire.mend();
+        here.catch_up().await;
+        assert_eq!(there.header("key", SSE).await, "AES256");
+    });
+}
+
+#[test]
 fn a_write_that_lands_late_is_put_right() {
     on_sites(true, async |here, there| {
         here.wire.pass_for_old();
