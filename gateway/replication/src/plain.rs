@@ -304,11 +304,14 @@ impl KeyTask<'_> {
                 ReplicaLabels::of(&head.extensions),
             );
             // A copy that has its record already may have been tagged there since.
+            let cursor = &mut backlog.memory.cursor;
             if self.delivery(&head).is_none() {
-                self.put_labels(&head, false, stored.version_id.as_deref(), current)
+                let may_release = cursor.held == Some(entry.position);
+                self.announce_hold(entry.position, &labels, cursor).await?;
+                self.put_labels(&head, may_release, stored.version_id.as_deref(), current)
                     .await?;
             }
-            self.record_copy(head.version, (&stored, &labels), &mut backlog.memory.cursor)
+            self.record_copy(head.version, (&stored, &labels), cursor)
                 .await?;
             backlog.pending.retain(|it| it.position > entry.position);
             return Ok(true);

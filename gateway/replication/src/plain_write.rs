@@ -58,6 +58,8 @@ impl KeyTask<'_> {
         // The copy of an encrypted object may not be told by its ETag, so the key must know beforehand that it is on its way.
         let is_encrypted = headers.contains_key(SSE_HEADER);
         let write = Some((replica.size, (!is_encrypted).then(|| replica.etag.clone())));
+        self.announce_hold(entry.position, &replica.labels, cursor)
+            .await?;
         if is_encrypted {
             self.store_cursor(&self.doubting(cursor, write.clone()))
                 .await?;
@@ -151,6 +153,21 @@ impl KeyTask<'_> {
         Ok(is_suspect && self.top(true).await?.is(current))
     }
 
+    /// Records that a version's copy is about to get a legal hold. If the copy's own record fails, only this tells that hold from
+    /// one that a client has set there.
+    pub(crate) async fn announce_hold(
+        &self,
+        position: Ballot,
+        labels: &ReplicaLabels,
+        cursor: &mut CopyCursor,
+    ) -> Result<(), ReplicationError> {
+        if labels.legal_hold != Some(true) || cursor.held == Some(position) {
+            return Ok(());
+        }
+        cursor.held = Some(position);
+        self.store_cursor(cursor).await
+    }
+
     /// The cursor with one more write whose outcome is unknown.
     fn doubting(&self, cursor: &CopyCursor, object: Option<(u64, Option<String>)>) -> CopyCursor {
         let (mut cursor, sent_ms) = (cursor.clone(), self.link.clocks().receiver_ms);
@@ -186,6 +203,7 @@ impl KeyTask<'_> {
             is_accepted: false,
         };
         cursor.top = Some(top.clone());
+        cursor.held = None;
         let note = |it: &mut ReplicaDelivery| {
             it.labels = Some(labels.digest());
             it.version_id.clone_from(&stored.version_id);

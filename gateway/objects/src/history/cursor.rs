@@ -25,6 +25,8 @@ pub struct CopyCursor {
     pub top: Option<CopyTop>,
     /// Writes whose outcome is unknown, oldest first.
     pub doubtful: Vec<DoubtfulWrite>,
+    /// The position of an unrecorded version whose copy may have got a legal hold from the link.
+    pub held: Option<Ballot>,
 }
 
 /// A destination's current version.
@@ -58,8 +60,7 @@ impl CopyCursor {
             .find(|it| it.destination == destination);
         found.unwrap_or(Self {
             destination,
-            top: None,
-            doubtful: Vec::new(),
+            ..Self::default()
         })
     }
 

@@ -98,6 +98,31 @@ fn an_unrecorded_plaintext_copy_of_an_encrypted_version_is_covered() {
 }
 
 #[test]
+fn an_unrecorded_copy_loses_only_the_hold_that_it_got_from_here() {
+    const HELD: &str = "x-amz-object-lock-legal-hold";
+    on_sites(true, async |here, there| {
+        here.replicate(rule()).await;
+        here.wire.misbehave(|line| match line.starts_with("PUT") {
+            true => Fate::Held,
+            false => Fate::Answered,
+        });
+        for (key, hold) in [("ours", "ON"), ("theirs", "OFF")] {
+            here.send_with(&format!("PUT /bucket/{key}"), &[(HELD, hold)], "x")
+                .await;
+        }
+        pass_seconds(3).await;
+        here.wire.cut();
+        here.wire.release().await;
+        here.send("PUT /bucket/ours?legal-hold", NO_HOLD).await;
+        there.send("PUT /bucket/theirs?legal-hold", HOLD).await;
+        here.wire.mend();
+        here.catch_up().await;
+        assert_eq!(there.header("ours", HELD).await, "OFF");
+        assert_eq!(there.header("theirs", HELD).await, "ON");
+    });
+}
+
+#[test]
 fn a_write_that_lands_late_is_put_right() {
     on_sites(true, async |here, there| {
         here.wire.pass_for_old();
