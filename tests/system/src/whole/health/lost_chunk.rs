@@ -75,7 +75,10 @@ impl Stage<'_> {
         let is_hidden = harm == Harm::AllVanish && !self.health.repeats_passes;
         if self.random.chance(250) || is_hidden {
             self.check_unreadable(&lost).await?;
-            within = READ_SHOWS_WITHIN;
+            // Until the layout has replaced an exchanged disk, a reader meets an outage: that disk may yet return.
+            if harm != Harm::RotAndNewDisk {
+                within = READ_SHOWS_WITHIN;
+            }
         }
         self.await_broken(ClaimKind::Readable, within).await?;
         self.checker.await_damage(&lost, within).await?;
