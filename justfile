@@ -43,7 +43,7 @@ chaos *options='--ci':
     cargo test --workspace --profile checked --no-run
     target/checked/ringfort-chaos {{options}}
 
-# Long runs with fresh seeds (all simulations, S3 model, policies, fuzzing, and as root real faults): `just soak 100000`.
+# Long runs with fresh seeds (all simulations, S3 model, policies, fuzzing, and as root real faults and the soak test): `just soak 100000`.
 soak seeds='100000':
     cargo test --workspace --profile checked --no-run
     ./run-tests simulate 60
@@ -55,6 +55,11 @@ soak seeds='100000':
     RINGFORT_POLICY_CASES=1000000 cargo test --profile checked -p ringfort-tests --test simulated policies::
     just fuzz {{seeds}}
     [ "$(id -u)" -ne 0 ] || target/checked/ringfort-chaos --pairs 40
+    [ "$(id -u)" -ne 0 ] || just soak-cluster
+
+# Run every feature at once on real processes, with faults, on an optimised build. Needs root: `just soak-cluster --minutes 10`.
+soak-cluster *options: build
+    RINGFORT_BIN=target/release/ringfort compat-tests/run.sh --soak {{options}}
 
 # Run the engine's crash model with fresh seeds for this many minutes.
 engine-model minutes='15':

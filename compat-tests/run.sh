@@ -3,6 +3,7 @@
 #
 #   compat-tests/run.sh [--suite boto3|aws-cli|sdks|hostile|faults|deploy|all]... [--full] [-- more pytest arguments]
 #   compat-tests/run.sh --prepare        only makes the Python environments
+#   compat-tests/run.sh --soak [--help]  runs the soak test instead, which has flags of its own
 #
 # --full gives the fault tests their full sizes. Environments are kept in
 # compat-tests/.venv (VENV_DIR overrides). Histories are judged by RINGFORT_CHECK_HISTORY, or the `check_history` beside
@@ -15,8 +16,9 @@ while [ $# -gt 0 ]; do
         --suite) suites+=("${2:?--suite needs a name}"); shift 2 ;;
         --full) export RINGFORT_FULL=1; shift ;;
         --prepare) is_preparing=1; shift ;;
+        --soak) is_soaking=1; shift; break ;;
         --) shift; break ;;
-        -h | --help) sed -n '2,9p' "$0" | cut -c3-; exit 0 ;;
+        -h | --help) sed -n '2,10p' "$0" | cut -c3-; exit 0 ;;
         *) echo "unknown argument $1 (--help)" >&2; exit 2 ;;
     esac
 done
@@ -50,6 +52,7 @@ environment tests requirements.txt
 # The CLI pins another botocore than boto3 does, so it lives apart.
 environment aws-cli requirements-aws-cli.txt
 [ -z "${is_preparing:-}" ] || exit 0
+[ -z "${is_soaking:-}" ] || PYTHONPATH=$here exec "$venvs/tests/bin/python" -P -m soak "$@"
 export AWS_CLI="$venvs/aws-cli/bin/aws"
 
 cd "$here"

@@ -34,6 +34,8 @@ def count_log(log: Path) -> Counter[str]:
             counts.update(dict(zip(OUTCOMES, map(int, numbers), strict=True)))
     for caught, tried in re.findall(r"^(\d+) of (\d+) mutations caught", text, re.MULTILINE):
         counts.update(passed=int(caught), failed=int(tried) - int(caught))
+    for faults, failures in re.findall(r"^seed \d+: (\d+) faults, (\d+) failures", text, re.MULTILINE):
+        counts.update(passed=int(faults), failed=int(failures))
     if log.name.startswith("mutations-"):
         # The simulators print a row for each mutation that they catch: its name, the number of seeds, and the promise.
         counts.update(passed=len(re.findall(r"^\S+ +\d+  (?!NOT CAUGHT)", text, re.MULTILINE)))

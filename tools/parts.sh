@@ -2,7 +2,7 @@
 # The parts of `./run-tests full`. Every step of run-tests belongs to a group, and every group to one part or to several shards.
 # tools/check-parts.sh verifies that the parts together leave nothing out.
 
-groups=(lints dependencies units simulations seeds model-mutations mutations clients faults)
+groups=(lints dependencies units simulations seeds model-mutations mutations clients faults soak)
 # Raise a number when its parts come near an hour. Shards take mutations and test files in turn, so new ones need no entry here.
 declare -A shards=([mutations]=4 [clients]=4)
 

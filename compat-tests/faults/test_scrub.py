@@ -13,7 +13,7 @@ from harness.cluster import Cluster
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
-from harness.segments import HEADER_BYTES, Disk, bucket_of, key_of
+from harness.segments import HEADER_BYTES, Disk, bucket_of, flip, key_of
 
 MIB = 1 << 20
 IS_FULL = os.environ.get("RINGFORT_FULL") == "1"
@@ -84,16 +84,6 @@ def write_objects(s3, bucket):
         s3.put_object(Bucket=bucket, Key=f"gone/{i}", Body=b"x" * 2_000)
         s3.delete_object(Bucket=bucket, Key=f"gone/{i}")
     return bodies
-
-
-def flip(path, offset, bit):
-    with open(path, "r+b") as file:
-        file.seek(offset)
-        byte = file.read(1)[0]
-        file.seek(offset)
-        file.write(bytes([byte ^ (1 << bit)]))
-        file.flush()
-        os.fsync(file.fileno())
 
 
 def drawn_flips(folder, disk, rng):

@@ -3,6 +3,7 @@ is stored behind the server's back. Checks no checksum: it is for files that are
 """
 
 import bisect
+import os
 import struct
 from dataclasses import dataclass
 
@@ -99,6 +100,16 @@ def records_of(path):
         if kind == SEAL:
             break
     return found
+
+
+def flip(path, offset, bit):
+    with open(path, "r+b") as file:
+        file.seek(offset)
+        byte = file.read(1)[0]
+        file.seek(offset)
+        file.write(bytes([byte ^ (1 << bit)]))
+        file.flush()
+        os.fsync(file.fileno())
 
 
 class Disk:

@@ -3,6 +3,7 @@
 import json
 import os
 import subprocess
+from contextlib import suppress
 
 from .clients import s3_client
 from .cluster import Keys, http_status
@@ -65,5 +66,8 @@ class Store:
 
     def used_bytes(self):
         """The disk space that the store takes, including what is preallocated."""
-        files = [path for disk in self.disks for path in disk.rglob("*")]
-        return sum(path.stat().st_blocks * 512 for path in files)
+        used = 0
+        for path in (path for disk in self.disks for path in disk.rglob("*")):
+            with suppress(FileNotFoundError):  # Compaction deletes segments at any time.
+                used += path.stat().st_blocks * 512
+        return used

@@ -1,0 +1,104 @@
+"""The soak test's own judges: each must pass what is right, and fail what is wrong."""
+
+import os
+import random
+import subprocess
+import sys
+from pathlib import Path
+
+import pytest
+from soak.doctor import false_reports
+from soak.journal import Disturbance
+from soak.level import trend
+from soak.model import DOUBT_SECONDS, MARKER, Key, Version, Violation
+
+HOUR = 3600
+OLD, NEW = Version("old", id="1"), Version("new")
+
+
+@pytest.mark.parametrize(
+    ("shape", "is_level"),
+    [
+        pytest.param(lambda at: 100, True, id="noise"),
+        pytest.param(lambda at: min(100, at / 15), True, id="a cache that fills in the first half"),
+        pytest.param(lambda at: 100 + at % 200 / 5, True, id="garbage that is collected"),
+        pytest.param(lambda at: 400 if 3100 < at < 3200 else 100, True, id="a spike"),
+        pytest.param(lambda at: 200 - at / 36, True, id="a decline"),
+        pytest.param(lambda at: 100 + 30 * at / HOUR, False, id="a leak"),
+        pytest.param(lambda at: 100 + at, False, id="a fast leak"),
+        pytest.param(lambda at: 100 + at // 180, False, id="a leak at each fault"),
+        pytest.param(lambda at: 100 + at % 200 / 5 + at / 36, False, id="a leak below garbage"),
+    ],
+)
+def test_a_leak_is_not_level_and_noise_is(shape, is_level):
+    noise = random.Random(1)
+    samples = [(at, shape(at) + noise.uniform(-2, 2)) for at in range(0, HOUR, 10)]
+    assert trend(samples, HOUR, floor=1).is_level == is_level
+
+
+def test_small_numbers_may_grow_by_their_floor():
+    samples = [(at, 20 + at // 600) for at in range(0, HOUR, 10)]
+    assert trend(samples, HOUR, floor=8).is_level and not trend(samples, HOUR, floor=1).is_level
+
+
+def test_a_series_that_ends_early_has_no_trend():
+    assert trend([(at, 100) for at in range(0, 3000, 10)], HOUR, floor=1) is None
+
+
+def key_in_doubt():
+    key = Key("bucket", "key")
+    key.applied((OLD,))
+    key.begin((OLD, NEW))
+    key.unanswered(now=0)
+    return key
+
+
+BEFORE, AFTER = [("1", "old")], [("1", "old"), ("2", "new")]
+
+
+def test_an_unanswered_write_may_show_late_and_then_stays():
+    key = key_in_doubt()
+    key.observe(BEFORE, 1, 1)
+    key.observe(AFTER, 2, 2)
+    assert key.changes == {("added", "1"), ("added", "2")}
+    with pytest.raises(Violation):
+        key.observe(BEFORE, 3, 3)
+
+
+def test_an_unanswered_write_may_never_show():
+    key = key_in_doubt()
+    key.observe(BEFORE, DOUBT_SECONDS, DOUBT_SECONDS)
+    assert key.undecided is None
+    with pytest.raises(Violation):
+        key.observe(AFTER, DOUBT_SECONDS, DOUBT_SECONDS)
+
+
+@pytest.mark.parametrize("seen", [[], AFTER[1:], AFTER[::-1], [*AFTER, ("3", "new")], [*BEFORE, ("2", MARKER)], [("9", "old")]])
+def test_no_other_state_passes(seen):
+    with pytest.raises(Violation):
+        key_in_doubt().observe(seen, 1, 1)
+
+
+def test_a_version_expires_neither_early_nor_only_for_a_while():
+    key = Key("bucket", "key")
+    key.applied((Version("old", id="1", expires_at=10),))
+    with pytest.raises(Violation):
+        key.observe([], 9, 9)
+    key.observe([], 9, 10)
+    with pytest.raises(Violation):
+        key.observe(BEFORE, 11, 11)
+
+
+def test_a_problem_is_false_unless_a_fault_explains_it():
+    true, note = {"code": "node-silent", "about": "n2", "is_problem": True}, {"code": "chunks-missing", "about": "", "is_problem": False}
+    wrong = [true | {"about": "n3"}, true | {"code": "versions-lost"}]
+    assert false_reports([true, note, *wrong], [Disturbance("kill-node", ["node-silent"], "n2", 0)]) == wrong
+    assert false_reports([true, note], []) == [true]
+
+
+@pytest.mark.skipif(os.geteuid() != 0, reason="only root can mount its disks")
+def test_a_sabotaged_run_fails_for_that_reason_alone(tmp_path):
+    argv = [sys.executable, "-m", "soak", "--sabotage", "--minutes=0.1", "--faults=kill-gateway", f"--reports={tmp_path}"]
+    done = subprocess.run(argv, cwd=Path(__file__).parents[1], capture_output=True, text=True, check=False)
+    assert done.returncode == 1 and "plain/ballast/00000 has []" in done.stdout, done.stdout + done.stderr
+    assert {line.partition(": ")[2] for line in done.stdout.splitlines() if line.startswith("FAILED")} == {"lost or wrong", "listings"}

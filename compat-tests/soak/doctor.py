@@ -1,0 +1,62 @@
+"""Runs `ringfort doctor`, and fails on each problem that no fault explains."""
+
+import itertools
+import threading
+from collections.abc import Iterable, Sequence
+from typing import Any
+
+from harness.cluster import Cluster
+
+from .journal import Disturbance, Journal
+
+Finding = dict[str, Any]
+
+PERIOD_SECONDS = 5
+
+
+def false_reports(findings: Iterable[Finding], disturbances: Sequence[Disturbance]) -> list[Finding]:
+    """The problems that none of these disturbances explains. A problem of a node must name the one that was hit."""
+
+    def explains(disturbance: Disturbance, finding: Finding) -> bool:
+        is_about_another = finding["code"].startswith("node-") and finding["about"] != disturbance.process
+        return finding["code"] in disturbance.problems and not is_about_another
+
+    return [it for it in findings if it["is_problem"] and not any(explains(disturbance, it) for disturbance in disturbances)]
+
+
+class Doctor:
+    def __init__(self, cluster: Cluster, journal: Journal) -> None:
+        self.cluster, self.journal = cluster, journal
+        names = (process.name for process in cluster.processes)
+        self.addresses: dict[str, str] = dict(zip(names, (*cluster.node_admin, *cluster.gateway_admin), strict=True))
+
+    def ask(self, process: str) -> list[Finding]:
+        began = self.journal.now()
+        at = ("--admin-endpoint", f"http://{self.addresses[process]}", "--admin-token", self.cluster.admin_token)
+        findings: list[Finding] = self.cluster.run("doctor", "--json", *at, codes=(0, 1))["findings"]
+        disturbances = self.journal.disturbances_since(began)
+        self.journal.count("reports during faults" if disturbances else "reports between faults")
+        during = " and ".join(it.name for it in disturbances) or "no fault"
+        for finding in false_reports(findings, disturbances):
+            self.journal.fail(f"false report {finding['code']} during {during}", f"{process} says: {finding['what']}")
+        return findings
+
+    def is_quiet(self) -> bool:
+        return not any(finding["is_problem"] for process in self.addresses for finding in self.ask(process))
+
+    def watch(self, stopped: threading.Event) -> None:
+        """Asks all processes in turn."""
+        for process in itertools.cycle(self.addresses):
+            if stopped.wait(PERIOD_SECONDS):
+                return
+            began = self.journal.now()
+            with self.journal.checking("doctor"):
+                try:
+                    if not self._is_hit(process, began):
+                        self.ask(process)
+                except (AssertionError, ValueError):
+                    if not self._is_hit(process, began):
+                        raise
+
+    def _is_hit(self, process: str, since: float) -> bool:
+        return any(it.process == process for it in self.journal.disturbances_since(since))

@@ -1,0 +1,132 @@
+"""The faults, what `doctor` must and may say about each, and what an operator does to end it."""
+
+import os
+import random
+import signal
+import time
+from collections.abc import Callable, Collection, Iterator, Sequence
+from contextlib import AbstractContextManager, contextmanager, suppress
+from dataclasses import dataclass
+
+from harness.process import wait_until
+from harness.segments import CHUNK, ROW, flip, records_of
+
+from .deployment import MIB, RESERVE_MIB, TIER, Deployment
+from .doctor import Doctor
+from .journal import Journal
+
+# `wait_until` allows four times as long.
+REPORT_SECONDS, HEALING_SECONDS = 30, 75
+
+
+@contextmanager
+def killed(deployment: Deployment, name: str, _: random.Random) -> Iterator[None]:
+    deployment.processes[name].kill()
+    yield
+    deployment.restart(name)
+
+
+@contextmanager
+def paused(deployment: Deployment, name: str, _: random.Random) -> Iterator[None]:
+    deployment.processes[name].send(signal.SIGSTOP)
+    yield
+    deployment.processes[name].send(signal.SIGCONT)
+
+
+@contextmanager
+def wiped(deployment: Deployment, node: str, draws: random.Random) -> Iterator[None]:
+    """Follows "Replace a disk" in docs/guide/failures.md."""
+    cluster = deployment.cluster
+    (old,) = next(it["disks"] for it in cluster.status()["nodes"] if it["name"] == node)
+    with killed(deployment, node, draws):
+        deployment.disks.pop(node).unmount()
+        deployment.mount_disk(node)
+        (deployment.disks[node].folder / "new-disk").touch()
+    yield
+    cluster.admin("layout", "apply", "--wait", timeout_seconds=HEALING_SECONDS)
+    cluster.admin("layout", "apply", "--remove", old["id"], "--yes")
+
+
+@contextmanager
+def rotten(deployment: Deployment, node: str, draws: random.Random) -> Iterator[None]:
+    """Flips bits in rows and chunks of many segments: reads and compaction remove some of them before a scrub comes."""
+    closed = sorted(deployment.disks[node].folder.glob("segment-*"))[:-1]
+    for path in draws.sample(closed, min(len(closed), 12)):
+        with suppress(FileNotFoundError):
+            records = [it for it in records_of(path) if it.kind in (ROW, CHUNK) and it.payload_at < it.end]
+            for record in draws.sample(records, min(len(records), 2)):
+                flip(path, draws.randrange(record.payload_at, record.end), draws.randrange(8))
+    deployment.cluster.admin("verify", "--node", node)
+    yield
+    deployment.cluster.admin("scrub", "--node", node, "--wait")
+
+
+@contextmanager
+def filled(deployment: Deployment, node: str, _: random.Random) -> Iterator[None]:
+    """Another program takes the disk's free space, and half of its reserve."""
+    disk = deployment.disks[node]
+    with open(disk.folder / "filler", "wb") as file:
+        os.posix_fallocate(file.fileno(), 0, disk.free_bytes() - RESERVE_MIB * MIB // 2)
+    yield
+    os.unlink(file.name)
+
+
+@contextmanager
+def tier_killed(deployment: Deployment, name: str, draws: random.Random) -> Iterator[None]:
+    with killed(deployment, name, draws):
+        yield
+    deployment.cluster.admin("tier", "sweep", TIER, "--wait")
+
+
+@dataclass(frozen=True)
+class Fault:
+    inject: Callable[[Deployment, str, random.Random], AbstractContextManager[None]]
+    victims: Sequence[str]
+    # `doctor` must report one of these findings. It has none for a gateway: the others do its work.
+    findings: Collection[str] = ()
+    # It may also report these problems.
+    consequences: Collection[str] = ()
+
+
+NODE_AWAY = ("node-silent", "node-missed", "node-flaps", "partitions-short", "control-without-margin", "garbage-waits", "layout-behind")
+FAULTS = {
+    "kill-node": Fault(killed, ["n2", "n3"], ["node-silent"], NODE_AWAY),
+    "pause-node": Fault(paused, ["n1", "n2", "n3"], ["node-silent"], NODE_AWAY),
+    "kill-gateway": Fault(killed, ["g2"]),
+    "pause-gateway": Fault(paused, ["g1", "g2"]),
+    "wipe-disk": Fault(wiped, ["n2", "n3"], ["disk-gone"], NODE_AWAY),
+    "flip-bits": Fault(rotten, ["n1", "n2", "n3"], ["rot-unmended"]),
+    "fill-disk": Fault(filled, ["n2", "n3"], ["disk-full", "disk-nearly-full"], ["partitions-short", "repair-stalled"]),
+    "stop-remote": Fault(killed, ["remote"], ["replication-failing"]),
+    "stop-tier": Fault(tier_killed, ["cold"], ["tier-failing"], ["import-failing"]),
+    "stop-webhook": Fault(killed, ["webhook"], ["feed-failing"]),
+}
+
+
+def suffer(name: str, deployment: Deployment, doctor: Doctor, journal: Journal, draws: random.Random, seconds: float) -> None:
+    """Keeps the fault for so long, and until `doctor` has reported it. Returns once every process calls the cluster healthy."""
+    fault = FAULTS[name]
+    victim = draws.choice(fault.victims)
+    asked = draws.choice([it for it in doctor.addresses if it != victim])
+    # Its own generator: how much a fault draws depends on timing, and must not change the later faults.
+    details = random.Random(draws.random())
+    journal.say(f"{name} {victim}")
+
+    def is_reported() -> bool:
+        return any(finding["code"] in fault.findings for finding in doctor.ask(asked))
+
+    def is_healed() -> bool:
+        return bool(deployment.cluster.status()["replication"]["is_whole"]) and doctor.is_quiet()
+
+    with journal.disturbed(name, [*fault.findings, *fault.consequences], victim):
+        began, told = journal.now(), ""
+        # The inner check lets the fault end even if `doctor` has missed it.
+        with journal.checking(name), fault.inject(deployment, victim, details), journal.checking(f"the report of {name}"):
+            if fault.findings:
+                wait_until(is_reported, f"{asked} reports {' or '.join(fault.findings)}", REPORT_SECONDS, 1)
+                told = f"reported after {journal.now() - began:.0f} s, "
+            time.sleep(max(0, began + seconds - journal.now()))
+        ended = journal.now()
+        wait_until(is_healed, f"a healthy cluster after {name}", HEALING_SECONDS, 1)
+    journal.count("faults")
+    journal.say(f"{name} {victim}: {told}ended after {ended - began:.0f} s, healthy {journal.now() - ended:.0f} s later")
