@@ -104,7 +104,6 @@ pub fn update_together(streams: &mut [(&mut Md5, &[u8])]) {
         match group.len() {
             1 => shared = 0,
             2 => rounds::two(&mut states, &blocks),
-            3 | 4 => dispatch!(Level::new(), simd => rounds::four(simd, &mut states, &blocks)),
             _ => dispatch!(Level::new(), simd => rounds::eight(simd, &mut states, &blocks)),
         }
         for ((md5, bytes), state) in group.iter_mut().zip(states) {

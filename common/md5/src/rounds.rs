@@ -86,7 +86,7 @@ const ROTATIONS: [[u32; 4]; 4] = [
 /// By round: the first word of the message, and the distance to the next.
 const WORD_ORDER: [(usize, usize); 4] = [(0, 1), (1, 5), (5, 3), (0, 7)];
 
-/// One word of one stream, or of several.
+/// One word of one stream, or of eight.
 trait Word:
     Copy + BitAnd<Output = Self> + BitOr<Output = Self> + BitXor<Output = Self> + Not<Output = Self>
 {
@@ -106,22 +106,17 @@ impl Word for u32 {
     }
 }
 
-macro_rules! vector_words {
-    ($($vector:ident)*) => {$(
-        impl<S: Simd> Word for $vector<S> {
-            #[inline(always)]
-            fn plus(self, other: Self) -> Self {
-                self + other
-            }
+impl<S: Simd> Word for u32x8<S> {
+    #[inline(always)]
+    fn plus(self, other: Self) -> Self {
+        self + other
+    }
 
-            #[inline(always)]
-            fn rotated(self, bits: u32) -> Self {
-                (self << bits) | (self >> (32 - bits))
-            }
-        }
-    )*};
+    #[inline(always)]
+    fn rotated(self, bits: u32) -> Self {
+        (self << bits) | (self >> (32 - bits))
+    }
 }
-vector_words!(u32x4 u32x8);
 
 /// Hashes the blocks of the first two lanes.
 pub(super) fn two(states: &mut [State; LANES], blocks: &[&[Block]; LANES]) {
@@ -134,22 +129,12 @@ pub(super) fn two(states: &mut [State; LANES], blocks: &[&[Block]; LANES]) {
     states[..2].copy_from_slice(&pair);
 }
 
-/// Hashes the blocks of the first four lanes, which must have equally many.
-#[inline(always)]
-pub(super) fn four<S: Simd>(simd: S, states: &mut [State; LANES], blocks: &[&[Block]; LANES]) {
-    let sines = SINES.map(|sine| u32x4::splat(simd, sine));
-    let (sines, mut state) = (black_box(&sines), [to_vectors(simd, states)]);
-    for number in 0..blocks[0].len() {
-        compress(&mut state, sines, &[load(simd, &blocks[..4], number)]);
-    }
-    from_vectors(state[0], states);
-}
-
 /// Hashes the blocks of all lanes, which must have equally many.
 #[inline(always)]
 pub(super) fn eight<S: Simd>(simd: S, states: &mut [State; LANES], blocks: &[&[Block]; LANES]) {
     let sines = SINES.map(|sine| u32x8::splat(simd, sine));
-    let (sines, mut state) = (black_box(&sines), [to_vectors(simd, states)]);
+    let sines = black_box(&sines);
+    let mut state = [[0, 1, 2, 3].map(|at| u32x8::from_fn(simd, |lane| states[lane][at]))];
     let mut words = [[u32x8::splat(simd, 0); 16]];
     for number in 0..blocks[0].len() {
         let (low, high) = (
@@ -161,21 +146,8 @@ pub(super) fn eight<S: Simd>(simd: S, states: &mut [State; LANES], blocks: &[&[B
         }
         compress(&mut state, sines, &words);
     }
-    from_vectors(state[0], states);
-}
-
-#[inline(always)]
-fn to_vectors<S: Simd, V: SimdBase<S, Element = u32>>(simd: S, states: &[State; LANES]) -> [V; 4] {
-    [0, 1, 2, 3].map(|at| V::from_fn(simd, |lane| states[lane][at]))
-}
-
-#[inline(always)]
-fn from_vectors<S: Simd, V: SimdBase<S, Element = u32>>(
-    vectors: [V; 4],
-    states: &mut [State; LANES],
-) {
-    for (lane, state) in states[..V::LEN].iter_mut().enumerate() {
-        *state = vectors.map(|vector| vector[lane]);
+    for (lane, own) in states.iter_mut().enumerate() {
+        *own = state[0].map(|vector| vector[lane]);
     }
 }
 
