@@ -13,6 +13,7 @@ use ringfort_md5::{Md5, update_together};
 use ringfort_wire::blocking::spawn_blocking;
 use schedule::{Schedule, StreamId};
 use std::future::poll_fn;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 use std::task::Waker;
 use tokio::runtime::Handle;
@@ -70,7 +71,11 @@ impl Md5Pool {
             let lanes = batch
                 .iter_mut()
                 .map(|lane| (&mut lane.md5, &lane.bytes[..]));
-            update_together(&mut Vec::from_iter(lanes));
+            let hash = AssertUnwindSafe(|| update_together(&mut Vec::from_iter(lanes)));
+            if catch_unwind(hash).is_err() {
+                // The thread must go on for the others. These uploads fail, because their hashes lack bytes.
+                batch.iter_mut().for_each(|lane| lane.md5 = Md5::default());
+            }
         }
     }
 }

@@ -4,7 +4,7 @@
 //! their stream's *backlog* until enough streams have some to fill a thread, or until their stream is *due*: it has ended, or has used
 //! half of its memory. A stream that has a thread to itself is always enough.
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use ringfort_md5::{LANES, Md5};
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, VecDeque};
@@ -16,6 +16,8 @@ const BACKLOG_BYTES_MAX: usize = 8 << 20;
 const WAKE_BYTES: usize = 256 << 10;
 /// The most of one stream in a batch. A stream that becomes due waits no longer than a batch takes.
 const BATCH_BYTES: usize = 64 << 10;
+/// Shorter pieces are joined, or their stream would shorten the batches of all others.
+const SHORT_BYTES: usize = 4 << 10;
 /// A piece keeps a whole buffer of its connection alive, however short it is.
 const PIECE_OVERHEAD_BYTES: usize = 8 << 10;
 
@@ -139,6 +141,7 @@ impl Schedule {
         let mut chosen = Vec::from_iter(self.streams.iter_mut().filter(|(_, it)| it.has_work()));
         chosen.sort_by_key(|(_, it)| Reverse((it.has_ended, it.backlog())));
         chosen.truncate(width);
+        chosen.iter_mut().for_each(|(_, it)| it.join_short_pieces());
         let firsts = chosen.iter().filter_map(|(_, it)| it.pieces.front());
         let len = firsts.map(Bytes::len).fold(BATCH_BYTES, usize::min);
         batch.extend(chosen.into_iter().filter_map(|(id, it)| it.take(*id, len)));
@@ -190,6 +193,21 @@ impl Stream {
             true => self.md5.is_some() && self.pieces.is_empty(),
             false => self.backlog() <= backlog_max,
         }
+    }
+
+    /// Makes its first piece at least [`SHORT_BYTES`] long, if it has so many.
+    fn join_short_pieces(&mut self) {
+        if self.pieces.len() < 2 || self.pieces[0].len() >= SHORT_BYTES {
+            return;
+        }
+        let mut joined = BytesMut::with_capacity(SHORT_BYTES);
+        while joined.len() < SHORT_BYTES
+            && let Some(next) = self.pieces.front_mut()
+        {
+            joined.extend_from_slice(&next.split_to(next.len().min(SHORT_BYTES - joined.len())));
+            self.pieces.pop_front_if(|rest| rest.is_empty());
+        }
+        self.pieces.push_front(joined.freeze());
     }
 
     /// Its next `len` bytes, which must be in one piece.

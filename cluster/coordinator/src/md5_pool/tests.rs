@@ -63,6 +63,19 @@ fn tiny_pieces_count_with_the_buffers_that_they_keep() {
     assert!(schedule.poll_ready(only, Waker::noop()).is_pending());
 }
 
+#[test]
+fn tiny_pieces_do_not_make_the_batches_of_others_tiny() {
+    let (mut schedule, [tiny, other]) = schedule_of(1);
+    schedule.push(tiny, &vec![Bytes::from_static(b"xyz"); 2000]);
+    push(&mut schedule, other, MIB);
+    let batch = first_batch(&mut schedule);
+    assert_eq!(
+        Vec::from_iter(batch.iter().map(|it| it.bytes.len())),
+        [4096; 2]
+    );
+    assert!(batch[0].bytes == b"xyz".repeat(2000)[..4096]);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_stalled_upload_holds_up_no_other() {
     let (pool, budget) = (Md5Pool::new(MIB), MemoryBudget::new(256 * MIB));

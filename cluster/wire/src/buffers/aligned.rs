@@ -39,7 +39,11 @@ impl AlignedBuffer {
         let start = memory.as_ptr().addr().wrapping_neg() % HUGE_PAGE_BYTES;
         // A chunk's tags make it a little longer than its huge pages. They must not take a whole one.
         let huge = size - size % HUGE_PAGE_BYTES;
-        if is_new && let Err(error) = memory.advise_range(Advice::HugePage, start, huge) {
+        let advise = || {
+            memory.advise(Advice::NoHugePage)?;
+            memory.advise_range(Advice::HugePage, start, huge)
+        };
+        if is_new && let Err(error) = advise() {
             tracing::debug!(%error, "cannot use huge pages");
         }
         Ok(Self {

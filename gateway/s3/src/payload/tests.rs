@@ -347,3 +347,20 @@ proptest! {
         prop_assert_eq!(reader.finish().unwrap().md5, <[u8; 16]>::from(Md5::digest(&body)));
     }
 }
+
+#[test]
+fn a_lent_md5_counts_only_if_it_returns_with_every_byte() {
+    let finish = |hashed: Option<&[u8]>| {
+        let mut reader = PayloadReader::plain(BODY.len() as u64, ChecksumAlgorithm::DEFAULT);
+        let mut md5 = reader.lend_md5().unwrap();
+        reader.push(BODY.into(), &mut Vec::new()).unwrap();
+        if let Some(bytes) = hashed {
+            md5.update(bytes);
+            reader.return_md5(md5);
+        }
+        reader.finish().map(|it| it.md5).map_err(|it| it.code)
+    };
+    assert_eq!(finish(Some(BODY)), Ok(Md5::digest(BODY).into()));
+    assert_eq!(finish(Some(&BODY[1..])), Err(ErrorCode::InternalError));
+    assert_eq!(finish(None), Err(ErrorCode::InternalError));
+}
