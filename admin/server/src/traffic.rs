@@ -70,9 +70,12 @@ impl TrafficReporter {
             };
             if *report.counts != TrafficCounts::default() {
                 self.0.lock().record(&report, environment.now_ms());
-                clients.note(&report.counts);
-                let all = |layout: &Layout| layout.nodes.iter().map(|node| node.id).collect();
-                ask(&coordinator, all, report).await;
+                let nodes = if clients.note(&report.counts) {
+                    all_nodes
+                } else {
+                    control_set
+                };
+                ask(&coordinator, nodes, report).await;
             }
             // A gateway gets no reports, and its jobs disturb the clients of other gateways too.
             if clients.take_asked() && coordinator.is_only_a_gateway() {
@@ -107,6 +110,10 @@ pub(crate) async fn show(state: AdminState, _: Caller, _: GetTraffic) -> Result<
             .map(|interval| sample(&histories, interval))
             .collect(),
     })
+}
+
+fn all_nodes(layout: &Layout) -> Vec<NodeId> {
+    layout.nodes.iter().map(|node| node.id).collect()
 }
 
 fn control_set(layout: &Layout) -> Vec<NodeId> {

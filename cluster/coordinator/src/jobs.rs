@@ -25,13 +25,25 @@ impl Coordinator {
         &self.inner.clients
     }
 
+    /// The floor of work that has a limit. An operator who raises that above the usual one raises the floor in proportion.
+    #[must_use]
+    pub fn floor_under(&self, limit_bytes_per_s: u64, usual_bytes_per_s: u64) -> u64 {
+        let (floor, usual) = (
+            self.background_floor_bytes_per_s(),
+            usual_bytes_per_s.max(1),
+        );
+        let scaled =
+            u128::from(floor) * u128::from(limit_bytes_per_s.max(usual)) / u128::from(usual);
+        u64::try_from(scaled).unwrap_or(u64::MAX)
+    }
+
     /// The bytes per second to which a kind of background work slows down while clients are active.
     #[must_use]
     pub fn background_floor_bytes_per_s(&self) -> u64 {
         self.inner.options.background_floor_bytes_per_s
     }
 
-    /// Paces this process's jobs that store bodies again: rewrites, transitions, moves to and from tiers, and clones.
+    /// Paces this process's jobs that store bodies again: rewrites, transitions, and moves to and from tiers.
     #[must_use]
     pub fn rewrite_limiter(&self) -> &RateLimiter {
         &self.inner.rewrite_limiter

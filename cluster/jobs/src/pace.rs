@@ -26,11 +26,14 @@ pub(crate) struct Activity {
 }
 
 impl Activity {
-    pub(crate) fn note(&mut self, now: Duration, counts: &TrafficCounts) {
+    /// Returns whether this traffic counts.
+    pub(crate) fn note(&mut self, now: Duration, counts: &TrafficCounts) -> bool {
         let bytes = counts.bytes_received.saturating_add(counts.bytes_sent);
-        if counts.requests() >= ACTIVE_REQUESTS || bytes >= ACTIVE_BYTES {
+        let is_active = counts.requests() >= ACTIVE_REQUESTS || bytes >= ACTIVE_BYTES;
+        if is_active {
             self.until = now + ACTIVE_FOR;
         }
+        is_active
     }
 
     /// The reports of the interval that has just ended may still be on their way, so the one before it counts too.

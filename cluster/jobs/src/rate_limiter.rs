@@ -32,9 +32,10 @@ impl Default for Clients {
 }
 
 impl Clients {
-    /// Notes one gateway's traffic in the interval that has just ended.
-    pub fn note(&self, counts: &TrafficCounts) {
-        self.activity.lock().note(self.began.elapsed(), counts);
+    /// Notes one gateway's traffic in the interval that has just ended. Returns whether work yields to it.
+    #[allow(clippy::must_use_candidate, reason = "it is called for its effect")]
+    pub fn note(&self, counts: &TrafficCounts) -> bool {
+        self.activity.lock().note(self.began.elapsed(), counts)
     }
 
     /// Notes the traffic of all gateways, as a node has recorded it.

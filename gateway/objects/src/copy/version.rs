@@ -6,6 +6,7 @@ use crate::{NewObject, ObjectHandle, ObjectVersion, PendingChunks};
 use futures_util::FutureExt as _;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, CopyDestination, PlacedBody, metrics};
+use ringfort_jobs::RateLimiter;
 use ringfort_types::data_key::StoredKey;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyList, BodyOwner, ObjectHead};
@@ -39,7 +40,7 @@ impl ObjectHandle<'_> {
             let owner = self.open_hidden_upload(&source.version).await?;
             let copying = match reason {
                 None => self.stage_links(from, source, owner).boxed(),
-                Some(_) => self.stage_copy(from, source, owner).boxed(),
+                Some(_) => self.stage_unpaced(from, source, owner).boxed(),
             };
             self.while_open(owner, copying).await?.into_new_object()
         };
@@ -55,6 +56,17 @@ impl ObjectHandle<'_> {
         Ok((object, chunks))
     }
 
+    /// The sender of a replica may be waiting for this copy, with a time limit.
+    async fn stage_unpaced(
+        &self,
+        from: ObjectHandle<'_>,
+        source: ObjectVersion,
+        owner: BodyOwner,
+    ) -> Result<StagedBody, OperationError> {
+        self.stage_copy(from, source, owner, &RateLimiter::default())
+            .await
+    }
+
     /// For a body whose sealed chunks are in the cluster.
     async fn stage_links(
         &self,
@@ -65,7 +77,7 @@ impl ObjectHandle<'_> {
         match self.link_body(&source.head, owner).await {
             Ok((body, placed)) => Ok(StagedBody::of_ciphertext(source.head, owner, body, placed)),
             Err(OperationError::Read(_)) => {
-                let staged = self.stage_copy(from, source, owner).await?;
+                let staged = self.stage_unpaced(from, source, owner).await?;
                 metrics::copy_moved(UNREADABLE, staged.new.size);
                 Ok(staged)
             }

@@ -11,6 +11,7 @@ use futures_util::{FutureExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, BodySwap, ClassChange, PlacedBody, SwapOutcome, WriteError};
+use ringfort_jobs::RateLimiter;
 use ringfort_s3::encryption::{EncryptionRequest, ManagedEncryption};
 use ringfort_types::data_key::DataKey;
 use ringfort_types::id::UploadId;
@@ -112,8 +113,14 @@ impl ObjectHandle<'_> {
         };
         self.while_open(
             owner,
-            self.seal_again((*self, version), (&from, &to), owner, stays_inline)
-                .boxed(),
+            self.seal_again(
+                (*self, version),
+                (&from, &to),
+                owner,
+                stays_inline,
+                coordinator.rewrite_limiter(),
+            )
+            .boxed(),
         )
         .await
     }
@@ -197,6 +204,7 @@ impl ObjectHandle<'_> {
         (from, to): (&BodyCipher, &BodyCipher),
         owner: BodyOwner,
         stays_inline: bool,
+        limiter: &RateLimiter,
     ) -> Result<StagedBody, OperationError> {
         let (coordinator, old, chunk_owner) =
             (self.coordinator(), version.head, self.chunk_owner(owner)?);
@@ -241,7 +249,7 @@ impl ObjectHandle<'_> {
         writer.expect(old.size);
         let plaintext =
             source.plaintext(&old, version.inline, 0..old.size, from.data_key().cloned());
-        let mut plaintext = coordinator.rewrite_limiter().paced(old.size, plaintext);
+        let mut plaintext = limiter.paced(old.size, plaintext);
         let mut hasher = blake3::Hasher::new();
         while let Some(bytes) = writer.await_input(plaintext.try_next()).await?? {
             hasher.update(&bytes);

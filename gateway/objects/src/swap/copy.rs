@@ -9,6 +9,7 @@ use bytes::Bytes;
 use futures_util::{FutureExt as _, TryStreamExt as _};
 use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{Body, BodyStream, PlacedBody, ReadError};
+use ringfort_jobs::RateLimiter;
 use ringfort_types::data_key::StoredKey;
 use ringfort_types::labels;
 use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, ObjectHead};
@@ -40,8 +41,8 @@ impl ObjectHandle<'_> {
             )
             .await?;
         let owner = opened.ok_or_else(backlogged)?;
-        self.while_open(owner, self.stage_copy(*self, version, owner).boxed())
-            .await
+        let staging = self.stage_copy(*self, version, owner, self.coordinator().rewrite_limiter());
+        self.while_open(owner, staging.boxed()).await
     }
 
     /// Moves the bytes of a version of `from`.
@@ -50,6 +51,7 @@ impl ObjectHandle<'_> {
         from: ObjectHandle<'_>,
         version: ObjectVersion,
         owner: BodyOwner,
+        limiter: &RateLimiter,
     ) -> Result<StagedBody, OperationError> {
         if version.head.body.key().is_none() {
             let key = StoredKey::Bare(self.coordinator().new_data_key());
@@ -60,17 +62,18 @@ impl ObjectHandle<'_> {
                     (&BodyCipher::default(), &cipher),
                     owner,
                     false,
+                    limiter,
                 )
                 .await;
         }
         let mut copied = self
-            .copy_ciphertext(from, &version.head, &version.inline, owner)
+            .copy_ciphertext(from, &version.head, &version.inline, owner, limiter)
             .await;
         if matches!(copied, Err(OperationError::Read(_))) && version.head.has_restored_copy() {
             let mut in_tier = version.head.clone();
             in_tier.set_tier_restore(None);
             copied = self
-                .copy_ciphertext(from, &in_tier, &version.inline, owner)
+                .copy_ciphertext(from, &in_tier, &version.inline, owner, limiter)
                 .await;
         }
         let (body, placed) = copied?;
@@ -84,6 +87,7 @@ impl ObjectHandle<'_> {
         head: &ObjectHead,
         inline: &Bytes,
         owner: BodyOwner,
+        limiter: &RateLimiter,
     ) -> Result<(Body, PlacedBody), OperationError> {
         let (coordinator, owner) = (self.coordinator(), self.chunk_owner(owner)?);
         let BodyList { chunks, parts } = from.body_list(head).await?;
@@ -95,9 +99,7 @@ impl ObjectHandle<'_> {
             None if head.body.is_inline() => stored_chunks::inline(head, inline)?,
             None => (chunks.clone(), stored_chunks::whole(coordinator, chunks)),
         };
-        let stored = coordinator
-            .rewrite_limiter()
-            .paced(head.size, from.watched(head, stored));
+        let stored = limiter.paced(head.size, from.watched(head, stored));
         let body = self
             .push_chunks(head, &chunks, stored, owner.clone())
             .await?;

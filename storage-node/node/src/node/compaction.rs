@@ -8,19 +8,22 @@ const PIECE_BYTES: usize = 16 << 20;
 
 pub(super) async fn compact(disk: &DiskReplica, limiter: &RateLimiter) {
     report::progress(0, None, "bytes freed");
+    let unpaced = RateLimiter::default();
     loop {
+        let (engine, stats) = (disk.engine(), disk.engine().stats());
+        let limiter = match is_behind(
+            stats.garbage_bytes,
+            stats.free_bytes,
+            engine.reserve_bytes(),
+        ) {
+            true => &unpaced,
+            false => limiter,
+        };
         let piece_bytes = limiter.piece(PIECE_BYTES) as u64;
         let pause_ms = match disk.compact(piece_bytes).await {
             Ok(done) if done.has_more => {
-                let (engine, stats) = (disk.engine(), disk.engine().stats());
-                if !is_behind(
-                    stats.garbage_bytes,
-                    stats.free_bytes,
-                    engine.reserve_bytes(),
-                ) {
-                    // A piece that copies little has scanned records or deleted a file instead.
-                    limiter.give_way(done.bytes_copied.max(piece_bytes)).await;
-                }
+                // A piece that copies little has scanned records or deleted a file instead.
+                limiter.give_way(done.bytes_copied.max(piece_bytes)).await;
                 1
             }
             // On a full disk, deletes wait for compaction.

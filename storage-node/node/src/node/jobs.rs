@@ -9,9 +9,9 @@ use super::late_writes::LateWrites;
 use super::rounds::Rounds;
 use crate::claim::claim_disk;
 use crate::repair::{
-    BatchOutcome, Collector, GarbageMemory, GarbageReport, Joiner, LEAVE_GRACE, Leaver, Rebuilder,
-    Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk, judge_unfetchable,
-    sweep_disk,
+    BatchOutcome, Collector, GarbageMemory, GarbageReport, JoinPace, Joiner, LEAVE_GRACE, Leaver,
+    Rebuilder, Scrubber, SweepPlan, SweepReport, SweepScope, Sweeper, collect_disk,
+    judge_unfetchable, sweep_disk,
 };
 use crate::replica::{Basis, DiskReplica};
 use futures_util::future::BoxFuture;
@@ -55,18 +55,17 @@ impl Node {
         // A node runs once; a second call would set the same coordinator.
         let _ = self.inner.coordinator.set(Arc::clone(&coordinator));
         let jobs = coordinator.jobs().for_node(self.id());
-        let (clients, floor) = (
-            coordinator.clients(),
-            coordinator.background_floor_bytes_per_s(),
-        );
-        let pace = self.inner.config.join;
+        let (pace, usual) = (self.inner.config.join, JoinPace::default());
+        let limiter = |limit, usual, weight| {
+            let floor = coordinator.floor_under(limit, usual).saturating_mul(weight);
+            RateLimiter::new(limit).yielding_to(coordinator.clients(), floor)
+        };
         let joiner = Joiner {
             transport: Arc::clone(&transport),
             coordinator: Arc::clone(&coordinator),
             // Durability outranks latency.
-            repair: RateLimiter::new(pace.repair_bytes_per_s)
-                .yielding_to(clients, floor.saturating_mul(2)),
-            balance: RateLimiter::new(pace.balance_bytes_per_s).yielding_to(clients, floor),
+            repair: limiter(pace.repair_bytes_per_s, usual.repair_bytes_per_s, 2),
+            balance: limiter(pace.balance_bytes_per_s, usual.balance_bytes_per_s, 1),
             totals: Arc::clone(&self.inner.joins),
             layouts: self.inner.layout.clone(),
         };

@@ -171,7 +171,7 @@ impl Scrubber<'_> {
         // A scheduled pass must end in time, however active clients are.
         let floor = self
             .coordinator
-            .background_floor_bytes_per_s()
+            .floor_under(rate, self.pace.bytes_per_s_max)
             .max(scheduled_rate);
         let mut pass = Pass {
             scrubber: self,
