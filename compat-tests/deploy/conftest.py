@@ -17,7 +17,7 @@ def release(tmp_path_factory):
     folder = tmp_path_factory.mktemp("release")
     if named := os.environ.get("RINGFORT_RELEASE"):
         # A copy, because tests write keys there.
-        return shutil.copytree(named, folder / "files", ignore=shutil.ignore_patterns("*arm64*", "*aarch64*"))
+        return shutil.copytree(named, folder / "files", ignore=shutil.ignore_patterns("*arm64*", "*aarch64*", "*-source.tar.gz"))
     binary = folder / "binary"
     shutil.copy(os.environ["RINGFORT_BIN"], binary)
     if shutil.which("strip"):

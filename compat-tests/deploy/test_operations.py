@@ -133,6 +133,9 @@ def test_a_cluster_on_one_machine_gets_tls_and_a_new_admin_token(hosts):
     hosts.wait_for("H1", ask)
     # As a container's health check does it. The certificate does not name the address, and the machine does not know its authority.
     hosts.wait_for("H1", "ringfort status --data g1 --admin-token-file n1/admin-token")
+    hosts.run("H1", "cp n1/admin-token token; cp ca.crt ca.pem; ln -s n1 ringfort")
+    hosts.run("H1", blocks("Profiles", "configure.md")[0])
+    hosts.run("H1", "rm -r ~/.config/ringfort")
 
     hosts.run("H1", blocks("The admin token", "configure.md")[0])
     ask_n2 = "ringfort status --data n1 --admin-endpoint http://127.0.0.1:9021"
