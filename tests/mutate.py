@@ -14,6 +14,7 @@ A test that only runs out of time has not: a slow machine does that too. Mutatio
 import json
 import os
 import re
+import signal
 import subprocess
 import sys
 import time
@@ -203,7 +204,7 @@ def try_test(program, test, mutation):
         return f"{test} {fault}"
     limit = round(HANGS_AFTER_SECONDS + 5 * seconds)
     code, _ = run(mutation, [program, test, "--exact"], limit)
-    return {None: f"{test} did not end in {limit} s", 0: f"{test} passes"}.get(code)
+    return {None: f"{test} did not end in {limit} s", 0: f"{test} passes", -signal.SIGKILL: f"{test} was killed"}.get(code)
 
 
 @cache
@@ -213,7 +214,10 @@ def broken_seed(simulator, simulation, first, count, mutation):
     if "--whole" in options:
         # As the simulator runs a seed itself, but without a second run, and without shrinking it.
         code, said = run(mutation, [simulator, *options, "--whole-seed", str(first)], HANGS_AFTER_SECONDS if mutation else None)
-        broken = [(first, promise) for promise, _ in json.loads(said.splitlines()[-1])["violations"]] if code == 0 else []
+        if code != 0:
+            # No proof of a mutation, and no clean run without one.
+            return None if mutation else (first, SLOW)
+        broken = [(first, promise) for promise, _ in json.loads(said.splitlines()[-1])["violations"]]
     else:
         code, said = run(mutation, [simulator, *options, "--first", str(first), "--seeds", str(count)])
         if code == PANICKED:
