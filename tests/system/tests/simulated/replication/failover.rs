@@ -104,9 +104,14 @@ fn a_planned_switch_and_back_loses_no_write() {
 #[test]
 fn a_planned_switch_waits_for_the_last_write_before_its_fence() {
     on_pair(async |here, there| {
-        let has_switched = Cell::new(false);
         let writing = async {
-            while !has_switched.get() && here.accepts_writes().await {}
+            for number in 0..200 {
+                let answer = here.ask(&format!("PUT /bucket/{number}"), &[], "x").await;
+                if answer.code() == READ_ONLY {
+                    break;
+                }
+                tokio::time::sleep(Duration::from_millis(10)).await;
+            }
             here.wire
                 .misbehave(|line| match line.contains("=ReplicateObject") {
                     true => Fate::Dropped,
@@ -117,7 +122,6 @@ fn a_planned_switch_waits_for_the_last_write_before_its_fence() {
         };
         let switching = async {
             here.fail_over().await;
-            has_switched.set(true);
             assert_eq!(there.history().await, here.history().await);
         };
         tokio::join!(writing, switching);
