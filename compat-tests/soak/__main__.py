@@ -37,6 +37,7 @@ def parse_arguments() -> argparse.Namespace:
     parser.add_argument("--seed", type=int, default=random.SystemRandom().randrange(1 << 32), help="default: a fresh one")
     parser.add_argument("--disk-mib", type=int, default=768, help="the size of each of the three disks, in memory (default: 768)")
     parser.add_argument("--faults", nargs="+", choices=FAULTS, default=list(FAULTS), metavar="FAULT", help=f"of {', '.join(FAULTS)}")
+    parser.add_argument("--fault-seconds", type=float, help="from one fault to the next (default: a tenth of the run, from 10 to 180)")
     parser.add_argument("--reports", type=Path, help="where the logs and samples go (default: a new temporary folder)")
     parser.add_argument(
         "--sabotage", action="store_true", help="a control: delete an object behind the model's back, so that the run fails"
@@ -65,8 +66,8 @@ def in_background(workload: Workload, doctor: Doctor, samples: Samples, options:
 
 def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) -> None:
     duration, draws = options.minutes * 60, random.Random(options.seed)
-    # Long runs meet every fault once in each half. Short ones take as many as fit.
-    interval = min(180, max(10, duration / len(FAULTS)))
+    # An hour meets every fault once in each half. A round that takes longer delays the next one.
+    interval = options.fault_seconds or min(180, max(10, duration / 10))
     faults = itertools.cycle(draws.sample(options.faults, len(options.faults)))
     workload, doctor = Workload(deployment, journal, options.seed), Doctor(deployment.cluster, journal)
     samples, chores = Samples(deployment, workload, journal), Chores(deployment, workload, journal)
@@ -86,16 +87,18 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
                 workload.fill_disks(FILLED_AT_FIRST + (FILLED_AT_LAST - FILLED_AT_FIRST) * min(1, 1.5 * progress))
             with chores.running():
                 suffer(next(faults), deployment, doctor, journal, draws, interval / 6)
-    cores = (cpu_seconds(deployment) - cpu_began) / journal.now()
-    journal.say(f"clients stop: {journal.counts['operations'] / journal.now():.1f} operations a second took {cores:.2f} cores in all")
+    cores, own = ((now - then) / journal.now() for now, then in zip(cpu_seconds(deployment), cpu_began, strict=True))
+    rate = journal.counts["operations"] / journal.now()
+    journal.say(f"clients stop: {rate:.1f} operations a second took {cores:.2f} cores, of which the test itself took {own:.2f}")
     audit(deployment, workload, journal)
     samples.note_work()
     samples.judge(duration)
 
 
-def cpu_seconds(deployment: Deployment) -> float:
-    """Of this process and all that it has started."""
-    return sum(os.times()[:4]) + sum(float(it.cpu_seconds()) for it in deployment.processes.values() if it.is_alive)
+def cpu_seconds(deployment: Deployment) -> tuple[float, float]:
+    """Of this process with all that it has started, and alone."""
+    running = sum(float(it.cpu_seconds()) for it in deployment.processes.values() if it.is_alive)
+    return sum(os.times()[:4]) + running, time.process_time()
 
 
 def main() -> int:

@@ -63,6 +63,9 @@ class Deployment:
     def used_bytes(self, node: str) -> int:
         return self.disk_bytes - int(self.disks[node].free_bytes())
 
+    def is_replicated(self) -> bool:
+        return bool(self.cluster.status()["replication"]["is_whole"])
+
     def restart(self, name: str) -> None:
         if name in self.stores:
             self.stores[name].start()

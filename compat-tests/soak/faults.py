@@ -43,7 +43,7 @@ def wiped(deployment: Deployment, node: str, draws: random.Random) -> Iterator[N
         deployment.mount_disk(node)
         (deployment.disks[node].folder / "new-disk").touch()
     yield
-    cluster.admin("layout", "apply", "--wait", timeout_seconds=HEALING_SECONDS)
+    wait_until(deployment.is_replicated, "the rebuild of the disk", HEALING_SECONDS, 1)
     cluster.admin("layout", "apply", "--remove", old["id"], "--yes")
 
 
@@ -115,9 +115,6 @@ def suffer(name: str, deployment: Deployment, doctor: Doctor, journal: Journal, 
     def is_reported() -> bool:
         return any(finding["code"] in fault.findings for finding in doctor.ask(asked))
 
-    def is_healed() -> bool:
-        return bool(deployment.cluster.status()["replication"]["is_whole"]) and doctor.is_quiet()
-
     with journal.disturbed(name, [*fault.findings, *fault.consequences], victim):
         began, told = journal.now(), ""
         # The inner check lets the fault end even if `doctor` has missed it.
@@ -127,6 +124,6 @@ def suffer(name: str, deployment: Deployment, doctor: Doctor, journal: Journal, 
                 told = f"reported after {journal.now() - began:.0f} s, "
             time.sleep(max(0, began + seconds - journal.now()))
         ended = journal.now()
-        wait_until(is_healed, f"a healthy cluster after {name}", HEALING_SECONDS, 1)
+        wait_until(lambda: deployment.is_replicated() and doctor.is_quiet(), f"a healthy cluster after {name}", HEALING_SECONDS, 1)
     journal.count("faults")
     journal.say(f"{name} {victim}: {told}ended after {ended - began:.0f} s, healthy {journal.now() - ended:.0f} s later")

@@ -60,7 +60,13 @@ class Samples:
                         raise
                     for name, value in values.items():
                         self.series[name].append((last, value))
-                    print(json.dumps({"at_s": round(last)} | {" ".join(it): round(value, 1) for it, value in values.items()}), file=lines)
+                    print(
+                        json.dumps(
+                            {"at_s": round(last), "cpu_s": self.cpu_seconds()}
+                            | {" ".join(it): round(value, 1) for it, value in values.items()}
+                        ),
+                        file=lines,
+                    )
 
     def take(self, since: float) -> dict[tuple[str, str], float]:
         deployment = self.deployment
@@ -77,6 +83,9 @@ class Samples:
             values["p99 ms", "small reads"] = p99_ms(latencies)
         self.note_work()
         return values
+
+    def cpu_seconds(self) -> dict[str, float]:
+        return {name: process.cpu_seconds() for name, process in self.deployment.processes.items() if process.is_alive}
 
     def note_work(self) -> None:
         for gateway in self.deployment.cluster.gateways:
