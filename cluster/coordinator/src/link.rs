@@ -2,7 +2,7 @@
 
 use super::congestion::round_deadline;
 use super::fanout::Answers;
-use super::view::Place;
+use super::view::{LAYOUT_WAIT_MAX, Place};
 use super::{Coordinator, MoveReason};
 use bytes::Bytes;
 use ringfort_ring::piece::PieceId;
@@ -42,7 +42,10 @@ impl Coordinator {
             let place = place.ok_or(MoveReason::Class)?;
             match self.link_on_members(&place, source, copy, owner).await {
                 Ok(()) => return Ok(()),
-                Err(failure) if failure.is_stale => self.await_newer_layout(&place.view).await,
+                Err(failure) if failure.is_stale => {
+                    self.await_newer_layout_for(&place.view, LAYOUT_WAIT_MAX)
+                        .await;
+                }
                 Err(failure) => return Err(failure.reason),
             }
         }

@@ -12,12 +12,18 @@ use ringfort_wire::message::ReadRequest;
 use std::collections::HashMap;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
+use tokio::time::Instant;
+
+/// The bounds of one wait for a newer layout.
+const LAYOUT_WAIT_MIN: Duration = Duration::from_millis(4);
+pub(super) const LAYOUT_WAIT_MAX: Duration = Duration::from_millis(500);
 
 /// One version of the layout, with the lookup tables that requests need.
 pub(super) struct ClusterView {
     pub(super) layout: Arc<Layout>,
     node_of_disk: HashMap<DiskId, NodeId>,
     shares: OnceLock<DiskShares>,
+    first_used: Instant,
 }
 
 /// Where a row or chunk lives, in one epoch.
@@ -74,6 +80,7 @@ impl ClusterView {
             layout,
             node_of_disk,
             shares: OnceLock::new(),
+            first_used: Instant::now(),
         }
     }
 
@@ -167,8 +174,20 @@ impl Coordinator {
         Some(view)
     }
 
-    /// A replica has shown a newer epoch: asks for the newer layout and waits a little for it.
+    /// A replica is in another epoch: asks for a newer layout and waits a little for it.
+    ///
+    /// Just after a change, it is more likely the replica that is behind, by an fsync or two, and no newer layout will come. So the
+    /// wait is only as long as `known` is old, which doubles it with each attempt.
     pub(super) async fn await_newer_layout(&self, known: &ClusterView) {
+        let most = known
+            .first_used
+            .elapsed()
+            .clamp(LAYOUT_WAIT_MIN, LAYOUT_WAIT_MAX);
+        self.await_newer_layout_for(known, most).await;
+    }
+
+    /// Like [`Self::await_newer_layout`], for a caller that has only a few attempts.
+    pub(super) async fn await_newer_layout_for(&self, known: &ClusterView, most: Duration) {
         self.inner.layout_wanted.notify_one();
         let mut layout = self.inner.layout.clone();
         let version = known.layout.version;
@@ -178,6 +197,6 @@ impl Coordinator {
                 .is_some_and(|layout| layout.version > version)
         });
         // If none arrives, the caller retries with its current layout until its own deadline.
-        let _ = tokio::time::timeout(Duration::from_millis(500), newer).await;
+        let _ = tokio::time::timeout(most, newer).await;
     }
 }

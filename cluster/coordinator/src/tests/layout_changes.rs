@@ -1,4 +1,4 @@
-//! Which node of the control set is asked to change the layout.
+//! Which node of the control set is asked to change the layout, and how long requests wait for a change.
 
 use super::*;
 
@@ -49,4 +49,20 @@ async fn a_change_of_the_layout_is_judged_by_a_node_that_can_read_it() {
         });
         assert_eq!(coordinator.change_layout(Bytes::new()).await, changed);
     }
+}
+
+/// The replicas of a moving partition refuse requests until they have stored its epoch. A gateway that had the layout before them
+/// once waited half a second for a newer one.
+#[tokio::test(start_paused = true)]
+async fn the_wait_for_a_newer_layout_grows_with_the_age_of_the_known_one() {
+    let (_cluster, coordinator, _known) = FakeCluster::new(CoordinatorOptions::default());
+    let view = coordinator.view().unwrap();
+    let mut waits_ms = Vec::new();
+    for _ in 0..10 {
+        let began = tokio::time::Instant::now();
+        coordinator.await_newer_layout(&view).await;
+        waits_ms.push(began.elapsed().as_millis());
+    }
+    assert!(waits_ms[0] < 10 && waits_ms.is_sorted(), "{waits_ms:?}");
+    assert_eq!(waits_ms[9] / 100, 5);
 }
