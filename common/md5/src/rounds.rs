@@ -1,7 +1,7 @@
 //! The 64 steps of MD5, for several streams side by side.
 //!
 //! Two streams fit into a processor's ordinary registers, and more go into vectors. Everything is inlined, because only the caller is
-//! compiled for the instructions that the processor has.
+//! compiled for the instructions that the processor has. The loops avoid `zip`: without LTO it stays a call, in every step.
 
 use super::{Block, LANES, State};
 use fearless_simd::prelude::*;
@@ -154,8 +154,8 @@ pub(super) fn eight<S: Simd>(simd: S, states: &mut [State; LANES], blocks: &[&[B
 #[inline(always)]
 fn words_of(block: &Block) -> [u32; 16] {
     let mut words = [0; 16];
-    for (word, bytes) in words.iter_mut().zip(block.as_chunks().0) {
-        *word = u32::from_le_bytes(*bytes);
+    for (at, bytes) in block.as_chunks().0.iter().enumerate() {
+        words[at] = u32::from_le_bytes(*bytes);
     }
     words
 }
@@ -164,9 +164,14 @@ fn words_of(block: &Block) -> [u32; 16] {
 #[inline(always)]
 fn load<S: Simd>(simd: S, lanes: &[&[Block]], number: usize) -> [u32x4<S>; 16] {
     let mut rows = [[u32x4::splat(simd, 0); 4]; 4];
-    for (row, lane) in rows.iter_mut().zip(lanes) {
-        for (vector, words) in row.iter_mut().zip(words_of(&lane[number]).as_chunks().0) {
-            *vector = u32x4::load_array(simd, *words);
+    for (lane, row) in rows.iter_mut().enumerate() {
+        for (quarter, words) in words_of(&lanes[lane][number])
+            .as_chunks()
+            .0
+            .iter()
+            .enumerate()
+        {
+            row[quarter] = u32x4::load_array(simd, *words);
         }
     }
     let mut words = [u32x4::splat(simd, 0); 16];
@@ -197,12 +202,10 @@ fn compress<W: Word, const N: usize>(
         )*};
     }
     steps!(0 4 8 12 16 20 24 28 32 36 40 44 48 52 56 60);
-    for (word, old) in states
-        .as_flattened_mut()
-        .iter_mut()
-        .zip(before.as_flattened())
-    {
-        *word = word.plus(*old);
+    for (lane, state) in states.iter_mut().enumerate() {
+        for (at, word) in state.iter_mut().enumerate() {
+            *word = word.plus(before[lane][at]);
+        }
     }
 }
 
@@ -215,12 +218,12 @@ fn step<W: Word, const N: usize>(
 ) {
     let round = number / 16;
     let (first, distance) = WORD_ORDER[round];
-    for (state, block) in states.iter_mut().zip(blocks) {
+    for (lane, state) in states.iter_mut().enumerate() {
         let [a, b, c, d] = *state;
         // Only `b` comes from the last step, so it enters as late as possible.
         let early = a
             .plus(sines[number])
-            .plus(block[(first + distance * number) % 16]);
+            .plus(blocks[lane][(first + distance * number) % 16]);
         let sum = match round {
             0 => early.plus(((c ^ d) & b) ^ d),
             1 => early.plus(c & !d).plus(b & d),
