@@ -27,7 +27,7 @@ from .samples import Samples
 from .workload import WORKERS, Workload
 
 # Ballast is added only in the first part of a run: later, it would hide or feign a leak. Garbage adds to its share.
-FILLING_SHARE, FILLED_AT_FIRST, FILLED_AT_LAST = 0.35, 0.5, 0.64
+FILLING_SHARE, FILLED_AT_FIRST, FILLED_AT_LAST = 0.35, 0.4, 0.66
 
 
 def parse_arguments() -> argparse.Namespace:
