@@ -77,7 +77,8 @@ impl Stage<'_> {
             self.change(&[WantedChange::Weight { disk, bytes }]).await;
         }
         let code = self.random.pick(&["none", "2+1", "2+2", "3+1"]);
-        if way != 1 && self.set_code(code).await {
+        let converts = way != 1 && self.set_code(code).await;
+        if converts {
             sleep(POLL_EVERY).await;
             let body = StartRewrite {
                 action: RewriteKind::Relocate,
@@ -91,7 +92,9 @@ impl Stage<'_> {
             let report = self.checker.report().await?;
             self.checker.check_twice(&report, has_false_alarm).await?;
             let rewrites = self.checker.call(GetRewrites {}).await?.rewrites;
-            let is_converted = rewrites.iter().all(|it| it.state == RewriteState::Done);
+            // A conversion replaces every record. Otherwise they are of earlier rewrites, which a busy key may have made fail.
+            let is_converted =
+                !converts || rewrites.iter().all(|it| it.state == RewriteState::Done);
             let left = self.judge(ALL_MOVED).await?;
             if is_converted && left == MoveVerdict::Done {
                 return Ok(());
