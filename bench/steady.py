@@ -213,6 +213,7 @@ def delay(asked: argparse.Namespace, server: Any) -> None:
 
         server.advertise = advertise
         stack.enter_context(started(server))
+        server.advertise = None
         load = Load(asked, server)
         load.run("get-4k", "--requests", 1)
         for scenario in SMALL:
@@ -262,16 +263,16 @@ def main() -> None:
     asked = arguments()
     for each in compare.SIGNALS:
         signal.signal(each, compare.leave)
-    if set(asked.case) != {"delay"}:
-        compare.heading("Server", "During", "Request", "Per second", "p50 ms", "p99 ms", "To rest", "Max ms", "Errors", "Written MiB/s")
-        for server in asked.servers:
-            with started(server):
-                background(asked, server)
     if "delay" in asked.case:
         compare.heading("Server", "Request", "Added round trip, ms", "p50 ms without", "p50 ms with", "Added round trips")
         for server in asked.servers:
             if not server.is_peer:
                 delay(asked, server)
+    if set(asked.case) != {"delay"}:
+        compare.heading("Server", "During", "Request", "Per second", "p50 ms", "p99 ms", "To rest", "Max ms", "Errors", "Written MiB/s")
+        for server in asked.servers:
+            with started(server):
+                background(asked, server)
 
 
 if __name__ == "__main__":
