@@ -3,7 +3,7 @@
 
 use super::Tiers;
 use super::ledger::{EntryVerdict, LedgerEntry};
-use super::leftovers::LATE_PUT_MS;
+use super::leftovers::may_land_late;
 use crate::metrics;
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::OperationError;
@@ -164,7 +164,7 @@ impl Tiers {
                     .delete(&client.key_of(entry.name, Piece::List))
                     .await?;
             }
-            if self.now_ms().abs_diff(entry.entered_ms) < LATE_PUT_MS {
+            if may_land_late(entry.entered_ms, self.now_ms()) {
                 self.remember_deletion(tier, entry.name.id).await?;
             }
             metrics::tier_handled(tier, "deleted");

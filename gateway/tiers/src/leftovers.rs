@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 const DAY_MS: u64 = 24 * 60 * 60 * 1000;
 /// The deletion of a body is remembered if its entry is younger than this. Later, no PUT is on its way.
-pub(super) const LATE_PUT_MS: u64 = DAY_MS;
+const LATE_PUT_MS: u64 = DAY_MS;
 const REMEMBERED_MS: u64 = 7 * DAY_MS;
 const PAGE: usize = 200;
 
@@ -30,6 +30,11 @@ pub(super) struct DeletionRecord {
 ringfort_pins::pin!("tier-deletion", types: [DeletionRecord]);
 
 impl LedgerRecord for DeletionRecord {}
+
+/// Whether a PUT of a body may still be on its way. A date in the future comes from a wrong clock, and says nothing about its age.
+pub(super) const fn may_land_late(entered_ms: u64, now_ms: u64) -> bool {
+    now_ms.saturating_sub(entered_ms) < LATE_PUT_MS
+}
 
 impl Tiers {
     pub(super) async fn remember_deletion(
@@ -137,4 +142,15 @@ impl Tiers {
 
 pub(super) fn deletions_prefix(tier: &str) -> String {
     format!("deleted/{tier}/")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_an_entry_that_is_known_to_be_old_has_no_late_put() {
+        let days = [8, 10, 15].map(|day| may_land_late(day * DAY_MS, 10 * DAY_MS));
+        assert_eq!(days, [false, true, true]);
+    }
 }
