@@ -318,8 +318,14 @@ fn another_store_follows_deletions_for_good_without_a_pause() {
 #[test]
 fn a_version_whose_answer_was_lost_still_records_its_site() {
     on_sites(false, async |here, _| {
+        // A key's first version would be sent again without a survey.
+        here.send("PUT /bucket/key", "first").await;
         here.replicate(rule()).await;
-        here.wire.once("=ReplicateObject", Fate::Unanswered);
+        here.wire
+            .misbehave(|line| match line.contains("=ReplicateObject") {
+                true => Fate::Unanswered,
+                false => Fate::Answered,
+            });
         here.send("PUT /bucket/key", "x").await;
         here.catch_up().await;
         let gateway = here.gateway();
