@@ -57,11 +57,11 @@ impl Payload {
     #[must_use]
     pub fn of(bytes: impl Into<Bytes>) -> Self {
         let bytes = bytes.into();
-        let mut md5 = fast_md5::Md5::new();
+        let mut md5 = ringfort_md5::Md5::default();
         md5.update(&bytes);
         Self {
             length: bytes.len() as u64,
-            md5: Some(md5.finalize()),
+            md5: Some(md5.finish()),
             open: Arc::new(move || stream::iter([Ok(bytes.clone())]).boxed()),
         }
     }

@@ -237,7 +237,7 @@ impl KeyTask<'_> {
         version: &ObjectVersion,
         range: Range<u64>,
     ) -> Result<[u8; 16], OperationError> {
-        let mut md5 = fast_md5::Md5::new();
+        let mut md5 = ringfort_md5::Md5::default();
         if !range.is_empty() {
             let mut body = self.object().read(version, range).await?;
             while let Some(bytes) = body.try_next().await? {
@@ -248,7 +248,7 @@ impl KeyTask<'_> {
                 }
             }
         }
-        Ok(md5.finalize())
+        Ok(md5.finish())
     }
 }
 

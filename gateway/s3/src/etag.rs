@@ -20,8 +20,9 @@ impl ETag {
     /// The tag of an object assembled from parts with these MD5s, in order.
     #[must_use]
     pub fn multipart(part_md5s: &[[u8; 16]]) -> Self {
-        let digest = fast_md5::digest(part_md5s.as_flattened());
-        Self(format!("{}-{}", hex::encode(digest), part_md5s.len()))
+        let mut md5 = ringfort_md5::Md5::default();
+        md5.update(part_md5s.as_flattened());
+        Self(format!("{}-{}", hex::encode(md5.finish()), part_md5s.len()))
     }
 
     /// A tag as it was stored, or as a client wrote it in a document: quotes around it are dropped.
