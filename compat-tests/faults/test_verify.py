@@ -40,7 +40,8 @@ def damage(record):
 
 
 def test_versions_without_an_intact_copy_are_named(one_node):
-    one_node.admin("layout", "apply", "--yes", "--wait", "--class", f"{CLASS}:replicas=1")
+    changed = one_node.admin("layout", "apply", "--yes", "--wait", "--class", f"{CLASS}:replicas=1")
+    assert one_node.admin("layout", "apply", "--wait")["version"] >= changed["version"]
     s3 = s3_client(one_node.endpoints[0], one_node.keys)
     s3.create_bucket(Bucket="kept")
     s3.put_bucket_versioning(Bucket="kept", VersioningConfiguration={"Status": "Enabled"})

@@ -17,7 +17,7 @@ use control::{ControlConstraints, control_for};
 use moves::until_moved;
 use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
 use ringfort_admin_api::client::AdminClient;
-use ringfort_admin_api::layout::GetLayout;
+use ringfort_admin_api::layout::{Changed, GetLayout};
 use ringfort_admin_api::message::{GetStatus, NodeState};
 use ringfort_admin_api::moves::MoveGoal;
 use std::io::{BufRead, IsTerminal, Write};
@@ -302,7 +302,11 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
             changes: &[],
             version: 0,
         };
-        return until_moved(&args.admin.client()?, goal, args.admin.json).await;
+        let version = until_moved(&args.admin.client()?, goal, args.admin.json).await?;
+        if args.admin.json {
+            print_json(&Changed { version })?;
+        }
+        return Ok(());
     }
     if request.changes.is_empty() {
         return Err(Failure::usage(

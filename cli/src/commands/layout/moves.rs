@@ -14,16 +14,16 @@ pub(crate) async fn left(client: &AdminClient) -> Result<LayoutPlan, AdminError>
     client.call(PostLayoutPlan { body }).await
 }
 
-/// Waits until the goal is confirmed.
+/// Waits until the goal is confirmed, and returns the version of the layout at that time.
 pub(super) async fn until_moved(
     client: &AdminClient,
     goal: MoveGoal<'_>,
     is_json: bool,
-) -> Result<(), Failure> {
+) -> Result<u64, Failure> {
     let request = || async { Ok((left(client).await?, client.call(GetStatus {}).await?)) };
     wait::until(is_json, None, request, |(plan, status)| {
         match goal.judge(&plan, &status) {
-            MoveVerdict::Done => Verdict::Done(()),
+            MoveVerdict::Done => Verdict::Done(status.layout_version),
             MoveVerdict::Moving { summary, left } => {
                 Verdict::Waiting(Progress::new(summary).with_left(left))
             }
