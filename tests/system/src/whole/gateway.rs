@@ -7,6 +7,7 @@ use crate::clients::reach::{Connecting, Reach, Stream};
 use crate::random::mix;
 use axum::Router;
 use parking_lot::Mutex;
+use ringfort_admin_server::TrafficReporter;
 use ringfort_control::file::create_folder;
 use ringfort_control::follow::{FollowPace, follow_layout};
 use ringfort_control::layout_store::LayoutStore;
@@ -15,6 +16,7 @@ use ringfort_feed::Consumer;
 use ringfort_gateway::Gateway;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::id::NodeId;
+use ringfort_wire::message::TrafficCounts;
 use ringfort_wire::transport::Transport;
 use std::io;
 use std::sync::Arc;
@@ -23,6 +25,15 @@ use tokio::sync::watch;
 
 /// Bytes on their way between a client and a gateway, each direction.
 const PIPE_BYTES: usize = 64 << 10;
+
+/// An interval of traffic to which background work yields.
+#[must_use]
+pub fn busy_traffic() -> TrafficCounts {
+    TrafficCounts {
+        latencies: [100; 32],
+        ..TrafficCounts::default()
+    }
+}
 
 /// A machine with a gateway on it.
 pub struct GatewayMachine {
@@ -96,6 +107,9 @@ impl GatewayMachine {
             ask_layout(line),
             stops.clone(),
         ));
+        if self.world.limits.is_yielding {
+            process.spawn(TrafficReporter::default().run(Arc::clone(&coordinator), busy_traffic));
+        }
         let gateway = Gateway::new(coordinator, self.config.clone());
         for consumer in &self.consumers {
             gateway.objects().feeds().register(Arc::clone(consumer));

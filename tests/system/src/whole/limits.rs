@@ -16,6 +16,8 @@ pub struct Limits {
     pub sweep: SweepPace,
     /// A node ends its page of a listing after this many rows. `None`: when the request says so.
     pub rows_per_page: Option<u32>,
+    /// Whether the gateways always report busy clients, so that background work runs at its floor and in small pieces.
+    pub is_yielding: bool,
 }
 
 impl Limits {
@@ -27,6 +29,7 @@ impl Limits {
             garbage: settings::garbage(),
             sweep: settings::sweep(),
             rows_per_page: None,
+            is_yielding: false,
         }
     }
 
@@ -50,6 +53,7 @@ impl Limits {
                 ..usual.sweep
             },
             rows_per_page: random.pick(&[Some(3), Some(10), None]),
+            ..usual
         }
     }
 }

@@ -39,6 +39,8 @@ const FAR_CLOCKS: u64 = 0x63_6c6f_636b;
 const FLIPS: u64 = 0x666c_6970;
 /// For the draws about faults that strain the engine.
 const STRAINS: u64 = 0x73_7472_6169;
+/// For the draw of whether background work yields.
+const YIELDS: u64 = 0x7969_656c;
 /// For the draw about the size of segments.
 const SEGMENTS: u64 = 0x7365_676d;
 /// For the draws about limits and the theme.
@@ -187,6 +189,7 @@ impl Settings {
     pub fn of(seed: u64, bias: &Bias) -> Self {
         let mut settings = Self::draw(seed, bias.theme_of(seed)).biased(bias);
         settings.features = feature::allowed(&bias.features_of(seed), &settings);
+        settings.limits.is_yielding = Random::new(mix(seed ^ YIELDS)).chance(300);
         let may_add = !settings.features.is_empty() && bias.faults.is_empty();
         health::draw_staged(&mut settings, seed, may_add);
         if !settings.features.is_empty() {

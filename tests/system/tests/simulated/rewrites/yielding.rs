@@ -6,15 +6,9 @@ use ringfort_catalog::RewriteAction::Reencrypt;
 use ringfort_coordinator::Coordinator;
 use ringfort_rewrite::rewrite_version;
 use ringfort_ring::id::NodeId;
+use ringfort_tests::whole::gateway::busy_traffic;
 use ringfort_wire::message::TrafficCounts;
 use tokio::time::Instant;
-
-fn busy() -> TrafficCounts {
-    TrafficCounts {
-        latencies: [100; 32],
-        ..TrafficCounts::default()
-    }
-}
 
 impl Store {
     /// How many seconds a rewrite takes when it comes after other work that has 3 s of the floor.
@@ -38,7 +32,7 @@ fn a_gateway_without_clients_yields_to_those_of_another_until_they_leave() {
         };
         tokio::spawn(Coordinator::clone(&own).report_jobs(NodeId::from_u128(99), "g".to_owned()));
         tokio::spawn(TrafficReporter::default().run(own, TrafficCounts::default));
-        let clients = tokio::spawn(TrafficReporter::default().run(other, busy));
+        let clients = tokio::spawn(TrafficReporter::default().run(other, busy_traffic));
         pass_seconds(5).await;
         // It finds out only once it has work.
         assert_eq!(store.seconds_in_line(&id).await, 0);
