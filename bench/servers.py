@@ -127,6 +127,12 @@ class ServingNode(Ringfort):
         wait_until(lambda: http_status(f"{self.endpoint}/health/ready") == 200, "S3 on the node", READY_SECONDS)
 
 
+class CodedNode(ServingNode):
+    """Three Ringfort nodes with the erasure code 2+1, the first of which serves S3."""
+
+    code = (2, 1)
+
+
 class Peer(Server):
     keys = Keys("compare", "compare-secret")
 

@@ -37,15 +37,7 @@ WARMUP_SECONDS = 2
 ROUND_TRIP_SECONDS = 0.002
 WAIT_SECONDS = 120
 Report = dict[str, Any]
-
-
-class CodedNode(servers.ServingNode):
-    """Like --ringfort, with the erasure code 2+1. It has no conversion."""
-
-    code = (2, 1)
-
-
-KINDS = {"ringfort": servers.ServingNode, "coded": CodedNode, "minio": servers.Minio}
+KINDS = {"ringfort": servers.ServingNode, "coded": servers.CodedNode, "minio": servers.Minio}
 
 
 class Load:
