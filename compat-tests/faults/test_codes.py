@@ -178,7 +178,14 @@ def test_a_cluster_that_lost_too_many_fragments_recovers_and_gets_its_code_back(
     apply(cluster, "--remove", "n2", "--remove", "n3")
     objects.put("coded", 400_000)
     objects.check()
-    assert cluster.status()["capacity"]["bodies"][0]["can_fail"]["nodes"] == 1
+
+    def nodes_that_can_fail():
+        return cluster.status()["capacity"]["bodies"][0]["can_fail"]["nodes"]
+
+    wait_until(lambda: cluster.status()["replication"]["lost_versions"] == 1, "the report of the loss", 60)
+    assert nodes_that_can_fail() == 0
+    objects.s3.delete_object(Bucket=BUCKET, Key="lost")
+    wait_until(lambda: nodes_that_can_fail() == 1, "the code's margin", 60, 1)
 
 
 @pytest.mark.parametrize("cluster", [(3, {})], indirect=True)

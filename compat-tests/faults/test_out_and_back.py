@@ -11,7 +11,7 @@ from harness.compare import all_compared_equal
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
-from harness.replicas import keys_on, own_rows, rows_of
+from harness.replicas import keys_on, rows_of
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
 DOOMED = 1_000 if FULL else 100
@@ -70,18 +70,13 @@ def write(cluster, bucket):
     living = {f"living/{i:05}": body_of(i) for i in range(LIVING)}
     each(lambda i: s3.put_object(Bucket=bucket, Key=doomed[i], Body=body_of(i)), range(DOOMED))
     each(lambda it: s3.put_object(Bucket=bucket, Key=it[0], Body=it[1]), living.items())
-    wait_until(lambda: rows_of(cluster, cluster.nodes) == 3 * (DOOMED + LIVING) + few(cluster), "every replica of every key", 120, 0.5)
+    wait_until(lambda: rows_of(cluster, cluster.nodes) == 3 * (DOOMED + LIVING), "every replica of every key", 120, 0.5)
     return doomed, living
 
 
 def delete(cluster, bucket, doomed):
     s3 = s3_client(cluster.endpoints[1], cluster.keys, retries={"max_attempts": 10, "mode": "standard"})
     each(lambda key: s3.delete_object(Bucket=bucket, Key=key), doomed)
-
-
-def few(cluster):
-    """Rows of the system's own bucket, on all nodes: as counted when there was nothing else."""
-    return cluster.own_rows
 
 
 def dropped(cluster, nodes):
@@ -129,10 +124,7 @@ def none_on_disks(cluster, nodes, doomed):
 
 def test_nothing_comes_back_with_a_node_that_was_out(quickly_out):
     cluster = quickly_out
-    cluster.own_rows = own_rows(cluster)
     bucket = fresh_name()
-    # The bucket's own register, on three nodes.
-    cluster.own_rows += 3
     doomed, living = write(cluster, bucket)
     gone, rest = cluster.nodes[3], cluster.nodes[:3]
     held_by_gone = int(cluster.metric(gone, "ringfort_disk_rows"))
@@ -141,7 +133,7 @@ def test_nothing_comes_back_with_a_node_that_was_out(quickly_out):
     before = dropped(cluster, rest)
     delete(cluster, bucket, doomed)
     # The remaining members, all there, drop every tombstone: nothing is left that would tell the deletes.
-    wanted = 3 * LIVING + few(cluster)
+    wanted = 3 * LIVING
     wait_until(lambda: rows_of(cluster, rest) == wanted, "the tombstones dropped", 300, 0.5)
     drops = dropped(cluster, rest) - before
     assert drops > 0
@@ -170,9 +162,7 @@ def test_nothing_comes_back_with_a_node_that_was_out(quickly_out):
 
 def test_no_tombstone_goes_while_a_member_is_only_away(never_out):
     cluster = never_out
-    cluster.own_rows = own_rows(cluster)
     bucket = fresh_name()
-    cluster.own_rows += 3
     doomed, living = write(cluster, bucket)
     gone, rest = cluster.nodes[3], cluster.nodes[:3]
     gone.kill()
@@ -195,7 +185,7 @@ def test_no_tombstone_goes_while_a_member_is_only_away(never_out):
     kept = [key for node in rest for _, key in keys_on(cluster, node) if key in missed]
     assert sorted(kept) == sorted([*missed, *missed])
     cluster.restart(gone)
-    wanted = 3 * LIVING + few(cluster)
+    wanted = 3 * LIVING
     wait_until(lambda: rows_of(cluster, cluster.nodes) == wanted, "the tombstones dropped, on all", 300, 0.5)
     all_compared_equal(cluster, cluster.nodes, 3)
     check_through_gateways(cluster, bucket, doomed, living)

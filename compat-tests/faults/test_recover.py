@@ -13,7 +13,7 @@ from harness.compare import all_compared_equal
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
-from harness.replicas import keys_on, own_rows, rows_of
+from harness.replicas import keys_on, rows_of
 
 pytestmark = pytest.mark.timeout(1200)
 SETTINGS = {"RINGFORT_SWEEP_INTERVAL": "2s", "RINGFORT_BACK_AFTER": "3s"}
@@ -65,11 +65,11 @@ def fill_bucket(cluster, s3, lost):
     """
     wanted = {name(i) for i in range(OBJECTS)}
     while True:
-        rows, chunks = own_rows(cluster), chunks_of(cluster)
+        rows, chunks = rows_of(cluster, cluster.nodes), chunks_of(cluster)
         bucket = fresh_name()
         s3.create_bucket(Bucket=bucket)
         put_all(s3, bucket)
-        rows += 3 * (1 + OBJECTS)
+        rows += 3 * OBJECTS
         # Two for each of the large ones.
         chunks += 3 * 2 * sum(len(body_of(i)) > 4 << 20 for i in range(OBJECTS))
         # A PUT that was retried leaves more chunks.

@@ -16,6 +16,7 @@ from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
 from harness.release import binary_of, long_unless_built
+from harness.segments import CHUNK, records_of
 from harness.sync_client import SyncClient
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
@@ -164,6 +165,39 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
             linked.stop()
         if proxy:
             proxy.stop()
+        cluster.stop()
+
+
+@pytest.mark.parametrize("release", [LAST_RELEASE])
+def test_the_last_release_reads_padded_chunks_after_a_rollback(old):
+    cluster = Cluster(gateways=1, settings=FEW_PARTITIONS)
+    cluster.binary = old
+    cluster.start()
+
+    def switch_to(binary):
+        """Without their indexes, the nodes have to parse every record."""
+        for process in cluster.processes:
+            assert process.terminate() == 0, process.log_tail()
+            process.restart_argv[0] = binary
+        for index in list(cluster.folder.rglob("index.redb")):
+            index.unlink()
+        for process in cluster.processes:
+            process.start()
+        wait_until(lambda: http_status(f"{cluster.endpoints[0]}/health/ready") == 200, "the gateway", 60)
+        wait_until(lambda: all(http_status(f"http://{it}/health/ready") == 200 for it in cluster.node_admin), "the nodes", 60)
+        wait_until(cluster.is_whole, "every replica", 60)
+        return s3_client(cluster.endpoints[0], cluster.keys, retries={"mode": "standard"})
+
+    try:
+        s3, body = switch_to(os.environ["RINGFORT_BIN"]), made_bytes("large", 24 << 20)
+        s3.create_bucket(Bucket="padded")
+        s3.put_object(Bucket="padded", Key="large", Body=body)
+        s3 = switch_to(old)
+        chunks = [it for path in cluster.folder.rglob("segment-*") for it in records_of(path) if it.kind == CHUNK]
+        assert sum(it.payload_at % 4096 == 0 for it in chunks) >= 6
+        assert [it["found"] for it in cluster.admin("verify", "--wait")] == [0, 0, 0]
+        assert s3.get_object(Bucket="padded", Key="large")["Body"].read() == body
+    finally:
         cluster.stop()
 
 
