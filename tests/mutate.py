@@ -50,12 +50,13 @@ TEST_SETTINGS = {
 PINNING = {"the_bytes_are_pinned": "pin!", "the_json_is_pinned": "pin_json!"}
 
 SIMULATOR = "tests/system/simulate"
+# Of the whole-system simulation. A mutation names the one that stages its fault: the seeds of the others would only cost time.
+THEMES = ("Mixed", "OlderVersions", "BusyKeys", "Clocks", "WrongDate", "NarrowLinks")
 # By the first word of `caught_by`: arguments of the simulator, and how many seeds it runs at a time.
 SIMULATIONS = {
     "rows": ([], 100),
     "clusters": (["--cluster"], 20),
-    "whole": (["--whole"], 1),
-    "mixed": (["--whole", "--theme", "Mixed"], 1),
+    **{theme: (["--whole", "--theme", theme], 1) for theme in THEMES},
 }
 # What a simulation says of a seed that a slow machine alone may have kept from its end: no proof.
 SLOW = "a run comes to its end"
