@@ -212,7 +212,7 @@ def test_pods_form_a_cluster_and_survive_a_power_cut(release):
         pytest.skip("busybox is missing: install busybox-static")
     machine = Machine(release)
     try:
-        machine.run("tar -xzf ringfort-*.tar.gz -C /usr/bin --strip-components 1 --wildcards '*/ringfort'")
+        machine.run("tar -xzf ringfort-*-linux-amd64.tar.gz -C /usr/bin --strip-components 1 --wildcards '*/ringfort'")
         pods = Pods(machine, rendered("store", nodes={"count": 3, "storage": "1Gi", "resources": {}}, partitions=64))
         pods.start()
         pods.client("put")

@@ -28,6 +28,8 @@ def collecting():
             "RINGFORT_GC_INTERVAL": "1s",
             "RINGFORT_TOMBSTONE_AGE": "5s",
             "RINGFORT_ORPHAN_AGE": "20s",
+            # Its record would add a row at some point.
+            "RINGFORT_VERIFY_INTERVAL": "0",
         }
     ).start()
     yield made

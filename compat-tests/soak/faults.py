@@ -98,7 +98,7 @@ FAULTS = {
     "flip-bits": Fault(rotten, ["n1", "n2", "n3"], ["rot-unmended"]),
     "fill-disk": Fault(filled, ["n2", "n3"], ["disk-full", "disk-nearly-full"], ["partitions-short", "repair-stalled"]),
     "stop-remote": Fault(killed, ["remote"], ["replication-failing"]),
-    "stop-tier": Fault(tier_killed, ["cold"], ["tier-failing"], ["import-failing"]),
+    "stop-tier": Fault(tier_killed, ["cold"], ["tier-failing"], ["import-failing", "clone-waiting"]),
     "stop-webhook": Fault(killed, ["webhook"], ["feed-failing"]),
 }
 

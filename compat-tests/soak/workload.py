@@ -192,6 +192,9 @@ class Workload:
 
     def fill_disks(self, share: float) -> None:
         """Adds ballast until the fullest disk has this share in use."""
+        # The gateways have closed these if they were idle for two minutes, or a fault has.
+        for connection in self.filler.connections:
+            connection.close()
         while max(map(self.deployment.used_bytes, self.deployment.disks)) < share * self.deployment.disk_bytes:
             key, name = Key(PLAIN, f"ballast/{len(self.ballast):05}"), next(self.filler.names)
             self.ballast.append(key)
