@@ -71,6 +71,8 @@ class Load:
         for scenario in SMALL:
             # Each of the two takes a sixth of the server.
             self.rates[scenario] = max(1, round(self.run(scenario, "--seconds", 2)["requests_per_second"] / 6))
+        if self.asked.rates:
+            self.rates = dict(zip(SMALL, self.asked.rates, strict=True))
 
     @contextlib.contextmanager
     def steady(self, seconds: int) -> Iterator[list["subprocess.Popen[str]"]]:
@@ -208,6 +210,8 @@ def delay(asked: argparse.Namespace, server: Any) -> None:
         server.advertise = None
         load = Load(asked, server)
         load.run("get-4k", "--requests", 1)
+        # The serving node has just started, and refused the first writes. A read of those takes a second round.
+        server.cluster.wait_converged()
         for scenario in SMALL:
             medians = []
             for seconds in (0, ROUND_TRIP_SECONDS / 2):
@@ -239,6 +243,7 @@ def arguments() -> argparse.Namespace:
         parser.add_argument(f"--{flag}", dest="servers", action="append", type=server, metavar="[NAME=]BINARY", help=kind.__doc__)
     parser.add_argument("--case", nargs="+", choices=CASES, default=DEFAULT_CASES, help=f"default: {' '.join(DEFAULT_CASES)}")
     parser.add_argument("--seconds", type=compare.at_least(2), default=5, help="of one measurement (default: 5)")
+    parser.add_argument("--rates", type=compare.at_least(1), nargs=2, metavar=("GETS", "PUTS"), help="per second, for every server")
     parser.add_argument("--objects", type=compare.at_least(1), default=24, help="of 64 MiB, for the background work (default: 24)")
     parser.add_argument("--minio-host", metavar="IP", help="an address of this machine: in a container, MinIO refuses loopback")
     parser.add_argument("--load", default=Path(__file__).resolve().parents[1] / "target/release/ringfort-bench", help="the load generator")
