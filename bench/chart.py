@@ -46,7 +46,7 @@ def draw(table: list[list[str]]) -> str:
     height = TOP + step * len(cases)
     shapes = [box(0, 0, WIDTH, height, "#fff"), label(LEFT, 20, "Requests per second, relative to the better peer")]
     for index, colour in enumerate(COLOURS):
-        x = LEFT + index * 140
+        x: float = LEFT + index * 140
         shapes += [box(x, 34, 12, 12, colour), label(x + 17, 45, heading[index + 1])]
     for tick in range(int(highest) + 1):
         x = LEFT + tick * unit
