@@ -118,7 +118,7 @@ class ServingNode(Ringfort):
 
     def start(self) -> None:
         super().start()
-        self.cluster.gateways[0].kill()
+        self.cluster.gateways.pop().kill()
         node, address = self.nodes[0], f"127.0.0.1:{free_ports(1)[0]}"
         node.kill()
         node.env = {**node.env, "RINGFORT_S3_LISTEN": address}

@@ -181,10 +181,7 @@ def test_the_last_release_reads_padded_chunks_after_a_rollback(old):
             process.restart_argv[0] = binary
         for index in list(cluster.folder.rglob("index.redb")):
             index.unlink()
-        for process in cluster.processes:
-            process.start()
-        wait_until(lambda: http_status(f"{cluster.endpoints[0]}/health/ready") == 200, "the gateway", 60)
-        wait_until(lambda: all(http_status(f"http://{it}/health/ready") == 200 for it in cluster.node_admin), "the nodes", 60)
+        cluster.ensure_all_running()
         wait_until(cluster.is_whole, "every replica", 60)
         return s3_client(cluster.endpoints[0], cluster.keys, retries={"mode": "standard"})
 

@@ -211,7 +211,7 @@ class Cluster:
         names = ("ringfort_disk_rows", "ringfort_disk_chunks", "ringfort_disk_missing_chunks")
 
         def probe():
-            waiting = [self.metric(g, "ringfort_hints_waiting") for g in self.gateways if g.is_alive]
+            waiting = [self.metric(g, "ringfort_hints_waiting") for g in self.gateways]
             disks = [self.sums(n, *names) for n in self.nodes]
             probe.last = {"hints": waiting, "rows_chunks_missing": disks}
             return not any(waiting) and len(set(disks)) == 1 and disks[0][2] == 0
