@@ -127,7 +127,7 @@ impl RateLimiter {
     }
 
     /// Reads `len` bytes whose turn has come, in evenly spaced slices of [`Self::piece`] bytes. No slice waits for the one before
-    /// it, so a distant node does not push the work below its floor.
+    /// it, but a lane's limit on calls in flight can keep reads from a distant node below the floor.
     ///
     /// # Errors
     /// The first of `read`.
