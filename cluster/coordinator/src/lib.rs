@@ -290,12 +290,6 @@ impl Coordinator {
         known.is_ok_and(|known| known.is_ok())
     }
 
-    /// The size of a full chunk.
-    #[must_use]
-    pub fn chunk_bytes(&self) -> usize {
-        self.inner.options.chunk_bytes
-    }
-
     /// Bodies up to this many bytes ride with the Accept.
     #[must_use]
     pub fn inline_max(&self) -> usize {

@@ -5,7 +5,6 @@
 
 use ringfort_ring::rate::{Meter, Rate};
 use ringfort_wire::message::{TRAFFIC_INTERVAL_MS, TrafficCounts, TrafficHistory};
-use std::ops::Range;
 use std::time::Duration;
 
 /// Less than both of these in one interval of traffic is a monitor's probes, which must not slow a rebuild down.
@@ -65,7 +64,6 @@ impl Activity {
 pub(crate) struct Pace {
     limit: Option<(Rate, Meter)>,
     floor: Option<(Rate, Meter)>,
-    floor_bytes_per_s: u64,
 }
 
 impl Pace {
@@ -75,25 +73,6 @@ impl Pace {
 
     pub(crate) fn set_floor(&mut self, bytes_per_s: u64) {
         self.floor = Some((Rate::new(bytes_per_s, FLOOR_BURST), Meter::default()));
-        self.floor_bytes_per_s = bytes_per_s;
-    }
-
-    /// Cuts a piece into slices, each with the time at which it begins. The last takes the remainder too. They leave a quarter of
-    /// the piece's time at the floor for storing it.
-    pub(crate) fn slices(&self, len: u32, slice_bytes: u32) -> Vec<(Duration, Range<u32>)> {
-        let count = len.checked_div(slice_bytes).unwrap_or(0).max(1);
-        let micros = (750_000 * u64::from(slice_bytes)).checked_div(self.floor_bytes_per_s);
-        let interval = Duration::from_micros(micros.unwrap_or(0));
-        let start = |index| {
-            if index == count {
-                len
-            } else {
-                index * slice_bytes
-            }
-        };
-        (0..count)
-            .map(|index| (interval * index, start(index)..start(index + 1)))
-            .collect()
     }
 
     /// Charges bytes, and returns how long it takes until they are within the limit.
@@ -159,16 +138,6 @@ mod tests {
         assert_eq!(pace.charge_limit(NOW, 500_000), Duration::from_millis(500));
         let later = NOW + Duration::from_secs(60);
         assert_eq!(pace.charge_limit(later, 100_000), Duration::ZERO);
-    }
-
-    #[test]
-    fn slices_cover_a_piece_and_begin_within_its_time() {
-        let mut pace = Pace::default();
-        pace.set_floor(100);
-        let second = (Duration::from_millis(750), 100..216);
-        assert_eq!(pace.slices(216, 100), [(Duration::ZERO, 0..100), second]);
-        assert_eq!(pace.slices(216, 200), [(Duration::ZERO, 0..216)]);
-        assert_eq!(pace.slices(16, 100), [(Duration::ZERO, 0..16)]);
     }
 
     #[test]

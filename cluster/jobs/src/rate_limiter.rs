@@ -1,11 +1,9 @@
 //! Makes background work wait as [`crate::pace`] decides.
 
 use crate::pace::{Activity, Pace};
-use futures_util::future::try_join_all;
 use futures_util::stream::{self, BoxStream, StreamExt as _};
 use parking_lot::Mutex;
 use ringfort_wire::message::{TrafficCounts, TrafficHistory};
-use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -124,29 +122,6 @@ impl RateLimiter {
             true => most.div_ceil(SHRINK_FACTOR),
             false => most,
         }
-    }
-
-    /// Reads `len` bytes whose turn has come, in evenly spaced slices of [`Self::piece`] bytes. No slice waits for the one before
-    /// it, but a lane's limit on calls in flight can keep reads from a distant node below the floor.
-    ///
-    /// # Errors
-    /// The first of `read`.
-    pub async fn read_in_slices<T, E, F: Future<Output = Result<T, E>>>(
-        &self,
-        len: u32,
-        most: usize,
-        read: impl Fn(Range<u32>) -> F,
-    ) -> Result<Vec<T>, E> {
-        let slice_bytes = u32::try_from(self.piece(most)).unwrap_or(len);
-        let slices = self.pace.lock().slices(len, slice_bytes);
-        let read = &read;
-        let reads = slices.into_iter().map(|(delay, range)| async move {
-            if !delay.is_zero() {
-                sleep(delay).await;
-            }
-            read(range).await
-        });
-        try_join_all(reads).await
     }
 
     /// Gives way before each chunk's worth of a body that has about `len` bytes. Waiting before a read holds no memory.

@@ -6,11 +6,9 @@ use futures_util::stream::{self, StreamExt};
 use ringfort_ring::id::{DiskId, PartitionId};
 use ringfort_types::id::{ChunkId, Payload};
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
-use ringfort_wire::buffers::Buffer;
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, ScanChunksRequest};
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::Range;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 /// Chunks fetched at the same time.
@@ -194,21 +192,28 @@ impl Joiner {
         if !batch.disk.has_room_for_copies() {
             return FetchOutcome::NoRoom;
         }
-        let fetch = |range: Range<u32>| {
-            let request = FetchChunkRequest {
-                to: *to,
-                partition,
-                epoch: learning.epoch,
-                id: chunk.id,
-                from: range.start,
-                len: range.end - range.start,
-            };
-            self.fetch_slice(source, request, has_gone)
+        let request = FetchChunkRequest {
+            to: *to,
+            partition,
+            epoch: learning.epoch,
+            id: chunk.id,
+            from: 0,
+            len: chunk.len,
         };
-        let most = self.coordinator.chunk_bytes();
-        let data = match batch.limiter.read_in_slices(chunk.len, most, fetch).await {
-            Ok(slices) => concatenate(&slices),
-            Err(outcome) => return outcome,
+        let data: Payload = match self.ask(source.node, request).await {
+            Ok((FetchChunkReply::Found, data)) => data,
+            Ok((FetchChunkReply::Missing, _)) => return FetchOutcome::Gone,
+            Ok((FetchChunkReply::Refused(_), _)) => {
+                return FetchOutcome::Failed("the layout has changed".to_owned());
+            }
+            Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {
+                return FetchOutcome::Rotten;
+            }
+            Err(error) => {
+                let is_silent = matches!(error, CallError::TimedOut | CallError::Unreachable(_));
+                has_gone.fetch_or(is_silent, Ordering::Relaxed);
+                return FetchOutcome::Failed(error.to_string());
+            }
         };
         let bytes = data.len();
         match batch
@@ -220,40 +225,4 @@ impl Joiner {
             Err(why) => FetchOutcome::Failed(why),
         }
     }
-
-    async fn fetch_slice(
-        &self,
-        source: &Source,
-        request: FetchChunkRequest,
-        has_gone: &AtomicBool,
-    ) -> Result<Payload, FetchOutcome> {
-        Err(match self.ask(source.node, request).await {
-            Ok((FetchChunkReply::Found, data)) => return Ok(data),
-            Ok((FetchChunkReply::Missing, _)) => FetchOutcome::Gone,
-            Ok((FetchChunkReply::Refused(_), _)) => {
-                FetchOutcome::Failed("the layout has changed".to_owned())
-            }
-            Err(CallError::Refused(why)) if why.code == NodeErrorCode::Corrupt => {
-                FetchOutcome::Rotten
-            }
-            Err(error) => {
-                let is_silent = matches!(error, CallError::TimedOut | CallError::Unreachable(_));
-                has_gone.fetch_or(is_silent, Ordering::Relaxed);
-                FetchOutcome::Failed(error.to_string())
-            }
-        })
-    }
-}
-
-fn concatenate(slices: &[Payload]) -> Payload {
-    if let [whole] = slices {
-        return whole.clone();
-    }
-    let mut buffer = Buffer::to_overwrite(slices.iter().map(Payload::len).sum());
-    let mut end = 0;
-    for slice in slices {
-        buffer[end..][..slice.len()].copy_from_slice(slice);
-        end += slice.len();
-    }
-    buffer.freeze()
 }
