@@ -74,6 +74,9 @@ def test_an_export_brings_back_lost_keys_and_can_serve_as_a_key_file(make_store,
 
     remove_keyrings(store)
     start_without_master_key(store, "ringfort kms import")
+    # A new store's first scheduled verification may record the same.
+    store.ringfort("verify", "--objects", "--quick", codes=(1,))
+    wait_until(lambda: "versions-lack-key" in findings(store), "a record of the versions that lack their key", 60)
     assert store.ringfort("kms", "import", saved)["added"] == 3
     store.wait_ready()
     read(store.s3())
@@ -81,6 +84,7 @@ def test_an_export_brings_back_lost_keys_and_can_serve_as_a_key_file(make_store,
     remove_keyrings(store)
     store.process.env["RINGFORT_KMS_KEY_FILE"] = str(saved)
     read(store.start().s3())
+    store.ringfort("damage", "check")
     assert findings(store) == set()
 
 
