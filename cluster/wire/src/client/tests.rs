@@ -206,7 +206,6 @@ async fn a_call_that_nobody_awaits_is_answered_or_times_out_even_if_its_transpor
     };
     // The first call has to wait for the connection.
     assert_eq!(start(ping(), LONG).await.unwrap().unwrap().0, pong());
-    // The connection's timer is set for the later deadline by now.
     let mut patient = start(fetch(HANG), LONG * 1_000);
     assert!(start(ping(), LONG).await.unwrap().is_ok());
     let hasty = start(fetch(HANG), Duration::from_millis(50));

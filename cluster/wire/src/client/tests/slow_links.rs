@@ -6,6 +6,7 @@ use tokio::time::sleep;
 
 const LIMIT: Duration = Duration::from_secs(5);
 const MIB: usize = 1 << 20;
+const IN_FLIGHT_MAX: usize = 8;
 
 /// Like a socket, it takes a megabyte at once, and then nothing until that is sent.
 async fn carry(
@@ -42,7 +43,7 @@ async fn over_slow_link() -> Connection {
     let options = ConnectionOptions {
         is_unencrypted: false,
         lane: Lane::Metadata,
-        in_flight_max: 8,
+        in_flight_max: IN_FLIGHT_MAX,
         liveness: Liveness::default(),
         era: Arc::default(),
     };
@@ -73,6 +74,22 @@ async fn a_request_that_hangs_times_out_while_others_move_data() {
         outcome = connection.clone().call(fetch(HANG), Payload::new(), began + LIMIT) => assert_eq!(outcome, Err(CallError::TimedOut)),
         () = echo(&connection, MIB) => panic!("it takes far longer than the limit"),
     }
+}
+
+/// The node reports the timeout of a call that it has received. One that was never sent depends on the connection's timer.
+#[tokio::test(start_paused = true)]
+async fn an_unsent_call_times_out_before_earlier_calls_with_later_deadlines() {
+    let connection = over_slow_link().await;
+    for _ in 0..IN_FLIGHT_MAX {
+        let id = connection.start(&fetch(HANG), Payload::new(), Instant::now() + LONG, drop);
+        assert!(id.is_some());
+    }
+    // The timer is set for their deadline meanwhile.
+    sleep(Duration::from_secs(1)).await;
+    let began = Instant::now();
+    let hasty = connection.call(ping(), Payload::new(), began + LIMIT);
+    assert_eq!(hasty.await, Err(CallError::TimedOut));
+    assert!(began.elapsed() < 2 * LIMIT);
 }
 
 #[tokio::test(start_paused = true)]
