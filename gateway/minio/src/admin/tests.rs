@@ -143,10 +143,21 @@ async fn another_accounts_keys_stay_as_they_are() {
     let tenant = key("tenant", Role::Admin, None);
     let body = json!({"secretKey": "stolen-secret", "status": "enabled"}).to_string();
     let body = cipher::encrypt(&tenant.secret, [0; cipher::HEADER_BYTES], body.as_bytes()).unwrap();
-    assert_eq!(
-        store.call(&tenant, "add-user?accessKey=ann", body).await,
-        403
-    );
+    let (catalog, add) = (&store.catalog, "add-user?accessKey=ann");
+    let before = catalog.stored_key("ann").await.unwrap().unwrap();
+    assert_eq!(store.call(&tenant, add, body.clone()).await, 403);
+    let users = catalog.identities("tenant", IdentityKind::User).await;
+    assert!(users.unwrap().is_empty());
+    // For a user that exists, the call changes the key instead of creating it.
+    let namesake = NewIdentity {
+        name: "ann".to_owned(),
+        ..NewIdentity::default()
+    };
+    let created = catalog.create_identity("tenant", IdentityKind::User, namesake);
+    created.await.unwrap();
+    assert_eq!(store.call(&tenant, add, body).await, 403);
+    let after = catalog.stored_key("ann").await.unwrap().unwrap();
+    assert_eq!(after.secret, before.secret);
     let call = "delete-service-account?accessKey=app";
     assert_eq!(store.call(&tenant, call, Vec::new()).await, 404);
     assert!(store.catalog.access_key("app").await.unwrap().is_some());
