@@ -222,6 +222,28 @@ fn what_has_no_translation_allows_less_and_is_named() {
     }
 }
 
+/// To allow nothing is not enough: the user's other policies may allow what this one denied.
+#[test]
+fn an_untranslatable_policy_with_a_denial_denies_everything() {
+    for (written, is_denied) in [("Deny s3:PutObject b/*", true), ("Allow s3:* *", false)] {
+        let mut unreadable = statement(written);
+        unreadable["Unknown"] = json!("element");
+        let (policy, mut omissions) = (json!({"Statement": [unreadable]}), Vec::new());
+        let text = Translation::new(&policy, Holder::Identity, "p", &mut omissions).document();
+        let policy = Policy::parse_of_identity(&text).unwrap();
+        let expected = if is_denied {
+            Verdict::Denied(0)
+        } else {
+            Verdict::Silent
+        };
+        for request in ["PutObject b/k", "GetObject c/k"] {
+            let verdict = with_request(request, |request| policy.judge(request));
+            assert_eq!(verdict, expected, "{request}: {text}");
+        }
+        assert_eq!(omissions.len(), 1);
+    }
+}
+
 #[test]
 fn a_service_account_lists_versions_only_by_an_action_that_its_parent_has() {
     let policy = json!({"Statement": statement("Allow s3:ListBucket b")});
