@@ -286,25 +286,30 @@ async fn a_recovered_member_begins_although_another_recovery_has_followed() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_recovered_member_that_has_not_begun_keeps_its_rows() {
     let cluster = Cluster::new().await;
+    // Every majority includes disk 2.
+    cluster.transport.remove(node_id(0));
     fill(&cluster, 0..20).await;
-    let recovered = cluster.give_up(&[0, 1]).await;
-    let survivor = (2, FIRST - 1);
-    let mut growing = Cluster::grow(&recovered, &[survivor], &[survivor, (3, FIRST + 1)]);
+    cluster.wake(0);
+    // As a recovery leaves a row in which all identities had ended: each member goes on as it reads.
+    let old = [(0, FIRST - 1), (1, FIRST - 1), (2, FIRST - 1)];
+    let new = [old[0], old[1], old[2], (3, FIRST + 1)];
+    let recovered = cluster.layout(FIRST, stable_on(&old));
+    let mut growing = Cluster::grow(&recovered, &old, &new);
     // This keeps it from beginning.
     growing.disks[2].given_up = Epoch(FIRST - 1);
-    let has_row = || {
-        cluster
-            .disk(2)
-            .engine()
-            .row(&row("k001"))
-            .unwrap()
-            .is_some()
-    };
-    // The write was acknowledged by a majority, which need not have included this disk.
-    while !has_row() {
-        tokio::task::yield_now().await;
+    let growing = Arc::new(growing);
+    cluster.take_in_all(&growing).await;
+    // The others are a majority to adopt from. Without one, not even a newcomer discards its rows.
+    for index in [0, 1] {
+        assert!(cluster.begin(index, &growing).await > 0, "{index}");
     }
-    cluster.disk(2).adopt_layout(&growing).await.unwrap();
-    cluster.joiner().join(cluster.disk(2), &growing).await;
+    let (disk, joiner, copying) = (cluster.disk(2), cluster.joiner(), BTreeSet::new());
+    let has_row = || disk.engine().row(&row("k001")).unwrap().is_some();
     assert!(has_row());
+    // Not a whole `join`: its copy would bring the row back.
+    let activated = joiner.activate_memberships(disk, &growing, &copying);
+    activated.await.unwrap();
+    assert!(has_row());
+    let learning = disk.learning(&growing);
+    assert!(learning.iter().any(|one| disk.must_adopt(one)));
 }
