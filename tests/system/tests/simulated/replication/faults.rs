@@ -41,6 +41,26 @@ fn the_time_in_the_status_is_never_too_late() {
 }
 
 #[test]
+fn an_event_waits_in_the_feed_while_the_link_is_down() {
+    on_sites(false, async |here, there| {
+        here.replicate(rule()).await;
+        here.wire.cut();
+        // With a recent answer from the destination, the run would begin, and leave the key to the background.
+        pass_seconds(5).await;
+        here.send("PUT /bucket/key", "x").await;
+        let written_ms = here.now_ms();
+        pass_seconds(40).await;
+        let link = here.link().await;
+        assert_eq!(link.state, LinkState::Failing);
+        assert!(link.next_unsent.is_some(), "{link:?}");
+        assert!(link.arrived_before_ms <= Some(written_ms), "{link:?}");
+        here.wire.mend();
+        here.catch_up().await;
+        assert_eq!(there.read("key").await, "x");
+    });
+}
+
+#[test]
 fn a_delayed_request_changes_nothing() {
     on_sites(false, async |here, there| {
         here.replicate(rule()).await;
