@@ -159,18 +159,19 @@ fn a_rewind_never_replaces_a_null_version() {
     on_store(async |mut store| {
         store.append(&["null"]).await;
         store.open().await;
-        store
-            .catalog
-            .set_versioning(&store.bucket, Versioning::Suspended)
-            .await
-            .unwrap();
-        store.reload().await;
-        let request = BucketRestoreRequest::default();
-        store
+        store.send(Method::PUT, KEY, &[], &[], "newer").await;
+        store.set_versioning(Versioning::Suspended).await;
+        let before = store.history().versions().await.unwrap();
+        let request = BucketRestoreRequest {
+            to_ms: DATE_MS,
+            ..Default::default()
+        };
+        let page = store
             .objects
-            .rewind_page(&store.bucket, &request, Duration::ZERO)
-            .await
-            .unwrap_err();
+            .rewind_page(&store.bucket, &request, Duration::ZERO);
+        let why = page.await.unwrap_err().describe();
+        assert!(why.contains("while it is suspended"), "{why}");
+        assert_eq!(store.history().versions().await.unwrap(), before);
     });
 }
 
