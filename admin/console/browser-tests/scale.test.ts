@@ -41,7 +41,11 @@ test("a folder of 100,000 objects costs one page, like one of 1,000", async () =
       await page.reload();
       await see(prefix);
       samples.push(Math.round(await open(prefix)));
-      const listings = (await transfers()).filter(({ name }) => name.includes(`prefix=${encodeURIComponent(prefix)}`));
+      // The request for the folder's permissions names the prefix too, but lists nothing.
+      const listings = (await transfers()).filter(({ name }) => {
+        const { pathname, searchParams } = new URL(name);
+        return pathname.endsWith("/s3/scale") && searchParams.get("prefix") === prefix;
+      });
       expect(listings).toHaveLength(1);
       expect(listings[0]?.transferSize).toBeLessThan(50_000);
     }
