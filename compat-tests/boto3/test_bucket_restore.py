@@ -5,12 +5,17 @@ import os
 import subprocess
 import time
 from concurrent.futures import ThreadPoolExecutor
+from contextlib import closing, contextmanager
 from datetime import UTC, datetime, timedelta
 
 import pytest
+from harness.clients import s3_client
+from harness.history import Connection
 from harness.process import wait_until
+from harness.sigv4 import crc32_base64
 
 CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+CLIENTS = 16
 
 
 @pytest.fixture(autouse=True)
@@ -111,20 +116,47 @@ def test_keys_whose_version_is_gone_are_named_and_left_alone(cluster, s3, bucket
     assert [it["Key"] for it in listed(s3, bucket)] == ["overwritten", "removed"]
 
 
-def test_twenty_thousand_objects_return(cluster, s3, versioned):
-    bodies = {f"{number:05}": os.urandom(1_000 if number % 100 else 200_000) for number in range(20_000)}
+def test_twenty_thousand_objects_return(own_cluster):
+    """The cluster is thrown away, so nothing deletes its 60,000 versions. The requests bypass boto3, which takes several times the CPU."""
+    endpoint, bucket = own_cluster.endpoints[0], "large"
+    s3 = s3_client(endpoint, own_cluster.keys)
+    s3.create_bucket(Bucket=bucket)
+    s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+    bodies = {f"/{bucket}/{number:05}": os.urandom(1_000 if number % 100 else 200_000) for number in range(20_000)}
+    paths = list(bodies)
+
+    @contextmanager
+    def timed(name):
+        began = time.monotonic()
+        yield
+        print(f"{name} of {len(paths)} objects: {time.monotonic() - began:.1f} s")
 
     def for_all(work):
-        with ThreadPoolExecutor(8) as pool:
-            return list(pool.map(work, bodies))
+        def share(first):
+            with closing(Connection(endpoint, own_cluster.keys, timeout_seconds=60)) as connection:
+                for path in paths[first::CLIENTS]:
+                    work(connection, path)
 
-    def damage(key):
-        (s3.put_object if int(key) % 3 else s3.delete_object)(Bucket=versioned, Key=key)
+        with timed(work.__name__), ThreadPoolExecutor(CLIENTS) as pool:
+            list(pool.map(share, range(CLIENTS)))
 
-    for_all(lambda key: s3.put_object(Bucket=versioned, Key=key, Body=bodies[key]))
-    good = checkpoint(s3, versioned)
+    def write(connection, path):
+        answer = connection.request("PUT", path, headers=[("x-amz-checksum-crc32", crc32_base64(bodies[path]))], body=bodies[path])
+        assert answer.status == 200, (path, answer.body)
+
+    def damage(connection, path):
+        method, status = ("PUT", 200) if int(path[-5:]) % 3 else ("DELETE", 204)
+        answer = connection.request(method, path)
+        assert answer.status == status, (path, answer.body)
+
+    def read(connection, path):
+        answer = connection.request("GET", path, headers=[("x-amz-checksum-mode", "ENABLED")])
+        assert (answer.status, answer.body) == (200, bodies[path]), path
+        assert answer.headers["x-amz-checksum-crc32"] == crc32_base64(bodies[path]), path
+
+    for_all(write)
+    good = checkpoint(s3, bucket)
     for_all(damage)
-    began = time.monotonic()
-    assert counts(cluster.admin("bucket", "restore", versioned, "--to", good, timeout_seconds=900)) == (len(bodies), 0, 0)
-    print(f"restored {len(bodies)} objects in {time.monotonic() - began:.1f} s")
-    assert all(for_all(lambda key: s3.get_object(Bucket=versioned, Key=key)["Body"].read() == bodies[key]))
+    with timed("restore"):
+        assert counts(own_cluster.admin("bucket", "restore", bucket, "--to", good, timeout_seconds=900)) == (len(paths), 0, 0)
+    for_all(read)
