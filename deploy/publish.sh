@@ -16,14 +16,13 @@ done
 
 # The files go first, into a draft: no binary or image may be public without its sources, and an immutable release takes no more files.
 release() { gh release "$1" "v$version" --repo "$repository" "${@:2}"; }
-if ! release view >/dev/null 2>&1; then
+if ! is_published=$(release view --json isDraft,assets --jq '(.isDraft | not) and any(.assets[]; .name == "SHA256SUMS")' 2>/dev/null); then
   flags=()
   [[ $version != *-* ]] || flags=(--prerelease)
-  release create --draft --verify-tag --title "Ringfort $version" "${flags[@]}" --notes \
-    "See the [changelog](https://github.com/$repository/blob/v$version/CHANGELOG.md). The image is \`$image:$version\`."
-fi
-is_published=$(release view --json isDraft,assets --jq '(.isDraft | not) and any(.assets[]; .name == "SHA256SUMS")')
-if [ "$is_published" != true ]; then
+  # One command makes the draft, fills it and publishes it. A second would look the draft up by its tag, which fails while it is new.
+  release create --verify-tag --title "Ringfort $version" "${flags[@]}" --notes \
+    "See the [changelog](https://github.com/$repository/blob/v$version/CHANGELOG.md). The image is \`$image:$version\`." -- *
+elif [ "$is_published" != true ]; then
   release upload --clobber -- *
   release edit --draft=false
 fi

@@ -159,7 +159,8 @@ def test_nothing_is_public_before_its_sources(tmp_path):
     tools.mkdir()
     names = ["source.tar.gz", *(f"{kind}-{arch}.tar" for kind in ("image", "minimal") for arch in ("amd64", "arm64"))]
     subprocess.run(f"touch ringfort-{VERSION}-{{{','.join(names)}}}; sha256sum r* >SHA256SUMS", shell=True, executable="bash", cwd=made)
-    gh = 'case "$2 $6" in "view ") [ -n "$PUBLISHED" ] ;; "view --json") echo "$PUBLISHED" ;; esac'
+    # Like GitHub, it does not find a draft that has just been created.
+    gh = '[ "$2" = create ] || { [ -n "$PUBLISHED" ] && echo "$PUBLISHED"; }'
     for name, does in (("gh", gh), ("docker", "")):
         (tools / name).write_text(f'#!/bin/sh\necho {name} "$@" >>{calls}\n{does}\n')
         (tools / name).chmod(0o755)
@@ -171,8 +172,10 @@ def test_nothing_is_public_before_its_sources(tmp_path):
         return calls.read_text()
 
     first = publish("")
-    assert re.search(r"(?s)release create [^\n]*--draft .*release upload [^\n]*source\.tar\.gz.*--draft=false.*docker push", first)
+    assert re.search(r"(?s)release create [^\n]*source\.tar\.gz.*docker push", first) and "--draft" not in first
     image = f"ghcr.io/owner/ringfort:{VERSION}"
     assert f"--tag {image} {image}-amd64 {image}-arm64\n" in first
+    resumed = publish("false")
+    assert re.search(r"(?s)release upload [^\n]*source\.tar\.gz.*--draft=false.*docker push", resumed) and "release create" not in resumed
     again = publish("true")
-    assert "upload" not in again and "docker push" in again
+    assert "upload" not in again and "release create" not in again and "docker push" in again
