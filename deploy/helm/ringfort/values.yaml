@@ -1,4 +1,4 @@
-# The image, without a tag: the tag is the chart's version.
+# The image, without a tag: the tag is the chart's version. A release on GitHub has it at ghcr.io/OWNER/REPOSITORY.
 image: ringfort
 # Where the start script gets its shell from. Ringfort's images have no libraries that it can rely on, so this /bin/busybox must be
 # static: the plain tag `1.36` is not.
