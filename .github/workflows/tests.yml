@@ -19,7 +19,8 @@ jobs:
   test:
     name: ${{ inputs.part || 'run-tests' }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 120
+    # Later than the deadlines of ./run-tests, 240 and 80, at which it names the step that hangs and prints its log.
+    timeout-minutes: ${{ inputs.part && 270 || 120 }}
     container:
       # Debian, whose packages the tests install, with Git and the Go of compat-tests/sdks/go.
       image: golang:1.26-bookworm
