@@ -26,6 +26,10 @@ jobs:
       image: golang:1.26-bookworm
       # The fault tests need namespaces, mounts and loop devices.
       options: --privileged --init --shm-size 1g --volume /dev:/dev
+      # A runner promises only 14 GB of disk. .ci/prepare empties these folders to make room.
+      volumes:
+        - /usr/local/lib/android:/unused-on-runner/android
+        - /usr/share/dotnet:/unused-on-runner/dotnet
     env:
       CARGO_INCREMENTAL: "0"
     steps:
