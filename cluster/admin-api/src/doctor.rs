@@ -25,6 +25,7 @@ mod snapshots;
 mod tiers;
 mod verdict;
 
+pub(crate) use cluster::quorum_obstacle;
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
 use crate::claim::{Claim, ClaimKind};

@@ -1,6 +1,7 @@
 //! Whether the moves that a change of the layout needs are done. Pure: `layout apply --wait` only polls and presents this.
 
 use crate::change::WantedChange;
+use crate::doctor::quorum_obstacle;
 use crate::figures::{bytes, quoted, span};
 use crate::layout::{LayoutPlan, no_room};
 use crate::message::{ClusterStatus, DiskState, NodeState};
@@ -171,11 +172,8 @@ impl MoveGoal<'_> {
                 "A partition needs {needed} disks that are far enough apart: add a node, or restart one with a further --disk"
             ),
         });
-        Some(blocked(
-            format!("{what}. {remedy}"),
-            left,
-            DEAD_END_PATIENCE,
-        ))
+        let patience = returning_node(status).map_or(DEAD_END_PATIENCE, |_| OBSTACLE_PATIENCE);
+        Some(blocked(format!("{what}. {remedy}"), left, patience))
     }
 
     /// Every partition is in its place, but a member lacks data.
@@ -257,8 +255,21 @@ pub(crate) fn unused_disk(status: &ClusterStatus) -> Option<&DiskState> {
     Some(disk)
 }
 
+/// A node that is out but answers, and whose partitions will count again once it is back in.
+fn returning_node(status: &ClusterStatus) -> Option<&NodeState> {
+    let (node, _) = status.disks().find(|(node, disk)| {
+        let is_returning = node.is_reachable && node.watch.standing == "out";
+        is_returning && disk.standing == "in" && disk.partitions > 0
+    })?;
+    Some(node)
+}
+
 /// What is likely to hold moves up, and what to do about it.
 pub(crate) fn obstacle(status: &ClusterStatus) -> Option<String> {
+    // Nothing is copied without a quorum, and taking a node out restores none.
+    if let Some(obstacle) = quorum_obstacle(status) {
+        return Some(obstacle);
+    }
     if status.replication.is_balancing_paused {
         return Some("Moves are paused: run `ringfort layout resume`".to_owned());
     }
@@ -274,7 +285,13 @@ pub(crate) fn obstacle(status: &ClusterStatus) -> Option<String> {
         ));
     }
     let is_full = |disk: &DiskState| disk.health.as_ref().is_some_and(|it| it.is_full);
-    let (node, disk) = awaited().find(|(_, disk)| disk.writes_closed.is_some() || is_full(disk))?;
+    let closed = awaited().find(|(_, disk)| disk.writes_closed.is_some() || is_full(disk));
+    let Some((node, disk)) = closed else {
+        return Some(format!(
+            "Node {} is out, but answers: wait, it comes back in by itself when it has been up for long enough",
+            returning_node(status)?.name
+        ));
+    };
     Some(format!(
         "Disk {} of {} {}: `ringfort doctor` says what to do",
         disk.short_id(),

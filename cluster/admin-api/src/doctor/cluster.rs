@@ -76,6 +76,15 @@ pub(super) fn is_missed_for_quorum(status: &ClusterStatus, node: &NodeState) -> 
         && node.disks.iter().any(|disk| disk.partitions > 0)
 }
 
+/// What the report says of a quorum that nodes which are down may restore, without the last full stop.
+pub(crate) fn quorum_obstacle(status: &ClusterStatus) -> Option<String> {
+    let mut nodes = status.nodes.iter();
+    let is_missed = nodes.any(|node| is_missed_for_quorum(status, node));
+    let finding = quorum(status).filter(|_| is_missed)?;
+    let remedy = finding.remedy.trim_end_matches('.');
+    Some(format!("{} {remedy}", finding.what))
+}
+
 /// A lost quorum is one problem, which names all nodes that are down.
 fn quorum(status: &ClusterStatus) -> Option<Finding> {
     let (count, total) = (without_quorum(status), status.partitions.total);

@@ -155,6 +155,42 @@ fn a_wait_without_a_change_needs_every_replica() {
     };
     assert!(why_not(&[], stop).contains("Node n3 does not answer"));
     assert_eq!(why_not(&[WantedChange::Level { to: 4 }], stop), "");
-    let give_up = |status: &mut ClusterStatus| status.nodes[2].watch.standing = "out".to_owned();
+    let give_up = |status: &mut ClusterStatus| {
+        die(status, 2, "down");
+        status.nodes[2].watch.standing = "out".to_owned();
+    };
     assert!(why_not(&[], give_up).contains("a further --disk"));
+}
+
+#[test]
+fn a_wait_asks_for_the_node_that_a_quorum_needs() {
+    for standing in ["in", "out"] {
+        let why = why_not(&[], |status| {
+            die(status, 2, "down");
+            status.nodes[2].watch.standing = standing.to_owned();
+            status.partitions.moving = 256;
+            status.partitions.without_quorum = 256;
+        });
+        assert!(why.contains("Start n3 again"), "{why}");
+        assert!(!why.contains("--out"), "{why}");
+    }
+}
+
+#[test]
+fn a_wait_outlasts_the_return_of_a_node_that_is_out() {
+    let mut status = healthy();
+    status.nodes[2].watch.standing = "out".to_owned();
+    let plan = LayoutPlan {
+        version: 7,
+        ..LayoutPlan::default()
+    };
+    let goal = MoveGoal {
+        changes: &[],
+        version: 0,
+    };
+    let MoveVerdict::Blocked { why, patience, .. } = goal.judge(&plan, &status) else {
+        panic!("a node that is out has partitions");
+    };
+    assert!(why.contains("comes back in by itself"), "{why}");
+    assert_eq!(patience.as_secs(), 90);
 }
