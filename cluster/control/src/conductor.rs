@@ -8,6 +8,7 @@
 mod health;
 mod pools;
 mod reports;
+mod sources;
 mod space;
 mod step;
 #[cfg(test)]
@@ -32,6 +33,7 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{NodeHealthReply, NodeHealthRequest, SyncStatusRequest};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};
+use sources::SourceOutages;
 use space::SpaceSurvey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -99,6 +101,7 @@ struct Observations {
     limited: StepCheck,
     survey: SpaceSurvey,
     progress: MoveProgress,
+    outages: SourceOutages,
     /// Since when, and for which layout version, a step has been waiting for the conductors ahead of this one.
     owed_since: Option<(u64, Instant)>,
     tracker: HealthTracker,
@@ -120,6 +123,7 @@ impl Observations {
             limited: StepCheck::default(),
             survey: SpaceSurvey::default(),
             progress: MoveProgress::default(),
+            outages: SourceOutages::default(),
             owed_since: None,
             tracker: HealthTracker::default(),
             retired: RetiredPools::default(),
@@ -152,6 +156,10 @@ impl Observations {
             return false;
         }
         facts.obstacles.space = self.survey.space(layout, reports, transport).await;
+        if self.outages.observe(now_ms, layout, facts) {
+            // Every copy gets its full time again, as it does from a new conductor.
+            self.progress = MoveProgress::default();
+        }
         let copies = CopyReports {
             synced: &facts.synced,
             counters: &reports.copy_counters(),
