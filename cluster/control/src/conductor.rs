@@ -8,7 +8,6 @@
 mod health;
 mod pools;
 mod reports;
-mod sources;
 mod space;
 mod step;
 #[cfg(test)]
@@ -33,7 +32,6 @@ use ringfort_wire::environment::Environment;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{NodeHealthReply, NodeHealthRequest, SyncStatusRequest};
 use ringfort_wire::transport::{BoxFuture, Lane, Transport, call};
-use sources::SourceOutages;
 use space::SpaceSurvey;
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -101,7 +99,6 @@ struct Observations {
     limited: StepCheck,
     survey: SpaceSurvey,
     progress: MoveProgress,
-    outages: SourceOutages,
     /// Since when, and for which layout version, a step has been waiting for the conductors ahead of this one.
     owed_since: Option<(u64, Instant)>,
     tracker: HealthTracker,
@@ -123,7 +120,6 @@ impl Observations {
             limited: StepCheck::default(),
             survey: SpaceSurvey::default(),
             progress: MoveProgress::default(),
-            outages: SourceOutages::default(),
             owed_since: None,
             tracker: HealthTracker::default(),
             retired: RetiredPools::default(),
@@ -156,10 +152,6 @@ impl Observations {
             return false;
         }
         facts.obstacles.space = self.survey.space(layout, reports, transport).await;
-        if self.outages.observe(now_ms, layout, facts) {
-            // Every copy gets its full time again, as it does from a new conductor.
-            self.progress = MoveProgress::default();
-        }
         let copies = CopyReports {
             synced: &facts.synced,
             counters: &reports.copy_counters(),

@@ -377,11 +377,8 @@ impl Node {
                 BatchOutcome::Stuck => tokio::time::sleep(pause),
                 BatchOutcome::Idle | BatchOutcome::More => self.inner.pulse.wait(pause),
             };
-            let coordinator = &joiner.coordinator;
-            let lacks_quorum = joined == BatchOutcome::Stuck && !coordinator.readiness().is_ready;
             tokio::select! {
                 Ok(()) = adoptions.changed() => pause = PAUSE_MIN,
-                () = until_quorum(coordinator), if lacks_quorum => pause = PAUSE_MIN,
                 () = paused => {}
             }
         }
@@ -424,16 +421,6 @@ impl Node {
             }
             self.inner.garbage.lock().add(whole);
             report::pass_finished();
-        }
-    }
-}
-
-/// Returns once the pings show a quorum for every standard partition. It sends nothing itself.
-async fn until_quorum(coordinator: &Coordinator) {
-    loop {
-        tokio::time::sleep(Duration::from_secs(1)).await;
-        if coordinator.readiness().is_ready {
-            return;
         }
     }
 }

@@ -504,30 +504,3 @@ fn a_rebuild_without_room_waits_and_ends_once_there_is_room() {
         store.read_all().await;
     });
 }
-
-/// The wait is no fault of the new disk, so neither the conductor nor the disk's node may hold it against the copy.
-#[test]
-fn a_rebuild_goes_on_as_soon_as_its_source_is_back() {
-    on_cluster_with(12, Settings::calm(), async |cluster| {
-        let mut store = Store::new(&cluster, 4).await;
-        let short = || {
-            let layout = cluster.layout().unwrap();
-            let members = layout.rows.iter().flat_map(|row| row.deciders());
-            members.filter(|it| !layout.takes_part(it)).count()
-        };
-        store.wipe(1);
-        while !store.is_moving() {
-            sleep(Duration::from_millis(1)).await;
-        }
-        cluster.machines[2].lock().crash(false);
-        sleep(Duration::from_secs(100)).await;
-        let before = short();
-        assert!(before > 0, "the rebuild has ended without its source");
-        cluster.machines[2].lock().start().unwrap();
-        let began = tokio::time::Instant::now();
-        store.until("a move ends", |_| short() < before).await;
-        assert!(began.elapsed().as_secs() < 15, "{:?}", began.elapsed());
-        store.rest().await;
-        store.read_all().await;
-    });
-}
