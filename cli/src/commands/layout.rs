@@ -229,6 +229,20 @@ async fn complete(
     Ok(())
 }
 
+/// Names the nodes that are given up by their ids, so that a wait can tell them from replacements with the same names.
+async fn give_up_by_id(changes: &mut [WantedChange], client: &AdminClient) -> Result<(), Failure> {
+    let layout = client.call(GetLayout {}).await.map_err(Failure::failed)?;
+    for change in changes {
+        if let WantedChange::Out { what } = change {
+            let mut named = layout.nodes.iter().filter(|node| node.name == *what);
+            if let (Some(node), None) = (named.next(), named.next()) {
+                what.clone_from(&node.id);
+            }
+        }
+    }
+    Ok(())
+}
+
 /// Runs the command.
 pub(crate) async fn run(command: LayoutCommand) -> Result<ExitCode, Failure> {
     match command {
@@ -334,10 +348,14 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
             return Ok(());
         }
     }
+    let mut awaited = request.changes.clone();
+    if args.wait && !args.changes.out.is_empty() {
+        give_up_by_id(&mut awaited, &client).await?;
+    }
     let said = "`ringfort layout plan` shows what is left to move";
     let version = change(&args.admin, &request, said).await?;
     if args.wait {
-        let changes = &request.changes;
+        let changes = &awaited;
         until_moved(&client, MoveGoal { changes, version }, args.admin.json).await?;
     }
     Ok(())

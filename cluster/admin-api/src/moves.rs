@@ -52,6 +52,7 @@ impl MoveGoal<'_> {
     pub fn judge(&self, plan: &LayoutPlan, status: &ClusterStatus) -> MoveVerdict {
         let checks = [
             Self::outdated,
+            Self::undone,
             Self::unmoved,
             Self::stranded,
             Self::incomplete,
@@ -86,6 +87,12 @@ impl MoveGoal<'_> {
         self.has(|it| matches!(it, Drain { .. } | Out { .. } | Weight { bytes: 0, .. }))
     }
 
+    /// Whether the changes give up this node, by its id. A name would also match its replacement.
+    fn gives_up(&self, node: &NodeState) -> bool {
+        let mut changes = self.changes.iter();
+        changes.any(|it| matches!(it, WantedChange::Out { what } if *what == node.id))
+    }
+
     fn outdated(&self, plan: &LayoutPlan, status: &ClusterStatus) -> Option<MoveVerdict> {
         let nodes = status.nodes.iter().filter(|it| it.watch.standing != "out");
         let versions = nodes.filter_map(|node| node.layout_version);
@@ -104,6 +111,18 @@ impl MoveGoal<'_> {
             );
             blocked(why, plan.version, OBSTACLE_PATIENCE)
         })
+    }
+
+    /// A node that answers comes back in by itself, and keeps its partitions.
+    fn undone(&self, _: &LayoutPlan, status: &ClusterStatus) -> Option<MoveVerdict> {
+        let mut nodes = status.nodes.iter();
+        let node = nodes.find(|it| self.gives_up(it) && it.watch.standing != "out")?;
+        let why = format!(
+            "node {} has come back in, and is in use again. To empty it, run `ringfort layout apply --drain {}`",
+            node.name,
+            quoted(&node.name)
+        );
+        Some(blocked(why, 0, DEAD_END_PATIENCE))
     }
 
     fn unmoved(&self, plan: &LayoutPlan, status: &ClusterStatus) -> Option<MoveVerdict> {
@@ -164,6 +183,13 @@ impl MoveGoal<'_> {
             ),
             None => return None,
         };
+        if let Some(node) = returning_node(status).filter(|it| !self.gives_up(it)) {
+            let why = format!(
+                "{what}. Node {} is out, but answers: wait, it comes back in by itself when it has been up for long enough",
+                node.name
+            );
+            return Some(blocked(why, left, OBSTACLE_PATIENCE));
+        }
         let widest = status.capacity.bodies.iter().map(|it| it.members).max();
         let needed = widest.unwrap_or(0).max(status.replicas);
         let remedy = obstacle(status).unwrap_or_else(|| match unused_disk(status) {
@@ -172,8 +198,11 @@ impl MoveGoal<'_> {
                 "A partition needs {needed} disks that are far enough apart: add a node, or restart one with a further --disk"
             ),
         });
-        let patience = returning_node(status).map_or(DEAD_END_PATIENCE, |_| OBSTACLE_PATIENCE);
-        Some(blocked(format!("{what}. {remedy}"), left, patience))
+        Some(blocked(
+            format!("{what}. {remedy}"),
+            left,
+            DEAD_END_PATIENCE,
+        ))
     }
 
     /// Every partition is in its place, but a member lacks data.
@@ -266,12 +295,12 @@ fn returning_node(status: &ClusterStatus) -> Option<&NodeState> {
 
 /// What is likely to hold moves up, and what to do about it.
 pub(crate) fn obstacle(status: &ClusterStatus) -> Option<String> {
+    if status.replication.is_balancing_paused {
+        return Some("Moves are paused: run `ringfort layout resume`".to_owned());
+    }
     // Nothing is copied without a quorum, and taking a node out restores none.
     if let Some(obstacle) = quorum_obstacle(status) {
         return Some(obstacle);
-    }
-    if status.replication.is_balancing_paused {
-        return Some("Moves are paused: run `ringfort layout resume`".to_owned());
     }
     let awaited = || {
         let disks = status.disks().filter(|(node, disk)| !is_out(node, disk));
@@ -285,13 +314,7 @@ pub(crate) fn obstacle(status: &ClusterStatus) -> Option<String> {
         ));
     }
     let is_full = |disk: &DiskState| disk.health.as_ref().is_some_and(|it| it.is_full);
-    let closed = awaited().find(|(_, disk)| disk.writes_closed.is_some() || is_full(disk));
-    let Some((node, disk)) = closed else {
-        return Some(format!(
-            "Node {} is out, but answers: wait, it comes back in by itself when it has been up for long enough",
-            returning_node(status)?.name
-        ));
-    };
+    let (node, disk) = awaited().find(|(_, disk)| disk.writes_closed.is_some() || is_full(disk))?;
     Some(format!(
         "Disk {} of {} {}: `ringfort doctor` says what to do",
         disk.short_id(),

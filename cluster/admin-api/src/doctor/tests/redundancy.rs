@@ -194,3 +194,13 @@ fn a_wait_outlasts_the_return_of_a_node_that_is_out() {
     assert!(why.contains("comes back in by itself"), "{why}");
     assert_eq!(patience.as_secs(), 90);
 }
+
+#[test]
+fn a_wait_fails_if_the_node_that_it_gives_up_comes_back() {
+    let what = healthy().nodes[2].id.clone();
+    let out = [WantedChange::Out { what }];
+    let why = why_not(&out, |it| it.nodes[2].watch.standing = "out".to_owned());
+    assert!(why.contains("a further --disk"), "{why}");
+    assert!(why_not(&out, |_| ()).contains("--drain n3"));
+    assert_eq!(why_not(&out, |it| it.nodes[2].id.push('2')), "");
+}
