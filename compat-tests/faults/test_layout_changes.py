@@ -8,10 +8,10 @@ from harness.cluster import Cluster
 
 
 @pytest.fixture
-def cluster():
+def cluster(request):
     if os.environ.get("RINGFORT_ENDPOINTS"):
         pytest.skip("needs processes of its own")
-    cluster = Cluster(nodes=3).start()
+    cluster = Cluster(nodes=3, settings=getattr(request, "param", {})).start()
     yield cluster
     panics = cluster.panics()
     cluster.stop()
@@ -27,3 +27,11 @@ def test_a_change_is_judged_on_the_one_before_it(cluster):
         argv += ["--admin-endpoint", f"http://{asked[i % len(asked)]}", "--admin-token", cluster.admin_token]
         done = subprocess.run(argv, capture_output=True, text=True, timeout=60)
         assert done.returncode == 0, (i, flag, done.stderr)
+
+
+@pytest.mark.parametrize("cluster", [{"RINGFORT_BACK_AFTER": "2s"}], indirect=True, ids=["quick-return"])
+def test_the_wait_for_a_node_that_is_given_up_fails_once_it_is_back(cluster):
+    argv = [cluster.binary, "layout", "apply", "--out", "n3", "--yes", "--wait"]
+    argv += ["--admin-endpoint", f"http://{cluster.node_admin[0]}", "--admin-token", cluster.admin_token]
+    done = subprocess.run(argv, capture_output=True, text=True, timeout=300)
+    assert done.returncode == 1 and "--drain n3" in done.stderr, done.stderr
