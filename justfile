@@ -34,7 +34,7 @@ mutate:
     cargo test --workspace --profile checked --no-run
     target/checked/simulate --mutations --seeds 60000
     target/checked/simulate --cluster --mutations --seeds 20000
-    target/checked/simulate --versions --mutations --seeds 3000
+    target/checked/simulate --versions --mutations --seeds 30000
     target/checked/simulate --whole --mutations --seeds 50
     target/checked/simulate_control 20000
 
