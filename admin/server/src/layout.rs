@@ -4,7 +4,7 @@ use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::{AdminState, tiers};
 use axum::http::StatusCode;
-use ringfort_admin_api::change::{PostLayoutChange, PostLayoutPlan, short_id};
+use ringfort_admin_api::change::{PostLayoutChange, PostLayoutPlan, nodes_out, short_id};
 use ringfort_admin_api::layout::{Changed, GetLayout, LayoutPlan, LayoutState, NODE_BYTES_PER_S};
 use ringfort_coordinator::Coordinator;
 use ringfort_ring::change::{LayoutChange, apply};
@@ -106,6 +106,7 @@ pub(crate) async fn change(
             "this process cannot change the layout: ask the admin API of a storage node".to_owned(),
         )
     })?;
+    let nodes_out = nodes_out(&change);
     let changed = change_layout(change).await;
     let version = changed.map_err(|why| refused(in_names(&layout, why)))?;
     tracing::info!(version, change = ?request.changes, "changed the layout");
@@ -115,7 +116,7 @@ pub(crate) async fn change(
         &format!("version {version}"),
         &serde_json::json!(request.changes).to_string(),
     );
-    Ok(Changed { version })
+    Ok(Changed { version, nodes_out })
 }
 
 fn current(state: &AdminState) -> Result<Arc<Layout>, ApiError> {

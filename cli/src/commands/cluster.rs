@@ -390,6 +390,7 @@ async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<ExitCode, Fai
     let status = client.call(GetStatus {}).await.map_err(Failure::failed)?;
     let mut changed = Changed {
         version: status.layout_version,
+        ..Changed::default()
     };
     if !status.revoked.contains(&id) {
         let request = ChangeRequest {

@@ -229,20 +229,6 @@ async fn complete(
     Ok(())
 }
 
-/// Names the nodes that are given up by their ids, so that a wait can tell them from replacements with the same names.
-async fn give_up_by_id(changes: &mut [WantedChange], client: &AdminClient) -> Result<(), Failure> {
-    let layout = client.call(GetLayout {}).await.map_err(Failure::failed)?;
-    for change in changes {
-        if let WantedChange::Out { what } = change {
-            let mut named = layout.nodes.iter().filter(|node| node.name == *what);
-            if let (Some(node), None) = (named.next(), named.next()) {
-                what.clone_from(&node.id);
-            }
-        }
-    }
-    Ok(())
-}
-
 /// Runs the command.
 pub(crate) async fn run(command: LayoutCommand) -> Result<ExitCode, Failure> {
     match command {
@@ -312,13 +298,13 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
 async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
     let mut request = args.changes.request(args.rate);
     if request.changes.is_empty() && args.wait {
-        let goal = MoveGoal {
-            changes: &[],
-            version: 0,
-        };
+        let goal = MoveGoal::ALL_MOVED;
         let version = until_moved(&args.admin.client()?, goal, args.admin.json).await?;
         if args.admin.json {
-            print_json(&Changed { version })?;
+            print_json(&Changed {
+                version,
+                ..Changed::default()
+            })?;
         }
         return Ok(());
     }
@@ -348,15 +334,15 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
             return Ok(());
         }
     }
-    let mut awaited = request.changes.clone();
-    if args.wait && !args.changes.out.is_empty() {
-        give_up_by_id(&mut awaited, &client).await?;
-    }
     let said = "`ringfort layout plan` shows what is left to move";
-    let version = change(&args.admin, &request, said).await?;
+    let changed = change(&args.admin, &request, said).await?;
     if args.wait {
-        let changes = &awaited;
-        until_moved(&client, MoveGoal { changes, version }, args.admin.json).await?;
+        let goal = MoveGoal {
+            changes: &request.changes,
+            version: changed.version,
+            nodes_out: &changed.nodes_out,
+        };
+        until_moved(&client, goal, args.admin.json).await?;
     }
     Ok(())
 }
@@ -374,8 +360,12 @@ pub(super) fn is_agreed() -> Result<bool, Failure> {
     ))
 }
 
-/// Makes a change, and returns the version of the layout that has it.
-async fn change(admin: &AdminArgs, request: &ChangeRequest, said: &str) -> Result<u64, Failure> {
+/// Makes a change, and says so.
+async fn change(
+    admin: &AdminArgs,
+    request: &ChangeRequest,
+    said: &str,
+) -> Result<Changed, Failure> {
     let client = admin.client()?;
     let body = request.clone();
     let changed = client
@@ -386,7 +376,7 @@ async fn change(admin: &AdminArgs, request: &ChangeRequest, said: &str) -> Resul
         true => print_json(&changed)?,
         false => anstream::println!("layout version {}: {said}", changed.version),
     }
-    Ok(changed.version)
+    Ok(changed)
 }
 
 #[cfg(test)]

@@ -159,6 +159,22 @@ impl ChangeRequest {
     }
 }
 
+/// The ids of the nodes that a change gives up.
+#[must_use]
+pub fn nodes_out(change: &LayoutChange) -> Vec<String> {
+    let LayoutChange::Apply(changes) = change else {
+        return Vec::new();
+    };
+    let given_up = changes.iter().filter_map(|change| match change {
+        Change::SetStanding {
+            node,
+            standing: NodeStanding::Out,
+        } => Some(node.to_string()),
+        _ => None,
+    });
+    given_up.collect()
+}
+
 type One = Change<ringfort_ring::change::Never>;
 
 impl WantedChange {

@@ -26,6 +26,7 @@ mod tiers;
 mod verdict;
 
 pub(crate) use cluster::quorum_obstacle;
+pub(crate) use nodes::COMES_BACK_IN;
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
 use crate::claim::{Claim, ClaimKind};

@@ -180,10 +180,13 @@ pub struct PlannedDisk {
 }
 
 /// A change that was made.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct Changed {
     /// The layout's version that has it.
     pub version: u64,
+    /// The ids of the nodes that it gives up.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub nodes_out: Vec<String>,
 }
 
 /// A standing, as it is written.

@@ -1,7 +1,7 @@
 //! Whether the moves that a change of the layout needs are done. Pure: `layout apply --wait` only polls and presents this.
 
 use crate::change::WantedChange;
-use crate::doctor::quorum_obstacle;
+use crate::doctor::{COMES_BACK_IN, quorum_obstacle};
 use crate::figures::{bytes, quoted, span};
 use crate::layout::{LayoutPlan, no_room};
 use crate::message::{ClusterStatus, DiskState, NodeState};
@@ -21,6 +21,8 @@ pub struct MoveGoal<'a> {
     pub changes: &'a [WantedChange],
     /// The version of the layout that has these changes; 0 without any.
     pub version: u64,
+    /// The ids of the nodes that these changes give up. A name would also match a node's replacement.
+    pub nodes_out: &'a [String],
 }
 
 /// What one look at the cluster means for a [`MoveGoal`].
@@ -47,6 +49,13 @@ pub enum MoveVerdict {
 }
 
 impl MoveGoal<'_> {
+    /// The goal of a wait without a change.
+    pub const ALL_MOVED: Self = Self {
+        changes: &[],
+        version: 0,
+        nodes_out: &[],
+    };
+
     /// Judges a plan without changes, and a status that was requested after it. Both must be requested after the change.
     #[must_use]
     pub fn judge(&self, plan: &LayoutPlan, status: &ClusterStatus) -> MoveVerdict {
@@ -87,10 +96,8 @@ impl MoveGoal<'_> {
         self.has(|it| matches!(it, Drain { .. } | Out { .. } | Weight { bytes: 0, .. }))
     }
 
-    /// Whether the changes give up this node, by its id. A name would also match its replacement.
     fn gives_up(&self, node: &NodeState) -> bool {
-        let mut changes = self.changes.iter();
-        changes.any(|it| matches!(it, WantedChange::Out { what } if *what == node.id))
+        self.nodes_out.contains(&node.id)
     }
 
     fn outdated(&self, plan: &LayoutPlan, status: &ClusterStatus) -> Option<MoveVerdict> {
@@ -185,7 +192,7 @@ impl MoveGoal<'_> {
         };
         if let Some(node) = returning_node(status).filter(|it| !self.gives_up(it)) {
             let why = format!(
-                "{what}. Node {} is out, but answers: wait, it comes back in by itself when it has been up for long enough",
+                "{what}. Node {} is out, but answers: wait, {COMES_BACK_IN}",
                 node.name
             );
             return Some(blocked(why, left, OBSTACLE_PATIENCE));

@@ -8,6 +8,9 @@ use crate::message::{ClusterStatus, DiskState, NodeState};
 
 /// An upgrade and its rollback restart a node twice, which is no fault.
 const FLAPS_MIN: u64 = 3;
+/// What happens to a node that is out but answers.
+pub(crate) const COMES_BACK_IN: &str =
+    "it comes back in by itself when it has been up for long enough";
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for node in &status.nodes {
@@ -69,7 +72,7 @@ fn out(node: &NodeState, can_spare: bool, may_be_needed: bool) -> Finding {
     let (name, word) = (&node.name, quoted(&node.name));
     let start = format!("Start {name}: it comes back in by itself. If it is lost for good,");
     let remedy = if node.is_reachable {
-        "Nothing: it comes back in by itself when it has been up for long enough.".to_owned()
+        format!("Nothing: {COMES_BACK_IN}.")
     } else if may_be_needed {
         format!(
             "Start {name} if you can, and keep its disks: they may hold what could not be rebuilt."

@@ -117,9 +117,14 @@ fn why_not(changes: &[WantedChange], change: impl FnOnce(&mut ClusterStatus)) ->
         version: 7,
         ..LayoutPlan::default()
     };
+    let nodes_out = changes.iter().filter_map(|it| match it {
+        WantedChange::Out { what } => Some(what.clone()),
+        _ => None,
+    });
     let goal = MoveGoal {
         changes,
         version: 7,
+        nodes_out: &nodes_out.collect::<Vec<_>>(),
     };
     match goal.judge(&plan, &status) {
         MoveVerdict::Done => String::new(),
@@ -184,10 +189,7 @@ fn a_wait_outlasts_the_return_of_a_node_that_is_out() {
         version: 7,
         ..LayoutPlan::default()
     };
-    let goal = MoveGoal {
-        changes: &[],
-        version: 0,
-    };
+    let goal = MoveGoal::ALL_MOVED;
     let MoveVerdict::Blocked { why, patience, .. } = goal.judge(&plan, &status) else {
         panic!("a node that is out has partitions");
     };

@@ -17,10 +17,6 @@ use tokio::time::{Instant, sleep};
 
 /// Longer than it takes until a dead node is out, and what can move has moved.
 const DRAIN_WATCHED_FOR: Duration = Duration::from_secs(15);
-const ALL_MOVED: MoveGoal<'static> = MoveGoal {
-    changes: &[],
-    version: 0,
-};
 
 impl Stage<'_> {
     /// Drains a node. Another one may be dead, or the others may have no room.
@@ -95,7 +91,7 @@ impl Stage<'_> {
             // A conversion replaces every record. Otherwise they are of earlier rewrites, which a busy key may have made fail.
             let is_converted =
                 !converts || rewrites.iter().all(|it| it.state == RewriteState::Done);
-            let left = self.judge(ALL_MOVED).await?;
+            let left = self.judge(MoveGoal::ALL_MOVED).await?;
             if is_converted && left == MoveVerdict::Done {
                 return Ok(());
             }
@@ -115,7 +111,11 @@ impl Stage<'_> {
         };
         let changed = self.checker.call(PostLayoutChange { body }).await;
         let version = changed.inspect_err(|why| self.note(why)).ok()?.version;
-        Some(MoveGoal { changes, version })
+        Some(MoveGoal {
+            changes,
+            version,
+            nodes_out: &[],
+        })
     }
 
     /// One look of `layout apply --wait`.

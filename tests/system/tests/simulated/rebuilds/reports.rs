@@ -52,6 +52,7 @@ impl Store {
             MoveGoal {
                 changes: &changes,
                 version,
+                nodes_out: &[],
             },
             Instant::now(),
         );
