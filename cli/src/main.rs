@@ -7,6 +7,7 @@ mod commands;
 mod input;
 mod logging;
 mod profiles;
+mod runtime;
 mod user;
 
 use clap::FromArgMatches;
@@ -54,14 +55,8 @@ fn main() -> ExitCode {
     })
 }
 
-/// A hung disk holds up to 200 threads, and a hung controller takes all its disks with it. Threads start on demand.
-const BLOCKING_THREADS_MAX: usize = 8_192;
-
 fn run(command: Command) -> Result<ExitCode, Failure> {
-    let runtime = tokio::runtime::Builder::new_multi_thread()
-        .enable_all()
-        .max_blocking_threads(BLOCKING_THREADS_MAX)
-        .build()
+    let runtime = runtime::build()
         .map_err(|error| Failure::failed(format!("the runtime cannot start: {error}")))?;
     runtime.spawn(ringfort_wire::buffers::free_unused());
     let ended = runtime.block_on(Box::pin(commands::run(command)));
