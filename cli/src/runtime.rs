@@ -9,13 +9,26 @@ const BLOCKING_THREADS_MAX: usize = 8_192;
 /// Idle threads get work in turn, so with tokio's 10 s even a light load keeps all the threads of the largest burst. The allocator
 /// holds several MiB for each.
 const THREAD_KEEP_ALIVE: Duration = Duration::from_millis(100);
+/// How long work may wait for a thread while the system refuses new ones.
+const RESERVE_TURN: Duration = Duration::from_secs(1);
 
 pub(crate) fn build() -> io::Result<Runtime> {
-    Builder::new_multi_thread()
+    let runtime = Builder::new_multi_thread()
         .enable_all()
         .max_blocking_threads(BLOCKING_THREADS_MAX)
         .thread_keep_alive(THREAD_KEEP_ALIVE)
-        .build()
+        .build()?;
+    runtime.block_on(async { reserve_thread() });
+    Ok(runtime)
+}
+
+/// Keeps one blocking thread alive. With none, tokio panics if the system refuses a new one, as it does at a limit of processes.
+/// With one, it queues the work, and this thread takes it between its turns.
+fn reserve_thread() {
+    drop(ringfort_wire::blocking::spawn_blocking(|| {
+        std::thread::sleep(RESERVE_TURN);
+        reserve_thread();
+    }));
 }
 
 #[cfg(test)]

@@ -4,6 +4,8 @@ import os
 import shutil
 import socket
 import subprocess
+import tempfile
+from pathlib import Path
 
 import pytest
 from harness.cluster import http_status
@@ -317,3 +319,25 @@ def test_any_folder_of_a_server_replaces_its_admin_token(tmp_path):
         assert len(tokens()) == 1 and tokens() != new
     finally:
         store.process.terminate()
+
+
+@pytest.mark.timeout(300)
+def test_a_store_serves_while_the_system_refuses_new_threads():
+    # The limit does not bind root, and another user can reach neither `tmp_path` nor every checkout.
+    as_user = ["setpriv", "--reuid=65534", "--regid=65534", "--clear-groups"] if os.geteuid() == 0 else []
+    with tempfile.TemporaryDirectory(dir="/tmp") as folder:
+        os.chmod(folder, 0o777)
+        store = Store(Path(folder))
+        store.process.argv[:1] = [*as_user, shutil.copy(store.binary, folder)]
+        try:
+            fill(store.start())
+            # The main thread, two of the engine, the runtime's workers, and one in reserve.
+            at_rest = 4 + len(os.sched_getaffinity(0))
+            wait_until(lambda: len(os.listdir(f"/proc/{store.process.pid}/task")) <= at_rest, "the end of spare threads", 30)
+            subprocess.run([*as_user, "prlimit", f"--pid={store.process.pid}", "--nproc=1:"], check=True)
+            s3 = store.s3()
+            s3.put_object(Bucket="kept", Key="k300000", Body=BODIES["k300000"])
+            assert_kept(s3)
+            assert "panicked" not in store.process.log_path.read_text()
+        finally:
+            store.process.kill()
