@@ -97,7 +97,12 @@ impl MoveGoal<'_> {
     }
 
     fn gives_up(&self, node: &NodeState) -> bool {
-        self.nodes_out.contains(&node.id)
+        let is_named = |change: &WantedChange| matches!(change, WantedChange::Out { what } if *what == node.name || *what == node.id);
+        match self.nodes_out {
+            // A server of 0.3.0 does not list them.
+            [] => self.changes.iter().any(is_named),
+            ids => ids.contains(&node.id),
+        }
     }
 
     fn outdated(&self, plan: &LayoutPlan, status: &ClusterStatus) -> Option<MoveVerdict> {

@@ -111,20 +111,20 @@ fn a_late_sweep_makes_the_claim_unknown_and_then_overdue() {
 
 /// Why the wait for these changes is not over, if nothing is left that can move.
 fn why_not(changes: &[WantedChange], change: impl FnOnce(&mut ClusterStatus)) -> String {
+    let goal = MoveGoal {
+        changes,
+        version: 7,
+        nodes_out: &[],
+    };
+    why_not_reached(goal, change)
+}
+
+fn why_not_reached(goal: MoveGoal<'_>, change: impl FnOnce(&mut ClusterStatus)) -> String {
     let mut status = healthy();
     change(&mut status);
     let plan = LayoutPlan {
         version: 7,
         ..LayoutPlan::default()
-    };
-    let nodes_out = changes.iter().filter_map(|it| match it {
-        WantedChange::Out { what } => Some(what.clone()),
-        _ => None,
-    });
-    let goal = MoveGoal {
-        changes,
-        version: 7,
-        nodes_out: &nodes_out.collect::<Vec<_>>(),
     };
     match goal.judge(&plan, &status) {
         MoveVerdict::Done => String::new(),
@@ -199,10 +199,25 @@ fn a_wait_outlasts_the_return_of_a_node_that_is_out() {
 
 #[test]
 fn a_wait_fails_if_the_node_that_it_gives_up_comes_back() {
-    let what = healthy().nodes[2].id.clone();
-    let out = [WantedChange::Out { what }];
-    let why = why_not(&out, |it| it.nodes[2].watch.standing = "out".to_owned());
+    let changes = &[WantedChange::Out {
+        what: "n3".to_owned(),
+    }];
+    let nodes_out = &[healthy().nodes[2].id.clone()];
+    let goal = MoveGoal {
+        changes,
+        version: 7,
+        nodes_out,
+    };
+    let why = why_not_reached(goal, |it| it.nodes[2].watch.standing = "out".to_owned());
     assert!(why.contains("a further --disk"), "{why}");
-    assert!(why_not(&out, |_| ()).contains("--drain n3"));
-    assert_eq!(why_not(&out, |it| it.nodes[2].id.push('2')), "");
+    assert!(why_not_reached(goal, |_| ()).contains("--drain n3"));
+    assert_eq!(
+        why_not_reached(goal, |it| it.nodes[2].id.push('2')),
+        "",
+        "a replacement"
+    );
+    assert!(
+        why_not(changes, |_| ()).contains("--drain n3"),
+        "a server that lists no ids"
+    );
 }
