@@ -225,6 +225,13 @@ def grow_and_convert(cluster):
     for name in names:
         cluster.join_node(name)
     cluster.wait_all_ready()
+
+    def all_answer():
+        """A node that has called a new one before it listened pauses before it calls again."""
+        status = cluster.status()
+        return len(status["nodes"]) == len(cluster.nodes) and not status["features"]["obstacles"]
+
+    wait_until(all_answer, "the feature levels of the new nodes", 60)
     apply(cluster, "--level", "3", "--class", "STANDARD:code=4+2", *(f"--use={name}" for name in names))
 
     def left():
