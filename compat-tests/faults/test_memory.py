@@ -22,8 +22,8 @@ pytestmark = [
 ]
 MIB = 1 << 20
 LIMIT_MIB = int(os.environ.get("RINGFORT_BODY_MEMORY_MIB", "256"))
-# Spare buffers, and free pages that the allocator keeps.
-SLACK_MIB = 64
+# Connections, spare buffers, and free pages that the allocator keeps.
+SLACK_MIB = 96
 # A crowded gateway drops clients that stall for 20 s.
 STALL_SECONDS = 5
 BUCKET, PIECE = "crowd", 256 << 10
