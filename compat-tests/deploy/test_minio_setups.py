@@ -4,6 +4,7 @@ A row keeps the shape of the command, the mounts, the health check and the steps
 init containers and applications. It has only today's verbs, so `alias set`, `anonymous set` and `policy attach` replace older ones.
 """
 
+import os
 import shlex
 from dataclasses import dataclass, field
 
@@ -126,6 +127,11 @@ def put_and_get(engine, tmp_path, bucket="files", **where):
     assert done.returncode == 0, f"{done.stdout}{done.stderr}\n{engine.logs()}"
 
 
+def is_dynamic(binary):
+    with open(binary, "rb") as file:
+        return b"/ld-linux" in file.read(4096)
+
+
 def root_key(has_old_variables=False):
     names = ("MINIO_ACCESS_KEY", "MINIO_SECRET_KEY") if has_old_variables else ("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD")
     return dict(zip(names, ROOT, strict=True))
@@ -161,6 +167,8 @@ def test_the_stand_in_names_a_way_out_that_works(engine, tmp_path, name):
     assert refused.returncode == 2 and "/usr/local/bin/mc" in refused.stderr, refused
     engine.clear()
 
+    if is_dynamic(program("mc")) and not is_dynamic(os.environ["RINGFORT_BIN"]):
+        pytest.skip("this mc needs a C library, and the image of a static binary has none")
     with open(program("mc"), "rb") as real, open(engine.folder / "data/srv/mc", "wb") as copy:
         copy.write(real.read())
     engine.run("chmod 755 /srv/mc")
