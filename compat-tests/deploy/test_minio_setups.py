@@ -9,6 +9,7 @@ import shlex
 from dataclasses import dataclass, field
 
 import pytest
+from harness.packages import is_dynamic
 from harness.peers import program
 
 ROOT, APP = ("the-root", "the-root-password"), ("the-app", "the-app-password")
@@ -125,11 +126,6 @@ def put_and_get(engine, tmp_path, bucket="files", **where):
     script = f'echo kept | mc pipe it/{bucket}/a; test "$(mc cat it/{bucket}/a)" = kept'
     done = beside(engine, tmp_path, script, **where)
     assert done.returncode == 0, f"{done.stdout}{done.stderr}\n{engine.logs()}"
-
-
-def is_dynamic(binary):
-    with open(binary, "rb") as file:
-        return b"/ld-linux" in file.read(4096)
 
 
 def root_key(has_old_variables=False):

@@ -1,6 +1,7 @@
 """Makes the files of a release, as deploy/release.sh does."""
 
 import os
+import runpy
 import shutil
 import subprocess
 from pathlib import Path
@@ -9,6 +10,10 @@ import pytest
 
 ROOT = Path(__file__).resolve().parents[2]
 VERSION, NEXT_VERSION = "0.4.0", "0.4.1"
+
+
+def is_dynamic(binary):
+    return runpy.run_path(str(ROOT / "deploy/packages/image.py"))["is_dynamic"](Path(binary).read_bytes())
 
 
 def make_release(version, binary, output, root=ROOT, **env):

@@ -21,7 +21,6 @@ import tempfile
 from pathlib import Path
 
 USER = 10001
-EPOCH = int(os.environ["SOURCE_DATE_EPOCH"])
 # How an ELF file names the architectures.
 MACHINES = {"amd64": 62, "arm64": 183}
 # BusyBox's shell runs its other tools without a link. These are for programs that start them by name, such as hooks and `docker exec`.
@@ -29,10 +28,14 @@ TOOLS = """ash awk basename cat chmod chown cp cut date df dirname du echo env f
     mv nc nslookup printf ps pwd rm rmdir sed seq sh sleep sort stat tail tar tee test timeout touch tr true uname vi wc wget which xargs"""
 
 
+def epoch() -> int:
+    return int(os.environ["SOURCE_DATE_EPOCH"])
+
+
 def add(archive, name, content=None, mode=0o644):
     """A file, or a folder where there is no content."""
     entry = tarfile.TarInfo(name)
-    entry.mtime, entry.mode = EPOCH, mode
+    entry.mtime, entry.mode = epoch(), mode
     if content is None:
         entry.type = tarfile.DIRTYPE
         archive.addfile(entry)
@@ -43,7 +46,7 @@ def add(archive, name, content=None, mode=0o644):
 
 def link(archive: tarfile.TarFile, name: str, target: str) -> None:
     entry = tarfile.TarInfo(name)
-    entry.mtime, entry.mode, entry.type, entry.linkname = EPOCH, 0o777, tarfile.SYMTYPE, target
+    entry.mtime, entry.mode, entry.type, entry.linkname = epoch(), 0o777, tarfile.SYMTYPE, target
     archive.addfile(entry)
 
 
@@ -112,7 +115,7 @@ def layer(binary, notices, busybox, arch):
 
 
 def image_config(arch, version, revision, diff_id, is_minimal):
-    created = datetime.datetime.fromtimestamp(EPOCH, datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
+    created = datetime.datetime.fromtimestamp(epoch(), datetime.UTC).strftime("%Y-%m-%dT%H:%M:%SZ")
     labels = {
         "org.opencontainers.image.title": "Ringfort",
         "org.opencontainers.image.description": "S3-compatible, replicated object store",
