@@ -29,6 +29,7 @@ pub const NEW_DISK: &str = "new-disk";
 pub(crate) const PROBE_FILE: &str = "probe";
 /// Names that are not part of a disk. Most file systems have `lost+found` in their root.
 pub const NOT_OF_A_DISK: [&str; 4] = [LOCK_FILE, NEW_DISK, PROBE_FILE, "lost+found"];
+const FREED_AT_ONCE_BYTES: u64 = 4 << 20;
 
 /// Raises this process's limit on open files and sockets to the hard limit: most systems default to 1,024. If the system refuses,
 /// the limit stays as it is.
@@ -150,10 +151,7 @@ impl Disk for OsDisk {
             }
         }
         let direct = DirectFile::open(&path, len_bytes);
-        Ok(Arc::new(OsFile {
-            file: Arc::new(file),
-            direct,
-        }))
+        Ok(Arc::new(OsFile::new(file, direct)?))
     }
 
     fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
@@ -161,10 +159,7 @@ impl Disk for OsDisk {
             .read(true)
             .write(true)
             .open(self.path(name)?)?;
-        Ok(Arc::new(OsFile {
-            file: Arc::new(file),
-            direct: None,
-        }))
+        Ok(Arc::new(OsFile::new(file, None)?))
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
@@ -211,6 +206,37 @@ struct OsFile {
     file: Arc<File>,
     /// Set only for new files, because the log never appends to any others.
     direct: Option<DirectFile>,
+}
+
+impl OsFile {
+    fn new(file: File, direct: Option<DirectFile>) -> io::Result<Self> {
+        // Shows other handles that this one may still read.
+        flock(&file, FlockOperation::NonBlockingLockShared)?;
+        let file = Arc::new(file);
+        Ok(Self { file, direct })
+    }
+}
+
+impl Drop for OsFile {
+    fn drop(&mut self) {
+        // A range that is being sent shares the handle.
+        if let Some(file) = Arc::get_mut(&mut self.file)
+            && let Err(error) = free_in_steps(file)
+        {
+            tracing::debug!(%error, "cannot free a removed file in steps; closing it frees the rest");
+        }
+    }
+}
+
+/// Truncates a file that has no name and no other handle. Closing it would free all its blocks at once, and on a file system that is
+/// mounted with `discard`, every sync on the device would wait for that.
+fn free_in_steps(file: &File) -> io::Result<()> {
+    let facts = file.metadata()?;
+    if facts.nlink() > 0 || flock(file, FlockOperation::NonBlockingLockExclusive).is_err() {
+        return Ok(());
+    }
+    let mut steps = (0..facts.len().div_ceil(FREED_AT_ONCE_BYTES)).rev();
+    steps.try_for_each(|step| file.set_len(step * FREED_AT_ONCE_BYTES))
 }
 
 impl DiskFile for OsFile {
@@ -330,6 +356,30 @@ mod tests {
         assert!(disk.list().unwrap().is_empty());
         disk.create("anchor", 0).unwrap();
         assert_eq!(disk.list().unwrap(), ["anchor"]);
+    }
+
+    #[test]
+    fn a_removed_file_is_emptied_only_when_nothing_can_read_it() {
+        const LEN: u64 = 2 * FREED_AT_ONCE_BYTES + 1;
+        let folder = tempfile::tempdir().unwrap();
+        let disk = OsDisk::open(folder.path()).unwrap();
+        let [path, link] = ["a", "link"].map(|name| folder.path().join(name));
+        let len_after = |meanwhile: &dyn Fn(&dyn DiskFile) -> Box<dyn std::any::Any>| {
+            let file = disk.create("a", LEN).unwrap();
+            let (observer, _kept) = (File::open(&path).unwrap(), meanwhile(&*file));
+            disk.remove("a").unwrap();
+            drop(file);
+            observer.metadata().unwrap().len()
+        };
+        assert_eq!(len_after(&|_| Box::new(())), 0);
+        assert_eq!(len_after(&|file| Box::new(file.load_range(0, 1))), LEN);
+        let handle = || disk.open("a").unwrap();
+        assert_eq!(len_after(&|_| Box::new(handle())), LEN);
+        assert_eq!(len_after(&|_| Box::new(handle().load_range(0, 1))), LEN);
+        assert_eq!(
+            len_after(&|_| Box::new(std::fs::hard_link(&path, &link))),
+            LEN
+        );
     }
 
     #[test]
