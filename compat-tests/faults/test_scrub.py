@@ -13,6 +13,7 @@ from harness.cluster import Cluster
 from harness.made import made_bytes
 from harness.names import fresh_name
 from harness.process import wait_until
+from harness.replicas import SYSTEM_BUCKETS
 from harness.segments import HEADER_BYTES, Disk, bucket_of, flip, key_of
 
 MIB = 1 << 20
@@ -29,7 +30,6 @@ FLIPS = {
 }
 OBJECTS = 600 if IS_FULL else 300
 ANCHOR_SLOT, ANCHOR_USED = 4096, 80
-SYSTEM_BUCKET = bytes(16)
 pytestmark = pytest.mark.timeout(3_600 if IS_FULL else 1_800)
 
 
@@ -118,9 +118,9 @@ def drawn_flips(folder, disk, rng):
                 return anchor, rng.choice((0, ANCHOR_SLOT)) + rng.randrange(ANCHOR_USED)
 
     def is_always_read(path, offset):
-        """Gateways read buckets and the keys' epoch all the time, and what they meet rotten is mended before a scrub sees it."""
+        """Gateways and jobs read the store's own rows all the time, and what they meet rotten is mended before a scrub sees it."""
         _, record = disk.what_is_at(path, offset) if path in disk.by_path else (None, None)
-        return record is not None and record.name[0] == "row" and bucket_of(record.name) == SYSTEM_BUCKET
+        return record is not None and record.name[0] == "row" and bucket_of(record.name) in SYSTEM_BUCKETS
 
     flips = {}
     for kind, count in FLIPS.items():
