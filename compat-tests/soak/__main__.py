@@ -68,7 +68,9 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
     duration, draws = options.minutes * 60, random.Random(options.seed)
     # An hour meets every fault once in each half. A round that takes longer delays the next one.
     interval = options.fault_seconds or min(180, max(10, duration / 10))
-    faults = itertools.cycle(draws.sample(options.faults, len(options.faults)))
+    # Both halves have the same victims. A process keeps some memory after its first pause, which would look like growth.
+    names = draws.sample(options.faults, len(options.faults))
+    faults = itertools.cycle([(name, draws.choice(FAULTS[name].victims)) for name in names])
     workload, doctor = Workload(deployment, journal, options.seed), Doctor(deployment.cluster, journal)
     samples, chores = Samples(deployment, workload, journal), Chores(deployment, workload, journal)
     journal.say("writing every key, and filling the disks")
@@ -86,7 +88,7 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
             if (progress := journal.now() / (duration * FILLING_SHARE)) <= 1:
                 workload.fill_disks(FILLED_AT_FIRST + (FILLED_AT_LAST - FILLED_AT_FIRST) * min(1, 1.5 * progress))
             with chores.running():
-                suffer(next(faults), deployment, doctor, journal, draws, interval / 6)
+                suffer(*next(faults), deployment, doctor, journal, draws, interval / 6)
     cores, own = ((now - then) / journal.now() for now, then in zip(cpu_seconds(deployment), cpu_began, strict=True))
     rate = journal.counts["operations"] / journal.now()
     journal.say(f"clients stop: {rate:.1f} operations a second took {cores:.2f} cores, of which the test itself took {own:.2f}")

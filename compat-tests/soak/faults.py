@@ -103,10 +103,9 @@ FAULTS = {
 }
 
 
-def suffer(name: str, deployment: Deployment, doctor: Doctor, journal: Journal, draws: random.Random, seconds: float) -> None:
+def suffer(name: str, victim: str, deployment: Deployment, doctor: Doctor, journal: Journal, draws: random.Random, seconds: float) -> None:
     """Keeps the fault for so long, and until `doctor` has reported it. Returns once every process calls the cluster healthy."""
     fault = FAULTS[name]
-    victim = draws.choice(fault.victims)
     asked = draws.choice([it for it in doctor.addresses if it != victim])
     # Its own generator: how much a fault draws depends on timing, and must not change the later faults.
     details = random.Random(draws.random())
