@@ -68,7 +68,7 @@ def soak(deployment: Deployment, journal: Journal, options: argparse.Namespace) 
     duration, draws = options.minutes * 60, random.Random(options.seed)
     # An hour meets every fault once in each half. A round that takes longer delays the next one.
     interval = options.fault_seconds or min(180, max(10, duration / 10))
-    # Both halves have the same victims. A process keeps some memory after its first pause, which would look like growth.
+    # Both halves have the same victims. A process keeps some memory from its first fault of a kind, which would look like growth.
     names = draws.sample(options.faults, len(options.faults))
     faults = itertools.cycle([(name, draws.choice(FAULTS[name].victims)) for name in names])
     workload, doctor = Workload(deployment, journal, options.seed), Doctor(deployment.cluster, journal)

@@ -18,9 +18,10 @@ use rustix::io::{ReadWriteFlags, preadv2};
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use std::fs::{File, OpenOptions};
 use std::io::{self, IoSlice, IoSliceMut};
+use std::num::NonZeroU64;
 use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 const LOCK_FILE: &str = "lock";
 /// The file that an operator creates to mark an empty folder as a new disk.
@@ -29,7 +30,14 @@ pub const NEW_DISK: &str = "new-disk";
 pub(crate) const PROBE_FILE: &str = "probe";
 /// Names that are not part of a disk. Most file systems have `lost+found` in their root.
 pub const NOT_OF_A_DISK: [&str; 4] = [LOCK_FILE, NEW_DISK, PROBE_FILE, "lost+found"];
-const FREED_AT_ONCE_BYTES: u64 = 4 << 20;
+
+/// A removed file shrinks by one huge page at a time. A cut inside one would zero bytes that `sendfile` has left in a socket.
+static FREED_AT_ONCE_BYTES: LazyLock<u64> = LazyLock::new(|| {
+    const LARGEST_HUGE_PAGE_BYTES: u64 = 512 << 20;
+    let told = std::fs::read_to_string("/sys/kernel/mm/transparent_hugepage/hpage_pmd_size");
+    let bytes = told.ok().and_then(|text| text.trim().parse().ok());
+    bytes.map_or(LARGEST_HUGE_PAGE_BYTES, NonZeroU64::get)
+});
 
 /// Raises this process's limit on open files and sockets to the hard limit: most systems default to 1,024. If the system refuses,
 /// the limit stays as it is.
@@ -210,7 +218,7 @@ struct OsFile {
 
 impl OsFile {
     fn new(file: File, direct: Option<DirectFile>) -> io::Result<Self> {
-        // Shows other handles that this one may still read.
+        // Keeps other handles from truncating the file when they close.
         flock(&file, FlockOperation::NonBlockingLockShared)?;
         let file = Arc::new(file);
         Ok(Self { file, direct })
@@ -228,15 +236,15 @@ impl Drop for OsFile {
     }
 }
 
-/// Truncates a file that has no name and no other handle. Closing it would free all its blocks at once, and on a file system that is
-/// mounted with `discard`, every sync on the device would wait for that.
+/// Truncates a file that has no name and no other handle. Closing it would free all its blocks at once, and if the file system
+/// discards them on the spot, every sync on the device would wait for that.
 fn free_in_steps(file: &File) -> io::Result<()> {
     let facts = file.metadata()?;
     if facts.nlink() > 0 || flock(file, FlockOperation::NonBlockingLockExclusive).is_err() {
         return Ok(());
     }
-    let mut steps = (0..facts.len().div_ceil(FREED_AT_ONCE_BYTES)).rev();
-    steps.try_for_each(|step| file.set_len(step * FREED_AT_ONCE_BYTES))
+    let mut steps = (0..facts.len().div_ceil(*FREED_AT_ONCE_BYTES)).rev();
+    steps.try_for_each(|step| file.set_len(step * *FREED_AT_ONCE_BYTES))
 }
 
 impl DiskFile for OsFile {
@@ -360,7 +368,7 @@ mod tests {
 
     #[test]
     fn a_removed_file_is_emptied_only_when_nothing_can_read_it() {
-        const LEN: u64 = 2 * FREED_AT_ONCE_BYTES + 1;
+        const LEN: u64 = (4 << 20) + 1;
         let folder = tempfile::tempdir().unwrap();
         let disk = OsDisk::open(folder.path()).unwrap();
         let [path, link] = ["a", "link"].map(|name| folder.path().join(name));

@@ -7,7 +7,7 @@ use super::renewal::IndexRewrite;
 use super::rows::{RowEntry, RowTable};
 use super::{Index, IndexBatch, IndexError, Snapshot};
 use crate::disk::{Disk, DiskFile};
-use parking_lot::{Mutex, RwLock};
+use parking_lot::{Mutex, MutexGuard, RwLock};
 use ringfort_types::id::ChunkId;
 use std::io;
 use std::sync::Arc;
@@ -112,19 +112,24 @@ impl RedbIndex {
         }
     }
 
-    /// Replaces the file with a complete copy. The caller must hold `writing`, so that the copy has every checkpoint.
-    fn replace_by(&self, renewed: DatabaseHandle) -> Result<(), IndexError> {
+    /// Replaces the file with a complete copy. Takes the lock on `writing`, under which the copy has got every checkpoint.
+    fn replace_by(
+        &self,
+        renewed: DatabaseHandle,
+        writing: MutexGuard<'_, ()>,
+    ) -> Result<(), IndexError> {
         self.disk
             .rename(RENEWED_NAME, INDEX_NAME)
             .map_err(failed("put the copy in place"))?;
         // From here on the copy is the index. A crash may leave either file under the name, but their contents are equal.
         let before = self.handle.write().replace(Arc::new(renewed));
-        if let Some(before) = before {
+        if let Some(before) = &before {
             before.end_writes();
         }
-        self.disk
-            .sync_directory()
-            .map_err(|error| IndexError::Sync(format!("the folder was not synced: {error}")))
+        let synced = self.disk.sync_directory();
+        // Closing the old file frees it, and checkpoints need not wait for that.
+        drop((writing, before));
+        synced.map_err(|error| IndexError::Sync(format!("the folder was not synced: {error}")))
     }
 }
 
@@ -214,10 +219,10 @@ impl Index for RedbIndex {
             }
             other => return other,
         }
-        let _writing = self.writing.lock();
+        let writing = self.writing.lock();
         let whole = self.renewal.lock().take().map(IndexRewrite::finish);
         match whole {
-            Some(renewed) => self.replace_by(renewed?).map(|()| false),
+            Some(renewed) => self.replace_by(renewed?, writing).map(|()| false),
             None => Ok(true),
         }
     }
