@@ -39,6 +39,8 @@ use tokio::sync::oneshot;
 const REMOVALS_PERCENT: u64 = 5;
 /// Bytes of copies in flight.
 const COPY_AT_ONCE: u64 = 4 << 20;
+/// Copies in flight. A small record takes several times its size in memory, and clients' writes wait behind all of them.
+const COPIES_AT_ONCE_MAX: usize = 1_024;
 
 /// Where the last step ended.
 #[derive(Clone, Copy, Debug)]
@@ -277,7 +279,7 @@ impl Compactor {
                 Err(EngineError::Corrupt { .. }) => report.rot.push(rot(&record)),
                 Err(error) => return Err(error),
             }
-            if in_flight.bytes >= COPY_AT_ONCE {
+            if in_flight.is_full() {
                 in_flight.wait(&self.queue, drive)?;
             }
         }
@@ -382,6 +384,10 @@ fn read_whole(segment: &SegmentFile, location: &Location) -> Result<Bytes, Engin
 }
 
 impl InFlight {
+    fn is_full(&self) -> bool {
+        self.bytes >= COPY_AT_ONCE || self.items.len() >= COPIES_AT_ONCE_MAX
+    }
+
     fn add(&mut self, entry: Entry, first: Bytes, sequence: u64, from: Location) {
         let (done, commit) = oneshot::channel();
         self.commits.push(commit);

@@ -3,7 +3,7 @@
 //! Each keeps its sequence, like any copy. Links count at full size towards their segment's live bytes, so compaction has already
 //! weighed this work, and free space has left room for it.
 
-use super::{COPY_AT_ONCE, Compactor, InFlight, read_whole};
+use super::{Compactor, InFlight, read_whole};
 use crate::index::doubt;
 use crate::index::links::LinkKey;
 use crate::segment::file::SegmentFile;
@@ -46,7 +46,7 @@ impl Compactor {
                 Err(EngineError::Corrupt { .. }) => {}
                 Err(error) => return Err(error.clone()),
             }
-            if in_flight.bytes >= COPY_AT_ONCE {
+            if in_flight.is_full() {
                 in_flight.wait(&self.queue, drive)?;
             }
         }
