@@ -69,6 +69,26 @@ fn room_comes_back_and_nothing_is_lost() {
     }
 }
 
+#[test]
+fn small_records_are_copied_a_thousand_at_a_time() {
+    let options = ringfort_engine::EngineOptions {
+        segment_bytes: 4 << 20,
+        commit_bytes: 4 << 20,
+        ..options()
+    };
+    let engine = create(&SimulatedDisk::new(1), options);
+    for number in 0..5_000 {
+        drop(engine.submit(row(&object(&format!("k{number}")), 1, 0)));
+    }
+    for tag in 0..8 {
+        write(&engine, chunk(chunk_id(0), tag, 500_000)).unwrap();
+        write(&engine, Mutation::DeleteChunk { id: chunk_id(0) }).unwrap();
+    }
+    let before = engine.stats().commits;
+    while now(engine.compact_once(u64::MAX)).unwrap().has_more {}
+    assert_eq!(engine.stats().commits - before, 5);
+}
+
 /// What nobody deletes keeps its segment for ever. The records of what was removed since must not stay beside it as long.
 #[test]
 fn removals_do_not_pile_up_beside_a_cold_segment() {
