@@ -24,8 +24,8 @@ FIRST_RELEASE, LAST_RELEASE = "4182d6f", "3fc2004b"
 # What the current release calls each earlier one, and why that one refuses a folder at the newest level.
 RELEASES = {
     FIRST_RELEASE: ("an older release", "format version 4 is not known"),
-    "e07a261": ("release {} (feature levels 0 to 2)", "feature level"),
-    LAST_RELEASE: ("release {} (feature levels 0 to 3)", "feature level"),
+    "e07a261": ("release 0.1.0{} (feature levels 0 to 2)", "feature level"),
+    LAST_RELEASE: ("release 0.3.0{} (feature levels 0 to 3)", "feature level"),
 }
 LEVEL = 4
 CLIENTS = 3
@@ -117,7 +117,8 @@ def old(release):
 def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, old, tmp_path):
     called, refusal = RELEASES[release]
     # A release that the harness has built has its commit in its version.
-    called = called.format(subprocess.check_output([old, "--version"], text=True).split()[1])
+    suffix = f"+{release}"
+    called = called.format(suffix if suffix in subprocess.check_output([old, "--version"], text=True) else "")
     new = os.environ["RINGFORT_BIN"]
     cluster = Cluster(settings=FEW_PARTITIONS)
     cluster.binary = old
