@@ -67,7 +67,7 @@ def test_manifests_are_those_of_helm():
 def test_helm_rejects_wrong_values():
     if not has_helm():
         pytest.skip("helm is not installed")
-    for values in ({"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.4.0"}, {"nodes.storage": "100GB"}):
+    for values in ({"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.5.0"}, {"nodes.storage": "100GB"}):
         with pytest.raises(AssertionError, match="schema"):
             by_helm("store", values)
     by_helm("store", {"image": "registry.example.net:5000/ringfort", "replicas": 1, "nodes.count": 1})
@@ -82,7 +82,7 @@ def test_the_packed_chart_installs(release):
     rendering = install.replace("helm install", "helm template")
     made = subprocess.run(["bash", "-c", rendering], cwd=release, capture_output=True, text=True)
     assert made.returncode == 0, made.stderr
-    assert 'image: "registry.example.net/ringfort:0.4.0"' in made.stdout
+    assert 'image: "registry.example.net/ringfort:0.5.0"' in made.stdout
 
 
 def test_the_shell_is_static():

@@ -17,7 +17,7 @@ impl Level {
     /// The level that every release supports.
     pub const FIRST: Self = Self(0);
     /// The highest that this release supports.
-    pub const NEWEST: Self = Self(4);
+    pub const NEWEST: Self = Self(5);
 }
 
 impl fmt::Display for Level {
