@@ -282,32 +282,22 @@ pub(crate) fn layered<T: Serialize + DeserializeOwned>(layers: &[&T]) -> Result<
     serde_json::from_value(Value::Object(merged)).map_err(Failure::failed)
 }
 
-/// A span of time as it is written: `30s`, `500ms`, `1.5s`, `2m`, `12h`, `14d`; a bare number is seconds.
+/// A span of time as it is written: `30s`, `500ms`, `1.5s`, `2m`, `14d`, `1d12h`; a bare number is seconds.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct DurationArg(pub Duration);
 
-const NO_SPAN: &str = "a duration is a number and a unit: 500ms, 30s, 2m, 12h, 14d";
+const NO_SPAN: &str = "a duration is a number and a unit: 500ms, 30s, 2m, 12h, 14d, 1d12h";
 
 impl FromStr for DurationArg {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Self, String> {
-        let text = text::trim(text);
-        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let unit_ms = match &text[digits.len()..] {
-            "ms" => 1.0,
-            "" | "s" => 1_000.0,
-            "m" => 60_000.0,
-            "h" => 3_600_000.0,
-            "d" => 86_400_000.0,
-            _ => return Err(NO_SPAN.to_owned()),
-        };
-        let number: f64 = digits.trim_end().parse().map_err(|_| NO_SPAN.to_owned())?;
+        let span = ringfort_admin_api::figures::parse_span(text::trim(text)).ok_or(NO_SPAN)?;
         // A year: nobody waits for longer, and arithmetic on it cannot overflow.
-        if !(0.0..=366.0 * 86_400_000.0).contains(&(number * unit_ms)) {
+        if span > Duration::from_hours(366 * 24) {
             return Err("a duration must be 0 to 366 days".to_owned());
         }
-        Ok(Self(Duration::from_secs_f64(number * unit_ms / 1_000.0)))
+        Ok(Self(span))
     }
 }
 

@@ -117,7 +117,7 @@ fn wanted_tag(text: &str) -> WantedTag {
 
 fn parse_size(text: &str) -> Result<u64, &'static str> {
     let size = quota::size(text).ok().and_then(|limit| limit.0);
-    size.ok_or("give a whole number of bytes, with a unit if you like: 500MB, 1GiB")
+    size.ok_or("give a number of bytes, with a unit if you like: 500MB, 1GiB")
 }
 
 /// A number without a unit is refused: it could be days, seconds or a year.

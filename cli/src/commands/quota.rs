@@ -134,7 +134,7 @@ mod tests {
         assert_eq!(of("2T"), Ok(Some(2_000_000_000_000)));
         assert_eq!(of("0"), Ok(Some(0)));
         assert_eq!(of("none"), Ok(None));
-        for bad in ["", "GB", "-1", "1.5GB", "10XB", "99999999PB", "ä"] {
+        for bad in ["", "GB", "-1", "1,5GB", "10XB", "99999999PB", "ä"] {
             assert!(of(bad).is_err(), "{bad}");
         }
         assert!(count("1e3").is_err());

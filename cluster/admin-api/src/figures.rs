@@ -1,20 +1,55 @@
 //! Figures as people read them: bytes, durations, times.
 
+use std::time::Duration;
 use time::UtcDateTime;
 
-/// Reads a whole number of bytes with an optional unit, such as `500GB` or `10GiB`.
+/// Reads a number of bytes with an optional unit, such as `500GB`, `1.5TiB` or `10Gi`. Parts of a byte are dropped.
 #[must_use]
 pub fn parse_bytes(text: &str) -> Option<u64> {
     let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
     let unit = text[digits.len()..].to_ascii_uppercase();
-    let (letter, base) = match unit.strip_suffix("IB") {
-        Some(letter) => (letter, 1024_u64),
-        None => (unit.strip_suffix('B').unwrap_or(&unit), 1000),
-    };
+    let unit = unit.strip_suffix('B').unwrap_or(&unit);
+    let (letter, base) = unit
+        .strip_suffix('I')
+        .map_or((unit, 1000_u128), |it| (it, 1024));
     let letters = ["", "K", "M", "G", "T", "P"];
     let power = letters.iter().position(|it| *it == letter)?;
-    let number: u64 = digits.trim_end().parse().ok()?;
-    number.checked_mul(base.pow(u32::try_from(power).ok()?))
+    let digits = digits.trim_end();
+    let (whole, part) = match digits.split_once('.') {
+        None => (digits, ""),
+        // Without a unit, `1.500` may mean 1500.
+        Some((whole, part)) if power > 0 && (1..=6).contains(&part.len()) => (whole, part),
+        Some(_) => return None,
+    };
+    let whole: u64 = whole.parse().ok()?;
+    let millionths: u128 = format!("{whole}{part:0<6}").parse().ok()?;
+    let bytes = millionths.checked_mul(base.pow(u32::try_from(power).ok()?))? / 1_000_000;
+    u64::try_from(bytes).ok()
+}
+
+/// Reads a span such as `500ms`, `1.5h` or `1d12h`. A bare number is seconds.
+#[must_use]
+pub fn parse_span(text: &str) -> Option<Duration> {
+    const UNITS_MS: [(&str, f64); 5] = [
+        ("ms", 1.0),
+        ("s", 1e3),
+        ("m", 6e4),
+        ("h", 3.6e6),
+        ("d", 8.64e7),
+    ];
+    if let Ok(seconds) = text.parse() {
+        return Duration::try_from_secs_f64(seconds).ok();
+    }
+    let (mut rest, mut total) = (text, Duration::ZERO);
+    for (unit, unit_ms) in UNITS_MS {
+        let Some(front) = rest.strip_suffix(unit) else {
+            continue;
+        };
+        rest = front.trim_end_matches(|c| !matches!(c, 's' | 'm' | 'h' | 'd'));
+        let number: f64 = front[rest.len()..].trim().parse().ok()?;
+        total = total.checked_add(Duration::try_from_secs_f64(number * unit_ms / 1e3).ok()?)?;
+    }
+    (rest.is_empty() && !text.is_empty()).then_some(total)
 }
 
 /// Bytes as people read them: 1024-based, one digit.
@@ -77,6 +112,27 @@ mod tests {
         assert_eq!(span(59), "59s");
         assert_eq!(span(3_725), "1h 2m");
         assert_eq!(span(90_061), "1d 1h");
+    }
+
+    #[test]
+    fn sizes_and_spans_are_read_as_people_write_them() {
+        assert_eq!(parse_bytes("1.5TB"), Some(1_500_000_000_000));
+        assert_eq!(parse_bytes("10Gi"), Some(10 << 30));
+        assert_eq!(parse_bytes(&bytes(1_536)), Some(1_536));
+        assert_eq!(parse_bytes(&u64::MAX.to_string()), Some(u64::MAX));
+        for bad in ["1.500", "1,5TB", "1.+5TB", "1.TB", "1.2.3GB", "16384Pi"] {
+            assert_eq!(parse_bytes(bad), None, "{bad}");
+        }
+        for (text, ms) in [
+            ("1d12h", 129_600_000),
+            ("1h 2m", 3_720_000),
+            ("1m0.5s250ms", 60_750),
+        ] {
+            assert_eq!(parse_span(text), Some(Duration::from_millis(ms)), "{text}");
+        }
+        for bad in ["", "1h30", "1h1h", "1m1d", "1d-1h", "dh", "1M", "infs"] {
+            assert_eq!(parse_span(bad), None, "{bad}");
+        }
     }
 
     #[test]

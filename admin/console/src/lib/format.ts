@@ -18,7 +18,7 @@ export function exactBytes(value: number): string {
 }
 
 export function parseBytes(text: string): number {
-  const [, digits, letter, binary] = /^(\d+(?:\.\d+)?)\s*(?:([KMGTP])(I?)B|B)?$/.exec(text.trim().toUpperCase()) ?? [];
+  const [, digits, letter, binary] = /^(\d+(?:\.\d+)?)\s*(?:([KMGTP])(I?)B?|B)?$/.exec(text.trim().toUpperCase()) ?? [];
   const value = Math.round(Number(digits) * (binary ? 1024 : 1000) ** "BKMGTP".indexOf(letter ?? "B"));
   if (!Number.isSafeInteger(value)) throw new Error(`“${text}” is not a size. Write it like 500 MiB or 2 TB.`);
   return value;

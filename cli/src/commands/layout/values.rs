@@ -1,6 +1,7 @@
 //! Parses the values of the flags of `ringfort layout`: sizes, weights, zones and storage classes.
 
 use ringfort_admin_api::change::WantedChange;
+use ringfort_admin_api::figures::parse_bytes;
 use std::str::FromStr;
 
 /// A number of bytes.
@@ -12,30 +13,9 @@ impl FromStr for Size {
 
     fn from_str(text: &str) -> Result<Self, String> {
         let wrong = || format!("`{text}` is not a size; examples are 500GB, 1.5TiB and 0");
-        let digits = text.trim_end_matches(|c: char| c.is_ascii_alphabetic());
-        let unit: u64 = match text[digits.len()..].to_ascii_lowercase().as_str() {
-            "" | "b" => 1,
-            "kb" => 1_000,
-            "mb" => 1_000_000,
-            "gb" => 1_000_000_000,
-            "tb" => 1_000_000_000_000,
-            "kib" | "k" => 1 << 10,
-            "mib" | "m" => 1 << 20,
-            "gib" | "g" => 1 << 30,
-            "tib" | "t" => 1 << 40,
-            _ => return Err(wrong()),
-        };
-        let (whole, part) = digits.split_once('.').unwrap_or((digits, ""));
-        if part.len() > 6 || (part.is_empty() && digits.contains('.')) {
-            return Err(wrong());
-        }
-        let whole: u64 = whole.parse().map_err(|_| wrong())?;
-        let millionths: u64 = format!("{part:0<6}").parse().map_err(|_| wrong())?;
-        let fraction = u128::from(millionths) * u128::from(unit) / 1_000_000;
-        let fraction = u64::try_from(fraction).map_err(|_| wrong())?;
-        let bytes = whole
-            .checked_mul(unit)
-            .and_then(|all| all.checked_add(fraction));
+        // For disks, a bare letter is a power of 1024, as in `df -h`.
+        let is_bare = text.ends_with(|c| "kmgtpKMGTP".contains(c));
+        let bytes = parse_bytes(&format!("{text}{}", if is_bare { "i" } else { "" }));
         bytes.map(Self).ok_or_else(wrong)
     }
 }
