@@ -133,6 +133,28 @@ impl Profiles {
         file::write_durably(&path, text.as_bytes(), Secrecy::Secret).map_err(Failure::failed)
     }
 
+    /// Gives a profile the new secret of its key, if it is for the same endpoint: another store may have a key with that id.
+    /// Returns what to tell the user.
+    pub(crate) fn renew(
+        &self,
+        name: &str,
+        endpoint: &str,
+        (id, secret): (&str, &str),
+    ) -> Result<Option<String>, Failure> {
+        let has_key = |it: &Profile| it.admin_token.starts_with(&format!("{id}:"));
+        let Some(mut profile) = self.read(name)?.filter(has_key) else {
+            return Ok(None);
+        };
+        if profile.endpoint().trim_end_matches('/') != endpoint {
+            return Ok(Some(format!(
+                "the profile {name} has this key for another endpoint: if that is the same store, run `ringfort profile create {name} --replace`"
+            )));
+        }
+        profile.admin_token = format!("{id}:{secret}");
+        self.write(name, &profile)?;
+        Ok(Some(format!("the profile {name} has the new secret")))
+    }
+
     /// Returns whether it existed.
     pub(crate) fn delete(&self, name: &str) -> Result<bool, Failure> {
         file::remove(&self.path(name)?).map_err(Failure::failed)

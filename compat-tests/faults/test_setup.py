@@ -1,15 +1,17 @@
-"""`ringfort apply`, `export` and `--setup` against real processes."""
+"""`ringfort apply`, `export`, `--setup` and `key rotate` against real processes."""
 
 import base64
 import json
 import os
 import re
+import subprocess
 from contextlib import ExitStack
 from pathlib import Path
 
 import pytest
 from harness.clients import error_of, s3_client
 from harness.cluster import Cluster, Keys
+from harness.process import wait_until
 from harness.store import Store
 
 REPOSITORY = Path(__file__).resolve().parents[2]
@@ -101,6 +103,55 @@ def test_a_mistake_stops_only_a_new_store(start, tmp_path):
     written(file, "users:\n  bob:\n    groups: [other]\n")
     store.start().s3().head_bucket(Bucket="one")
     assert "line 3: user bob" in store.run("jobs").stdout
+
+
+def test_a_doubtful_file_is_explained_and_stops_no_start(start, tmp_path):
+    file = written(tmp_path / "setup.yaml", GUIDE + '      typo-key:\n        secret: "${SHOP_SECRET}"\n')
+    store = start("store", "--setup", file)
+    refused = store.run("apply", file)
+    assert refused.returncode == 2 and "{env: NAME}" in refused.stderr
+    assert "typo-key" in store.run("jobs").stdout and "typo-key" not in store.run("key", "list").stdout
+
+    written(file, GUIDE.replace("{Prefix: tmp/}", "{Prefix: }").replace("download", "null").replace("shop-key", "new-key"))
+    plan = subprocess.run([store.binary, "apply", file, "--dry-run", "--data", store.data], capture_output=True, text=True, check=True)
+    shown = " ".join(plan.stdout.split())
+    assert store.admin in shown and SHOP.secret_key not in shown
+    assert '- Prefix: tmp/ + Prefix: "" ! deletes objects: expires every object in the whole bucket' in shown
+    assert "shop-key of the user shop: it is not revoked" in shown and "`policy`, which makes it public" in shown
+    assert "a blank `Prefix`" in plan.stderr and "`policy` is null" in plan.stderr
+
+
+def test_the_first_keys_secret_changes_and_does_not_come_back(start, tmp_path, monkeypatch):
+    monkeypatch.setenv("XDG_CONFIG_HOME", str(tmp_path))
+    store = start("store", is_started=False)
+
+    def start_with(secret):
+        store.process.env = os.environ | {"RINGFORT_ACCESS_KEY": "first", "RINGFORT_SECRET_KEY": secret}
+        store.start()
+
+    def client(secret):
+        return s3_client(f"http://{store.endpoint}", Keys("first", secret))
+
+    def command(*words):
+        return subprocess.run([store.binary, *words], capture_output=True, text=True, check=True).stdout
+
+    start_with("first-secret")
+    store.stop()
+    start_with("second-secret")
+    assert error_of(client("first-secret").list_buckets) == (403, "SignatureDoesNotMatch")
+
+    command("profile", "create", "own", "--admin-endpoint", f"http://{store.admin}", "--admin-token", "first:second-secret")
+    third = json.loads(command("key", "rotate", "first", "--profile", "own", "--json"))["secret_key"]
+    assert "operator: true" in command("export", "--profile", "own")
+    wait_until(lambda: store.keys().secret_key == third, "the new secret in root-key.json", 60)
+    store.stop()
+    start_with("second-secret")
+    assert error_of(client("second-secret").list_buckets) == (403, "SignatureDoesNotMatch")
+    client(third).list_buckets()
+
+    for fields, is_operator in (("secret: fourth-secret", True), ("operator: false", False)):
+        store.ringfort("apply", written(tmp_path / "setup.yaml", f"keys: {{first: {{{fields}}}}}"))
+        assert store.ringfort("key", "show", "first")["is_operator"] == is_operator
 
 
 def test_all_processes_of_a_cluster_apply_one_file_at_once(tmp_path):

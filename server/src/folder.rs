@@ -12,11 +12,13 @@
 //! admin-token         0600, on the process that made the cluster, unless it had --no-secret-files
 //! root-key.json       0600, likewise: the first access key, kept before it is proposed
 //! root-key.made       exists once the first access key is in the catalog, so a deleted key stays deleted
+//! root-key.former     0600: the hashes of its rotated secrets, which the environment cannot bring back
 //! ```
 
 pub mod admin_endpoint;
 pub mod admin_token;
 pub(crate) mod first_key;
+pub(crate) mod first_secret;
 pub(crate) mod probe;
 
 use crate::failure::Failure;

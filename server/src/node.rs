@@ -15,6 +15,7 @@ pub use settings::{NodeArgs, NodeSettings};
 
 use crate::drain::Signals;
 use crate::failure::Failure;
+use crate::folder::first_secret::FirstSecret;
 use crate::folder::{self, first_key};
 use crate::listen::{self, ReservedListener};
 use crate::member::{self, Connections, Credentials, Membership, removed};
@@ -160,6 +161,12 @@ impl ProcessKind for NodeProcess {
             removed::tell(Arc::clone(&watched), id, stops.clone())
         }));
         let owes_key = propose_first_key(&process.plan.data, &parts);
+        let secret = FirstSecret {
+            folder: process.plan.data.clone(),
+            given: None,
+            has_cache: process.s3.is_some(),
+        };
+        secret.start(&parts.gateway, &process.stops).await;
         let node_ready = readiness::node_ready(&node, &parts.gateway, &owes_key);
         parts.ready = match &process.s3 {
             None => node_ready,

@@ -23,12 +23,14 @@ pub use settings::ServerArgs;
 
 use crate::drain::Signals;
 use crate::failure::Failure;
+use crate::folder::first_secret::FirstSecret;
 use crate::folder::{self, RootKey, admin_token, first_key};
 use crate::input::ranges;
 use crate::listen::s3::gateway_ready;
 use crate::listen::{ReadinessCheck, check_distinct, or_loopback};
 use crate::member::removed;
 use crate::run_as;
+use crate::secrets::GivenKeys;
 use crate::settings::gateway::GatewayFlags;
 use crate::settings::minio_variables::MinioVariables;
 use crate::settings::storage::StorageSettings;
@@ -78,6 +80,8 @@ struct ServerProcess {
     buckets: Vec<FirstBucket>,
     /// The first access key, unless the operator has taken its file away.
     key: Option<RootKey>,
+    /// The first key as the environment gives it.
+    given: Option<GivenKeys>,
     /// `None` with several nodes.
     store: Option<Store>,
     /// Turns true when the catalog has the first key, so that further disks copy the file that says so.
@@ -148,6 +152,7 @@ impl ProcessKind for ServerProcess {
             home,
             buckets,
             key: None,
+            given: None,
             store: None,
             is_prepared: watch::Sender::new(false),
             is_serving: Arc::default(),
@@ -181,6 +186,7 @@ impl ProcessKind for ServerProcess {
         let is_external = plan.gateway.kms.is_external();
         let given = keys::given(data, &mut self.variables, self.is_minio)?;
         self.variables.warn_of_unused();
+        self.given = given.clone().filter(|it| it.is_ours);
         self.key = keys::first_access_key(data, given, is_external, environment)?;
         let admin_token = match admin_token::chosen_for_new_folder(data)? {
             Some(given) if is_external => given,
@@ -273,6 +279,12 @@ impl ProcessKind for ServerProcess {
             gateway.catalog(),
         )
         .await?;
+        let secret = FirstSecret {
+            folder: process.plan.data.clone(),
+            given: self.given.take(),
+            has_cache: true,
+        };
+        secret.start(gateway, &process.stops).await;
         self.is_prepared.send_replace(true);
         first_bucket::create(gateway, std::mem::take(&mut self.buckets), &process.stops).await;
         if self.args.has_minio_defaults || self.is_minio && run_as::is_set() {
@@ -290,7 +302,7 @@ impl ProcessKind for ServerProcess {
             endpoint: &process.endpoint,
             data,
             config: gateway.config(),
-            key: unless_deleted(gateway, self.key.as_ref()).await,
+            key: unless_deleted(gateway, self.key.as_ref()).await.as_ref(),
             has_key_file: folder::root_key_path(data).exists(),
             full_below: full_below(&parts.nodes),
             why_unready: master_key_wait(gateway).await,
@@ -396,7 +408,11 @@ fn full_below(nodes: &[Arc<Node>]) -> Option<u64> {
 }
 
 /// The first access key, unless the catalog says that it was deleted.
-async fn unless_deleted<'a>(gateway: &Gateway, key: Option<&'a RootKey>) -> Option<&'a RootKey> {
-    let found = gateway.catalog().access_key(&key?.access_key).await;
-    key.filter(|_| !matches!(found, Ok(None)))
+async fn unless_deleted(gateway: &Gateway, key: Option<&RootKey>) -> Option<RootKey> {
+    let mut key = key?.clone();
+    if let Ok(found) = gateway.catalog().access_key(&key.access_key).await {
+        // A secret that has been replaced is not printed.
+        key.is_given |= found?.secret != key.secret_key;
+    }
+    Some(key)
 }

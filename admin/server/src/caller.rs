@@ -158,6 +158,11 @@ impl Caller {
         self.rights.contains(&right)
     }
 
+    /// Whether the caller may give a key rights over the cluster.
+    pub(crate) fn appoints_operators(&self) -> bool {
+        self.has(Right::ManageAccounts) && self.has(Right::ManageOperators)
+    }
+
     /// The account that the caller administers, with an `admin` key that nothing restricts.
     pub(crate) fn administered_account(&self) -> Option<&str> {
         let key = self.key.as_deref()?;

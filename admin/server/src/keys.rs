@@ -1,4 +1,4 @@
-//! Access keys: create, list, delete.
+//! Access keys: create, list, rotate, disable, delete.
 
 use crate::AdminState;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
@@ -7,9 +7,11 @@ use crate::rate_limits;
 use axum::http::StatusCode;
 use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
 use ringfort_admin_api::message::{
-    CreatedKey, DeleteKey, Deleted, GetKeys, KeyInfo, KeyList, KeyRole, PostKey,
+    CreatedKey, DeleteKey, Deleted, GetKeys, KeyInfo, KeyList, KeyRole, PostKey, PostKeySecret,
+    ReplacedSecret,
 };
-use ringfort_admin_api::rights::Right;
+use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
+use ringfort_admin_api::site::SiteRole;
 use ringfort_catalog::{AccessKey, Catalog, CatalogError, KeyTerms, NewKey, Role, SharedLimit};
 use ringfort_policy::Policy;
 
@@ -135,6 +137,59 @@ pub(crate) async fn set_status(
     Ok(status)
 }
 
+pub(crate) async fn rotate(
+    state: AdminState,
+    caller: Caller,
+    PostKeySecret { id, body: request }: PostKeySecret,
+) -> Result<ReplacedSecret, ApiError> {
+    let catalog = &state.catalog;
+    let key = authorize_change(catalog, &caller, &id).await?;
+    let key = key.ok_or(CatalogError::NoSuchKey)?;
+    if request.secret_key.is_some() || request.make_operator {
+        caller.require(Right::ManageAccounts)?;
+    }
+    if request.make_operator {
+        caller.require(Right::ManageOperators)?;
+        if !is_unrestricted(&key) {
+            return Err(invalid(
+                "only an enabled key with the role admin and no restrictions can be an operator: see `ringfort operator create`",
+            ));
+        }
+    }
+    let is_operator = request.make_operator || key.terms.is_operator && caller.appoints_operators();
+    let site = state.sites.status().await?.site;
+    let follows = site.is_some_and(|it| it.role == SiteRole::Following);
+    let secret_key = request.secret_key.unwrap_or_else(|| catalog.draw_secret());
+    let mark = |terms: &mut KeyTerms| terms.is_operator = is_operator;
+    catalog
+        .edit_key(&key, Some(&secret_key), caller.shared_limit(), &mark)
+        .await?;
+    let value = if is_operator { "operator" } else { "" };
+    caller.changed(&key.owner, "RotateAccessKey", &id, value);
+    catalog.settle_keys().await?;
+    let warnings = [
+        (
+            key.terms.is_operator && !is_operator,
+            "the key has lost its rights over the cluster: with the admin token, `ringfort key rotate --operator` gives them back",
+        ),
+        (
+            follows && key.owner != OPERATORS_ACCOUNT,
+            "this site follows another: if the key came from there, the old secret works there until you rotate it there too",
+        ),
+        (
+            !key.terms.hold_at(state.now_ms()),
+            "the key is still disabled or expired",
+        ),
+    ];
+    let warnings = warnings.into_iter().filter(|(applies, _)| *applies);
+    Ok(ReplacedSecret {
+        access_key: id,
+        secret_key,
+        is_operator: is_operator && is_unrestricted(&key),
+        warnings: warnings.map(|(_, it)| it.to_owned()).collect(),
+    })
+}
+
 /// An account's administrator cannot create keys without end.
 async fn admit_standalone_key(catalog: &Catalog, caller: &Caller) -> Result<(), ApiError> {
     const KEYS_MAX: usize = 1_000;
@@ -159,7 +214,12 @@ async fn admit_standalone_key(catalog: &Catalog, caller: &Caller) -> Result<(), 
     Ok(())
 }
 
-async fn authorize_change(catalog: &Catalog, caller: &Caller, id: &str) -> Result<(), ApiError> {
+/// Returns the key that the caller may change.
+async fn authorize_change(
+    catalog: &Catalog,
+    caller: &Caller,
+    id: &str,
+) -> Result<Option<AccessKey>, ApiError> {
     match catalog.stored_key(id).await? {
         Some(key) => {
             let is_own = caller.key.as_ref().is_some_and(|own| own.id == id);
@@ -171,10 +231,11 @@ async fn authorize_change(catalog: &Catalog, caller: &Caller, id: &str) -> Resul
             if key.buckets.is_some() {
                 caller.require(Right::ManageAccounts)?;
             }
-            caller.require_for(Right::ManageAccounts, &key.owner)
+            caller.require_for(Right::ManageAccounts, &key.owner)?;
+            Ok(Some(key))
         }
         // The change reports the unknown key, and first finishes a revocation that was interrupted.
-        None if caller.has(Right::ManageAccounts) => Ok(()),
+        None if caller.has(Right::ManageAccounts) => Ok(None),
         None => Err(CatalogError::NoSuchKey.into()),
     }
 }

@@ -40,6 +40,7 @@ pub(crate) fn table() -> RouteTable {
         .add(OwnAccount(Right::ReadAccounts), keys::list)
         .add(OwnAccount(Right::ManageAccounts), keys::create)
         .add(OwnAccount(Right::ManageAccounts), keys::set_status)
+        .add(OwnAccount(Right::ManageAccounts), keys::rotate)
         .add(OwnAccount(Right::ManageAccounts), keys::delete)
         .add(AccountInPath(Right::ReadAccounts), identities::list)
         .add(AccountInPath(Right::ManageAccounts), identities::change)

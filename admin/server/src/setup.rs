@@ -19,7 +19,13 @@ pub(crate) async fn export(
     if with_secrets {
         caller.require(Right::Backup)?;
     }
-    let snapshot = store(&state).read().await?;
+    let mut snapshot = store(&state).read().await?;
+    if query.operator != Some(true) {
+        let accounts = snapshot.setup.accounts.values_mut();
+        accounts
+            .flat_map(|it| it.keys.values_mut())
+            .for_each(|it| it.operator = None);
+    }
     let setup = &snapshot.setup;
     if !(setup.kms_keys.is_empty()
         && setup.targets.is_empty()
@@ -94,6 +100,7 @@ fn options(caller: &Caller, prunes: bool) -> PlanOptions {
     let role = key.and_then(|it| it.session.as_ref()?.role.as_ref());
     PlanOptions {
         prunes,
+        appoints_operators: caller.appoints_operators(),
         own_key: key.and_then(|it| it.limited_key()).map(str::to_owned),
         own_role: role.map(|it| it.name.clone()),
         ..PlanOptions::default()

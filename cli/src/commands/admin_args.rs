@@ -99,6 +99,12 @@ impl AdminArgs {
         }
     }
 
+    /// The name of the profile that [`Self::client`] uses, if any.
+    pub(crate) fn profile_name(&self) -> Result<Option<&str>, Failure> {
+        let name = self.profile.as_deref().unwrap_or(DEFAULT_NAME);
+        Ok(self.chosen_profile()?.map(|_| name))
+    }
+
     fn chosen_profile(&self) -> Result<Option<Profile>, Failure> {
         match (&self.profile, Profiles::find()) {
             (Some(name), _) => Profiles::of_user()?.require(name).map(Some),

@@ -1,15 +1,19 @@
 //! `ringfort key`: access keys and their rights.
 
 use crate::commands::admin_args::AdminArgs;
+use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{missing, moment, print_json, print_record, print_table, printable};
 use crate::commands::policy::read_identity_policy;
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
+use crate::profiles::Profiles;
 use crate::secrets;
 use crate::settings::DurationArg;
 use clap::{Args, Subcommand, ValueEnum};
 use ringfort_admin_api::identity::{KeyStatus, PutKeyStatus};
-use ringfort_admin_api::message::{CreateKey, DeleteKey, GetKeys, KeyInfo, KeyRole, PostKey};
+use ringfort_admin_api::message::{
+    CreateKey, DeleteKey, GetKeys, KeyInfo, KeyRole, PostKey, PostKeySecret, ReplaceSecret,
+};
 use ringfort_wire::environment::Environment;
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -36,6 +40,8 @@ pub(crate) enum KeyCommand {
     Show(KeyArgs),
     /// Show or set how many requests and bytes per second a key can use
     Limit(RateLimitArgs),
+    /// Give a key a new secret; when the command returns, no gateway accepts the old one or its sessions
+    Rotate(RotateArgs),
     /// Disable a key; when the command returns, no gateway accepts it
     Disable(KeyArgs),
     /// Enable a disabled key
@@ -88,6 +94,21 @@ pub(crate) struct KeyArgs {
     admin: AdminArgs,
 }
 
+/// The key and its new secret.
+#[derive(Args)]
+pub(crate) struct RotateArgs {
+    /// The access key id
+    access_key: String,
+    /// A file that contains the new secret key [default: generated]
+    #[arg(long)]
+    secret_key_file: Option<PathBuf>,
+    /// Also give the key every right over the cluster; it must have the role admin
+    #[arg(long)]
+    operator: bool,
+    #[command(flatten)]
+    admin: AdminArgs,
+}
+
 #[derive(Clone, Copy, ValueEnum)]
 enum RoleArg {
     Admin,
@@ -102,6 +123,7 @@ pub(crate) async fn run(command: KeyCommand) -> Result<ExitCode, Failure> {
         KeyCommand::List(admin) => list(&admin).await?,
         KeyCommand::Show(args) => show(&args).await?,
         KeyCommand::Limit(args) => rate_limit::run_of_key(&args).await?,
+        KeyCommand::Rotate(args) => rotate(args).await?,
         KeyCommand::Disable(args) => set_active(&args, false).await?,
         KeyCommand::Enable(args) => set_active(&args, true).await?,
         KeyCommand::Delete(args) => delete(&args).await?,
@@ -163,6 +185,49 @@ pub(super) async fn create_and_print(admin: &AdminArgs, wanted: CreateKey) -> Re
     anstream::println!("account     {account}");
     let buckets = buckets(created.buckets.as_deref());
     anstream::println!("buckets     {}", printable(&buckets));
+    Ok(())
+}
+
+async fn rotate(args: RotateArgs) -> Result<(), Failure> {
+    let file = args.secret_key_file.as_deref();
+    let body = ReplaceSecret {
+        secret_key: file.map(secrets::read_secret).transpose()?,
+        make_operator: args.operator,
+    };
+    let (client, id) = (args.admin.client()?, args.access_key);
+    let key = client
+        .call(PostKeySecret { id, body })
+        .await
+        .map_err(needs_upgrade)?;
+    if args.admin.json {
+        print_json(&key)?;
+    } else {
+        anstream::println!("access key  {}", key.access_key);
+        match file {
+            Some(file) => anstream::println!("secret key  as in {}", file.display()),
+            None => anstream::println!("secret key  {}   (shown only once)", key.secret_key),
+        }
+        anstream::println!("operator    {}", if key.is_operator { "yes" } else { "no" });
+        anstream::println!(
+            "If a set-up file has the old secret, change it there too: applying it would bring that secret back."
+        );
+    }
+    for warning in &key.warnings {
+        anstream::eprintln!("warning: {}", printable(warning));
+    }
+    // The secret has changed, so a profile that cannot be read or written does not fail the command.
+    let warn = |failure: Failure| {
+        anstream::eprintln!("warning: a profile may still have the old secret: {failure}")
+    };
+    if let Some(profiles) = Profiles::find() {
+        for name in profiles.names().map_err(warn).unwrap_or_default() {
+            let renewed =
+                profiles.renew(&name, client.endpoint(), (&key.access_key, &key.secret_key));
+            if let Ok(Some(note)) = renewed.map_err(warn) {
+                anstream::eprintln!("note: {note}");
+            }
+        }
+    }
     Ok(())
 }
 

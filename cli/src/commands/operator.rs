@@ -104,7 +104,7 @@ async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
         let keys = keys.map_err(Failure::failed)?.keys;
         for key in keys.iter().filter(|it| it.is_operator) {
             let id = printable(&key.access_key);
-            anstream::println!("The server's first key, {id}, also has every right.");
+            anstream::println!("The key {id} also has every right.");
         }
     }
     Ok(code)

@@ -8,17 +8,15 @@ use crate::failure::Failure;
 use crate::secrets;
 use clap::Args;
 use ringfort_admin_api::setup::{
-    ApplySetup, ExportQuery, FieldChange, GetSetup, PostSetup, SetupAction, SetupReport,
+    ApplySetup, ExportQuery, GetSetup, PostSetup, RiskKind, SetupAction, SetupReport, SetupRisk,
 };
 use ringfort_control::file::{Secrecy, write_durably};
 use ringfort_server::input::setup_file::{LoadedSetup, read_keys};
 use ringfort_setup::{Setup, file};
+use std::collections::BTreeMap;
 use std::io::{IsTerminal as _, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
-
-/// A plan shows longer values only in JSON.
-const VALUE_CHARS_MAX: usize = 100;
 
 #[derive(Args)]
 pub(crate) struct ApplyArgs {
@@ -57,18 +55,49 @@ pub(crate) struct ExportArgs {
 pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
     let file = LoadedSetup::read(&args.file, args.key_file.as_deref(), &secrets::environment)?;
     let (client, is_json) = (args.admin.client()?, args.admin.json);
+    let doubts = file.doubts();
     let mut body = ApplySetup {
         setup: serde_json::to_value(file.setup()).map_err(Failure::failed)?,
         prune: args.prune,
-        dry_run: args.dry_run || !is_json,
+        dry_run: args.dry_run || !is_json || !doubts.placeholders.is_empty(),
         agreed: None,
     };
     let first = client.call(PostSetup { body: body.clone() }).await;
     let mut report = first.map_err(needs_upgrade)?;
+    let refused = doubts.new_placeholders(&report.changes);
+    if refused.is_empty() {
+        for warning in file.explain(&doubts.warnings).lines() {
+            anstream::eprintln!("warning: {}", printable(warning));
+        }
+    } else {
+        report = SetupReport {
+            mistakes: refused,
+            ..SetupReport::default()
+        };
+    }
     if is_json {
-        print_json(&report)?;
+        if body.dry_run && !args.dry_run && report.mistakes.is_empty() {
+            body.dry_run = false;
+            report = client
+                .call(PostSetup { body })
+                .await
+                .map_err(needs_upgrade)?;
+        }
+        let mut json = serde_json::to_value(&report).map_err(Failure::failed)?;
+        json["store"] = client.endpoint().into();
+        json["warnings"] = serde_json::json!(doubts.warnings);
+        print_json(&json)?;
     } else if report.mistakes.is_empty() {
-        print_plan(&report, &file);
+        let profile = args
+            .admin
+            .profile_name()?
+            .map(|it| format!(" (profile {it})"));
+        anstream::println!(
+            "plan for the store at {}{}",
+            client.endpoint(),
+            profile.unwrap_or_default()
+        );
+        print_plan(&report, &file, args.prune);
         let asks = !args.yes && std::io::stdin().is_terminal() && !report.changes.is_empty();
         if args.dry_run {
             return Ok(ExitCode::SUCCESS);
@@ -100,12 +129,36 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn print_plan(plan: &SetupReport, file: &LoadedSetup) {
+fn print_plan(plan: &SetupReport, file: &LoadedSetup, prunes: bool) {
+    let mut risks = BTreeMap::<_, Vec<&SetupRisk>>::new();
+    for risk in plan.risks.iter().flatten() {
+        risks.entry(&risk.path).or_default().push(risk);
+    }
     for change in &plan.changes {
         anstream::println!("{} {}", change.action, printable(&change.item));
-        for field in &change.fields {
-            anstream::println!("    {}", printable(&describe(field)));
+        for line in change
+            .fields
+            .iter()
+            .flat_map(|it| file::diff(change.action, it))
+        {
+            anstream::println!("  {}", printable(&line));
         }
+        for risk in risks.get(&change.path).into_iter().flatten() {
+            anstream::println!("  ! {}", printable(&risk.to_string()));
+        }
+    }
+    for line in file.explain(&plan.undeclared).lines() {
+        anstream::println!("stays undeclared: {}", printable(line));
+    }
+    if !prunes && plan.undeclared.iter().any(|it| !it.path.is_empty()) {
+        anstream::println!(
+            "note: to end what stays, give a field an empty value or a key `active: false`, or use --prune"
+        );
+    }
+    if plan.risks.is_none() {
+        anstream::println!(
+            "note: the server runs an older release, which marks no risks and lists nothing as undeclared"
+        );
     }
     for note in file.explain(&plan.notes).lines() {
         anstream::println!("note: {}", printable(note));
@@ -120,18 +173,16 @@ fn print_plan(plan: &SetupReport, file: &LoadedSetup) {
             count(SetupAction::Remove)
         ),
     }
-}
-
-fn describe(FieldChange { name, from, to }: &FieldChange) -> String {
-    let is_long = |value: &&String| value.chars().count() > VALUE_CHARS_MAX;
-    match (from, to) {
-        (_, None) => format!("{name}: removed"),
-        (None, Some(to)) if is_long(&to) => format!("{name}: set"),
-        (None, Some(to)) => format!("{name}: {to}"),
-        (Some(from), Some(to)) if from == to || [from, to].iter().any(is_long) => {
-            format!("{name}: changed")
+    for (kind, what) in [
+        (RiskKind::WidensAccess, "widen access"),
+        (RiskKind::DeletesObjects, "delete objects"),
+    ] {
+        let marked = risks
+            .values()
+            .filter(|all| all.iter().any(|it| it.kind == kind));
+        if let count @ 1.. = marked.count() {
+            anstream::println!("! {count} of them can {what}");
         }
-        (Some(from), Some(to)) => format!("{name}: {from} -> {to}"),
     }
 }
 
@@ -156,6 +207,7 @@ pub(crate) async fn export(args: ExportArgs) -> Result<ExitCode, Failure> {
     }
     let query = ExportQuery {
         secrets: Some(args.secrets),
+        operator: Some(true),
     };
     let exported = args.admin.client()?.call(GetSetup { query }).await;
     let exported = exported.map_err(needs_upgrade)?;

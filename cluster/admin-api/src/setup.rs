@@ -25,6 +25,8 @@ endpoints! {
 pub struct ExportQuery {
     /// Includes the secrets, in the clear.
     pub secrets: Option<bool>,
+    /// Includes the field `operator` of keys, which clients before 0.5.0 cannot read.
+    pub operator: Option<bool>,
 }
 
 /// A store's set-up. It may hold secrets, so it has no `Debug`.
@@ -64,10 +66,46 @@ pub struct SetupReport {
     pub changes: Vec<SetupChange>,
     /// What stays in spite of the set-up, or cannot be undone.
     pub notes: Vec<Remark>,
+    /// The changes that widen access or delete objects; `None`: the server is too old to tell.
+    #[serde(default)]
+    pub risks: Option<Vec<SetupRisk>>,
+    /// The items and fields that stay although the set-up leaves them out. Those that give access come first.
+    #[serde(default)]
+    pub undeclared: Vec<Remark>,
     /// Whether the changes were attempted.
     pub is_applied: bool,
     /// The changes that have failed. All others were made.
     pub failures: Vec<Remark>,
+}
+
+/// Why a change deserves a second look.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+pub struct SetupRisk {
+    /// What is at stake.
+    pub kind: RiskKind,
+    /// The `path` of the change.
+    pub path: Vec<String>,
+    /// What the change does.
+    pub message: String,
+}
+
+/// What a change puts at stake.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum RiskKind {
+    /// Somebody may be able to do or see more than before.
+    WidensAccess,
+    /// Objects or versions may be deleted that would have stayed.
+    DeletesObjects,
+}
+
+impl fmt::Display for SetupRisk {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.kind {
+            RiskKind::WidensAccess => write!(f, "widens access: {}", self.message),
+            RiskKind::DeletesObjects => write!(f, "deletes objects: {}", self.message),
+        }
+    }
 }
 
 /// A sentence about a place in a set-up.

@@ -74,7 +74,7 @@ impl AccessKey {
         session.is_some_and(|session| session.role.is_none())
     }
 
-    /// Whether it has every right over the cluster: it is a server's first key itself, and nothing restricts it.
+    /// Whether it has every right over the cluster: it is marked so, is no session, and nothing restricts it.
     #[must_use]
     pub fn is_operator(&self) -> bool {
         self.terms.is_operator
@@ -313,9 +313,15 @@ impl Catalog {
             let is_same = |it: &KeyRecord| it.owner == key.owner && it.created_ms == key.created_ms;
             let stored = found.record.clone().filter(is_same);
             let stored = stored.ok_or(CatalogError::NoSuchKey)?;
-            let before = self.unseal(&register, stored).await?;
+            let before = match self.unseal(&register, stored.clone()).await {
+                Err(error) if error.is_secret_lost() && secret.is_some() => stored,
+                opened => opened?,
+            };
             let (mut record, old) = (before.clone(), to_key(before)?);
             let mut terms = old.terms.clone();
+            record.secret = secret.unwrap_or(&old.secret).to_owned();
+            // Whoever may choose a secret must not become an operator by that. An operator's `edit` sets the mark again.
+            terms.is_operator &= record.secret == old.secret;
             edit(&mut terms);
             self.check_document_levels(terms.policy.as_deref())?;
             if let Some(shared) = &shared
@@ -325,9 +331,6 @@ impl Catalog {
                 shared.limit.write(&mut record.extensions);
                 terms.limit_holder = Some(shared.holder.clone());
             }
-            record.secret = secret.unwrap_or(&old.secret).to_owned();
-            // Whoever may choose a secret must not become an operator by that.
-            terms.is_operator &= record.secret == old.secret;
             if terms == old.terms && record.secret == old.secret {
                 return Ok(());
             }

@@ -56,7 +56,8 @@ impl Catalog {
         Ok(keys)
     }
 
-    /// Creates an access key, or replaces the one that has its id and its account.
+    /// Creates an access key, or replaces the one that has its id and its account. An operator stays one while its secret stays,
+    /// whatever `terms` say.
     ///
     /// # Errors
     /// `KeyExists` if another account has the id; `Invalid`; or if the register could not be changed.
@@ -95,7 +96,7 @@ impl Catalog {
                 }
                 record.set_terms(&KeyTerms {
                     notes,
-                    is_operator,
+                    is_operator: is_operator || terms.is_operator,
                     ..terms.clone()
                 });
             }

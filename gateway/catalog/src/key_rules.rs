@@ -21,6 +21,14 @@ const ADDRESS_CHARS: [char; 2] = ['@', '+'];
 const ADDRESS_IDS: Level = Level(3);
 
 impl Catalog {
+    /// Generates a secret key.
+    #[must_use]
+    pub fn draw_secret(&self) -> String {
+        let mut random = [0; 40];
+        self.coordinator.environment().fill(&mut random);
+        draw(&random, SECRET_ALPHABET)
+    }
+
     pub(super) fn new_key(
         &self,
         spec: NewKey,

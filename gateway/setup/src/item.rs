@@ -15,6 +15,9 @@ use std::fmt;
 /// The longest session of a role that says nothing, as in IAM.
 pub(crate) const DEFAULT_SESSION_S: u32 = 3_600;
 
+/// What a plan shows in place of a secret.
+pub(crate) const HIDDEN: &str = "(secret)";
+
 /// The fields of an item that are given.
 pub(crate) type Fields = Map<String, Value>;
 pub(crate) type Items = BTreeMap<Item, Fields>;
@@ -85,6 +88,15 @@ impl Kind {
             Self::Target => &["url", "password", "token", "signing_secret"],
             Self::Remote | Self::Tier => &["secret_key"],
             _ => &[],
+        }
+    }
+
+    /// A field's value as a plan shows it.
+    pub(crate) fn show(self, field: &str, value: &Value) -> String {
+        match value {
+            _ if self.is_secret(field, value) => HIDDEN.to_owned(),
+            Value::String(text) => text.clone(),
+            other => other.to_string(),
         }
     }
 

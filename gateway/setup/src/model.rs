@@ -95,6 +95,9 @@ pub struct Key {
     pub secret: Option<Secret>,
     /// What a key without a user may do: `admin`, `read-write` or `read-only`.
     pub role: Option<String>,
+    /// Whether an `admin` key also has every right over the cluster. Left out unless it is set, because 0.4.0 refuses it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub operator: Option<bool>,
     /// The display name of a key without a user.
     pub name: Option<String>,
     /// The only buckets for which a key without a user is valid.

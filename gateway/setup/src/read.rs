@@ -263,6 +263,7 @@ impl Reader {
         let listed = key.buckets.as_ref();
         described.buckets = listed.map(|names| names.iter().filter(is_granted).cloned().collect());
         described.role = Some(key.role.name().to_owned());
+        described.operator = key.terms.is_operator.then_some(true);
         described.name = Some(key.name);
         self.account(&key.owner).keys.insert(key.id, described);
     }

@@ -1,6 +1,7 @@
 //! Files against a cluster of one node in memory.
 
 mod files;
+mod marks;
 mod plans;
 mod stores;
 

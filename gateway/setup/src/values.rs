@@ -32,7 +32,7 @@ impl TryFrom<String> for Size {
     type Error = &'static str;
 
     fn try_from(text: String) -> Result<Self, Self::Error> {
-        let wrong = "give a whole number of bytes, with a unit if you like: 500GB, 10GiB";
+        let wrong = "give a number of bytes, with a unit if you like: 500GB, 1.5TiB";
         parse_bytes(&text).map(Self).ok_or(wrong)
     }
 }
@@ -83,6 +83,15 @@ pub(crate) fn is_empty(value: &Value) -> bool {
         Value::Array(items) => items.is_empty(),
         Value::Object(map) => map.is_empty(),
         Value::Null | Value::Bool(_) | Value::Number(_) => false,
+    }
+}
+
+/// The items of a list, which may be written as its only item, or be absent.
+pub(crate) fn listed(value: &Value) -> &[Value] {
+    match value {
+        Value::Array(items) => items,
+        Value::Null => &[],
+        one => std::slice::from_ref(one),
     }
 }
 

@@ -6,7 +6,7 @@ use crate::secrets::{self, Lookup};
 use ringfort_admin_api::setup::Remark;
 use ringfort_kms::{KeyFile, SecretKey};
 use ringfort_setup::Setup;
-use ringfort_setup::file::{SetupFile, Sources};
+use ringfort_setup::file::{Doubts, SetupFile, Sources};
 use std::path::{Path, PathBuf};
 
 /// How many remarks a message lists.
@@ -74,6 +74,12 @@ impl LoadedSetup {
     #[must_use]
     pub const fn setup(&self) -> &Setup {
         &self.file.setup
+    }
+
+    /// Where the file may not mean what it seems to.
+    #[must_use]
+    pub const fn doubts(&self) -> &Doubts {
+        &self.file.doubts
     }
 
     /// The file's path.

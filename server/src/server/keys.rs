@@ -39,8 +39,9 @@ pub(super) fn given(
         }
     }
     let is_kept = |given: &GivenKeys| {
-        kept.as_ref()
-            .is_none_or(|it| it.access_key == given.access_key && it.secret_key == given.secret_key)
+        kept.as_ref().is_none_or(|it| {
+            it.access_key == given.access_key && (is_minio || it.secret_key == given.secret_key)
+        })
     };
     let is_new = kept.is_none() && !first_key::is_made(data)?;
     match of_minio {
@@ -49,8 +50,8 @@ pub(super) fn given(
             Ok(Some(given))
         }
         Ok(Some(_)) if is_minio => Err(Failure::usage(
-            "MINIO_ROOT_USER and MINIO_ROOT_PASSWORD are not the first access key of this folder: unset them, and change keys with \
-             `ringfort key`",
+            "MINIO_ROOT_USER is not the first access key of this folder, whose name cannot change: set it as before, and create \
+             another key with `ringfort key create --role admin`",
         )),
         Err(failure) if is_minio || is_new => Err(failure),
         _ => {
@@ -96,7 +97,7 @@ pub(super) fn check(data: &Path, given: Option<&GivenKeys>) -> Result<(), Failur
     kept.map_or(Ok(()), |kept| agree(&kept, given))
 }
 
-/// Keys given again must be those of the first start: silently accepting others would lock somebody out, or in.
+/// Keys given again must have the id of the first start: silently accepting others would lock somebody out, or in.
 fn agree(kept: &RootKey, given: Option<&GivenKeys>) -> Result<(), Failure> {
     let Some(given) = given else { return Ok(()) };
     if (&given.access_key, &given.secret_key) == (&kept.access_key, &kept.secret_key) {
@@ -106,6 +107,10 @@ fn agree(kept: &RootKey, given: Option<&GivenKeys>) -> Result<(), Failure> {
         tracing::warn!(
             "the first secret key was stored with the quotes around it: clients must include them"
         );
+        return Ok(());
+    }
+    if given.is_ours && given.access_key == kept.access_key {
+        // Only the catalog can tell whether the secret is a new one.
         return Ok(());
     }
     if given.is_ours {

@@ -30,6 +30,7 @@ const FILES: &[(&str, Secrecy)] = &[
     ("settings.json", Secrecy::Plain),
     ("layout", Secrecy::Plain),
     ("admin-token", Secrecy::Secret),
+    (folder::first_secret::FORMER_FILE, Secrecy::Secret),
     ("root-key.json", Secrecy::Secret),
     ("root-key.made", Secrecy::Plain),
     ("authority.key", Secrecy::Secret),

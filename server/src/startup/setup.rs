@@ -6,7 +6,7 @@ use crate::failure::Failure;
 use crate::input::setup_file::LoadedSetup;
 use crate::secrets;
 use crate::settings::gateway::GatewayFlags;
-use ringfort_admin_api::setup::Remark;
+use ringfort_admin_api::setup::{Remark, SetupAction, SetupReport};
 use ringfort_gateway::Gateway;
 use ringfort_jobs::report;
 use ringfort_setup::{Author, PlanOptions, Store};
@@ -30,10 +30,16 @@ const PASSES_AWAITED: usize = 3;
 pub(super) fn load(flags: &GatewayFlags) -> Result<Option<Arc<LoadedSetup>>, Failure> {
     let key_file = flags.setup_key_file.as_deref();
     let read = |path| LoadedSetup::read(path, key_file, &secrets::environment);
-    match (flags.setup.as_deref(), key_file) {
-        (None, Some(_)) => Err(Failure::usage("--setup-key-file needs --setup")),
-        (path, _) => Ok(path.map(read).transpose()?.map(Arc::new)),
+    if flags.setup.is_none() && key_file.is_some() {
+        return Err(Failure::usage("--setup-key-file needs --setup"));
     }
+    let file = flags.setup.as_deref().map(read).transpose()?;
+    if let Some(file) = &file {
+        for warning in file.explain(&file.doubts().warnings).lines() {
+            tracing::warn!("{warning}");
+        }
+    }
+    Ok(file.map(Arc::new))
 }
 
 /// Starts the job that applies the file, and waits a while for it.
@@ -116,7 +122,11 @@ async fn pass(
     file: &LoadedSetup,
     failures: &mut Vec<Remark>,
 ) -> Result<(), Setback> {
-    let plan = store.plan(file.setup(), PlanOptions::default()).await;
+    let options = PlanOptions {
+        appoints_operators: true,
+        ..PlanOptions::default()
+    };
+    let plan = store.plan(file.setup(), options).await;
     let mut plan = plan.map_err(|error| Setback::Unreadable(error.to_string()))?;
     if !plan.mistakes.is_empty() {
         let buckets = store.catalog.list_buckets().await;
@@ -130,17 +140,53 @@ async fn pass(
         name: &path,
         address: None,
     };
-    if !failures.is_empty() {
-        plan.keep_only(failures);
+    // Earlier releases accepted such a file, so it must not keep the rest from being applied.
+    let withheld = file.doubts().new_placeholders(&plan.report().changes);
+    plan.withhold(&withheld);
+    match failures.is_empty() {
+        true => log_plan(&plan.report(), file),
+        false => plan.keep_only(failures),
     }
     *failures = store.apply(&plan, &author).await;
     if !failures.is_empty() {
         return Err(Setback::Failures(file.explain(failures)));
     }
-    for note in file.explain(&plan.notes).lines() {
-        tracing::info!("{note}");
+    if !withheld.is_empty() {
+        let why = format!("not applied: {}", file.explain(&withheld));
+        tracing::error!("{why}");
+        report::error(&why);
     }
     let changes = plan.report().changes.len();
     tracing::info!(file = path, changes, "applied the set-up file");
     Ok(())
+}
+
+/// Nobody confirms the plan of a start, so the log gets what `apply` would mark.
+fn log_plan(plan: &SetupReport, file: &LoadedSetup) {
+    for risk in plan.risks.iter().flatten() {
+        tracing::warn!(item = ?risk.path.join("/"), what = ?risk.to_string(), "the set-up file makes a change to review");
+    }
+    for change in plan
+        .changes
+        .iter()
+        .filter(|it| it.action == SetupAction::Update)
+    {
+        if change.fields.iter().any(|it| it.name == "secret") {
+            tracing::warn!("the set-up file replaces the secret of the {}", change.item);
+        }
+    }
+    let (others, of_declared): (Vec<_>, Vec<_>) = plan
+        .undeclared
+        .iter()
+        .cloned()
+        .partition(|it| it.path.is_empty());
+    for line in file.explain(&of_declared).lines() {
+        tracing::warn!("stays undeclared: {line}");
+    }
+    for line in file.explain(&others).lines() {
+        tracing::info!("stays undeclared: {line}");
+    }
+    for note in file.explain(&plan.notes).lines() {
+        tracing::info!("{note}");
+    }
 }

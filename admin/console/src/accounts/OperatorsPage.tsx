@@ -80,7 +80,7 @@ export function OperatorsPage() {
         The admin token has every right
         {first && (
           <>
-            , and so has the server’s first access key, <code>{first.access_key}</code>
+            , and so has the access key <code>{first.access_key}</code>
           </>
         )}
         .

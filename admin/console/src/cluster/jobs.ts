@@ -19,6 +19,7 @@ const TITLES: Record<string, string> = {
   compact: "Freeing disk space",
   conductor: "Planning repairs and moves",
   "copy-keys": "Copying built-in encryption keys",
+  "follow-first-key": "Keeping the first key’s file current",
   "copy-server-files": "Copying the server’s own files",
   "delete-chunks": "Erasing deleted data",
   feed: "Publishing changes and events",

@@ -64,6 +64,47 @@ async fn the_first_key_is_an_operator_until_somebody_chooses_another_secret() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn only_an_operators_rotation_keeps_the_rights_over_the_cluster() {
+    let (process, first) = Process::with_first_key().await;
+    let account = ringfort_admin_api::rights::OPERATORS_ACCOUNT;
+    let operator = process.user(account, json!({"Action": "admin:*"})).await;
+    let manager = process
+        .user(account, json!({"Action": "admin:ManageAccounts"}))
+        .await;
+    let administrator = process
+        .catalog
+        .create_key(NewKey::drawn(Role::Admin))
+        .await
+        .unwrap();
+    let (drawn, appoint) = (json!({}), json!({"make_operator": true}));
+    let (chosen, short) = (
+        json!({"secret_key": "chosen-secret"}),
+        json!({"secret_key": "short"}),
+    );
+    for (caller, body, status, is_operator) in [
+        (&first, &drawn, 200, true),
+        (&first, &drawn, 401, true),
+        (&operator, &short, 400, true),
+        (&administrator, &chosen, 403, true),
+        (&administrator, &drawn, 200, false),
+        (&operator, &drawn, 200, false),
+        (&manager, &appoint, 403, false),
+        (&operator, &appoint, 200, true),
+        (&manager, &chosen, 200, false),
+    ] {
+        let reply = process
+            .send_as(caller, "POST keys/first/secret", body)
+            .await;
+        assert_eq!(reply.status, status, "{}", reply.body);
+        assert_eq!(process.first_key_sees_cluster().await, is_operator);
+    }
+    let route = format!("POST keys/{}/secret", operator.id);
+    for caller in [&manager, &administrator] {
+        assert_eq!(process.send_as(caller, &route, &drawn).await.status, 403);
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn the_first_key_is_no_operator_at_another_site() {
     let (leader, _) = Process::with_first_key().await;
     let sent = leader.catalog.identity_record("key/first").await;

@@ -11,8 +11,7 @@ const PUBLIC: &str = "GET sign-in, POST session, DELETE session, POST oidc";
 const SIGNED_IN: &str = "GET session, GET openapi.json, GET operations, POST policy/validate, POST buckets/mine/policy/explain-self, \
     GET s3, GET s3/mine, HEAD s3/mine, PUT s3/mine, POST s3/mine, DELETE s3/mine, POST iam, POST share, GET buckets/mine/permissions, GET session/places, POST buckets/mine/search";
 /// `an_administrator_stays_in_its_account` covers what these handlers do.
-const ANY_ADMINISTRATOR: &str =
-    "GET accounts, GET buckets, GET keys, POST keys, PUT keys/mine, DELETE keys/mine";
+const ANY_ADMINISTRATOR: &str = "GET accounts, GET buckets, GET keys, POST keys, PUT keys/mine, POST keys/mine/secret, DELETE keys/mine";
 const BY_S3_PERMISSION: &str = "GET buckets/mine, GET buckets/mine/lifecycle, POST buckets/mine/lifecycle/preview, \
     GET buckets/mine/snapshots, GET buckets/mine/snapshots/mine, GET buckets/mine/snapshot-space, GET buckets/mine/diff, GET buckets/mine/past";
 const OWN_ADMINISTRATOR: &str = "GET identities/mine, POST identities/mine, GET roles/mine, POST roles/mine, GET roles/mine/mine, \

@@ -15,6 +15,10 @@ endpoints! {
     pub PostKey: POST "/admin/v1/keys",
         body: CreateKey, response: CreatedKey, status: CREATED;
 
+    /// Replaces a key's secret, and ends its sessions. It stays an operator only if the caller has `admin:ManageOperators`.
+    pub PostKeySecret(id): POST "/admin/v1/keys/{id}/secret",
+        body: ReplaceSecret, response: ReplacedSecret;
+
     /// Revokes an access key.
     pub DeleteKey(id): DELETE "/admin/v1/keys/{id}",
         response: Deleted;
@@ -87,7 +91,7 @@ pub struct CreateKey {
     pub policy: Option<String>,
 }
 
-/// A key just made: the only answer that ever shows a secret.
+/// A key just made, with its secret.
 #[derive(Clone, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
 pub struct CreatedKey {
     /// Its public half.
@@ -110,6 +114,31 @@ impl std::fmt::Debug for CreatedKey {
             .field("access_key", &self.access_key)
             .finish_non_exhaustive()
     }
+}
+
+/// The new secret of a key.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+#[serde(deny_unknown_fields)]
+pub struct ReplaceSecret {
+    /// `None`: one is drawn.
+    #[serde(default)]
+    pub secret_key: Option<String>,
+    /// Also gives an unrestricted `admin` key every right over the cluster.
+    #[serde(default)]
+    pub make_operator: bool,
+}
+
+/// A key with its new secret.
+#[derive(Clone, Serialize, Deserialize, ToSchema)]
+pub struct ReplacedSecret {
+    /// Its public half.
+    pub access_key: String,
+    /// Its secret half.
+    pub secret_key: String,
+    /// Whether it now has every right over the cluster.
+    pub is_operator: bool,
+    /// What the caller may not expect.
+    pub warnings: Vec<String>,
 }
 
 /// A key, without its secret.

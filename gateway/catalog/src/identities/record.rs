@@ -220,7 +220,7 @@ pub struct KeyTerms {
     /// Set for a service account of MinIO. Stored in an extension of its own.
     #[serde(skip)]
     pub notes: Option<Box<KeyNotes>>,
-    /// Whether it is a server's first key, and still has its first secret. Stored in an extension of its own.
+    /// Whether it has rights over the cluster, and a secret that an operator has chosen. Stored in an extension of its own.
     #[serde(skip)]
     pub is_operator: bool,
 }

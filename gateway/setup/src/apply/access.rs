@@ -100,7 +100,7 @@ pub(super) async fn put_identity(
         let stored = catalog.identity(account, kind, &item.name).await?;
         let (previous, trust) = (stored.trust()?, policy::parse(trust, Holder::Trust)?);
         // An unchanged policy keeps its bindings: a name may have a new holder.
-        let (text, rules) = match change.fields.iter().any(|it| it.name == "trust") {
+        let (text, rules) = match change.touches("trust") {
             true => (
                 trust.text,
                 resolver.admit(trust.rules, Some(&previous)).await?,
@@ -154,7 +154,7 @@ pub(super) async fn put_key(
         }),
         limit_holder: rate_limit.shared_with,
         notes: None,
-        is_operator: false,
+        is_operator: change.appoints_operator(),
     };
     if let Some(user) = &item.user {
         let (whose, key) = ((&*item.account, &**user), (&*item.name, &*secret.0));
@@ -169,7 +169,15 @@ pub(super) async fn put_key(
         buckets: wanted.buckets.map(Vec::from_iter),
         owner: Some(item.account.clone()),
     };
-    Ok(catalog.declare_key(spec, terms, limit).await?)
+    catalog.declare_key(spec, terms, limit).await?;
+    if change.touches("operator")
+        && wanted.operator.is_none()
+        && let Some(key) = catalog.stored_key(&item.name).await?
+    {
+        let dismiss = |terms: &mut KeyTerms| terms.is_operator = false;
+        catalog.edit_key(&key, None, None, &dismiss).await?;
+    }
+    Ok(())
 }
 
 #[boxed]

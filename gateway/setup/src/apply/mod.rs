@@ -269,9 +269,7 @@ impl Run<'_> {
             return Err(SetupError::refused("another account has taken its name"));
         }
         let mut settings = BucketSetting::ALL.to_vec();
-        settings.retain(|it| {
-            !given.contains(it) && change.fields.iter().any(|field| field.name == it.name())
-        });
+        settings.retain(|it| !given.contains(it) && change.touches(it.name()));
         let replicator = &self.store.replicator;
         let refusals =
             change_bucket(catalog, replicator, resolver, bucket, &wanted, &settings).await?;

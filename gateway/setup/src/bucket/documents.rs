@@ -109,7 +109,7 @@ pub(super) fn access_list(document: &Value, owner: &str) -> Result<AccessList, R
     Ok(list.unwrap_or_else(|| AccessList::private(owner)))
 }
 
-pub(super) fn lifecycle(document: &Value) -> Result<Option<Lifecycle>, Remark> {
+pub(crate) fn lifecycle(document: &Value) -> Result<Option<Lifecycle>, Remark> {
     let mut rules = document.clone();
     let smallest = match rules.as_object_mut().and_then(|it| it.remove(SMALLEST)) {
         None => TransitionMinimumSize::default(),

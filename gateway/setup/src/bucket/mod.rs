@@ -7,6 +7,7 @@ mod xml;
 
 pub use change::match_bucket;
 pub(crate) use change::{change_bucket, create_bucket};
+pub(crate) use documents::lifecycle;
 pub(crate) use settings::Settings;
 
 use crate::model::{Quota, RateLimit};

@@ -3,10 +3,14 @@
 //! The field decides a value's type, and never its look: `no`, `0123` and `1e3` are text wherever text is expected. The root account's
 //! users, buckets and so on can stand at the top, without `accounts`.
 
+mod diff;
+mod doubts;
 mod reader;
 mod tree;
 mod writer;
 
+pub use diff::diff;
+pub use doubts::Doubts;
 pub use writer::{to_json, write};
 
 use crate::model::Setup;
@@ -70,6 +74,8 @@ impl FileError {
 pub struct SetupFile {
     /// The set-up, with all references resolved.
     pub setup: Setup,
+    /// Where it may not mean what it seems to.
+    pub doubts: Doubts,
     tree: Node,
 }
 
@@ -81,7 +87,12 @@ impl SetupFile {
     pub fn parse(text: &str, sources: &dyn Sources) -> Result<Self, FileError> {
         let tree = with_root_account(Node::parse(text, 0)?)?;
         let setup = Setup::deserialize(Reader::new(&tree, sources))?;
-        Ok(Self { setup, tree })
+        let doubts = Doubts::find(&tree, &setup);
+        Ok(Self {
+            setup,
+            doubts,
+            tree,
+        })
     }
 
     /// The line that a remark is about; `None` if it is about nothing in the file.

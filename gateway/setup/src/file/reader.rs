@@ -6,6 +6,7 @@ use crate::item::{Kind, secret_context};
 use crate::values::boolean;
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
+use ringfort_admin_api::figures::parse_span;
 use saphyr_parser::ScalarStyle;
 use serde::de::value::{StrDeserializer, StringDeserializer};
 use serde::de::{self, DeserializeSeed, Deserializer, MapAccess, SeqAccess, Visitor};
@@ -108,7 +109,7 @@ impl<'a> Reader<'a> {
                 Err("it has no value: write \"\" for empty text".to_owned())
             }
             (Content::Text(text, ScalarStyle::Plain), _) if text.starts_with("${") => {
-                Err("write {env: NAME} for a variable, or put the text in quotes".to_owned())
+                Err("variables are not expanded: write {env: NAME}".to_owned())
             }
             (Content::Text(text, ScalarStyle::Literal | ScalarStyle::Folded), _) => {
                 Ok(text.trim_end_matches('\n').to_owned())
@@ -141,6 +142,11 @@ impl<'a> Reader<'a> {
 
     fn number(self) -> Result<u64, FileError> {
         let text = self.text()?;
+        if self.keys.1.ends_with("_s") && text.ends_with(char::is_alphabetic) {
+            let span = parse_span(&text).filter(|it| it.subsec_nanos() == 0);
+            let why = "expected whole seconds, such as 3600, 90m or 1d12h";
+            return span.map(|it| it.as_secs()).ok_or_else(|| self.wrong(why));
+        }
         // YAML's versions disagree about `010`.
         let number = text.parse().ok().filter(|it: &u64| it.to_string() == text);
         number.ok_or_else(|| self.wrong("expected a whole number, such as 1000"))
@@ -222,11 +228,28 @@ impl<'de> Deserializer<'de> for Reader<'_> {
 
     fn deserialize_struct<V: Visitor<'de>>(
         self,
-        _: &'static str,
-        _: &'static [&'static str],
+        name: &'static str,
+        fields: &'static [&'static str],
         visitor: V,
     ) -> Result<V::Value, FileError> {
-        self.deserialize_map(visitor)
+        match &self.node.content {
+            // Text with a colon is a member that lacks its space.
+            Content::Text(text, _) if self.node.members().is_err() && !text.contains(':') => {
+                // A bare number could count objects.
+                if name != "Quota"
+                    || !text.starts_with(char::is_numeric)
+                    || !text.ends_with(char::is_alphabetic)
+                {
+                    return Err(self.wrong(format!(
+                        "expected a map with {}, or {{}}",
+                        fields.join(", ")
+                    )));
+                }
+                let left = &[("bytes".to_owned(), self.node.clone())][..];
+                visitor.visit_map(Children { parent: self, left })
+            }
+            _ => self.deserialize_map(visitor),
+        }
     }
 
     fn deserialize_enum<V: Visitor<'de>>(

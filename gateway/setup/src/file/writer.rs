@@ -42,6 +42,18 @@ pub fn write(setup: &Setup, key: Option<&SecretKey>) -> String {
     yaml
 }
 
+/// One field as YAML.
+pub(super) fn write_field(name: &str, value: Value) -> String {
+    let mut yaml = String::new();
+    push_map(
+        &mut yaml,
+        &Map::from_iter([(name.to_owned(), value)]),
+        0,
+        "",
+    );
+    yaml
+}
+
 /// `first` takes the place of the first line's indentation.
 fn push_map(yaml: &mut String, map: &Map<String, Value>, indent: usize, first: &str) {
     let spaces = " ".repeat(indent);

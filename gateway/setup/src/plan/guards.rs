@@ -30,10 +30,60 @@ impl Draft<'_> {
                 && item.account == OPERATORS_ACCOUNT
                 && !fields.contains_key("active")
         });
+        if !self.goal.values().any(|it| it.contains_key("operator")) {
+            let operators = self
+                .before
+                .iter()
+                .filter(|(_, it)| it.contains_key("operator"));
+            for key in operators.map(|(it, _)| it.clone()).collect::<Vec<_>>() {
+                self.keep(
+                    &key,
+                    "no other key has `operator: true`; `ringfort key delete` removes it",
+                );
+            }
+        }
         let buckets = self.before.keys().filter(|it| it.kind == Kind::Bucket);
         let occupied = buckets.filter(|it| self.snapshot.occupied.contains(&it.name));
         for bucket in occupied.cloned().collect::<Vec<_>>() {
             self.keep(&bucket, "it has contents");
+        }
+    }
+
+    /// A key has rights over the cluster only with a secret that an operator has chosen.
+    pub(super) fn guard_operators(&mut self) {
+        let keys = self
+            .declared
+            .iter()
+            .filter(|(it, _)| it.kind == Kind::Key && !self.wrong.contains(it));
+        for (item, given) in keys
+            .map(|(it, given)| (it.clone(), given.clone()))
+            .collect::<Vec<_>>()
+        {
+            let Some(goal) = self
+                .goal
+                .get(&item)
+                .filter(|it| it.contains_key("operator"))
+            else {
+                continue;
+            };
+            let is_new = self.has_changed(&item, "operator");
+            if is_new && !is_admin_key(&item, goal) {
+                let why = "it has no rights over the cluster while it is disabled, lacks `role: admin`, or has `buckets`, `policy` or `expires`";
+                self.notes.push(item.locate(remark(&["operator"], why)));
+            }
+            if is_new && !given.contains_key("secret") {
+                let why = "to make it an operator, give its `secret` too: somebody else may have chosen the present one";
+                self.refuse(&item, remark(&["operator"], why));
+            } else if self.has_changed(&item, "secret")
+                && !self.options.appoints_operators
+                && !given.contains_key("operator")
+                && let Some(goal) = self.goal.get_mut(&item)
+            {
+                goal.remove("operator");
+                let why =
+                    "it loses its rights over the cluster, because you lack admin:ManageOperators";
+                self.notes.push(item.locate(remark(&["secret"], why)));
+            }
         }
     }
 
@@ -52,11 +102,7 @@ impl Draft<'_> {
                 .into_iter()
                 .chain(self.goal.get(&item));
             let mut names = all.flat_map(Fields::keys);
-            // A server's first key, which is in another account, loses its rights with its secret.
-            let is_harmless = |name: &str| match name {
-                "secret" => item.account == OPERATORS_ACCOUNT,
-                _ => name == "description",
-            };
+            let is_harmless = |name: &str| matches!(name, "secret" | "description");
             let changed = names
                 .find(|it| !is_harmless(it) && self.has_changed(&item, it))
                 .cloned();

@@ -82,13 +82,9 @@ impl Draft<'_> {
             Kind::Quota | Kind::RateLimit => Vec::new(),
             kind if kind.is_definition() => kept_of_definition(&given, before, prunes),
             _ if !prunes => before.keys().map(String::as_str).collect(),
-            _ => vec!["secret", "shards", "versioning", "object_lock"],
+            _ => vec!["secret", "operator", "shards", "versioning", "object_lock"],
         };
-        // Object lock, replication and snapshots need versions.
-        let needs = |field: &str| given.get(field).is_some_and(normalize::is_on);
-        if item.kind == Kind::Bucket
-            && (needs("object_lock") || needs("replication") || needs("snapshot_schedule"))
-        {
+        if item.kind == Kind::Bucket && needs_versions(&given) {
             given.entry("versioning").or_insert("enabled".into());
         }
         for name in kept {
@@ -143,11 +139,17 @@ impl Draft<'_> {
             .filter(|(item, _)| self.declared.contains_key(item))
             .map(|(item, fields)| (item.name.clone(), limit_of(fields)))
             .collect();
-        for goal in self.goal.values_mut() {
+        for (item, goal) in &mut self.goal {
             let holder = limit_of(goal).shared_with;
             let Some(limit) = holder.as_ref().and_then(|it| limits.get(it)) else {
                 continue;
             };
+            let given = self.declared.get(item).map(limit_of).unwrap_or_default();
+            if !given.limit().is_none() && given.limit() != limit.limit() {
+                let why =
+                    "its own figures have no effect: change those of the key in `shared_with`";
+                self.notes.push(item.locate(remark(&["rate_limit"], why)));
+            }
             let shared = fields(&RateLimit::of(limit.limit(), holder));
             match shared.is_empty() {
                 true => goal.remove("rate_limit"),
@@ -155,6 +157,12 @@ impl Draft<'_> {
             };
         }
     }
+}
+
+/// Whether a bucket's fields turn versioning on without naming it.
+pub(super) fn needs_versions(given: &Fields) -> bool {
+    let needs = |field: &str| given.get(field).is_some_and(normalize::is_on);
+    needs("object_lock") || needs("replication") || needs("snapshot_schedule")
 }
 
 /// Keeps the denials that `mc` and the import have set. The file's author does not know them, and does not mean to lift them.

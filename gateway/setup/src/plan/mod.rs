@@ -7,13 +7,18 @@ mod guards;
 mod merge;
 mod normalize;
 mod references;
+mod risks;
+mod statements;
+mod undeclared;
 
 use crate::error::remark;
 use crate::item::{Fields, Item, Items, Kind, add_rights, without_defaults};
 use crate::model::Setup;
 use crate::read::{Snapshot, principal_key, principal_of};
 use ringfort_admin_api::rights::{OPERATORS_ACCOUNT, Right};
-use ringfort_admin_api::setup::{FieldChange, Remark, SetupAction, SetupChange, SetupReport};
+use ringfort_admin_api::setup::{
+    FieldChange, Remark, SetupAction, SetupChange, SetupReport, SetupRisk,
+};
 use ringfort_s3::ownership::ObjectOwnership;
 use serde_json::Value;
 use std::collections::{BTreeMap, BTreeSet};
@@ -23,6 +28,8 @@ use std::collections::{BTreeMap, BTreeSet};
 pub struct PlanOptions {
     /// Whether to remove what the set-up leaves out.
     pub prunes: bool,
+    /// Whether the caller may give a key rights over the cluster.
+    pub appoints_operators: bool,
     /// The object ownership of a bucket that names none.
     pub default_ownership: ObjectOwnership,
     /// The id of the access key with which the caller has signed in.
@@ -37,6 +44,7 @@ pub struct Plan {
     pub mistakes: Vec<Remark>,
     /// What stays in spite of the set-up, or cannot be undone.
     pub notes: Vec<Remark>,
+    undeclared: Vec<Remark>,
     /// By kind, account and name.
     pub(crate) changes: Vec<Change>,
     /// The account of each bucket in the goal.
@@ -56,6 +64,18 @@ pub(crate) struct Change {
     before: Fields,
     /// The paths of the users and roles for whose sake its unchanged policy is set again.
     rebinds: Vec<Vec<String>>,
+    risks: Vec<SetupRisk>,
+}
+
+impl Change {
+    pub(crate) fn touches(&self, field: &str) -> bool {
+        self.fields.iter().any(|it| it.name == field)
+    }
+
+    /// Whether it gives a secret rights over the cluster.
+    pub(crate) fn appoints_operator(&self) -> bool {
+        self.goal.contains_key("operator") && (self.touches("operator") || self.touches("secret"))
+    }
 }
 
 /// A plan in the making.
@@ -86,13 +106,16 @@ pub fn plan(snapshot: &Snapshot, wanted: &Setup, options: &PlanOptions) -> Plan 
     }
     draft.check_claims();
     draft.merge();
+    draft.guard_operators();
     draft.keep_what_is_needed();
     draft.share_limits();
     draft.check_references();
     draft.check_accounts();
+    draft.note_empty_accounts(wanted);
     let buckets = draft.goal.keys().filter(|it| it.kind == Kind::Bucket);
     Plan {
         changes: draft.changes(),
+        undeclared: draft.undeclared(),
         bucket_owners: buckets
             .map(|it| (it.name.clone(), it.account.clone()))
             .collect(),
@@ -182,6 +205,7 @@ impl<'a> Draft<'a> {
             changes.push(Change {
                 item: item.clone(),
                 action,
+                risks: self.risks(item, &fields),
                 fields,
                 goal: goal.cloned().unwrap_or_default(),
                 is_late: waits && !claims.contains(&item.claim()),
@@ -244,11 +268,7 @@ fn differences(kind: Kind, before: Option<&Fields>, goal: &Fields) -> Vec<FieldC
         .collect();
     let differences = names.into_iter().filter_map(|name| {
         let (from, to) = (before.and_then(|it| it.get(name)), goal.get(name));
-        let show = |value: &Value| match value {
-            _ if kind.is_secret(name, value) => "(secret)".to_owned(),
-            Value::String(text) => text.clone(),
-            other => other.to_string(),
-        };
+        let show = |value: &Value| kind.show(name, value);
         (from != to).then(|| FieldChange {
             name: name.clone(),
             from: from.map(show),
@@ -262,7 +282,8 @@ impl Plan {
     /// The plan, without secrets.
     #[must_use]
     pub fn report(&self) -> SetupReport {
-        let changes = self.changes.iter().map(|change| SetupChange {
+        let shown = self.changes.iter().filter(|_| self.mistakes.is_empty());
+        let changes = shown.clone().map(|change| SetupChange {
             action: change.action,
             item: change.item.to_string(),
             path: change.item.path(),
@@ -270,10 +291,22 @@ impl Plan {
         });
         SetupReport {
             mistakes: self.mistakes.clone(),
-            changes: changes.filter(|_| self.mistakes.is_empty()).collect(),
+            changes: changes.collect(),
+            risks: Some(shown.flat_map(|it| it.risks.clone()).collect()),
+            undeclared: self.undeclared.clone(),
             notes: self.notes.clone(),
             ..SetupReport::default()
         }
+    }
+
+    /// Drops the changes of the items whose fields these remarks are about.
+    pub fn withhold(&mut self, remarks: &[Remark]) {
+        let items: BTreeSet<&[String]> = remarks
+            .iter()
+            .filter_map(|it| Some(it.path.split_last()?.1))
+            .collect();
+        self.changes
+            .retain(|it| !items.contains(&it.item.path()[..]));
     }
 
     /// Drops the changes that an earlier run with these failures has made. What somebody has revoked since then stays revoked.
@@ -310,6 +343,9 @@ impl Plan {
         for change in &self.changes {
             if change.action != SetupAction::Update {
                 add_rights(&mut rights, change.item.rights());
+            }
+            if change.appoints_operator() {
+                add_rights(&mut rights, &[Right::ManageOperators]);
             }
             for field in &change.fields {
                 let needed: &[Right] = match field.name.as_str() {

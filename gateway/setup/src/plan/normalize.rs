@@ -213,7 +213,11 @@ fn key(item: &Item, given: &Fields) -> Result<Key, Remark> {
     check_key_id(&item.name).at(&[])?;
     let mut key: Key = typed(given)?;
     if item.user.is_some() {
-        refuse_fields(given, &["role", "name", "buckets"], "a key without a user")?;
+        refuse_fields(
+            given,
+            &["role", "operator", "name", "buckets"],
+            "a key without a user",
+        )?;
     }
     if let Some(secret) = &key.secret {
         check_key_secret(&secret.0).at(&["secret"])?;

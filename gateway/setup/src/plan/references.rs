@@ -54,7 +54,10 @@ pub(super) fn links(item: &Item, fields: &Fields) -> Vec<(&'static str, Item)> {
     links
 }
 
-fn names<'a>(fields: &'a Fields, field: &str) -> impl Iterator<Item = &'a str> + use<'a> {
+pub(super) fn names<'a>(
+    fields: &'a Fields,
+    field: &str,
+) -> impl Iterator<Item = &'a str> + use<'a> {
     let list = fields.get(field).and_then(Value::as_array);
     list.into_iter().flatten().filter_map(Value::as_str)
 }

@@ -104,7 +104,7 @@ fn a_mistake_names_its_line_and_no_secret() {
         ("buckets:\n  one: {}\n  one: {} # here".into(), "twice"),
         ("buckets: # here\n  - one".into(), "not a list"),
         ("buckets:\n  one:\n    shards: 010 # here".into(), "whole number"),
-        ("buckets:\n  one:\n    quota:\n      bytes: 1.5G # here".into(), "bytes"),
+        ("buckets:\n  one:\n    quota:\n      bytes: 1,5G # here".into(), "bytes"),
         ("buckets:\n  one: {}\n  Two: {} # here".into(), "name"),
         ("buckets:\n  one:\n    versioning: maybe # here".into(), "suspended"),
         ("buckets: {}\n---\nusers: {} # here".into(), "second document"),

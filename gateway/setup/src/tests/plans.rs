@@ -11,7 +11,7 @@ const ALLOW: &str = "{Statement: {Effect: Allow, Action: 's3:*', Resource: '*'}}
 const HOOK: &str =
     "targets: {hook: {url: 'http://one/', token: the-token, format: aws, accounts: [root]}}";
 
-fn plan_for(store: &str, file: &str, options: &PlanOptions) -> Plan {
+pub(super) fn plan_for(store: &str, file: &str, options: &PlanOptions) -> Plan {
     let snapshot = Snapshot {
         setup: parse(store).setup,
         occupied: ["full".to_owned()].into(),
@@ -117,7 +117,51 @@ fn the_first_key_does_not_take_away_its_own_rights() {
     let same = "keys: {first-key: {role: admin}, other-key: {role: admin}}";
     assert_eq!(changes(&store, same, &first), [""; 0]);
     let rotated = format!("keys: {{first-key: {{role: admin, secret: 87654321}}, {other}}}");
-    refuses(&store, &rotated, &first, "your own access");
+    assert_eq!(
+        changes(&store, &rotated, &first),
+        ["update key first-key: secret"]
+    );
+    let marked = store.replacen("role: admin", "role: admin, operator: true", 1);
+    let dismissed = "keys: {first-key: {role: admin, operator: false}}";
+    refuses(&marked, dismissed, &first, "your own access");
+}
+
+#[test]
+fn only_an_operator_gives_a_secret_rights_over_the_cluster() {
+    let store = "keys: {first: {role: admin, operator: true, secret: 12345678}, other: {role: admin, secret: 12345678}}";
+    let operator = PlanOptions {
+        appoints_operators: true,
+        ..PlanOptions::default()
+    };
+    let (manager, rotated) = (PlanOptions::default(), "keys: {first: {secret: 87654321}}");
+    assert_eq!(
+        changes(store, rotated, &operator),
+        ["update key first: secret"]
+    );
+    assert_eq!(
+        changes(store, rotated, &manager),
+        ["update key first: operator secret"]
+    );
+    for id in ["first", "other"] {
+        let file = format!("keys: {{{id}: {{operator: true, secret: 87654321}}}}");
+        assert!(
+            plan_for(store, &file, &manager)
+                .rights()
+                .contains(&Right::ManageOperators)
+        );
+    }
+    refuses(
+        store,
+        "keys: {other: {operator: true}}",
+        &operator,
+        "give its `secret`",
+    );
+    for file in [
+        "keys: {other: {role: admin}}",
+        "keys: {first: {role: admin}, other: {role: admin}}",
+    ] {
+        assert_eq!(changes(store, file, &pruning()), [""; 0]);
+    }
 }
 
 #[test]
