@@ -12,6 +12,7 @@ use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::{
     Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity,
 };
+use ringfort_minio::admin::{create_built_in, update_denials};
 use ringfort_policy::account_id;
 use std::collections::HashMap;
 
@@ -186,10 +187,12 @@ async fn apply(
         }
         IdentityChange::AddToGroup { user, group } => {
             catalog.set_membership(account, user, group, true).await?;
+            update_denials(catalog, account, IdentityKind::User, user).await?;
             ("AddUserToGroup", format!("added {user} to group {group}"))
         }
         IdentityChange::RemoveFromGroup { user, group } => {
             catalog.set_membership(account, user, group, false).await?;
+            update_denials(catalog, account, IdentityKind::User, user).await?;
             let done = format!("removed {user} from group {group}");
             ("RemoveUserFromGroup", done)
         }
@@ -213,8 +216,11 @@ async fn apply(
         }
         IdentityChange::Attach { policy, to } => {
             let (kind, name) = holder(to);
-            let link = link_to(catalog, account, policy).await?;
+            // Nothing is created for a holder that does not exist.
+            catalog.identity(account, kind, name).await?;
+            let link = attachable(catalog, account, policy).await?;
             catalog.attach((account, kind, name), &link).await?;
+            update_denials(catalog, account, kind, name).await?;
             let done = format!("attached policy {policy} to {} {name}", kind.name());
             let action = match kind {
                 IdentityKind::Group => "AttachGroupPolicy",
@@ -226,6 +232,7 @@ async fn apply(
             let (kind, name) = holder(from);
             let link = link_to(catalog, account, policy).await?;
             catalog.detach((account, kind, name), &link).await?;
+            update_denials(catalog, account, kind, name).await?;
             let done = format!("detached policy {policy} from {} {name}", kind.name());
             let action = match kind {
                 IdentityKind::Group => "DetachGroupPolicy",
@@ -277,6 +284,22 @@ fn holder(holder: &Holder) -> (IdentityKind, &str) {
     match holder {
         Holder::User(name) => (IdentityKind::User, name),
         Holder::Group(name) => (IdentityKind::Group, name),
+    }
+}
+
+/// Like [`link_to`], but it creates one of MinIO's built-in policies if that is missing.
+async fn attachable(
+    catalog: &Catalog,
+    account: &str,
+    name: &str,
+) -> Result<IdentityRef, IdentityError> {
+    match link_to(catalog, account, name).await {
+        Err(missing @ IdentityError::NoSuchEntity(_)) => {
+            let created = create_built_in(catalog, account, name).await?;
+            let ManagedPolicy { name, id, .. } = created.ok_or(missing)?;
+            Ok(IdentityRef { name, id })
+        }
+        found => found,
     }
 }
 

@@ -6,7 +6,6 @@
 
 mod apply;
 mod boundary;
-mod bucket_list;
 mod existing;
 mod keys;
 mod names;
@@ -18,12 +17,12 @@ pub use boundary::correct_boundaries;
 use existing::Existing;
 pub(crate) use keys::expiry_ms;
 use plan::Plan;
+use ringfort_catalog::identity_rules::IMPORT_PATH_PREFIX as PATH_PREFIX;
 pub(crate) use ringfort_catalog::identity_rules::MINIO_POLICY as INLINE_POLICY;
 use ringfort_catalog::{Catalog, CatalogError};
 use std::collections::BTreeSet;
 
-pub(crate) const PATH_PREFIX: &str = "/minio/";
-/// Marks the statement in it that stands for a group's being disabled.
+/// Marks the statement in [`INLINE_POLICY`] that stands for a group's being disabled.
 pub(crate) const DISABLED_GROUP_SID: &str = "DisabledGroup";
 
 /// Where the identities go.

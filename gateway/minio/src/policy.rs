@@ -18,15 +18,11 @@ use actions::{Permission, Scope, permissions};
 use document::{Conditions, Effect, Statement};
 pub(crate) use resources::ARN;
 use resources::{Resources, is_literal};
+use ringfort_catalog::identity_rules::{INITIATOR_ACTIONS, INITIATOR_SID};
 use ringfort_policy::{POLICY_BYTES_MAX, Policy};
 use serde::Deserialize as _;
 use serde_json::{Value, json};
 use std::collections::{BTreeMap, BTreeSet};
-
-/// Ringfort allows these to whoever started an upload. MinIO does not.
-const INITIATOR_ACTIONS: [&str; 2] = ["AbortMultipartUpload", "ListMultipartUploadParts"];
-/// Marks the statements of [`initiator_denials`].
-pub(crate) const INITIATOR_SID: &str = "NotImpliedByPutObject";
 
 /// Whose policy it is.
 #[derive(Clone, Copy)]
@@ -291,7 +287,7 @@ impl Translation {
         self.allows_uploads |= allows_uploads;
         let is_plain =
             !resources.is_negated && statement.condition.as_ref().is_none_or(BTreeMap::is_empty);
-        for action in INITIATOR_ACTIONS {
+        for action in INITIATOR_ACTIONS.map(ringfort_policy::Permission::name) {
             if !statement.names(action) {
                 self.withheld.extend(allows_uploads.then_some(action));
             } else if is_plain {
@@ -304,7 +300,7 @@ impl Translation {
     }
 }
 
-/// Denials that keep a user with these policies from gaining [`INITIATOR_ACTIONS`].
+/// Denials that keep a user with these policies from gaining [`INITIATOR_ACTIONS`] in releases up to 0.4.0.
 pub(crate) fn initiator_denials(policies: &[&Translation]) -> Vec<Value> {
     let is_withheld = |action: &&str| policies.iter().any(|it| it.withheld.contains(*action));
     let deny = |action: &str| {
@@ -323,6 +319,7 @@ pub(crate) fn initiator_denials(policies: &[&Translation]) -> Vec<Value> {
     };
     INITIATOR_ACTIONS
         .into_iter()
+        .map(ringfort_policy::Permission::name)
         .filter(is_withheld)
         .map(deny)
         .collect()

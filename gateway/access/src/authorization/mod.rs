@@ -8,6 +8,7 @@ mod context;
 mod decision;
 mod granted;
 pub mod identity;
+pub mod minio_users;
 mod permission;
 mod request_keys;
 

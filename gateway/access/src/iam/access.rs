@@ -2,9 +2,17 @@
 
 use super::tags;
 use crate::authorization::identity::may_administer;
+use crate::authorization::minio_users::serves_itself;
 use crate::query_api::{QueryError, QueryParameters, QueryRequest};
 use ringfort_catalog::{AccessKey, Catalog, Identity, IdentityKind, NewIdentity, iam_arn};
 use ringfort_policy::{Context, Request};
+
+/// What a user from `mc` may do with its own keys. It must not enable one that an administrator has disabled.
+const SELF_SERVICE: [&str; 3] = [
+    "iam:CreateAccessKey",
+    "iam:DeleteAccessKey",
+    "iam:ListAccessKeys",
+];
 
 /// The access key that signed the request.
 ///
@@ -70,15 +78,22 @@ fn require_action(
     if is_attachment && let Some(policy) = call.form.get("PolicyArn") {
         context.add("iam:PolicyARN", policy);
     }
-    let is_allowed = may_administer(
-        key,
-        &Request {
-            caller: None,
-            action,
-            resource,
-            context: &context,
-        },
-    );
+    let request = Request {
+        caller: None,
+        action,
+        resource,
+        context: &context,
+    };
+    let is_own = resource == key.arn() && serves_itself(key, &request);
+    if is_own
+        && action == "iam:DeleteAccessKey"
+        && call.form.get("AccessKeyId") == Some(key.user_name())
+    {
+        return Err(QueryError::denied(
+            "Only an administrator can delete your main key. To change its secret, use `mc admin user add`",
+        ));
+    }
+    let is_allowed = may_administer(key, &request) || is_own && SELF_SERVICE.contains(&action);
     if is_allowed && key.is_limited() && !is_read(action) {
         return Err(QueryError::denied(format!(
             "{action} needs an access key that does not expire and has no policy of its own, or a role that was assumed with one"

@@ -5,6 +5,7 @@ use super::access::{arn, require, require_new, signer, subject, whose};
 use super::paging::page;
 use super::{tags, write};
 use crate::query_api::{QueryError, QueryRequest, Reply};
+use ringfort_catalog::identity_rules::{POLICY_NAME_BYTES_MAX, check_name};
 use ringfort_catalog::{
     Catalog, Identity, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity, aws_policies,
 };
@@ -64,6 +65,7 @@ pub(super) async fn create(call: &QueryRequest) -> IamResult {
     let path = form.get("Path");
     let resource = format!("policy{}{name}", path.unwrap_or("/"));
     require_new(call, &arn(key, &resource), "iam:TagPolicy")?;
+    check_name("policy", name, POLICY_NAME_BYTES_MAX)?;
     let new = NewIdentity {
         name: name.to_owned(),
         path: path.map(str::to_owned),

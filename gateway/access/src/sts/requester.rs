@@ -149,6 +149,7 @@ fn of_key(parent: &AccessKey) -> AccessKey {
         policies: Vec::new(),
         limits: Vec::new(),
         is_disabled: false,
+        withheld_from_initiator: Vec::new(),
     };
     let principal = parent.principal.clone();
     AccessKey {

@@ -15,6 +15,7 @@ mod delete;
 mod error;
 mod homonyms;
 mod imported;
+mod initiator;
 mod level;
 mod load;
 mod managed;

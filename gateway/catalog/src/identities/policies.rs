@@ -1,11 +1,11 @@
 //! Creates and deletes managed policies and their versions.
 
-use super::change::{IdentityResult, POLICY_NAME_BYTES_MAX};
+use super::change::IdentityResult;
 use super::error::IdentityError;
 use super::managed::aws_policies;
 use super::record::{IdentityKind, IdentityRef, ManagedPolicy, PolicyVersion};
 use super::rules::{
-    NewIdentity, VERSIONS_MAX, check_description, check_document, check_name, check_path,
+    NewIdentity, VERSIONS_MAX, check_description, check_document, check_path, check_policy_name,
     check_tags,
 };
 use crate::{Catalog, CatalogError};
@@ -68,7 +68,8 @@ impl Catalog {
         description: &str,
         document: &str,
     ) -> IdentityResult<ManagedPolicy> {
-        check_name("policy", &new.name, POLICY_NAME_BYTES_MAX)?;
+        check_policy_name(&new.name)?;
+        self.check_policy_name_level(&new.name)?;
         let path = new.path.unwrap_or_else(|| "/".to_owned());
         check_path(&path)?;
         check_tags(&new.tags)?;

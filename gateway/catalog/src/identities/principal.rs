@@ -1,14 +1,14 @@
 //! The policies that apply to the user of an access key: read and cached with the key.
 
 use super::error::IdentityError;
-use super::managed;
 use super::record::{Identity, IdentityKind, IdentityRef, ManagedPolicy};
+use super::{initiator, managed};
 use crate::access_keys::READS_AT_ONCE;
 use crate::record::RecordError;
 use crate::{AccessKey, Catalog, CatalogError, Role};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_policy::Policy;
+use ringfort_policy::{Permission, Policy};
 use std::sync::Arc;
 
 /// A policy, and its name in explanations.
@@ -18,6 +18,8 @@ pub struct NamedPolicy {
     pub name: String,
     /// The parsed policy.
     pub rules: Arc<Policy>,
+    /// Whether it is a managed policy that was translated from MinIO's dialect.
+    pub is_from_minio: bool,
 }
 
 /// A requester whose rights are decided by policies.
@@ -37,6 +39,8 @@ pub struct Principal {
     pub limits: Vec<NamedPolicy>,
     /// Whether it is a disabled user. Its keys then sign nothing, and start no session.
     pub is_disabled: bool,
+    /// The permissions that starting an upload does not give it.
+    pub withheld_from_initiator: Vec<Permission>,
 }
 
 impl Catalog {
@@ -61,6 +65,7 @@ impl Catalog {
                 policies: Vec::new(),
                 limits,
                 is_disabled: false,
+                withheld_from_initiator: Vec::new(),
             },
             Some(link) => {
                 let Some(user) = self
@@ -71,11 +76,13 @@ impl Catalog {
                 };
                 key.role = Role::ByPolicy;
                 key.name.clone_from(&user.name);
+                let mut policies = self.policies_of_user(&user).await?;
                 Principal {
                     kind: "User",
                     arn: user.arn(IdentityKind::User),
                     id: user.id.clone(),
-                    policies: self.policies_of_user(&user).await?,
+                    withheld_from_initiator: initiator::withhold(&user, &mut policies),
+                    policies,
                     is_disabled: user.is_disabled(),
                     tags: user.tags,
                     limits,
@@ -117,23 +124,35 @@ impl Catalog {
         for (name, document) in &identity.inline {
             policies.push(self.named(format!("the policy {name:?} of {whose}"), document)?);
         }
-        let documents: Vec<(IdentityRef, Option<String>)> = stream::iter(identity.attached.clone())
+        let attached: Vec<Option<NamedPolicy>> = stream::iter(identity.attached.clone())
             .map(|link| {
-                async move {
-                    let document = self.document_of(&identity.account, &link).await?;
-                    Ok::<_, CatalogError>((link, document))
-                }
-                .boxed()
+                let name = format!("the managed policy {:?} of {whose}", link.name);
+                async move { self.linked_policy(&identity.account, &link, name).await }.boxed()
             })
             .buffered(READS_AT_ONCE)
             .try_collect()
             .await?;
-        for (link, document) in documents {
-            let Some(document) = document else { continue };
-            let name = format!("the managed policy {:?} of {whose}", link.name);
-            policies.push(self.named(name, &document)?);
-        }
+        policies.extend(attached.into_iter().flatten());
         Ok(policies)
+    }
+
+    async fn linked_policy(
+        &self,
+        account: &str,
+        link: &IdentityRef,
+        name: String,
+    ) -> Result<Option<NamedPolicy>, CatalogError> {
+        if link.is_of_aws() {
+            let document = managed::document_of(link);
+            return document.map(|it| self.named(name, it)).transpose();
+        }
+        let Some(policy) = self.policy_by(account, link).await? else {
+            return Ok(None);
+        };
+        Ok(Some(NamedPolicy {
+            is_from_minio: policy.is_from_minio()?,
+            ..self.named(name, policy.document())?
+        }))
     }
 
     /// A session's policies as one limit, which allows what any of them allows; `None`: the session has none. Once one of the managed
@@ -167,6 +186,7 @@ impl Catalog {
         Ok(Some(NamedPolicy {
             name,
             rules: Arc::new(rules),
+            is_from_minio: false,
         }))
     }
 
@@ -202,7 +222,11 @@ impl Catalog {
     /// Parses a policy for evaluation. Many identities share a document, so it is cached once.
     pub fn named(&self, name: String, document: &str) -> Result<NamedPolicy, CatalogError> {
         if let Some(rules) = self.documents.get(document) {
-            return Ok(NamedPolicy { name, rules });
+            return Ok(NamedPolicy {
+                name,
+                rules,
+                is_from_minio: false,
+            });
         }
         // It was validated when it was set, so a failure here means that a newer release set it.
         let rules = Policy::parse_of_identity(document).map_err(|why| CatalogError::Record {
@@ -212,6 +236,10 @@ impl Catalog {
         let rules = Arc::new(rules);
         self.documents
             .insert(document.to_owned(), Arc::clone(&rules));
-        Ok(NamedPolicy { name, rules })
+        Ok(NamedPolicy {
+            name,
+            rules,
+            is_from_minio: false,
+        })
     }
 }

@@ -1,5 +1,6 @@
 //! The stored form of users, groups and managed policies, and of the access key fields added after the first release.
 
+use super::rules::IMPORT_PATH_PREFIX;
 use crate::CatalogError;
 use crate::record::{KeyRecord, Record, RecordError, read_extension, records};
 use ringfort_policy::account_id;
@@ -177,6 +178,14 @@ impl ManagedPolicy {
         Ok(stored.and_then(|(number, created_ms, text)| {
             (default == Some((number, created_ms))).then_some(text)
         }))
+    }
+
+    /// Whether it was translated from MinIO's dialect.
+    ///
+    /// # Errors
+    /// As [`ManagedPolicy::source`].
+    pub fn is_from_minio(&self) -> Result<bool, CatalogError> {
+        Ok(self.path.starts_with(IMPORT_PATH_PREFIX) || self.source()?.is_some())
     }
 
     pub(super) fn set_source(&mut self, text: &str) {

@@ -283,6 +283,7 @@ impl Catalog {
             limits: Vec::new(),
             tags: role.tags,
             is_disabled: false,
+            withheld_from_initiator: Vec::new(),
         };
         Ok(Some((principal, seed, shared)))
     }

@@ -2,7 +2,7 @@
 
 use super::error::IdentityError;
 use super::record::{Identity, IdentityKind};
-use ringfort_policy::{POLICY_BYTES_MAX, Policy};
+use ringfort_policy::{POLICY_BYTES_MAX, Permission, Policy};
 
 /// A user or a group to create.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -29,6 +29,15 @@ pub const POLICY_NAME_BYTES_MAX: usize = 128;
 pub const DISABLED_POLICY: &str = "minio-disabled";
 /// The inline policy for what MinIO does without a policy.
 pub const MINIO_POLICY: &str = "minio";
+/// S3 allows these to whoever started an upload. MinIO does not.
+pub const INITIATOR_ACTIONS: [Permission; 2] = [
+    Permission::AbortMultipartUpload,
+    Permission::ListMultipartUploadParts,
+];
+/// Marks the statements in [`MINIO_POLICY`] that withhold them.
+pub const INITIATOR_SID: &str = "NotImpliedByPutObject";
+/// How the paths of imported users, groups and policies begin.
+pub const IMPORT_PATH_PREFIX: &str = "/minio/";
 /// How the names of the policies begin that keep imported users out of the buckets that were not MinIO's.
 pub const BOUNDARY_POLICY: &str = "minio-other-buckets";
 const DESCRIPTION_BYTES_MAX: usize = 1_000;
@@ -76,6 +85,24 @@ pub fn check_name(what: &str, name: &str, bytes_max: usize) -> Result<(), Identi
     }
     Err(IdentityError::Invalid(format!(
         "The name of a {what} must have 1 to {bytes_max} letters, digits or characters of _+=,.@-"
+    )))
+}
+
+/// Checks the name of a managed policy. MinIO's have more characters than IAM's; a slash would end the path in an ARN.
+///
+/// # Errors
+/// The rule that it breaks.
+pub fn check_policy_name(name: &str) -> Result<(), IdentityError> {
+    let is_allowed =
+        |c: char| c != '/' && (c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric());
+    if (1..=POLICY_NAME_BYTES_MAX).contains(&name.len())
+        && name.trim() == name
+        && name.chars().all(is_allowed)
+    {
+        return Ok(());
+    }
+    Err(IdentityError::Invalid(format!(
+        "The name of a policy must have 1 to {POLICY_NAME_BYTES_MAX} bytes: letters, digits, inner spaces, or punctuation other than /"
     )))
 }
 

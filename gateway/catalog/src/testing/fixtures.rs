@@ -30,6 +30,7 @@ pub fn key(owner: &str, role: Role, buckets: Option<&[&str]>) -> AccessKey {
 fn named(statements: &str) -> NamedPolicy {
     let document = format!(r#"{{"Version": "2012-10-17", "Statement": [{statements}]}}"#);
     NamedPolicy {
+        is_from_minio: false,
         name: "one".to_owned(),
         rules: Arc::new(Policy::parse_of_identity(&document).unwrap()),
     }
@@ -45,6 +46,7 @@ pub fn with_policies(owner: &str, policies: &[&str], limits: &[&str]) -> AccessK
         policies: policies.iter().map(|it| named(it)).collect(),
         limits: limits.iter().map(|it| named(it)).collect(),
         is_disabled: false,
+        withheld_from_initiator: Vec::new(),
     };
     AccessKey {
         principal: Some(Arc::new(principal)),

@@ -418,7 +418,7 @@ impl RequestContext {
     }
 
     /// The context of a request with these parameters to a resource of this account.
-    fn context_in(&self, account: &str, parameters: &Parameters) -> Context {
+    pub(super) fn context_in(&self, account: &str, parameters: &Parameters) -> Context {
         let mut context = self.facts().context_in(account);
         add_parameters(&mut context, parameters, self.now_ms());
         if let Some(version) = self.origin.tls_version {

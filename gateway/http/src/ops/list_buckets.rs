@@ -4,11 +4,13 @@ use super::{RequestContext, owner};
 use crate::exchange::{Response, xml};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_access::authorization::identity::{self, IdentityDecision};
+use ringfort_access::authorization::minio_users::{BucketFilter, is_from_minio};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, Bucket, BucketNames};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::names::BucketName;
 use ringfort_s3::paging::{BUCKETS_PAGE_MAX, max_buckets};
+use ringfort_s3::parameters::Parameters;
 use ringfort_s3::token;
 use ringfort_s3::xml::write_bucket::{ListBuckets, ListedBucket, list_buckets as write_buckets};
 use ringfort_wire::task::boxed;
@@ -26,16 +28,20 @@ fn scope(account: &str) -> String {
     format!("buckets of {account}")
 }
 
-/// Shows the buckets that the key is valid for.
+/// Shows the buckets that the key is valid for. Without the right to that, MinIO's users see those that they may use, if any.
 #[boxed]
 pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, OperationError> {
     let (signer, query) = (request.signer()?, &request.routed.query);
-    match request.decide_in_account(signer, "s3:ListAllMyBuckets", "*") {
-        IdentityDecision::Allowed(_) | IdentityDecision::ByRole => {}
+    let filter = match request.decide_in_account(signer, "s3:ListAllMyBuckets", "*") {
+        IdentityDecision::Allowed(_) | IdentityDecision::ByRole => None,
+        _ if is_from_minio(signer) => {
+            let context = request.context_in(&signer.owner, &Parameters::default());
+            Some(BucketFilter::new(signer, context))
+        }
         IdentityDecision::Denied(_) | IdentityDecision::Silent | IdentityDecision::Outside(_) => {
             return Err(ErrorCode::AccessDenied.into());
         }
-    }
+    };
     let prefix = query.get("prefix").unwrap_or("");
     let region = query.get_spoken("bucket-region");
     // Clients older than these parameters expect all buckets in one answer, and no region.
@@ -55,12 +61,17 @@ pub(super) async fn list_buckets(request: &RequestContext) -> Result<Response, O
     while shown.len() <= page_max
         && let Some(bucket) = buckets.try_next().await?
     {
-        let is_visible = identity::shows(signer, &bucket);
+        let is_visible =
+            identity::shows(signer, &bucket) && filter.as_ref().is_none_or(|it| it.reads(&bucket));
         if is_visible && region.is_none_or(|region| bucket.region == region) {
             shown.push(bucket);
         }
     }
     drop(buckets);
+    let is_whole = prefix.is_empty() && region.is_none() && after.is_none();
+    if filter.is_some() && is_whole && shown.is_empty() {
+        return Err(ErrorCode::AccessDenied.into());
+    }
     let is_truncated = shown.len() > page_max;
     shown.truncate(page_max);
     let next = match shown.last().filter(|_| is_truncated) {

@@ -152,8 +152,12 @@ impl RequestContext {
         if permitted.is_ok() || !is_initiators_right {
             return Ok(permitted?);
         }
-        // An initiator who may no longer upload has no rights to the upload either.
         let key = self.signer()?;
+        let withheld = principal_of(key).map_or(&[][..], |it| &it.withheld_from_initiator);
+        if access.permissions.iter().any(|it| withheld.contains(it)) {
+            return Ok(permitted?);
+        }
+        // An initiator who may no longer upload has no rights to the upload either.
         let write = self.access_for(Operation::UploadPart, access.key, None);
         self.permit(bucket, &write, &bucket.sharing.list, &context)?;
         let named = match named {

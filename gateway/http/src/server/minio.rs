@@ -8,6 +8,7 @@ use crate::state::Gateway;
 use http::StatusCode;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue, USER_AGENT};
 use http::request::Parts;
+use hyper::ext::ReasonPhrase;
 use ringfort_minio::admin::{AdminError, AdminRequest, BODY_BYTES_MAX, Reply, Route};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::sigv4::{self, Service};
@@ -43,6 +44,9 @@ pub(super) async fn answer(
     incoming: RequestBody,
     audit: &mut RequestLog,
 ) -> Response {
+    // For traces and exports, MinIO's Go client discards the body of any error, and keeps only the status line.
+    let hint = route.as_ref().err().map(|error| error.message.as_bytes());
+    let hint = hint.and_then(|it| ReasonPhrase::try_from(it).ok());
     let replied = match route {
         Ok(route) => run(gateway, connection, route, parts, incoming, audit).await,
         Err(error) => Err(error),
@@ -56,6 +60,9 @@ pub(super) async fn answer(
     answer
         .headers_mut()
         .insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
+    if let Some(hint) = hint {
+        answer.extensions_mut().insert(hint);
+    }
     answer
 }
 

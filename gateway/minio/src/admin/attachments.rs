@@ -4,6 +4,7 @@ use super::call::Call;
 use super::{AdminError, AdminResult, Reply, policies, rights};
 use crate::identities::BOUNDARY_POLICY;
 use ringfort_catalog::{Identity, IdentityKind, IdentityRef, IdentityRights, LINKS_MAX};
+use ringfort_policy::Context;
 use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
 use serde::Deserialize;
@@ -72,8 +73,7 @@ pub(super) async fn replace(call: &mut Call) -> AdminResult {
         _ => IdentityKind::User,
     };
     let (name, listed) = (call.parameter("userOrGroup"), call.parameter("policyName"));
-    let names = listed.split(',').map(str::trim).filter(|it| !it.is_empty());
-    let wanted: BTreeSet<_> = names.map(str::to_owned).collect();
+    let wanted = split_names(&listed);
     let holder = holder_of(call, kind, &name, &wanted, true).await?;
     let current: BTreeSet<_> = holder.attached.iter().map(|it| it.name.clone()).collect();
     let (added, mut removed) = (&wanted - &current, &current - &wanted);
@@ -81,6 +81,40 @@ pub(super) async fn replace(call: &mut Call) -> AdminResult {
     removed.retain(|name| !name.starts_with(BOUNDARY_POLICY));
     apply(call, &holder, kind, &added, &removed).await?;
     Ok(Reply::empty(200))
+}
+
+pub(super) fn split_names(listed: &str) -> BTreeSet<String> {
+    let names = listed.split(',').map(str::trim).filter(|it| !it.is_empty());
+    names.map(str::to_owned).collect()
+}
+
+fn check_count(policies: &BTreeSet<String>) -> AdminResult<()> {
+    if policies.len() <= LINKS_MAX {
+        return Ok(());
+    }
+    let why = format!("A user or a group can have at most {LINKS_MAX} policies");
+    Err(AdminError::invalid(why))
+}
+
+/// Refuses policies that the caller could not attach to the user with this ARN, which need not exist yet.
+pub(super) async fn check_attachable(
+    call: &Call,
+    arn: &str,
+    context: &Context,
+    names: &BTreeSet<String>,
+) -> AdminResult<()> {
+    check_count(names)?;
+    let actions = [action(IdentityKind::User, true)];
+    for name in names {
+        call.require(&actions, arn, context)?;
+        let policy = policies::attachable(call, name).await?;
+        call.require(
+            &actions,
+            arn,
+            &context.clone().with("iam:PolicyARN", policy.arn()),
+        )?;
+    }
+    Ok(())
 }
 
 async fn holder_of(
@@ -92,16 +126,13 @@ async fn holder_of(
 ) -> AdminResult<Identity> {
     let listed = Vec::from_iter(policies.iter().map(String::as_str)).join(",");
     call.changes(&format!("{}/{name}", kind.name()), &listed);
-    if policies.len() > LINKS_MAX {
-        let why = format!("A user or a group can have at most {LINKS_MAX} policies");
-        return Err(AdminError::invalid(why));
-    }
+    check_count(policies)?;
     call.subject(kind, name, &[action(kind, attaches)]).await
 }
 
 /// Changes the links in one step, so that the holder never has only some of its denials.
 #[boxed]
-async fn apply(
+pub(super) async fn apply(
     call: &Call,
     holder: &Identity,
     kind: IdentityKind,
@@ -115,7 +146,7 @@ async fn apply(
     let mut gone = holder.attached.clone();
     gone.retain(|link| removed.contains(&link.name));
     for link in &gone {
-        if let Some(policy) = policies::linked(call, link).await? {
+        if let Some(policy) = policies::linked(&call.catalog, call.account(), link).await? {
             require(policy.arn(), false)?;
         }
     }

@@ -1,9 +1,11 @@
 //! One call in progress: its input, what its caller may do, and its line in the audit log.
 
 use super::cipher::{self, HEADER_BYTES, KeyDerivations};
+use super::routes::Audience;
 use super::{AdminError, AdminRequest, AdminResult, MinioAdmin, Reply, Route};
 use ringfort_access::authorization::RequestFacts;
 use ringfort_access::authorization::identity::{IdentityDecision, ask, may_administer};
+use ringfort_access::authorization::minio_users::{is_from_minio, serves_itself};
 use ringfort_admin_api::rights::OPERATORS_ACCOUNT;
 use ringfort_catalog::audit::{AuditEvent, excerpt};
 use ringfort_catalog::{AccessKey, Catalog, Identity, IdentityError, IdentityKind, iam_arn};
@@ -14,10 +16,6 @@ use serde::de::DeserializeOwned;
 use serde_json::Value;
 use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
-
-/// As in MinIO, a user with this tag manages its own service accounts unless a policy denies that. Users that come from elsewhere
-/// lack it, and gain nothing.
-pub(super) const SELF_SERVICE_TAG: &str = "minio:self-service";
 
 /// The parameters that `policy entities` and `accesskey ls` repeat.
 const LISTS: [&str; 4] = ["user", "users", "group", "policy"];
@@ -76,10 +74,14 @@ impl Call {
     /// Refuses a caller who has no business with this call, before any costly work.
     pub(super) fn admit(&self) -> AdminResult<()> {
         let (key, actions) = (self.key(), self.route.actions);
+        if self.route.audience == Audience::MinioUsers && is_from_minio(key) {
+            return Ok(());
+        }
         let everything = self.arn("*");
         let is_allowed = actions.iter().any(|action| {
             self.may(action, &everything, &self.context)
-                || self.route.is_self_service && self.serves_itself(action, &everything)
+                || self.route.audience != Audience::Entitled
+                    && self.serves_itself(action, &everything)
         });
         if !is_allowed {
             return Err(self.refusal(actions.first().copied().unwrap_or_default(), &everything));
@@ -147,7 +149,7 @@ impl Call {
         kind: IdentityKind,
     ) -> AdminResult<()> {
         let (arn, context) = (identity.arn(kind), self.context_of(&identity.tags));
-        let is_own = self.route.is_self_service && self.is_caller(identity);
+        let is_own = self.route.audience == Audience::Subject && self.is_caller(identity);
         for action in actions {
             if !(is_own && self.serves_itself(action, &arn)) {
                 self.require(&[action], &arn, &context)?;
@@ -171,10 +173,10 @@ impl Call {
         own.is_some_and(|link| link.id == user.id)
     }
 
-    /// Whether the caller has [`SELF_SERVICE_TAG`], and nothing denies or limits this action.
-    fn serves_itself(&self, action: &str, resource: &str) -> bool {
+    /// Whether the caller manages its own keys, and nothing denies or limits this action.
+    pub(super) fn serves_itself(&self, action: &str, resource: &str) -> bool {
         let key = self.key();
-        let Some(user) = key.principal.as_ref().filter(|_| key.terms.user.is_some()) else {
+        let Some(user) = &key.principal else {
             return false;
         };
         let request = Request {
@@ -183,8 +185,7 @@ impl Call {
             resource,
             context: &self.context_of(&user.tags),
         };
-        user.tags.iter().any(|(name, _)| name == SELF_SERVICE_TAG)
-            && ask(key, &request) == IdentityDecision::Silent
+        serves_itself(key, &request)
     }
 
     fn refusal(&self, action: &str, resource: &str) -> AdminError {
@@ -284,8 +285,8 @@ impl Call {
     }
 }
 
-/// Whether a user, a group or a policy can have this name.
-pub(super) fn is_name(name: &str) -> bool {
+/// Whether a user or a group can have this name.
+fn is_name(name: &str) -> bool {
     let bytes_max = ringfort_catalog::name_bytes_max(IdentityKind::Group);
     (1..=bytes_max).contains(&name.len()) && name.chars().all(ringfort_catalog::is_name_char)
 }

@@ -12,7 +12,8 @@ pub struct AdminError {
     status: u16,
     /// The code that clients act on.
     pub code: &'static str,
-    message: String,
+    /// The reason, for people.
+    pub message: String,
 }
 
 impl AdminError {
@@ -45,6 +46,14 @@ impl AdminError {
     pub(super) fn id_taken() -> Self {
         let message = "Another access key already has this id";
         Self::new(403, "XMinioInvalidIAMCredentials", message)
+    }
+
+    pub(super) fn service_account_taken() -> Self {
+        Self::new(
+            400,
+            "XMinioIAMServiceAccountNotAllowed",
+            Self::id_taken().message,
+        )
     }
 
     pub(super) fn no_such(kind: IdentityKind) -> Self {

@@ -1,4 +1,4 @@
-//! The part of MinIO's admin API that set-up scripts use: users, groups, policies, service accounts, quotas and `info`.
+//! The part of MinIO's admin API that set-up scripts use: users, groups, policies, service accounts, quotas, usage and `info`.
 //!
 //! A call acts on the account of its access key, and needs the rights that IAM asks for the same change. Policies pass through the
 //! import's translation. A change is answered once every gateway enforces it, and can be repeated after an error.
@@ -19,9 +19,12 @@ mod service_accounts;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;
+mod usage;
 mod users;
 
 pub use error::AdminError;
+pub use policies::create_built_in;
+pub use rights::update_denials;
 pub use routes::Route;
 
 use bytes::Bytes;

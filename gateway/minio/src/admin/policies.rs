@@ -3,12 +3,14 @@
 //! A managed policy holds the translation, and remembers the document that clients expect to read back. A built-in policy is stored
 //! when it is first attached.
 
-use super::call::{Call, is_name};
+use super::call::Call;
 use super::{AdminError, AdminResult, Reply, rights};
 use crate::policy::{Holder, Translation, built_in, document};
 use ringfort_catalog::audit::excerpt;
+use ringfort_catalog::identity_rules::check_policy_name;
 use ringfort_catalog::{
-    Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity, aws_policies,
+    Catalog, Identity, IdentityError, IdentityKind, IdentityRef, ManagedPolicy, NewIdentity,
+    aws_policies,
 };
 use ringfort_policy::POLICY_BYTES_MAX;
 use ringfort_s3::time::iso8601;
@@ -24,15 +26,19 @@ pub(super) struct Translated {
 }
 
 /// Translates a policy. The API has no place for warnings, so the log names what allows less than it did in MinIO.
-pub(super) fn translate(policy: &Value, holder: Holder, item: &str) -> AdminResult<Translated> {
+pub(super) fn translate(
+    policy: &Value,
+    holder: Holder,
+    item: &str,
+) -> Result<Translated, IdentityError> {
     let source = policy.to_string();
     if source.len() > POLICY_BYTES_MAX {
         let why = format!("it has more than {POLICY_BYTES_MAX} bytes");
-        return Err(AdminError::malformed_policy(&why));
+        return Err(IdentityError::MalformedPolicy(why));
     }
     let mut omissions = Vec::new();
     let translation = Translation::of_request(policy, holder, item, &mut omissions)
-        .map_err(|why| AdminError::malformed_policy(&why))?;
+        .map_err(IdentityError::MalformedPolicy)?;
     for omission in omissions {
         let omission = omission.to_string();
         tracing::warn!(omission, "a policy means something else than in MinIO");
@@ -43,13 +49,13 @@ pub(super) fn translate(policy: &Value, holder: Holder, item: &str) -> AdminResu
     })
 }
 
-pub(super) fn read(text: &[u8]) -> AdminResult<Value> {
+pub(super) fn read(text: &[u8]) -> Result<Value, IdentityError> {
     let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
-    serde_json::from_slice(text).map_err(|error| AdminError::malformed_policy(&error.to_string()))
+    serde_json::from_slice(text).map_err(|error| IdentityError::MalformedPolicy(error.to_string()))
 }
 
 /// A policy as MinIO's clients see it: as they wrote it, unless it has been changed in another way since.
-pub(super) fn shown(policy: &ManagedPolicy) -> AdminResult<Value> {
+pub(super) fn shown(policy: &ManagedPolicy) -> Result<Value, IdentityError> {
     let source = policy.source()?;
     let text = source.as_deref().unwrap_or(policy.document());
     read(text.as_bytes()).map(document::with_lists)
@@ -57,7 +63,7 @@ pub(super) fn shown(policy: &ManagedPolicy) -> AdminResult<Value> {
 
 /// The account's policy of exactly this name.
 async fn find(call: &Call, name: &str) -> AdminResult<Option<ManagedPolicy>> {
-    if !is_name(name) {
+    if check_policy_name(name).is_err() {
         return Ok(None);
     }
     match call.catalog.managed_policy(call.account(), name).await {
@@ -74,11 +80,15 @@ async fn find_any(call: &Call, name: &str) -> AdminResult<Option<ManagedPolicy>>
 }
 
 /// The policy that a link points to; `None`: it is gone.
-pub(super) async fn linked(call: &Call, link: &IdentityRef) -> AdminResult<Option<ManagedPolicy>> {
+pub(super) async fn linked(
+    catalog: &Catalog,
+    account: &str,
+    link: &IdentityRef,
+) -> Result<Option<ManagedPolicy>, IdentityError> {
     if link.is_of_aws() {
         return Ok(aws_policies().into_iter().find(|it| it.name == link.name));
     }
-    Ok(call.catalog.policy_by(call.account(), link).await?)
+    Ok(catalog.policy_by(account, link).await?)
 }
 
 /// Requires these actions on a policy, whether it exists or not.
@@ -103,40 +113,66 @@ pub(super) async fn attachable(call: &Call, name: &str) -> AdminResult<ManagedPo
     if let Some(policy) = find_any(call, name).await? {
         return Ok(policy);
     }
-    let source = built_in::source(name).ok_or_else(AdminError::no_such_policy)?;
+    if !built_in::NAMES.contains(&name) {
+        return Err(AdminError::no_such_policy());
+    }
+    require(call, &["iam:CreatePolicy"], name, None)?;
+    let created = create_built_in(&call.catalog, call.account(), name).await?;
+    created.ok_or_else(AdminError::no_such_policy)
+}
+
+/// Stores one of MinIO's built-in policies in an account; `None`: MinIO has none of this name.
+///
+/// # Errors
+/// If the catalog cannot be changed.
+#[boxed]
+pub async fn create_built_in(
+    catalog: &Catalog,
+    account: &str,
+    name: &str,
+) -> Result<Option<ManagedPolicy>, IdentityError> {
+    let Some(source) = built_in::source(name) else {
+        return Ok(None);
+    };
     let item = format!("policy {name}");
     let translated = translate(&read(source.as_bytes())?, Holder::Identity, &item)?;
-    create(call, name, &translated).await
+    create(catalog, account, name, &translated).await.map(Some)
 }
 
 /// Creates a policy. If a concurrent call has won, this returns that call's policy.
-async fn create(call: &Call, name: &str, translated: &Translated) -> AdminResult<ManagedPolicy> {
-    require(call, &["iam:CreatePolicy"], name, None)?;
+async fn create(
+    catalog: &Catalog,
+    account: &str,
+    name: &str,
+    translated: &Translated,
+) -> Result<ManagedPolicy, IdentityError> {
     let new = NewIdentity {
         name: name.to_owned(),
         ..NewIdentity::default()
     };
-    let (catalog, text) = (&call.catalog, &translated.document);
-    let creating = catalog.create_policy(call.account(), new, "Translated from MinIO", text);
+    let text = &translated.document;
+    let creating = catalog.create_policy(account, new, "Translated from MinIO", text);
     let policy = match creating.await {
-        Err(error @ IdentityError::AlreadyExists(_)) => find(call, name).await?.ok_or(error)?,
+        Err(error @ IdentityError::AlreadyExists(_)) => {
+            let found = catalog.managed_policy(account, name).await?;
+            (found.name == name).then_some(found).ok_or(error)?
+        }
         created => created?,
     };
     if policy.document() != text {
         return Ok(policy);
     }
-    Ok(catalog
-        .set_policy_source(&policy, &translated.source)
-        .await?)
+    catalog.set_policy_source(&policy, &translated.source).await
 }
 
 /// Creates a policy, or replaces its document.
 #[boxed]
 pub(super) async fn put(call: &mut Call) -> AdminResult {
     let name = call.parameter("name");
+    check_policy_name(&name)?;
     // Clients join the names of policies with commas.
-    if !is_name(&name) || name.contains(',') {
-        let why = "The name of a policy must have 1 to 128 letters, digits or characters of _+=.@-";
+    if name.contains(',') {
+        let why = "The name of a policy cannot contain a comma";
         return Err(AdminError::invalid(why));
     }
     let item = format!("policy {name}");
@@ -144,7 +180,11 @@ pub(super) async fn put(call: &mut Call) -> AdminResult {
     call.changes(&format!("policy/{name}"), &translated.source);
     let (mut policy, is_new) = match find(call, &name).await? {
         Some(policy) => (policy, false),
-        None => (create(call, &name, &translated).await?, true),
+        None => {
+            require(call, &["iam:CreatePolicy"], &name, None)?;
+            let created = create(&call.catalog, call.account(), &name, &translated);
+            (created.await?, true)
+        }
     };
     let is_current = policy.document() == translated.document;
     if is_new && is_current {

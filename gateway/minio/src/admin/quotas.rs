@@ -10,7 +10,7 @@ use ringfort_catalog::{Bucket, CatalogError, Quota, ROOT_ACCOUNT};
 use ringfort_s3::error::S3Error;
 use ringfort_types::form::ExtensionTag;
 use ringfort_wire::task::boxed;
-use serde_json::json;
+use serde_json::{Value, json};
 use std::sync::Arc;
 
 /// IAM has no such actions. With these names, `iam:*` includes them.
@@ -73,11 +73,15 @@ pub(super) async fn set(call: &mut Call) -> AdminResult {
 #[boxed]
 pub(super) async fn get(call: &mut Call) -> AdminResult {
     let (bucket, _) = subject(call, GET_ANY).await?;
+    Ok(Reply::json(&describe(&bucket)))
+}
+
+pub(super) fn describe(bucket: &Bucket) -> Value {
     let bytes = bucket.quota.bytes.unwrap_or(0);
     // Older clients read `quota`, and newer ones `size`.
     let mut quota = json!({"quota": bytes, "size": bytes, "rate": 0, "requests": 0});
     if bucket.quota.bytes.is_some() {
         quota["quotatype"] = json!("hard");
     }
-    Ok(Reply::json(&quota))
+    quota
 }

@@ -4,10 +4,12 @@
 use super::AdminResult;
 use super::call::Call;
 use super::policies::{linked, shown};
-use crate::identities::{DISABLED_GROUP_SID, INLINE_POLICY, PATH_PREFIX};
-use crate::policy::{INITIATOR_SID, Listings, Translation, document, initiator_denials};
+use crate::identities::{BOUNDARY_POLICY, DISABLED_GROUP_SID, INLINE_POLICY};
+use crate::policy::{Listings, Translation, document, initiator_denials};
+use ringfort_catalog::identity_rules::INITIATOR_SID;
 use ringfort_catalog::{
-    CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights, mark_disabled,
+    Catalog, CatalogError, Identity, IdentityError, IdentityKind, IdentityRef, IdentityRights,
+    mark_disabled,
 };
 use ringfort_wire::task::boxed;
 use serde_json::Value;
@@ -40,22 +42,57 @@ pub(super) async fn set_enabled(
 /// Derives these users' [`initiator_denials`] again, and returns once every gateway enforces their rights.
 #[boxed]
 pub(super) async fn settle(call: &Call, users: &[Identity]) -> AdminResult<()> {
+    correct_until_stable(&call.catalog, users).await?;
+    Ok(call.catalog.settle_keys().await?)
+}
+
+/// Updates the stored denials of a user, or of a group's members, after a change that did not come through MinIO's API. Releases up to
+/// 0.4.0 rely on them, in this cluster or in a paired site.
+///
+/// # Errors
+/// If the catalog cannot be read or changed. The call can be repeated.
+#[boxed]
+pub async fn update_denials(
+    catalog: &Catalog,
+    account: &str,
+    kind: IdentityKind,
+    name: &str,
+) -> Result<(), IdentityError> {
+    let holder = catalog.identity(account, kind, name).await?;
+    let users = match kind {
+        IdentityKind::Group => catalog.members(&holder).await?,
+        IdentityKind::User | IdentityKind::Role => vec![holder],
+    };
+    if correct_until_stable(catalog, &users).await? {
+        catalog.settle_keys().await?;
+    }
+    Ok(())
+}
+
+/// Returns whether it has changed a user.
+async fn correct_until_stable(
+    catalog: &Catalog,
+    users: &[Identity],
+) -> Result<bool, IdentityError> {
     let mut users = users.to_vec();
     // A concurrent call may have changed the policies before a write, so each write is checked by another round.
-    for _ in 0..ROUNDS_MAX {
-        users = correct_denials(call, &users).await?;
+    for round in 0..ROUNDS_MAX {
+        users = correct_denials(catalog, &users).await?;
         if users.is_empty() {
-            return Ok(call.catalog.settle_keys().await?);
+            return Ok(round > 0);
         }
     }
     Err(CatalogError::Busy.into())
 }
 
 /// Returns the users that it has changed.
-async fn correct_denials(call: &Call, users: &[Identity]) -> AdminResult<Vec<Identity>> {
+async fn correct_denials(
+    catalog: &Catalog,
+    users: &[Identity],
+) -> Result<Vec<Identity>, IdentityError> {
     let (mut known, mut changed) = (PolicyCache::default(), Vec::new());
     for user in users {
-        let policies = known.of_user(call, user).await?;
+        let policies = known.of_user(catalog, user).await?;
         let denials = initiator_denials(&Vec::from_iter(policies.iter().map(|it| &it.translation)));
         let stored = own_statements(&user.inline).filter(|it| it["Sid"] == INITIATOR_SID);
         if Vec::from_iter(stored) == denials {
@@ -63,12 +100,12 @@ async fn correct_denials(call: &Call, users: &[Identity]) -> AdminResult<Vec<Ide
         }
         let edit =
             |rights: &mut IdentityRights| replace_statements(rights, INITIATOR_SID, &denials);
-        let edited = call.catalog.edit_rights(user, IdentityKind::User, &edit);
+        let edited = catalog.edit_rights(user, IdentityKind::User, &edit);
         match edited.await {
             Ok(user) => changed.push(user),
             // A deleted user has no rights left to correct.
             Err(IdentityError::NoSuchEntity(_)) => {}
-            Err(error) => return Err(error.into()),
+            Err(error) => return Err(error),
         }
     }
     Ok(changed)
@@ -109,14 +146,14 @@ impl PolicyCache {
     /// The policies of a user and of its groups, without those that this module writes.
     pub(super) async fn of_user(
         &mut self,
-        call: &Call,
+        catalog: &Catalog,
         user: &Identity,
-    ) -> AdminResult<Vec<&UserPolicy>> {
+    ) -> Result<Vec<&UserPolicy>, IdentityError> {
         let mut holders = vec![user.clone()];
         for link in &user.groups {
             if !self.groups.contains_key(&link.id) {
                 let kind = IdentityKind::Group;
-                let group = call.catalog.identity_by(&user.account, kind, link).await?;
+                let group = catalog.identity_by(&user.account, kind, link).await?;
                 self.groups.insert(link.id.clone(), group);
             }
             holders.extend(self.groups.get(&link.id).cloned().flatten());
@@ -126,7 +163,7 @@ impl PolicyCache {
             for link in &holder.attached {
                 let key = (link.name.clone(), link.id.clone());
                 if !self.policies.contains_key(&key)
-                    && let Some(policy) = read_managed(call, link).await?
+                    && let Some(policy) = read_managed(catalog, &user.account, link).await?
                 {
                     self.policies.insert(key.clone(), policy);
                 }
@@ -148,12 +185,20 @@ impl PolicyCache {
     }
 }
 
-async fn read_managed(call: &Call, link: &IdentityRef) -> AdminResult<Option<UserPolicy>> {
-    let Some(policy) = linked(call, link).await? else {
+async fn read_managed(
+    catalog: &Catalog,
+    account: &str,
+    link: &IdentityRef,
+) -> Result<Option<UserPolicy>, IdentityError> {
+    // The import's boundary names the very buckets that the user must not know of.
+    let policy = linked(catalog, account, link).await?;
+    let Some(policy) = policy.filter(|it| !it.name.starts_with(BOUNDARY_POLICY)) else {
         return Ok(None);
     };
-    let is_from_minio = policy.source()?.is_some() || policy.path.starts_with(PATH_PREFIX);
-    Ok(Some(UserPolicy::new(shown(&policy)?, is_from_minio)))
+    Ok(Some(UserPolicy::new(
+        shown(&policy)?,
+        policy.is_from_minio()?,
+    )))
 }
 
 /// The catalog stores only valid policies.

@@ -2,7 +2,8 @@
 
 use super::call::Call;
 use super::{
-    AdminError, AdminResult, attachments, groups, info, policies, quotas, service_accounts, users,
+    AdminError, AdminResult, attachments, groups, info, policies, quotas, service_accounts, usage,
+    users,
 };
 use http::Method;
 use std::pin::Pin;
@@ -19,9 +20,21 @@ pub struct Route {
     /// The caller needs one of these for its whole account before anything is read or decrypted. The handler then checks all that
     /// it needs for the user, group or policy at hand.
     pub(super) actions: &'static [&'static str],
-    /// Whether a user may also call it about itself.
-    pub(super) is_self_service: bool,
+    pub(super) audience: Audience,
     pub(super) handler: Handler,
+}
+
+/// Who may make a call.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Audience {
+    /// Only those who are allowed its actions.
+    Entitled,
+    /// Also a user from `mc`, about itself.
+    Subject,
+    /// Also such a user's main key, about itself. The handler checks that.
+    MainKey,
+    /// Also every key and session of MinIO's users.
+    MinioUsers,
 }
 
 const fn route(
@@ -36,14 +49,14 @@ const fn route(
         path,
         operation,
         actions,
-        is_self_service: false,
+        audience: Audience::Entitled,
         handler,
     }
 }
 
 #[rustfmt::skip]
 pub(super) const ROUTES: &[Route] = &[
-    route("PUT", "add-user", "MinioAddUser", &["iam:CreateUser"], |call| users::add(call)),
+    route("PUT", "add-user", "MinioAddUser", &["iam:CreateUser"], |call| users::add(call)).or(Audience::MainKey),
     route("DELETE", "remove-user", "MinioRemoveUser", &["iam:DeleteUser"], |call| users::remove(call)),
     route("PUT", "set-user-status", "MinioSetUserStatus", &["iam:UpdateAccessKey"], |call| users::set_status(call)),
     route("GET", "list-users", "MinioListUsers", &["iam:ListUsers"], |call| users::list(call)),
@@ -81,10 +94,14 @@ pub(super) const ROUTES: &[Route] = &[
     route("PUT", "set-bucket-quota", "MinioSetBucketQuota", &[quotas::SET, quotas::SET_ANY], |call| quotas::set(call)),
     route("GET", "get-bucket-quota", "MinioGetBucketQuota", &[quotas::GET, quotas::GET_ANY], |call| quotas::get(call)),
     route("GET", "info", "MinioServerInfo", &["iam:MinioServerInfo"], |call| info::show(call)),
+    route("GET", "datausageinfo", "MinioDataUsageInfo", &["iam:MinioDataUsageInfo"], |call| usage::of_account(call)),
+    route("GET", "accountinfo", "MinioAccountInfo", &["iam:MinioAccountInfo"], |call| usage::of_caller(call)).or(Audience::MinioUsers),
 ];
 
 /// For any other call, the first word that its path contains names the command to use.
-const COMMANDS: [(&str, &str); 18] = [
+const COMMANDS: &[(&str, &str)] = &[
+    ("site-replication", "site"),
+    ("health", "doctor"),
     ("idp", "role"),
     ("polic", "policy"),
     ("service-account", "key"),
@@ -94,7 +111,7 @@ const COMMANDS: [(&str, &str); 18] = [
     ("quota", "bucket"),
     ("usage", "bucket"),
     ("heal", "repair"),
-    ("export", "backup"),
+    ("export", "export"),
     ("import", "import"),
     ("kms", "kms"),
     ("tier", "tier"),
@@ -102,15 +119,22 @@ const COMMANDS: [(&str, &str); 18] = [
     ("replication", "replication"),
     ("pools", "layout"),
     ("rebalance", "layout"),
+    ("trace", "audit"),
+    ("log", "audit"),
+    ("config", "config"),
+    ("job", "jobs"),
+    ("scanner", "jobs"),
+    ("metrics", "status"),
     ("info", "status"),
 ];
 
 impl Route {
+    const fn or(self, audience: Audience) -> Self {
+        Self { audience, ..self }
+    }
+
     const fn or_self(self) -> Self {
-        Self {
-            is_self_service: true,
-            ..self
-        }
+        self.or(Audience::Subject)
     }
 
     /// The call at a path after `/minio/`. Versions 3 and 4 of the API agree on these calls.

@@ -86,7 +86,7 @@ impl Change {
         } else {
             let listings = match parent {
                 Parent::User(user) => {
-                    rights::listings(&PolicyCache::default().of_user(call, user).await?)
+                    rights::listings(&PolicyCache::default().of_user(&call.catalog, user).await?)
                 }
                 Parent::Caller => Listings::default(),
             };
@@ -255,10 +255,14 @@ pub(super) async fn add(call: &mut Call) -> AdminResult {
     let parent = Parent::named(call, target, &[CREATE]).await?;
     let change = Change::read(call, &settings, &parent).await?;
     let id = given(settings.access_key.as_ref());
+    if id == Some(parent.name(call)) {
+        let why = "A service account cannot have its user's name as its id";
+        return Err(AdminError::new(403, "XMinioIAMActionNotAllowed", why));
+    }
     if let Some(id) = id
-        && (id == parent.name(call) || call.catalog.stored_key(id).await?.is_some())
+        && call.catalog.stored_key(id).await?.is_some()
     {
-        return Err(AdminError::id_taken());
+        return Err(AdminError::service_account_taken());
     }
     let new = NewKey {
         id: id.map(str::to_owned),
@@ -267,7 +271,12 @@ pub(super) async fn add(call: &mut Call) -> AdminResult {
     };
     let mut terms = KeyTerms::default();
     change.apply(&mut terms);
-    let key = create(call, &parent, new, terms).await?;
+    let key = match create(call, &parent, new, terms).await {
+        Err(error) if error == AdminError::id_taken() => {
+            return Err(AdminError::service_account_taken());
+        }
+        created => created?,
+    };
     let what = format!("{} user/{}", key.id, parent.name(call));
     call.changes(&what, &change.summary(false));
     let expiration = iso8601(key.terms.expires_ms.unwrap_or(0));
@@ -359,12 +368,7 @@ fn refuse_self(call: &Call, key: &AccessKey) -> AdminResult<()> {
 #[boxed]
 pub(super) async fn info(call: &mut Call) -> AdminResult {
     let (key, parent) = subject(call, &[LIST]).await?;
-    let source = key.terms.notes.as_ref().and_then(|it| it.source.as_ref());
-    let policy = match (source.or(key.terms.policy.as_ref()), &parent) {
-        (Some(text), _) => document::with_lists(policies::read(text.as_bytes())?).to_string(),
-        (None, Parent::Caller) => built_in::source("consoleAdmin").unwrap_or_default(),
-        (None, Parent::User(user)) => inherited_policy(call, user).await?,
-    };
+    let policy = policy_of(call, &key, &parent).await?;
     let mut described = describe(call, &key, &parent);
     described["policy"] = json!(policy);
     described["userType"] = json!("Service Account");
@@ -372,12 +376,42 @@ pub(super) async fn info(call: &mut Call) -> AdminResult {
     call.encrypted_reply(&described).await
 }
 
+/// The name of the caller's user, and the caller's policy. Sessions get an empty one: their user's may name buckets beyond their reach.
+pub(super) async fn describe_caller(call: &Call) -> AdminResult<(String, Value)> {
+    let key = call.key();
+    let parent = match &key.terms.user {
+        Some(link) => {
+            let user = call.catalog.identity_by(&key.owner, KIND, link).await?;
+            Parent::User(Box::new(user.ok_or_else(|| AdminError::no_such(KIND))?))
+        }
+        None => Parent::Caller,
+    };
+    let policy = match key.session {
+        Some(_) => document::write(&[]),
+        None => policy_of(call, key, &parent).await?,
+    };
+    Ok((
+        parent.name(call).to_owned(),
+        policies::read(policy.as_bytes())?,
+    ))
+}
+
+/// A key's own policy, or else its parent's.
+async fn policy_of(call: &Call, key: &AccessKey, parent: &Parent) -> AdminResult<String> {
+    let source = key.terms.notes.as_ref().and_then(|it| it.source.as_ref());
+    Ok(match (source.or(key.terms.policy.as_ref()), parent) {
+        (Some(text), _) => document::with_lists(policies::read(text.as_bytes())?).to_string(),
+        (None, Parent::Caller) => built_in::source("consoleAdmin").unwrap_or_default(),
+        (None, Parent::User(user)) => inherited_policy(call, user).await?,
+    })
+}
+
 /// All policies of a user as one, if the caller may read them.
 async fn inherited_policy(call: &Call, user: &Identity) -> AdminResult<String> {
     let mut statements = Vec::new();
     if call.is_caller(user) || call.may("iam:GetPolicyVersion", &call.arn("*"), &call.context) {
         let mut known = PolicyCache::default();
-        for policy in known.of_user(call, user).await? {
+        for policy in known.of_user(&call.catalog, user).await? {
             statements.extend_from_slice(document::items(&policy.shown["Statement"]));
         }
     }

@@ -4,7 +4,8 @@ use super::routes::ROUTES;
 use super::{AdminRequest, MinioAdmin, Route, cipher};
 use http::HeaderMap;
 use ringfort_access::authorization::identity::{IdentityDecision, ask};
-use ringfort_catalog::testing::{OneNode, key, with_policies};
+use ringfort_access::authorization::minio_users::{BucketFilter, SELF_SERVICE_TAG};
+use ringfort_catalog::testing::{OneNode, bucket, key, with_policies};
 use ringfort_catalog::{
     AccessKey, Catalog, IdentityKind, KeyTerms, NewIdentity, NewKey, Quota, Role, Sharing,
 };
@@ -13,6 +14,8 @@ use ringfort_s3::names::BucketName;
 use ringfort_s3::origin::Origin;
 use serde_json::{Value, json};
 use std::sync::Arc;
+
+const ANN: (&str, IdentityKind, &str) = ("root", IdentityKind::User, "ann");
 
 struct Store {
     catalog: Catalog,
@@ -86,6 +89,12 @@ impl Store {
             context: &Context::default(),
         };
         ask(&key, &request)
+    }
+
+    async fn withholds(&self, id: &str) -> bool {
+        let key = self.catalog.access_key(id).await.unwrap().unwrap();
+        let user = key.principal.as_ref().unwrap();
+        !user.withheld_from_initiator.is_empty()
     }
 
     async fn allows(&self, id: &str, action: &str) -> bool {
@@ -196,7 +205,6 @@ async fn admin_actions_govern_only_the_account() {
 #[tokio::test(start_paused = true)]
 async fn the_initiators_rights_follow_a_changed_policy() {
     let store = Store::new().await;
-    let abort = "s3:AbortMultipartUpload";
     for (action, is_denied) in [
         ("s3:PutObject", true),
         ("s3:*", false),
@@ -205,9 +213,77 @@ async fn the_initiators_rights_follow_a_changed_policy() {
         let statement = json!({"Effect": "Allow", "Action": action, "Resource": "arn:aws:s3:::*"});
         assert_eq!(store.put_policy("upload", statement).await, 200);
         store.give_ann("upload").await;
-        let decision = store.decision("ann", abort).await;
-        assert_eq!(matches!(decision, IdentityDecision::Denied(_)), is_denied);
+        assert_eq!(store.withholds("ann").await, is_denied);
+        // Older releases need the stored denial.
+        let ann = store
+            .catalog
+            .identity("root", IdentityKind::User, "ann")
+            .await
+            .unwrap();
+        assert_eq!(ann.inline.len(), usize::from(is_denied));
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_initiators_rights_follow_changes_that_bypass_this_api() {
+    let store = Store::new().await;
+    let (catalog, abort) = (&store.catalog, "s3:AbortMultipartUpload");
+    store.give_ann("writeonly").await;
+    let all = catalog
+        .link_to_policy("root", "AmazonS3FullAccess", true)
+        .await
+        .unwrap();
+    catalog.attach(ANN, &all).await.unwrap();
+    assert!(store.allows("ann", abort).await);
+    catalog.detach(ANN, &all).await.unwrap();
+    catalog.delete_inline(ANN, "minio").await.unwrap();
+    assert!(!store.allows("ann", abort).await && store.withholds("ann").await);
+
+    catalog.attach(ANN, &all).await.unwrap();
+    for (sid, action) in [("Mine", abort), ("NotImpliedByPutObject", "s3:*")] {
+        let denial =
+            json!({"Statement": {"Sid": sid, "Effect": "Deny", "Action": action, "Resource": "*"}});
+        catalog
+            .put_inline(ANN, "minio", &denial.to_string())
+            .await
+            .unwrap();
+        assert!(!store.allows("ann", abort).await, "{sid}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_a_users_main_key_sets_its_secret_and_nothing_else() {
+    let store = Store::new().await;
+    let tags = [(SELF_SERVICE_TAG.to_owned(), "true".to_owned())];
+    store.catalog.set_tags(ANN, &tags, &[]).await.unwrap();
+    let add = async |id: &str, user: &str, policy: &str| {
+        let key = store.catalog.access_key(id).await.unwrap().unwrap();
+        let body = json!({"secretKey": "chosen-secret", "status": "enabled", "policy": policy})
+            .to_string();
+        let body = cipher::encrypt(&key.secret, [0; cipher::HEADER_BYTES], body.as_bytes());
+        store
+            .call(&key, &format!("add-user?accessKey={user}"), body.unwrap())
+            .await
+    };
+    assert_eq!(add("app", "ann", "").await, 403);
+    assert_eq!(add("ann", "eve", "").await, 403);
+    assert_eq!(add("ann", "ann", "consoleAdmin").await, 403);
+    assert_eq!(add("ann", "ann", "").await, 200);
+    let ann = store.catalog.access_key("ann").await.unwrap().unwrap();
+    assert_eq!(ann.secret, "chosen-secret");
+    let denial = json!({"Effect": "Deny", "Action": "admin:CreateUser"});
+    assert_eq!(store.put_policy("fixed", denial).await, 200);
+    store.give_ann("fixed").await;
+    assert_eq!(add("ann", "ann", "").await, 403);
+}
+
+#[test]
+fn a_user_sees_only_its_accounts_buckets_that_it_may_use() {
+    let list = r#"{"Effect": "Allow", "Action": "s3:ListBucket", "Resource": "arn:aws:s3:::doc*"}"#;
+    let user = with_policies("root", &[list], &[]);
+    let filter = BucketFilter::new(&user, Context::default());
+    assert!(filter.reads(&bucket("docs", "root")) && !filter.writes(&bucket("docs", "root")));
+    assert!(!filter.reads(&bucket("other", "root")) && !filter.reads(&bucket("docs", "tenant")));
 }
 
 #[tokio::test(start_paused = true)]

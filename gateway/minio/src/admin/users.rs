@@ -1,8 +1,9 @@
 //! `mc admin user`. As after an import, a user's name is also the id of its main key.
 
-use super::attachments::policy_names;
-use super::call::{Call, SELF_SERVICE_TAG, read_status, status_name};
+use super::attachments::{self, policy_names};
+use super::call::{Call, read_status, status_name};
 use super::{AdminError, AdminResult, Reply, rights};
+use ringfort_access::authorization::minio_users::SELF_SERVICE_TAG;
 use ringfort_catalog::{
     AccessKey, Identity, IdentityError, IdentityKind, KeyTerms, NewIdentity, NewKey, Role,
     check_key_id, check_key_secret,
@@ -11,6 +12,7 @@ use ringfort_s3::time::iso8601;
 use ringfort_wire::task::boxed;
 use serde::Deserialize;
 use serde_json::{Map, Value, json};
+use std::collections::BTreeSet;
 
 const KIND: IdentityKind = IdentityKind::User;
 const ADD: [&str; 3] = [
@@ -18,6 +20,7 @@ const ADD: [&str; 3] = [
     "iam:CreateAccessKey",
     "iam:UpdateAccessKey",
 ];
+const SET_OWN_SECRET: [&str; 2] = ["iam:CreateUser", "iam:UpdateAccessKey"];
 const DESCRIBE: [&str; 2] = ["iam:ListAttachedUserPolicies", "iam:ListGroupsForUser"];
 
 #[derive(Default, Deserialize)]
@@ -28,42 +31,75 @@ struct NewUser {
     policy: String,
 }
 
-/// Creates a user, or gives an existing one this secret and status.
+/// Creates a user, or gives an existing one this secret and status. Policies are added to those that it has.
 #[boxed]
 pub(super) async fn add(call: &mut Call) -> AdminResult {
     let name = call.parameter("accessKey");
     check_key_id(&name)?;
     let known = call.find(KIND, &name).await?;
-    match &known {
-        Some(user) => call.require_on(&ADD, user, KIND)?,
-        None => call.require(&ADD, &call.arn(&format!("user/{name}")), &call.context)?,
+    // A refusal must not tell a user from `mc` which other users exist.
+    let entitled = call.require(&["iam:CreateUser"], &call.arn("*"), &call.context);
+    let (arn, context) = match &known {
+        Some(user) => (user.arn(KIND), call.context_of(&user.tags)),
+        None => (call.arn(&format!("user/{name}")), call.context.clone()),
+    };
+    if let Err(refusal) = entitled.and_then(|()| call.require(&ADD, &arn, &context)) {
+        let is_main_key = known.is_some_and(|user| call.is_caller(&user)) && call.key().id == name;
+        let is_undenied =
+            |action: &&str| call.serves_itself(action, &arn) || call.may(action, &arn, &context);
+        return match is_main_key && SET_OWN_SECRET.iter().all(is_undenied) {
+            true => set_own_secret(call).await,
+            false => Err(refusal),
+        };
     }
     let wanted: NewUser = call.encrypted_body().await?;
     let is_enabled = read_status(&wanted.status)?;
-    call.changes(&format!("user/{name}"), status_name(is_enabled));
+    let value = format!("{} {}", status_name(is_enabled), wanted.policy);
+    call.changes(&format!("user/{name}"), value.trim_end());
     check_key_secret(&wanted.secret_key)?;
-    if !wanted.policy.is_empty() {
-        let why = "A new user has no policy: attach one afterwards";
-        return Err(AdminError::invalid(why));
-    }
     let key = call.catalog.stored_key(&name).await?;
     let holder = key.as_ref().map(|key| key.terms.user.as_ref());
     if holder.is_some_and(|link| link.zip(known.as_ref()).is_none_or(|(a, b)| a.id != b.id)) {
         return Err(AdminError::id_taken());
     }
-    let Some(user) = known else {
+    let policies = attachments::split_names(&wanted.policy);
+    attachments::check_attachable(call, &arn, &context, &policies).await?;
+    let user = if let Some(user) = known {
+        if key.is_none() {
+            create_key(call, &user, &wanted.secret_key, is_enabled).await?;
+        }
+        switch(call, &user, key, Some(&wanted.secret_key), is_enabled).await?;
+        user
+    } else {
         let user = create(call, &name).await?;
         if !is_enabled {
             rights::set_enabled(call, &user, KIND, false).await?;
         }
         // No gateway has cached anything about a new user, so there is nothing to wait for.
         create_key(call, &user, &wanted.secret_key, is_enabled).await?;
-        return Ok(Reply::empty(200));
+        user
     };
-    if key.is_none() {
-        create_key(call, &user, &wanted.secret_key, is_enabled).await?;
+    // Last, so that neither the old secret nor a user who is to be disabled ever has these rights.
+    if !policies.is_empty() {
+        attachments::apply(call, &user, KIND, &policies, &BTreeSet::new()).await?;
     }
-    switch(call, &user, key, Some(&wanted.secret_key), is_enabled).await
+    Ok(Reply::empty(200))
+}
+
+/// It leaves the status alone, so that it cannot undo an administrator's concurrent disabling.
+#[boxed]
+async fn set_own_secret(call: &mut Call) -> AdminResult {
+    let wanted: NewUser = call.encrypted_body().await?;
+    let what = format!("user/{}", call.key().id);
+    call.changes(&what, "secret");
+    if !read_status(&wanted.status)? || !wanted.policy.is_empty() {
+        let why = "A user can change its own secret, but not its status or its policies";
+        return Err(AdminError::denied(why));
+    }
+    let (catalog, secret) = (&call.catalog, Some(wanted.secret_key.as_str()));
+    catalog.edit_key(call.key(), secret, None, &|_| {}).await?;
+    catalog.settle_keys().await?;
+    Ok(Reply::empty(200))
 }
 
 async fn create(call: &Call, name: &str) -> AdminResult<Identity> {

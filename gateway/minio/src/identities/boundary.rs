@@ -27,7 +27,7 @@ pub(super) fn write(element: &str, buckets: &BTreeSet<String>) -> Option<String>
 }
 
 /// What a policy says about a request to a bucket that has no condition keys.
-pub(super) fn judge(text: &str, action: &str, bucket: &str) -> Verdict {
+fn judge(text: &str, action: &str, bucket: &str) -> Verdict {
     let request = Request {
         caller: None,
         action,

@@ -1,6 +1,5 @@
 //! Plans the access keys of users and service accounts.
 
-use super::bucket_list::{LOSES_BUCKET_LIST, lists_buckets, shows_buckets};
 use super::existing::Existing;
 use crate::Omission;
 use crate::export::ServiceAccount;
@@ -68,12 +67,7 @@ pub(super) fn service_terms(
         written["Statement"].is_null() && written["Version"].as_str().is_none_or(str::is_empty);
     let policy = (!inherits).then(|| {
         let holder = Holder::ServiceAccount(parent.listings);
-        let translation = Translation::new(written, holder, item, omissions);
-        let text = translation.document();
-        if shows_buckets(&[&translation]) && !lists_buckets([text.as_str()]) {
-            omissions.push(Omission::note(item, LOSES_BUCKET_LIST));
-        }
-        text
+        Translation::new(written, holder, item, omissions).document()
     });
     if parent.is_renamed && policy.as_deref().is_some_and(uses_user_name) {
         return Err("its policy depends on its user's name, which is different here".to_owned());

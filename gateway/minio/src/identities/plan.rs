@@ -3,7 +3,6 @@
 //! A user comes with all of its policies and groups, or not at all: any of them may hold a denial.
 
 use super::boundary;
-use super::bucket_list::{LOSES_BUCKET_LIST, lists_buckets, shows_buckets};
 use super::existing::Existing;
 use super::keys::{Parent, PlannedKey, service_terms, uses_user_name};
 use super::names::Names;
@@ -239,7 +238,7 @@ impl<'a> Planner<'a> {
         {
             return Err("its policies depend on its name, which is invalid here or differs from another only in case".to_owned());
         }
-        let lost = self.lost_rights(source, &groups, &names, &policies);
+        let lost = self.lost_rights(source, &groups);
         let mut parent = Parent {
             is_enabled: user.status.is_enabled(),
             is_renamed,
@@ -267,43 +266,27 @@ impl<'a> Planner<'a> {
         Ok(())
     }
 
-    /// What a user with these groups and policies could do in MinIO, although no single policy says so.
-    fn lost_rights(
-        &self,
-        user: &str,
-        groups: &[&str],
-        names: &[&String],
-        policies: &[&Translation],
-    ) -> Option<Omission> {
+    /// What a user with these groups could do in MinIO, although no single policy says so.
+    fn lost_rights(&self, user: &str, groups: &[&str]) -> Option<Omission> {
         let (export, item) = (self.export, format!("user {user}"));
         let (enabled, disabled): (Vec<&str>, Vec<&str>) = groups
             .iter()
             .copied()
             .partition(|it| export.groups[*it].status.is_enabled());
-        if let Some(group) = disabled.first() {
-            let mut mappings = enabled
-                .iter()
-                .filter_map(|it| export.group_policies.get(*it))
-                .chain(export.user_policies.get(user));
-            let has_other_rights = mappings.any(|it| it.names().next().is_some());
-            let is_as_in_minio = self.destination.release.is_some_and(|it| {
-                it.starts_with(|c: char| c.is_ascii_digit()) && it >= DISABLED_GROUPS_DENY_SINCE
-            });
-            let reason = format!(
-                "it is denied everything here, because its group {group} is disabled. Before {DISABLED_GROUPS_DENY_SINCE}, MinIO \
-                 may have left it its other policies: to give those back, remove it from the group"
-            );
-            return (has_other_rights && !is_as_in_minio).then(|| Omission::skipped(&item, reason));
-        }
-        let documents = names
+        let group = disabled.first()?;
+        let mut mappings = enabled
             .iter()
-            .copied()
-            .chain(&self.boundary)
-            .map(|it| self.plan.policies[it].as_str());
-        let names: Vec<_> = names.iter().map(|it| it.as_str()).collect();
-        let reason = format!("{LOSES_BUCKET_LIST}. Its policies are {}", names.join(", "));
-        (shows_buckets(policies) && !lists_buckets(documents))
-            .then(|| Omission::note(&item, reason))
+            .filter_map(|it| export.group_policies.get(*it))
+            .chain(export.user_policies.get(user));
+        let has_other_rights = mappings.any(|it| it.names().next().is_some());
+        let is_as_in_minio = self.destination.release.is_some_and(|it| {
+            it.starts_with(|c: char| c.is_ascii_digit()) && it >= DISABLED_GROUPS_DENY_SINCE
+        });
+        let reason = format!(
+            "it is denied everything here, because its group {group} is disabled. Before {DISABLED_GROUPS_DENY_SINCE}, MinIO \
+                 may have left it its other policies: to give those back, remove it from the group"
+        );
+        (has_other_rights && !is_as_in_minio).then(|| Omission::skipped(&item, reason))
     }
 
     /// A user without a key of its own, to hold root's service accounts.

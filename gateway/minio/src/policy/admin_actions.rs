@@ -17,6 +17,7 @@ const COUNTERPARTS: &[(&str, &[&str], bool)] = &[
     ("CreateServiceAccount", &["CreateAccessKey"], true),
     // Whoever may set any user's secret can act as that user.
     ("CreateUser", &["CreateUser", "CreateAccessKey", "UpdateAccessKey"], true),
+    ("DataUsageInfo", &["MinioDataUsageInfo"], true),
     ("DeletePolicy", &["DeletePolicy"], true),
     ("DeleteUser", &["DeleteUser", "DeleteAccessKey"], true),
     ("DisableGroup", &["PutGroupPolicy"], false),

@@ -4,6 +4,8 @@ use crate::{
     IamDestination, IamExport, IamReport, apply_identities, correct_boundaries, plan_identities,
 };
 use ringfort_access::authorization::identity::{IdentityDecision, ask};
+use ringfort_access::authorization::minio_users::is_from_minio;
+use ringfort_catalog::identity_rules::INITIATOR_ACTIONS;
 use ringfort_catalog::testing::OneNode;
 use ringfort_catalog::{Catalog, IdentityKind};
 use serde_json::{Value, json};
@@ -110,10 +112,12 @@ async fn keys_keep_their_secrets_and_gain_no_right() {
         ["of-root"]
     );
     assert!(allowed(&catalog, "GetObject old/k").await.is_empty());
-    assert!(matches!(
-        decide(&catalog, "bob", "AbortMultipartUpload new/k").await,
-        Some(IdentityDecision::Denied(_))
-    ));
+    let bob = catalog.access_key("bob").await.unwrap().unwrap();
+    assert!(is_from_minio(&bob));
+    assert_eq!(
+        bob.principal.as_ref().unwrap().withheld_from_initiator,
+        INITIATOR_ACTIONS
+    );
 }
 
 #[tokio::test(start_paused = true)]
@@ -177,27 +181,6 @@ async fn the_report_names_each_bucket_of_the_source_that_stays_denied() {
         assert!(omissions[0].is_note && omissions[0].reason.contains("the bucket empty."));
     }
     assert!(allowed(&catalog, "GetObject empty/k").await.is_empty());
-}
-
-#[tokio::test(start_paused = true)]
-async fn the_report_names_who_loses_the_list_of_buckets() {
-    let (catalog, mut tables) = (OneNode::default().catalog(), source());
-    for (written, loses) in [
-        ("Allow s3:GetBucketLocation,s3:GetObject *", true),
-        ("Allow s3:* new,new/*", true),
-        ("Allow s3:List* *", false),
-        ("Allow s3:PutObject *", false),
-    ] {
-        tables["policies"]["put"]["Statement"] = statement(written);
-        let report = plan_identities(&catalog, &export(&tables), &destination("one", &[]))
-            .await
-            .unwrap();
-        let mut named = report
-            .omissions
-            .iter()
-            .filter(|it| it.reason.contains("ListBuckets"));
-        assert_eq!(named.any(|it| it.item == "user bob"), loses, "{written}");
-    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -9,7 +9,8 @@ use crate::policy::{self, Holder};
 use crate::values::{Document, boolean, is_empty};
 use ringfort_admin_api::setup::Remark;
 use ringfort_catalog::identity_rules::{
-    POLICY_NAME_BYTES_MAX, check_description, check_inline_size, check_name, check_path, check_tags,
+    POLICY_NAME_BYTES_MAX, check_description, check_inline_size, check_name, check_path,
+    check_policy_name, check_tags,
 };
 use ringfort_catalog::{
     IdentityKind, LINKS_MAX, Role, RoleTerms, SHARDS_MAX, check_account, check_key_id,
@@ -139,7 +140,7 @@ fn check_labels(
 }
 
 fn managed_policy(item: &Item, mut policy: ManagedPolicy) -> Result<ManagedPolicy, Remark> {
-    check_name("policy", &item.name, POLICY_NAME_BYTES_MAX).at(&[])?;
+    check_policy_name(&item.name).at(&[])?;
     check_labels(
         policy.path.as_deref(),
         policy.tags.as_ref(),

@@ -1,0 +1,72 @@
+//! What MinIO's users may do although no policy says so. It depends on how the user was created, never on the client.
+
+use super::context::request_to;
+use super::identity::{IdentityDecision, ask, may_administer, principal_of};
+use ringfort_catalog::identity_rules::IMPORT_PATH_PREFIX;
+use ringfort_catalog::{AccessKey, Bucket};
+use ringfort_policy::{Context, Permission, Request, Verdict};
+
+/// Marks the users that MinIO's admin API has created. They manage their own keys, unless a policy denies that.
+pub const SELF_SERVICE_TAG: &str = "minio:self-service";
+
+/// Whether the key belongs to a user from `mc` or from an import, or is a service account of a standalone key.
+pub fn is_from_minio(key: &AccessKey) -> bool {
+    if key.terms.user.is_none() {
+        let notes = key.terms.notes.as_ref();
+        return notes.is_some_and(|it| it.parent.is_some());
+    }
+    // An import's users are one level below the prefix.
+    let is_imported = |arn: &str| {
+        let path = arn.split_once(":user").map(|(_, path)| path);
+        let rest = path.and_then(|it| it.strip_prefix(IMPORT_PATH_PREFIX));
+        let digest = rest.and_then(|it| it.split_once('/'));
+        digest.is_some_and(|(digest, _)| hex::decode(digest).is_ok())
+    };
+    has_tag(key) || principal_of(key).is_some_and(|user| is_imported(&user.arn))
+}
+
+/// Whether the key's user has [`SELF_SERVICE_TAG`], and nothing denies or limits this request. The caller checks that the request is
+/// about that user.
+pub fn serves_itself(key: &AccessKey, request: &Request<'_>) -> bool {
+    has_tag(key) && ask(key, request) == IdentityDecision::Silent
+}
+
+fn has_tag(key: &AccessKey) -> bool {
+    let user = principal_of(key).filter(|_| key.terms.user.is_some());
+    user.is_some_and(|user| user.tags.iter().any(|(name, _)| name == SELF_SERVICE_TAG))
+}
+
+/// Picks the buckets that MinIO shows to a key without `s3:ListAllMyBuckets`.
+pub struct BucketFilter<'a> {
+    key: &'a AccessKey,
+    context: Context,
+}
+
+impl<'a> BucketFilter<'a> {
+    /// `context`: that of a request without parameters. Conditions see a listing of a bucket's top folder.
+    pub fn new(key: &'a AccessKey, context: Context) -> Self {
+        let context = context.with("s3:prefix", "").with("s3:delimiter", "/");
+        Self { key, context }
+    }
+
+    /// Whether the key may list or locate the bucket.
+    pub fn reads(&self, bucket: &Bucket) -> bool {
+        self.allows(Permission::ListBucket, bucket, None)
+            || self.allows(Permission::GetBucketLocation, bucket, None)
+    }
+
+    /// Whether it may upload to the bucket's top folder.
+    pub fn writes(&self, bucket: &Bucket) -> bool {
+        self.allows(Permission::PutObject, bucket, Some(""))
+    }
+
+    /// A bucket's policy can hide the bucket, but not reveal it.
+    fn allows(&self, permission: Permission, bucket: &Bucket, object: Option<&str>) -> bool {
+        let asked = request_to(permission, bucket, object);
+        let asked = asked.with(Some(self.key), &self.context);
+        let verdict = bucket.policy.as_ref().map(|it| it.rules.judge(&asked));
+        bucket.owner == self.key.owner
+            && may_administer(self.key, &asked)
+            && !matches!(verdict, Some(Verdict::Denied(_)))
+    }
+}

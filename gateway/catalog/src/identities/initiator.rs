@@ -1,0 +1,52 @@
+//! Which rights a user lacks over the uploads that it has started. Pure.
+//!
+//! S3 lets an upload's initiator abort it and list its parts, while MinIO asks for these actions. Releases up to 0.4.0 know that only
+//! from denials in the user's inline policy `minio`. Here, those override no `Allow`, so no change of policies can outdate them.
+
+use super::principal::NamedPolicy;
+use super::record::Identity;
+use super::rules::{INITIATOR_ACTIONS, INITIATOR_SID, MINIO_POLICY};
+use ringfort_policy::{Context, Effect, Mismatch, Permission, Request, Statement};
+use std::sync::Arc;
+
+/// Takes the stored denials out of `policies`, which begin with the user's inline ones. Returns the actions that the user has only
+/// where a policy allows them.
+pub(super) fn withhold(user: &Identity, policies: &mut [NamedPolicy]) -> Vec<Permission> {
+    let mut denials = Vec::new();
+    for ((name, _), policy) in user.inline.iter().zip(&mut *policies) {
+        if name == MINIO_POLICY {
+            let statements = &mut Arc::make_mut(&mut policy.rules).statements;
+            denials.extend(statements.extract_if(.., |it| is_stored_denial(it)));
+        }
+    }
+    let translated = policies.iter().filter(|it| it.is_from_minio);
+    let uploading: Vec<_> = translated
+        .flat_map(|it| &it.rules.statements)
+        .filter(|it| it.effect == Effect::Allow && covers(it, Permission::PutObject))
+        .collect();
+    let is_withheld = |action: &Permission| {
+        denials.iter().any(|it| covers(it, *action))
+            || uploading.iter().any(|it| !covers(it, *action))
+    };
+    INITIATOR_ACTIONS.into_iter().filter(is_withheld).collect()
+}
+
+/// One to which somebody has added other actions is theirs.
+fn is_stored_denial(statement: &Statement) -> bool {
+    let mut others = Permission::ALL
+        .iter()
+        .filter(|it| !INITIATOR_ACTIONS.contains(it));
+    statement.effect == Effect::Deny
+        && statement.sid.as_deref() == Some(INITIATOR_SID)
+        && !others.any(|it| covers(statement, *it))
+}
+
+fn covers(statement: &Statement, permission: Permission) -> bool {
+    let request = Request {
+        caller: None,
+        action: &format!("s3:{}", permission.name()),
+        resource: "",
+        context: &Context::default(),
+    };
+    statement.test(&request) != Err(Mismatch::Action)
+}
