@@ -31,6 +31,7 @@ def rule(effect, action, resource=None, **more):
 FILES = {
     "docs.json": policy(rule("Allow", "s3:*", "docs/*")),
     "read-docs.json": policy(rule("Allow", "s3:GetObject", "docs/*", Condition={"IpAddress": {"aws:SourceIp": "127.0.0.0/8"}})),
+    "top.json": policy(rule("Allow", "s3:ListBucket", "docs", Condition={"StringEquals": {"s3:delimiter": "/"}})),
     "all.json": policy(rule("Allow", "s3:*", "*")),
     "no-delete.json": policy(rule("Deny", "s3:DeleteObject", "*", Sid="Keep")),
     "no-keys.json": policy(rule("Deny", "admin:CreateServiceAccount")),
@@ -93,6 +94,10 @@ USERS = f"""
     admin info root
     admin user add root Ann {SECRET}
     access ann
+    admin policy detach root consoleAdmin --user bob
+    admin policy attach root readonly --user bob
+    admin user add bob bob {NEW_SECRET}
+    access bob bob:{NEW_SECRET}
 """
 
 GROUPS_AND_POLICIES = f"""
@@ -142,6 +147,14 @@ GROUPS_AND_POLICIES = f"""
     admin policy rm root docs
     admin policy rm root readonly
     access ann bob
+    admin policy create root "team: top földer" top.json
+    admin policy create root " edge" top.json
+    admin policy attach root "team: top földer" --user ann
+    show admin user info root ann
+    show admin policy info root "team: top földer"
+    access ann
+    admin policy detach root "team: top földer" --user ann
+    admin policy rm root "team: top földer"
 """
 
 SERVICE_ACCOUNTS = f"""
@@ -346,6 +359,10 @@ class Side:
                     allowed.append(f"{kind} {bucket}")
                 except ClientError as error:
                     assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 403, error
+        try:
+            allowed += [f"see {it['Name']}" for it in s3.list_buckets()["Buckets"]]
+        except ClientError as error:
+            assert error.response["ResponseMetadata"]["HTTPStatusCode"] == 403, error
         return allowed
 
 

@@ -1,14 +1,18 @@
 """MinIO's admin API through minio-py's MinioAdmin, and who may call it."""
 
 import json
+from contextlib import closing
+from http.client import HTTPConnection
 
 import pytest
-from harness.clients import error_of, s3_client
+from harness.clients import error_of, iam_client, s3_client
 from harness.cluster import Keys
 from harness.store import Store
 from minio import MinioAdmin
 from minio.credentials import StaticProvider
+from minio.crypto import encrypt
 from minio.error import MinioAdminException
+from minio.minioadmin import _COMMAND
 
 SECRET = "a secret, with ü"
 READ = {"Version": "2012-10-17", "Statement": [{"Effect": "Allow", "Action": ["s3:GetObject"], "Resource": ["arn:aws:s3:::docs/*"]}]}
@@ -80,6 +84,8 @@ def calls(client):
         "set-bucket-quota": lambda: client.bucket_quota_set("docs", 1),
         "get-bucket-quota": lambda: client.bucket_quota_get("docs"),
         "info": client.info,
+        "datausageinfo": client.get_data_usage_info,
+        "accountinfo": client.account_info,
     }
 
 
@@ -146,10 +152,11 @@ def test_another_account_reaches_nothing(store):
     add_ann(store)
     tenant = admin(store, keys_from(store, "key", "create", "--role", "admin", "--owner", "tenant"))
     own = {"list-users", "groups", "list-canned-policies", "add-canned-policy", "remove-canned-policy", "entities", "info"}
-    own |= {"add-service-account", "list-service-accounts"}
+    own |= {"add-service-account", "list-service-accounts", "datausageinfo", "accountinfo"}
     assert {name for name, call in calls(tenant).items() if status_of(call) == 200} == own
     assert json.loads(tenant.user_list()) == {}
     assert json.loads(tenant.info())["buckets"]["count"] == 0
+    assert "docs" not in tenant.get_data_usage_info() + tenant.account_info()
     tenant.user_add("bob", SECRET)
     tenant.attach_policy(["consoleAdmin"], user="bob")
     assert reads(store, "ann") and reads(store, "app") and not reads(store, "bob")
@@ -164,3 +171,82 @@ def test_an_operators_quota_stays(store):
     assert status_of(lambda: root.bucket_quota_clear("docs")) == 403
     admin(store, keys_from(store, "operator", "add", "olga")).bucket_quota_set("docs", 2000)
     assert json.loads(root.bucket_quota_get("docs"))["size"] == 2000
+
+
+def add_uploader(store):
+    """`ann` may read, write and list `docs`, but not `hidden`."""
+    root = admin(store, store.keys())
+    store.s3().create_bucket(Bucket="hidden")
+    statement = READ["Statement"][0] | {"Action": ["s3:GetObject", "s3:PutObject", "s3:ListBucket"]}
+    root.policy_add("docs", policy=READ | {"Statement": [statement]})
+    root.user_add("ann", SECRET)
+    root.attach_policy(["docs"], user="ann")
+    return root, s3_client(f"http://{store.endpoint}", Keys("ann", SECRET))
+
+
+def test_a_user_sees_its_buckets_and_gets_more_by_any_route(store):
+    root, ann = add_uploader(store)
+    assert [it["Name"] for it in ann.list_buckets()["Buckets"]] == ["docs"]
+    assert "ContinuationToken" not in ann.list_buckets(MaxBuckets=1)
+    assert ann.list_buckets(Prefix="hid")["Buckets"] == []
+    own = json.loads(admin(store, Keys("ann", SECRET)).account_info())
+    assert [(it["name"], it["objects"], it["size"]) for it in own["Buckets"]] == [("docs", 1, 4)]
+    assert json.loads(root.get_data_usage_info())["bucketsUsageInfo"]["docs"]["objectsCount"] == 1
+
+    upload = {"Bucket": "docs", "Key": "parts"}
+    upload["UploadId"] = ann.create_multipart_upload(**upload)["UploadId"]
+    iam = iam_client(f"http://{store.endpoint}", store.keys())
+    link = {"UserName": "ann", "PolicyArn": "arn:aws:iam::aws:policy/AmazonS3FullAccess"}
+    iam.attach_user_policy(**link)
+    ann.list_parts(**upload)
+    store.ringfort("policy", "attach", "readonly", "--user", "ann")
+    iam.detach_user_policy(**link)
+    assert error_of(ann.list_parts, **upload) == error_of(ann.abort_multipart_upload, **upload) == (403, "AccessDenied")
+
+
+def test_self_service_reaches_only_ones_own_keys(store):
+    root, _ = add_uploader(store)
+    root.user_add("bob", SECRET)
+    iam, ann = iam_client(f"http://{store.endpoint}", Keys("ann", SECRET)), admin(store, Keys("ann", SECRET))
+    made = iam.create_access_key()["AccessKey"]["AccessKeyId"]
+    assert {it["AccessKeyId"] for it in iam.list_access_keys()["AccessKeyMetadata"]} == {"ann", made}
+    ann.add_service_account(access_key="narrow", secret_key=SECRET, policy=READ)
+    for call, arguments in [
+        (iam.create_access_key, {"UserName": "bob"}),
+        (iam.list_access_keys, {"UserName": "bob"}),
+        (iam.delete_access_key, {"AccessKeyId": "ann"}),
+        (iam.update_access_key, {"AccessKeyId": made, "Status": "Active"}),
+        (iam_client(f"http://{store.endpoint}", Keys("narrow", SECRET)).create_access_key, {}),
+    ]:
+        assert error_of(call, **arguments) == (403, "AccessDenied"), arguments
+    iam.delete_access_key(AccessKeyId=made)
+    with pytest.raises(MinioAdminException, match="XMinioIAMServiceAccountNotAllowed"):
+        ann.add_service_account(access_key="bob", secret_key=SECRET)
+    assert status_of(lambda: ann.user_add("bob", "stolen-secret")) == status_of(ann.get_data_usage_info) == 403
+    ann.user_add("ann", "another-secret")
+    assert reads(store, "ann", "another-secret") and not reads(store, "ann")
+
+
+def test_a_disabled_user_is_added_with_a_policy_of_any_name(store):
+    root, name = admin(store, store.keys()), "team: read"
+
+    def add():
+        body = json.dumps({"secretKey": SECRET, "status": "disabled", "policy": name}).encode()
+        body = encrypt(body, store.keys().secret_key)
+        root._url_open(method="PUT", command=_COMMAND.ADD_USER, query_params={"accessKey": "ann"}, body=body)
+
+    assert status_of(add) == 404 and json.loads(root.user_list()) == {}
+    root.policy_add(name, policy=READ)
+    add()
+    assert not reads(store, "ann")
+    root.user_enable("ann")
+    assert reads(store, "ann")
+    store.ringfort("policy", "detach", name, "--user", "ann")
+    assert not reads(store, "ann")
+
+
+def test_the_status_line_names_the_command_to_use(store):
+    with closing(HTTPConnection(store.endpoint)) as connection:
+        connection.request("GET", "/minio/admin/v3/export-iam", headers={"User-Agent": "madmin-go/3"})
+        answer = connection.getresponse()
+        assert answer.status == 501 and "`ringfort export`" in answer.reason

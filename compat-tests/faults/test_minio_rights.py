@@ -189,6 +189,9 @@ def test_no_imported_identity_gains_a_right(tmp_path, monkeypatch, request):
             for kind, operation, arguments in asked:
                 there, here = (is_allowed(s3, operation, arguments) for s3 in clients)
                 allowed += here
+                if here and there and operation == "list_buckets":
+                    shown = [[it["Name"] for it in s3.list_buckets()["Buckets"]] for s3 in clients]
+                    assert set(shown[1]) <= set(shown[0]), name
                 if here != there:
                     (gained if here else lost)[kind].add(name)
 

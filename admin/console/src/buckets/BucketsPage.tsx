@@ -21,6 +21,8 @@ export function BucketsPage() {
   const buckets = useBuckets();
   const places = usePlaces();
   const mayCreate = useSession().is_account_admin || (places.data?.may_create_buckets ?? places.isError);
+  // A bucket can be in the list although only some of its folders may be opened.
+  const folders = (places.data?.places ?? []).filter((place, _, all) => !all.includes(`${place.split("/")[0]}/`));
   const hasUsage = buckets.data?.[0]?.usage !== undefined;
   return (
     <Page
@@ -100,19 +102,20 @@ export function BucketsPage() {
           )}
         </Loaded>
       )}
+      {buckets.data && folders.length > 0 && <Places label="Folders" places={folders} />}
     </Page>
   );
 }
 
 /** For those who may not list all buckets: what their own policies name. */
-function Places({ places }: { places: string[] }) {
+function Places({ label = "Buckets", places }: { label?: string; places: string[] }) {
   const rows = places.map((place) => {
     const slash = place.indexOf("/");
     return { name: place.replace(/\/$/, ""), to: folderHref(place.slice(0, slash), place.slice(slash + 1)) };
   });
   return (
     <FilteredTable
-      label="Buckets"
+      label={label}
       rows={rows}
       rowKey={({ name }) => name}
       empty={
