@@ -1,23 +1,21 @@
 """What earlier releases have promised: their stored data opens whole, and what they offered to programs is there."""
 
-import fcntl
 import hashlib
 import json
 import os
 import subprocess
 import sys
 import tarfile
-import tempfile
 import time
 from pathlib import Path
 
 import pytest
-from harness.clients import error_of, s3_client
-from harness.cluster import Keys, http_status
+from harness.clients import error_of
 from harness.events import Webhook, records
 from harness.made import made_bytes
-from harness.ports import STORED_REMOTE_PORT, STORED_WEBHOOK_PORT, free_ports
-from harness.process import ManagedProcess, wait_until
+from harness.ports import STORED_REMOTE_PORT, STORED_WEBHOOK_PORT, stored_ports
+from harness.process import wait_until
+from harness.store import Store
 
 STORED = Path(__file__).resolve().parents[2] / "tests" / "stored"
 # The scripts, and the ends of the names of their manifests.
@@ -33,36 +31,16 @@ def unpack(release, folder):
         packed.extractall(folder, filter="data")
 
 
-class Server:
+class Server(Store):
     """`ringfort server` on a folder of an earlier release."""
 
     def __init__(self, release, data, port=None):
-        self.release, self.data = release, data
-        self.endpoint, self.admin = (f"127.0.0.1:{number}" for number in (port or free_ports(1)[0], *free_ports(1)))
-        argv = [os.environ["RINGFORT_BIN"], "server", "--data", data, "--listen", self.endpoint, "--allow-sse-c-over-http"]
-        self.process = ManagedProcess(data.name, [*argv, "--admin-listen", self.admin], data.with_suffix(".log"))
-
-    def start(self):
-        self.process.start()
-        wait_until(self.is_ready, "the server on the old folder", 60)
-
-    def is_ready(self):
-        assert self.process.is_alive, self.process.log_tail()
-        return http_status(f"http://{self.admin}/health/ready") == 200
+        super().__init__(data.parent, [data.name], ["--allow-sse-c-over-http"], port)
+        self.release = release
 
     def restart(self):
-        assert self.process.terminate() == 0, self.process.log_tail()
+        self.stop()
         self.start()
-
-    def ringfort(self, *words):
-        at = ("--data", self.data, "--admin-endpoint", f"http://{self.admin}", "--json")
-        done = subprocess.run([self.process.argv[0], *words, *at], capture_output=True, text=True)
-        assert done.returncode == 0, done.stderr
-        return json.loads(done.stdout)
-
-    def s3(self):
-        keys = json.loads((self.data / "root-key.json").read_text())
-        return s3_client(f"http://{self.endpoint}", Keys(keys["access_key"], keys["secret_key"]))
 
     def check(self):
         """Everything that is in the manifest is there, and nothing else."""
@@ -73,12 +51,6 @@ class Server:
             asked = ["check", f"http://{self.endpoint}", keys["access_key"], keys["secret_key"], manifest]
             done = subprocess.run([sys.executable, STORED / script, *asked], capture_output=True, text=True)
             assert done.returncode == 0, done.stdout + done.stderr + self.process.log_tail()
-
-    def raise_level(self):
-        features = self.ringfort("status")["features"]
-        assert features["obstacles"] == [] and features["level"] < features["newest"], features
-        self.ringfort("layout", "apply", "--yes", "--level", str(features["newest"]))
-        assert self.ringfort("status")["features"]["level"] == features["newest"]
 
 
 @pytest.mark.parametrize("release", ["4182d6f", "e07a261"])
@@ -102,9 +74,7 @@ def linked(tmp_path):
     unpack("3fc2004b", tmp_path)
     server, other = Server("3fc2004b", tmp_path / "server"), Server("3fc2004b", tmp_path / "other", STORED_REMOTE_PORT)
     webhook = Webhook(tmp_path, port=STORED_WEBHOOK_PORT)
-    # The ports are fixed, so runs on one machine take turns.
-    with open(Path(tempfile.gettempdir()) / f"ringfort-stored-{os.getuid()}.lock", "w") as lock:
-        fcntl.flock(lock, fcntl.LOCK_EX)
+    with stored_ports("3fc2004b"):
         try:
             for part in (other, webhook, server):
                 part.start()

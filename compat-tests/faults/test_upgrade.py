@@ -14,20 +14,23 @@ from harness.haproxy import HaProxy, haproxy_binary
 from harness.linked_client import LinkedBucket, LinkedClient
 from harness.made import made_bytes
 from harness.names import fresh_name
+from harness.paired_bucket import PairedBucket
 from harness.process import wait_until
 from harness.release import binary_of, long_unless_built
 from harness.segments import CHUNK, records_of
 from harness.sync_client import SyncClient
 
 FULL = os.environ.get("RINGFORT_FULL") == "1"
-FIRST_RELEASE, LAST_RELEASE = "4182d6f", "3fc2004b"
+FIRST_RELEASE, LAST_RELEASE = "4182d6f", "6e5e649f"
 # What the current release calls each earlier one, and why that one refuses a folder at the newest level.
 RELEASES = {
     FIRST_RELEASE: ("an older release", "format version 4 is not known"),
     "e07a261": ("release 0.1.0{} (feature levels 0 to 2)", "feature level"),
-    LAST_RELEASE: ("release 0.3.0{} (feature levels 0 to 3)", "feature level"),
+    "3fc2004b": ("release 0.3.0{} (feature levels 0 to 3)", "feature level"),
+    LAST_RELEASE: ("release 0.4.0{} (feature levels 0 to 4)", "feature level"),
 }
-LEVEL = 4
+LINKED_BUCKETS = {"3fc2004b": LinkedBucket, LAST_RELEASE: PairedBucket}
+LEVEL = 5
 CLIENTS = 3
 # Inline, in one chunk, in several.
 SIZES = (300, 300, 20_000, 200_000) * (1 if FULL else 3) + (5 << 20,)
@@ -84,6 +87,7 @@ class Upgrade:
 
     def __init__(self, cluster, proxy):
         self.cluster, self.proxy = cluster, proxy
+        self.paired = None
 
     def use(self, binary, *processes):
         """Puts processes on a binary, each when the one before is back, for the load balancer and for every partition."""
@@ -93,6 +97,8 @@ class Upgrade:
             self.cluster.restart(process)
             wait_until(self.cluster.is_whole, f"every replica after the restart of {process.name}", 60)
             wait_until(lambda: self.proxy.gateways_up() == 2, "both gateways behind HAProxy", 60)
+            if self.paired:
+                self.paired.take_snapshot()
 
     def raise_level(self, codes=(0,)):
         """What the command says."""
@@ -132,9 +138,10 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
         clients = [Client(proxy.endpoint, cluster.keys, bucket, f"c{n}", seed) for n in range(CLIENTS)]
         if release != FIRST_RELEASE:
             clients[-1] = SyncClient(proxy.endpoint, cluster.keys, tmp_path / "synced", seed)
-        if release == LAST_RELEASE:
-            linked = LinkedBucket(cluster, proxy.endpoint, old, tmp_path)
+        if release in LINKED_BUCKETS:
+            linked = LINKED_BUCKETS[release](cluster, proxy.endpoint, old, tmp_path)
             linked.start()
+            upgrade.paired = linked if release == LAST_RELEASE else None
             clients[:2] = [LinkedClient(linked, f"l{n}", seed) for n in range(2)]
         for client in clients:
             client.start()
@@ -145,6 +152,9 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
         parts = [{"PartNumber": 1, "ETag": s3.upload_part(**upload, PartNumber=1, Body=body[: 5 << 20])["ETag"]}]
         there_and_back(upgrade, old, new)
         last_raised(upgrade, new, called)
+        if upgrade.paired:
+            work_on(clients)
+            linked.remote.raise_level()
         parts.append({"PartNumber": 2, "ETag": s3.upload_part(**upload, PartNumber=2, Body=body[5 << 20 :])["ETag"]})
         s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": parts})
         assert s3.get_object(Bucket=bucket, Key="across")["Body"].read() == body
@@ -171,7 +181,7 @@ def test_a_cluster_goes_to_a_newer_release_and_back_and_nobody_notices(release, 
         cluster.stop()
 
 
-@pytest.mark.parametrize("release", [LAST_RELEASE])
+@pytest.mark.parametrize("release", ["3fc2004b", LAST_RELEASE])
 def test_the_last_release_reads_padded_chunks_after_a_rollback(old):
     cluster = Cluster(gateways=1, settings=FEW_PARTITIONS)
     cluster.binary = old
@@ -211,6 +221,9 @@ def there_and_back(upgrade, old, new):
     """The first steps of an upgrade, that is then given up."""
     nodes, gateways = upgrade.cluster.nodes, upgrade.cluster.gateways
     upgrade.use(new, *nodes, *gateways)
+    if upgrade.paired:
+        # The new release has led the old one. Now the old one will lead the new.
+        upgrade.paired.remote.run_with(new)
     upgrade.use(old, *gateways, *nodes)
 
 

@@ -1,4 +1,4 @@
-"""Links that the last release has set up, in both directions, while first one site is upgraded and then the other."""
+"""Links that an earlier release has set up, in both directions, while first one site is upgraded and then the other."""
 
 import os
 
@@ -9,15 +9,7 @@ from harness.release import binary_of
 from harness.sites import add_remote
 from harness.store import Store
 
-LAST_RELEASE = "3fc2004b"
 BUCKET = {"Bucket": "photos"}
-
-
-def run_with(store, binary):
-    if store.process.is_alive:
-        store.stop()
-    store.binary = store.process.argv[0] = store.process.restart_argv[0] = binary
-    store.start()
 
 
 def exchange(sites, stage):
@@ -47,24 +39,25 @@ def exchange(sites, stage):
         assert s3.get_object_tagging(**BUCKET, Key=f"old/{number}")["TagSet"] == [{"Key": "stage", "Value": stage}]
 
 
-def test_links_keep_working_while_the_sites_are_upgraded_in_turn(tmp_path):
+@pytest.mark.parametrize("release", ["3fc2004b", "6e5e649f"])
+def test_links_keep_working_while_the_sites_are_upgraded_in_turn(release, tmp_path):
     if "RINGFORT_BIN" not in os.environ:
         pytest.skip("needs processes of its own")
-    old, new, sites = binary_of(LAST_RELEASE), os.environ["RINGFORT_BIN"], []
+    old, new, sites = binary_of(release), os.environ["RINGFORT_BIN"], []
     try:
         for name in ("first", "second"):
             (tmp_path / name).mkdir()
             sites.append(Store(tmp_path / name))
-            run_with(sites[-1], old)
+            sites[-1].run_with(old)
         sites[0].s3().create_bucket(**BUCKET, ObjectLockEnabledForBucket=True)
         for here, there in (sites, reversed(sites)):
             add_remote(here, "other", there.endpoint, there.keys())
             here.ringfort("replication", "add", "photos", "--to", "other")
         exchange(sites, "old")
         for number, site in enumerate(sites):
-            run_with(site, new)
+            site.run_with(new)
             exchange(sites, f"upgraded-{number}")
-            site.ringfort("layout", "apply", "--level", "4", "--yes")
+            site.raise_level()
             exchange(sites, f"raised-{number}")
     finally:
         for site in sites:

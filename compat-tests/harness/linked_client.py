@@ -45,8 +45,7 @@ class LinkedBucket:
     def start(self) -> None:
         self.webhook.start()
         self.remote.start()
-        cluster, keys, secret = self.cluster, self.remote.keys(), self.remote.folder / "remote.secret"
-        secret.write_text(keys.secret_key)
+        cluster = self.cluster
         self.remote.ringfort("kms", "create", "linked")
         cluster.admin("kms", "create", "linked")
         cluster.admin("layout", "apply", "--yes", "--class", "STANDARD:code=2+1")
@@ -60,6 +59,11 @@ class LinkedBucket:
         self.s3.put_bucket_notification_configuration(
             Bucket=self.name, NotificationConfiguration={"QueueConfigurations": [queue_rule("hook")]}
         )
+        self.link()
+
+    def link(self) -> None:
+        cluster, keys, secret = self.cluster, self.remote.keys(), self.remote.folder / "remote.secret"
+        secret.write_text(keys.secret_key)
         login = ("--remote-access-key", keys.access_key, "--remote-secret-key-file", secret)
         cluster.admin("remote", "add", "copy", f"http://{self.remote.endpoint}", *login)
         cluster.admin("replication", "add", self.name, "--to", "copy", "--kms-key", "linked")

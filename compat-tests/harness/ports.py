@@ -1,13 +1,18 @@
 """Free loopback ports, below the ephemeral range so that no outgoing connection takes one meanwhile."""
 
+import fcntl
 import os
 import random
 import socket
-from contextlib import suppress
+import tempfile
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
+from pathlib import Path
 
-# The data of release 0.3.0 in tests/stored names these ports.
+# The data of releases 0.3.0 and 0.4.0 in tests/stored names these ports.
 STORED_REMOTE_PORT, STORED_WEBHOOK_PORT = 19142, 19144
-_given = {STORED_REMOTE_PORT, STORED_WEBHOOK_PORT}
+STORED_SITE_PORTS = {"other": 19152, "server": 19150}
+_given = {STORED_REMOTE_PORT, STORED_WEBHOOK_PORT, *STORED_SITE_PORTS.values()}
 # Processes of tests that run side by side draw from ports of their own.
 WORKERS_MAX = 8
 WORKER = int(os.environ.get("PYTEST_XDIST_WORKER", "gw0")[2:]) % WORKERS_MAX
@@ -30,6 +35,14 @@ def free_ports(count):
         _given.add(port)
         found.append(port)
     return found
+
+
+@contextmanager
+def stored_ports(release: str) -> Iterator[None]:
+    """A release's stored ports are fixed, so runs on one machine take turns."""
+    with open(Path(tempfile.gettempdir()) / f"ringfort-stored-{release}-{os.getuid()}.lock", "w") as lock:
+        fcntl.flock(lock, fcntl.LOCK_EX)
+        yield
 
 
 def free_filer_port() -> int:

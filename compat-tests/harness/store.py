@@ -12,11 +12,11 @@ from .process import PATIENCE, ManagedProcess, wait_until
 
 
 class Store:
-    def __init__(self, folder, disks=("data",), more=()):
+    def __init__(self, folder, disks=("data",), more=(), port=None):
         self.folder, self.binary = folder, os.environ["RINGFORT_BIN"]
         self.disks = [folder / disk for disk in disks]
         self.data = self.disks[0]
-        self.endpoint, self.admin = (f"127.0.0.1:{port}" for port in free_ports(2))
+        self.endpoint, self.admin = (f"127.0.0.1:{number}" for number in (port or free_ports(1)[0], *free_ports(1)))
         argv = [self.binary, "server", "--listen", self.endpoint, "--admin-listen", self.admin, *more]
         for disk in self.disks:
             argv += ["--data", disk]
@@ -36,6 +36,19 @@ class Store:
 
     def stop(self):
         assert self.process.terminate() == 0, self.process.log_tail()
+
+    def run_with(self, binary: str) -> None:
+        """Starts or restarts it with that binary."""
+        if self.process.is_alive:
+            self.stop()
+        self.binary = self.process.argv[0] = self.process.restart_argv[0] = binary
+        self.start()
+
+    def raise_level(self, status_codes: tuple[int, ...] = (0,)) -> None:
+        features = self.ringfort("status", codes=status_codes)["features"]
+        assert features["obstacles"] == [] and features["level"] < features["newest"], features
+        self.ringfort("layout", "apply", "--yes", "--level", features["newest"])
+        assert self.ringfort("status", codes=status_codes)["features"]["level"] == features["newest"]
 
     def refuses_to_start(self):
         """The exit code and what the log says of a start that must fail."""
