@@ -1,7 +1,8 @@
 //! Kafka: a hash of the key chooses the partition, and all in-sync replicas acknowledge.
 //!
-//! The producer keeps one connection to each leader, and asks for the leaders again after a failure. It learns a topic's size limit
-//! from refusals, since reading it would need another permission. Left out: idempotence, transactions and compression.
+//! The producer keeps one connection to each leader, and asks for the leaders again after a failure or once they are old. It learns a
+//! topic's size limit from refusals, since reading it would need another permission.
+//! Left out: idempotence, transactions and compression.
 //!
 //! No library fits. Under a produce quota, rskafka 0.6 stores the same batch again and again. samsa 0.1 and kafka_client 0.8 ignore
 //! throttles, kafkit-client 0.1 needs Kafka 4.0, and krafka 0.28 supports only 3.9 and later. kafka-protocol 0.18 allocates whatever
@@ -23,7 +24,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep, timeout, timeout_at};
 use wire::{Leaders, Produced};
 
 /// Below Kafka's default limit of 1 MiB.
@@ -33,6 +34,10 @@ const BROKER_TIMEOUT: Duration = ACKNOWLEDGE_TIMEOUT.saturating_sub(Duration::fr
 /// A longer throttle is waited for between rounds, where no time limit runs.
 const THROTTLE_IN_ROUND_MAX: Duration = Duration::from_secs(1);
 const THROTTLE_MAX: Duration = Duration::from_mins(5);
+/// Nothing fails when partitions are added. For this long, gateways may then disagree on a key's partition.
+const LEADERS_AGE_MAX: Duration = Duration::from_secs(10);
+/// After this, a round goes on with the old leaders.
+const REFRESH_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A Kafka topic.
 pub struct KafkaConfig {
@@ -59,8 +64,8 @@ pub enum SaslMechanism {
 
 pub(crate) struct Producer {
     config: KafkaConfig,
-    /// Not empty. Senders that find none wait for one of them to ask.
-    leaders: tokio::sync::Mutex<Option<Arc<Leaders>>>,
+    /// Not empty, and with the time of the last attempt to get them. Senders that find none wait for one of them to ask.
+    leaders: tokio::sync::Mutex<Option<(Arc<Leaders>, Instant)>>,
     sessions: Mutex<BTreeMap<Server, Arc<SessionSlot>>>,
     batch_bytes_max: AtomicUsize,
     throttled_until: Mutex<Instant>,
@@ -125,13 +130,36 @@ impl Producer {
 
     async fn leaders(&self) -> Result<Arc<Leaders>, SendError> {
         let mut known = self.leaders.lock().await;
-        if let Some(leaders) = &*known {
-            return Ok(Arc::clone(leaders));
-        }
-        let leaders = self.ask_for_leaders().await?;
+        let leaders = match &*known {
+            Some((leaders, at)) if at.elapsed() < LEADERS_AGE_MAX => {
+                return Ok(Arc::clone(leaders));
+            }
+            Some((old, _)) => match timeout(REFRESH_TIMEOUT, self.refresh_leaders()).await {
+                Ok(Ok(leaders)) => Arc::new(leaders),
+                // If the old ones fail too, the round asks again, and reports that error.
+                Ok(Err(_)) | Err(_) => Arc::clone(old),
+            },
+            None => Arc::new(self.ask_for_leaders().await?),
+        };
         let leads = |server: &Server| leaders.iter().any(|it| it.1.as_ref() == Some(server));
         self.sessions.lock().retain(|server, _| leads(server));
-        Ok(Arc::clone(known.insert(Arc::new(leaders))))
+        *known = Some((Arc::clone(&leaders), Instant::now()));
+        Ok(leaders)
+    }
+
+    /// Prefers an idle connection, which needs no login, and works while the configured servers are down.
+    async fn refresh_leaders(&self) -> Result<Leaders, SendError> {
+        let slots: Vec<_> = self.sessions.lock().values().cloned().collect();
+        for slot in slots {
+            if let Ok(mut slot) = slot.try_lock()
+                && let Some(mut session) = slot.take()
+                && let Ok(leaders) = self.read_leaders(&mut session).await
+            {
+                *slot = Some(session);
+                return Ok(leaders);
+            }
+        }
+        self.ask_for_leaders().await
     }
 
     /// A sender that holds the lock is asking for them already.
@@ -149,8 +177,12 @@ impl Producer {
     }
 
     async fn ask(&self, server: &Server) -> Result<Leaders, SendError> {
-        let topic = &self.config.topic;
         let mut session = Session::open(&self.config, server).await?;
+        self.read_leaders(&mut session).await
+    }
+
+    async fn read_leaders(&self, session: &mut Session) -> Result<Leaders, SendError> {
+        let topic = &self.config.topic;
         let leaders = wire::read_metadata(session.call(&wire::metadata_request(topic)).await?)?;
         if leaders.is_empty() {
             return Err(SendError::new(format!(
