@@ -22,6 +22,7 @@ use crate::tls::{self, TlsError, TlsStream};
 use crate::transport::{BoxFuture, Done, Lane, Outcome, Transport};
 use connection::{Answer, Connection, ConnectionOptions, node_of};
 use parking_lot::RwLock;
+use ringfort_dns::{LOOKUP_TIMEOUT, Resolver};
 use ringfort_ring::id::{ClusterId, Era, NodeId};
 use ringfort_ring::layout::Layout;
 use ringfort_types::id::{BucketId, Payload};
@@ -29,6 +30,7 @@ use rustls::ClientConfig;
 use rustls_pki_types::ServerName;
 use slot::{Dial, Slot};
 use std::collections::HashMap;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
@@ -265,6 +267,7 @@ impl TcpTransport {
             meant,
             sender: self.identity,
             tls: Arc::clone(&self.tls),
+            lookup_max: self.options.connect_max * 3 / 4,
             accept_max: self.options.connect_max * 2,
             options: ConnectionOptions {
                 lane,
@@ -429,6 +432,8 @@ struct Dialler {
     sender: Name,
     tls: Arc<ClientConfig>,
     options: ConnectionOptions,
+    /// How long to wait for DNS. Calls wait longer, so they learn the cause. A later answer serves the next attempt.
+    lookup_max: Duration,
     /// How long the other machine may take to accept the TCP connection.
     accept_max: Duration,
 }
@@ -440,8 +445,9 @@ impl Dialler {
             .meant
             .as_ref()
             .map_or_else(tls::any_node, Name::server_name);
+        let addresses = resolve(&self.address, self.lookup_max).await?;
         // TCP retries ever more slowly, so a new attempt finds a returning node sooner.
-        let socket = timeout(self.accept_max, TcpStream::connect(&self.address)).await;
+        let socket = timeout(self.accept_max, TcpStream::connect(&addresses[..])).await;
         let socket = socket.unwrap_or_else(|elapsed| Err(elapsed.into()));
         let (stream, name) =
             shake_hands(socket, &self.address, server_name, Arc::clone(&self.tls)).await?;
@@ -458,7 +464,18 @@ pub(crate) async fn connect(
     server_name: ServerName<'static>,
     tls: Arc<ClientConfig>,
 ) -> Result<(TlsStream, Option<Name>), CallError> {
-    shake_hands(TcpStream::connect(address).await, address, server_name, tls).await
+    let addresses = resolve(address, LOOKUP_TIMEOUT).await?;
+    let socket = TcpStream::connect(&addresses[..]).await;
+    shake_hands(socket, address, server_name, tls).await
+}
+
+async fn resolve(address: &str, timeout: Duration) -> Result<Vec<SocketAddr>, CallError> {
+    let parts = address.rsplit_once(':');
+    let (host, port) = parts
+        .and_then(|(host, port)| Some((host, port.parse().ok()?)))
+        .ok_or_else(|| broken(&format!("{address}: the address has no port")))?;
+    let found = Resolver::system().resolve_peer(host, port, timeout).await;
+    found.map_err(|error| broken(&format!("{address}: {error}")))
 }
 
 async fn shake_hands(

@@ -4,12 +4,15 @@ use http::Uri;
 use http::uri::Scheme;
 use hyper::rt::{Read, ReadBufCursor, Write};
 use hyper_rustls::{HttpsConnector, MaybeHttpsStream};
+use hyper_util::client::legacy::connect::dns::Name;
 use hyper_util::client::legacy::connect::proxy::Tunnel;
 use hyper_util::client::legacy::connect::{Connected, Connection, HttpConnector};
 use hyper_util::client::proxy::matcher::Matcher;
 use hyper_util::rt::TokioIo;
+use ringfort_dns::{DnsError, LOOKUP_TIMEOUT, Resolver};
 use rustls::ClientConfig;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -34,7 +37,7 @@ impl ProxyConnector {
     }
 
     async fn connect(self, server: Uri) -> Result<Transport, BoxError> {
-        let mut tcp = HttpConnector::new();
+        let mut tcp = HttpConnector::new_with_resolver(SystemResolver);
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         let Some(proxy) = self.proxies.intercept(&server) else {
@@ -72,6 +75,28 @@ impl Service<Uri> for ProxyConnector {
 
     fn call(&mut self, server: Uri) -> Self::Future {
         Box::pin(self.clone().connect(server))
+    }
+}
+
+/// Lets hyper use the process's resolver.
+#[derive(Clone)]
+struct SystemResolver;
+
+impl Service<Name> for SystemResolver {
+    type Response = std::vec::IntoIter<SocketAddr>;
+    type Error = DnsError;
+    type Future = Pin<Box<dyn Future<Output = Result<Self::Response, DnsError>> + Send>>;
+
+    fn poll_ready(&mut self, _: &mut Context<'_>) -> Poll<Result<(), DnsError>> {
+        Poll::Ready(Ok(()))
+    }
+
+    fn call(&mut self, name: Name) -> Self::Future {
+        Box::pin(async move {
+            // hyper fills in the port.
+            let found = Resolver::system().resolve(name.as_str(), 0, LOOKUP_TIMEOUT);
+            Ok(found.await?.into_iter())
+        })
     }
 }
 

@@ -70,7 +70,7 @@ pub async fn read_body(mut chunks: BodyStream, bytes_max: usize) -> Result<Bytes
 /// The limits of one exchange.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// From the lookup of the name to the last byte of the response.
+    /// From connecting to the last byte of the response. The first look-up of a name has its own time.
     pub timeout: Duration,
     /// The largest response body.
     pub body_bytes_max: usize,

@@ -5,15 +5,16 @@ use crate::{BodyStream, HttpClient, HttpError, Limits, ResponseFuture, read_body
 use bytes::Bytes;
 use futures_util::{StreamExt, TryStreamExt};
 use http::header::{PROXY_AUTHORIZATION, USER_AGENT};
-use http::{HeaderValue, Request, Response};
+use http::{HeaderValue, Request, Response, Uri};
 use http_body_util::combinators::UnsyncBoxBody;
 use http_body_util::{BodyExt, Full, StreamBody};
 use hyper::body::Frame;
 use hyper_rustls::HttpsConnector;
 use hyper_util::client::legacy::Client;
-use hyper_util::client::proxy::matcher::Matcher;
+use hyper_util::client::proxy::matcher::{Intercept, Matcher};
 use hyper_util::rt::{TokioExecutor, TokioTimer};
 use parking_lot::Mutex;
+use ringfort_dns::{LOOKUP_TIMEOUT, Resolver};
 use ringfort_tls::Trust;
 use rustls::crypto::aws_lc_rs;
 use rustls::{ClientConfig, RootCertStore};
@@ -72,6 +73,7 @@ struct Pool {
 impl HttpClient for PooledClient {
     fn send(&self, request: Request<Bytes>, limits: Limits) -> ResponseFuture<'_> {
         Box::pin(async move {
+            self.learn_address(request.uri(), limits.timeout).await?;
             let exchange = async {
                 let (head, body) = self.start(request.map(whole)).await?.into_parts();
                 let body = read_body(body, limits.body_bytes_max).await?;
@@ -89,6 +91,7 @@ impl HttpClient for PooledClient {
         head_timeout: Duration,
     ) -> ResponseFuture<'_, BodyStream> {
         Box::pin(async move {
+            self.learn_address(request.uri(), head_timeout).await?;
             timeout(head_timeout, self.start(request.map(whole)))
                 .await
                 .map_err(|_| HttpError::TimedOut)?
@@ -126,19 +129,36 @@ impl PooledClient {
         }
     }
 
+    fn proxy_for(&self, uri: &Uri) -> Option<Intercept> {
+        let proxy = self.proxies.intercept(uri);
+        proxy.filter(|_| !uri.host().is_some_and(is_this_machine))
+    }
+
+    /// Looks a new name up before the request's time starts, which may be shorter than the wait for a second name server.
+    async fn learn_address(&self, uri: &Uri, request_timeout: Duration) -> Result<(), HttpError> {
+        let (resolver, proxy) = (Resolver::system(), self.proxy_for(uri));
+        let next_hop = proxy.as_ref().map_or(uri, Intercept::uri);
+        if matches!(uri.scheme_str(), Some("http" | "https"))
+            && let Some(host) = next_hop.host().filter(|host| !resolver.knows(host))
+        {
+            // A patient caller also outlasts several silent name servers.
+            let timeout = LOOKUP_TIMEOUT.max(request_timeout / 2);
+            let found = resolver.resolve(host, 0, timeout).await;
+            found.map_err(|error| HttpError::Unreachable(error.to_string()))?;
+        }
+        Ok(())
+    }
+
     async fn start(
         &self,
         mut request: Request<RequestBody>,
     ) -> Result<Response<BodyStream>, HttpError> {
         let uri = request.uri();
-        let (Some(scheme @ ("http" | "https")), Some(host)) = (uri.scheme_str(), uri.host()) else {
+        let (Some(scheme @ ("http" | "https")), Some(_)) = (uri.scheme_str(), uri.host()) else {
             let why = "the URL must start with http:// or https://";
             return Err(HttpError::InvalidRequest(why.to_owned()));
         };
-        let proxy = self
-            .proxies
-            .intercept(uri)
-            .filter(|_| !is_this_machine(host));
+        let proxy = self.proxy_for(uri);
         let route = Route {
             is_direct: proxy.is_none(),
             is_secure: scheme == "https",

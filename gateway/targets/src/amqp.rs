@@ -12,6 +12,7 @@ use futures_util::future::join_all;
 use parking_lot::Mutex;
 use ringfort_tls::Trust;
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,23 +62,7 @@ impl Broker for AmqpConfig {
     type Connection = ConfirmedChannel;
 
     async fn connect(&self) -> Result<ConfirmedChannel, SendError> {
-        let (Server { host, port }, login) = (&self.server, &self.login);
-        let mut arguments = OpenConnectionArguments::new(host, *port, &login.user, &login.password);
-        arguments
-            .virtual_host(&self.virtual_host)
-            .heartbeat(HEARTBEAT_S)
-            .connection_name(CLIENT_NAME);
-        if let Some(trust) = &self.trust {
-            let name = host.trim_matches(['[', ']']).to_owned();
-            let connector = tokio_rustls::TlsConnector::from(Arc::new(trust.client_config()));
-            arguments.tls_adaptor(TlsAdaptor::new(connector, name));
-        }
-        // A broker refuses a password by closing the connection.
-        let connection = Connection::open(&arguments).await.map_err(|error| {
-            SendError::new(format!(
-                "{error}; check the address, the virtual host, the user and the password"
-            ))
-        })?;
+        let connection = self.open().await?;
         let channel = connection.open_channel(None).await?;
         let unconfirmed = Arc::default();
         let confirms = Confirms(Arc::clone(&unconfirmed));
@@ -109,6 +94,42 @@ impl Broker for AmqpConfig {
 }
 
 impl AmqpConfig {
+    /// Tries each of the broker's addresses.
+    async fn open(&self) -> Result<Connection, SendError> {
+        let mut errors = Vec::new();
+        for address in self.server.addresses().await? {
+            match Connection::open(&self.arguments(address)).await {
+                Ok(connection) => return Ok(connection),
+                Err(error) => errors.push(error.to_string()),
+            }
+        }
+        errors.dedup();
+        // A broker refuses a password by closing the connection.
+        Err(SendError::new(format!(
+            "{}; check the address, the virtual host, the user and the password",
+            errors.join("; ")
+        )))
+    }
+
+    fn arguments(&self, address: SocketAddr) -> OpenConnectionArguments {
+        let ip = match address {
+            SocketAddr::V4(it) => it.ip().to_string(),
+            SocketAddr::V6(it) => format!("[{}%{}]", it.ip(), it.scope_id()),
+        };
+        let Login { user, password } = &self.login;
+        let mut arguments = OpenConnectionArguments::new(&ip, address.port(), user, password);
+        arguments
+            .virtual_host(&self.virtual_host)
+            .heartbeat(HEARTBEAT_S)
+            .connection_name(CLIENT_NAME);
+        if let Some(trust) = &self.trust {
+            let name = self.server.host.trim_matches(['[', ']']).to_owned();
+            let connector = tokio_rustls::TlsConnector::from(Arc::new(trust.client_config()));
+            arguments.tls_adaptor(TlsAdaptor::new(connector, name));
+        }
+        arguments
+    }
+
     async fn send(&self, to: &ConfirmedChannel, message: &Message) -> Outcome {
         let mut properties = BasicProperties::default()
             .with_content_type("application/json")

@@ -20,7 +20,9 @@ pub use webhook::{SigningKey, WebhookConfig};
 
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
+use ringfort_dns::{LOOKUP_TIMEOUT, Resolver};
 use std::fmt;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// How brokers list this client.
@@ -67,6 +69,13 @@ pub struct Server {
     pub host: String,
     /// Its port.
     pub port: u16,
+}
+
+impl Server {
+    async fn addresses(&self) -> Result<Vec<SocketAddr>, SendError> {
+        let found = Resolver::system().resolve(&self.host, self.port, LOOKUP_TIMEOUT);
+        found.await.map_err(SendError::new)
+    }
 }
 
 impl fmt::Display for Server {

@@ -8,7 +8,9 @@ use async_nats::jetstream::context::{PublishError, PublishErrorKind};
 use async_nats::jetstream::{self, Context};
 use async_nats::{ConnectOptions, HeaderMap};
 use futures_util::future::join_all;
+use ringfort_dns::Resolver;
 use ringfort_tls::Trust;
+use std::fmt::Display;
 use std::time::Duration;
 
 /// Leaves time for a third server after two silent ones.
@@ -38,31 +40,27 @@ impl Broker for NatsConfig {
     type Connection = Context;
 
     async fn connect(&self) -> Result<Context, SendError> {
-        // Each server gets one try. The caller reconnects, so that it learns why a server refuses.
-        let mut options = ConnectOptions::new()
-            .name(CLIENT_NAME)
-            .max_reconnects(self.servers.len())
-            .connection_timeout(CONNECT_TIMEOUT);
-        if let Some(trust) = &self.trust {
-            let config = trust.client_config();
-            options = options.require_tls(true).tls_client_config(config);
-        }
-        options = match &self.login {
-            None => options,
-            Some(NatsLogin::Token(token)) => options.token(token.clone()),
-            Some(NatsLogin::Password(login)) => {
-                options.user_and_password(login.user.clone(), login.password.clone())
+        // The library makes its own look-ups, without a time limit. So it gets a name only while DNS answers promptly.
+        let (mut named, mut attempts) = (Vec::new(), Vec::new());
+        let mut failure = SendError::new("the target has no server");
+        let found = join_all(self.servers.iter().map(Server::addresses)).await;
+        for (server, addresses) in self.servers.iter().zip(found) {
+            match addresses {
+                Ok(_) if Resolver::system().is_prompt(&server.host) => named.push(url(server)),
+                Ok(all) => attempts.push((all.into_iter().map(url).collect(), Some(server))),
+                Err(error) => failure = error,
             }
-        };
-        let urls: Vec<_> = self
-            .servers
-            .iter()
-            .map(|it| format!("nats://{it}"))
-            .collect();
-        let client = options.connect(urls).await.map_err(SendError::new)?;
-        let mut context = jetstream::new(client);
-        context.set_timeout(ACKNOWLEDGE_TIMEOUT);
-        Ok(context)
+        }
+        if !named.is_empty() {
+            attempts.insert(0, (named, None));
+        }
+        for (urls, server) in attempts {
+            match self.open(urls, server).await {
+                Ok(context) => return Ok(context),
+                Err(error) => failure = error,
+            }
+        }
+        Err(failure)
     }
 
     async fn publish(&self, context: &Context, messages: &[Message]) -> Vec<Outcome> {
@@ -71,7 +69,38 @@ impl Broker for NatsConfig {
     }
 }
 
+fn url(address: impl Display) -> String {
+    format!("nats://{address}")
+}
+
 impl NatsConfig {
+    /// If the URLs are the IP addresses of one `server`, its certificate is checked against its name.
+    async fn open(&self, urls: Vec<String>, server: Option<&Server>) -> Result<Context, SendError> {
+        // Each server gets one try. The caller reconnects, so that it learns why a server refuses.
+        let mut options = ConnectOptions::new()
+            .name(CLIENT_NAME)
+            .max_reconnects(urls.len())
+            .connection_timeout(CONNECT_TIMEOUT);
+        if let Some(trust) = &self.trust {
+            let config = trust.client_config();
+            options = options.require_tls(true).tls_client_config(config);
+            if let Some(server) = server {
+                options = options.tls_server_name(&server.host);
+            }
+        }
+        options = match &self.login {
+            None => options,
+            Some(NatsLogin::Token(token)) => options.token(token.clone()),
+            Some(NatsLogin::Password(login)) => {
+                options.user_and_password(login.user.clone(), login.password.clone())
+            }
+        };
+        let client = options.connect(urls).await.map_err(SendError::new)?;
+        let mut context = jetstream::new(client);
+        context.set_timeout(ACKNOWLEDGE_TIMEOUT);
+        Ok(context)
+    }
+
     async fn send(&self, context: &Context, message: &Message) -> Result<(), SendError> {
         let explain = |error: PublishError| match error.kind() {
             PublishErrorKind::StreamNotFound => SendError::new(format!(

@@ -96,7 +96,8 @@ fn login_failed(why: impl fmt::Display) -> SendError {
 
 async fn connect(config: &KafkaConfig, server: &Server) -> io::Result<Box<dyn Stream>> {
     let host = server.host.trim_matches(['[', ']']);
-    let stream = TcpStream::connect((host, server.port)).await?;
+    let addresses = server.addresses().await.map_err(io::Error::other)?;
+    let stream = TcpStream::connect(&addresses[..]).await?;
     stream.set_nodelay(true)?;
     Ok(match &config.trust {
         Some(trust) => Box::new(trust.connect(host, stream).await?),
