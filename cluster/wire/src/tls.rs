@@ -15,12 +15,14 @@ use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, Server
 use rustls::client::{Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, WebPkiSupportedAlgorithms, aws_lc_rs};
 use rustls::server::WebPkiClientVerifier;
+use rustls::time_provider::TimeProvider;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, RootCertStore, ServerConfig,
     SignatureScheme, version,
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 use std::sync::Arc;
+use std::time::Duration;
 use subtle::ConstantTimeEq as _;
 
 /// Names our protocol in the handshake, so that a connection meant for something else never gets here.
@@ -34,6 +36,24 @@ pub struct TlsError(String);
 impl From<rustls::Error> for TlsError {
     fn from(error: rustls::Error) -> Self {
         Self(error.to_string())
+    }
+}
+
+/// The date at which certificates are verified. They are meant to be valid always, but begin in 1975, and a machine whose clock has
+/// no battery boots in 1970.
+#[derive(Debug)]
+struct FixedDate;
+
+impl FixedDate {
+    fn get() -> UnixTime {
+        const YEAR_2000: Duration = Duration::from_secs(946_684_800);
+        UnixTime::since_unix_epoch(YEAR_2000)
+    }
+}
+
+impl TimeProvider for FixedDate {
+    fn current_time(&self) -> Option<UnixTime> {
+        Some(Self::get())
     }
 }
 
@@ -73,7 +93,7 @@ pub(crate) fn check(identity: &Identity) -> Result<(), TlsError> {
     // gateway's certificate is for clients only, so it is verified as one.
     client_config(identity)?;
     client_verifier(identity)?
-        .verify_client_cert(identity.certificate(), &[], UnixTime::now())
+        .verify_client_cert(identity.certificate(), &[], FixedDate::get())
         .map_err(TlsError::from)?;
     Ok(())
 }
@@ -94,6 +114,7 @@ pub(crate) fn server_config(identity: &Identity) -> Result<Arc<ServerConfig>, Tl
         .with_client_cert_verifier(client_verifier(identity)?)
         .with_single_cert(chain(identity), identity.key().der())?;
     config.alpn_protocols = vec![ALPN.to_vec()];
+    config.time_provider = Arc::new(FixedDate);
     config.send_tls13_tickets = 0;
     Ok(Arc::new(config))
 }
@@ -137,6 +158,7 @@ pub(crate) fn stranger_config(authority: [u8; 32]) -> Result<Arc<ClientConfig>, 
 fn finish(mut config: ClientConfig) -> Arc<ClientConfig> {
     config.alpn_protocols = vec![ALPN.to_vec()];
     config.resumption = Resumption::disabled();
+    config.time_provider = Arc::new(FixedDate);
     config.enable_sni = false;
     Arc::new(config)
 }

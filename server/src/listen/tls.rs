@@ -25,6 +25,8 @@ const CERTIFICATE_ENDS: &str = "ringfort_tls_certificate_ends_seconds";
 
 /// How often the files are checked.
 const LOOK_EVERY: Duration = Duration::from_secs(5);
+/// The start of 2026. No release is older, so a clock that shows an earlier time is wrong.
+const CLOCK_SET_MIN_S: u64 = 1_767_225_600;
 
 /// What the settings say.
 pub(crate) struct TlsSettings {
@@ -328,7 +330,8 @@ fn made(data: &Path, names: &[String], now_s: u64) -> Result<CertificateFiles, F
         Err(_) => pair.names().contains(name),
     };
     let is_good = |pair: &Pair| {
-        matches!(pair.lifetime(now_s), Lifetime::Good)
+        // A clock that has not been set yet must not replace the authority that clients trust.
+        (now_s < CLOCK_SET_MIN_S || matches!(pair.lifetime(now_s), Lifetime::Good))
             && names.iter().all(|name| is_for(pair, name))
     };
     let has_authority = file::read(&authority).map_err(Failure::start)?.is_some();
