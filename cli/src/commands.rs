@@ -187,6 +187,16 @@ pub(crate) enum Command {
     },
 }
 
+impl Command {
+    /// Whether it starts a long-lived process.
+    pub(crate) fn is_serving(&self) -> bool {
+        match self {
+            Self::Node(command) => command.is_serving(),
+            other => matches!(other, Self::Server(_) | Self::Gateway(_)),
+        }
+    }
+}
+
 /// Runs a command to its end.
 pub(crate) async fn run(command: Command) -> Result<ExitCode, Failure> {
     match command {

@@ -4,6 +4,7 @@ mod text;
 
 use crate::failure::Failure;
 use clap::{Args, ValueEnum};
+use ringfort_server::output;
 use tracing_subscriber::EnvFilter;
 use tracing_subscriber::filter::LevelFilter;
 
@@ -43,7 +44,8 @@ pub(crate) fn start(args: &LogArgs) -> Result<(), Failure> {
             .map_err(|error| Failure::usage(format!("--log-level {}: {error}", args.log_level)))?;
     let lines = tracing_subscriber::fmt()
         .with_env_filter(filter)
-        .with_writer(std::io::stderr)
+        .with_writer(|| output::LogWriter)
+        .log_internal_errors(false)
         .with_ansi(std::io::IsTerminal::is_terminal(&std::io::stderr()));
     let started = match args.log_format {
         LogFormat::Text => lines
@@ -63,10 +65,10 @@ fn directives(written: &str) -> String {
         if directive.eq_ignore_ascii_case("warning") {
             *directive = "warn";
         } else if !names_module && directive.parse::<LevelFilter>().is_err() {
-            anstream::eprintln!(
+            output::eprint_line(&format!(
                 "warning: `{directive}` in --log-level (RINGFORT_LOG) counts as the name of a module: the levels are error, warn, \
                  info, debug and trace"
-            );
+            ));
         }
     }
     let inherited = directives

@@ -10,11 +10,13 @@ mod profiles;
 mod runtime;
 mod user;
 
-use clap::FromArgMatches;
+use clap::{ArgMatches, FromArgMatches};
 use commands::{Cli, Command};
 use failure::Failure;
+use input::command_line::Notes;
 use input::stand_in::Translation;
-use ringfort_server::{failure, folder, secrets, settings};
+use ringfort_server::{failure, folder, output, secrets, settings};
+use std::panic::{AssertUnwindSafe, catch_unwind, resume_unwind};
 use std::process::ExitCode;
 
 #[global_allocator]
@@ -32,7 +34,7 @@ fn main() -> ExitCode {
             return ExitCode::from(failure::USAGE);
         }
         Err(why) => {
-            anstream::eprintln!("ringfort: {why}");
+            output::eprint_line(&format!("ringfort: {why}"));
             return ExitCode::from(failure::USAGE);
         }
     };
@@ -40,17 +42,30 @@ fn main() -> ExitCode {
     let (cli, matches, notes) = input::command_line::parse(&commands::tree(), words, &variables)
         .and_then(|(matches, notes)| Ok((Cli::from_arg_matches(&matches)?, matches, notes)))
         .unwrap_or_else(|error| error.exit());
-    let started = logging::start(&cli.log);
+    let ended = catch_unwind(AssertUnwindSafe(|| execute(cli, &matches, &notes)));
+    match &ended {
+        Ok(code) if *code == ExitCode::from(failure::CUT_SHORT) => output::flush_briefly(),
+        _ => output::flush(),
+    }
+    ended.unwrap_or_else(|panic| resume_unwind(panic))
+}
+
+fn execute(cli: Cli, matches: &ArgMatches, notes: &Notes) -> ExitCode {
+    let detached = match cli.command.is_serving() {
+        true => output::detach(),
+        false => Ok(()),
+    };
+    let started = detached.and_then(|()| logging::start(&cli.log));
     for warning in &notes.warnings {
         tracing::warn!("{warning}");
     }
     ringfort_engine::disk::os::raise_files_max();
     let ended = started
-        .and_then(|()| user::settle(&matches))
+        .and_then(|()| user::settle(matches))
         .and_then(|()| run(cli.command));
     ended.unwrap_or_else(|failure| {
         let failure = notes.explain(failure);
-        anstream::eprintln!("ringfort: {failure}");
+        output::eprint_line(&format!("ringfort: {failure}"));
         ExitCode::from(failure.code)
     })
 }

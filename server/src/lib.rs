@@ -14,6 +14,7 @@ pub mod listen;
 pub mod member;
 pub mod metrics;
 pub mod node;
+pub mod output;
 pub mod run_as;
 pub mod secrets;
 pub mod server;

@@ -98,6 +98,8 @@ const GC_CHUNKS_DELETED: &str = "ringfort_gc_chunks_deleted_total";
 const GC_CHUNK_BYTES_DELETED: &str = "ringfort_gc_chunk_bytes_deleted_total";
 /// Steps of the last pass that did not come to their end.
 const GC_FAILED: &str = "ringfort_gc_failed";
+/// Log lines that could not be written.
+const LOG_DROPPED: &str = "ringfort_log_dropped_lines_total";
 /// 1, with the release as a label.
 const BUILD_INFO: &str = "ringfort_build_info";
 
@@ -221,6 +223,10 @@ pub fn describe() {
     );
     describe_rebuilds();
     describe_garbage();
+    describe_counter!(
+        LOG_DROPPED,
+        "Log lines, audit records included, that were lost because standard error was full, closed or too slow."
+    );
     describe_gauge!(BUILD_INFO, "Always 1. Labels: `release`.");
 }
 
@@ -302,6 +308,7 @@ impl Metrics {
     pub(crate) async fn render(&self) -> String {
         let health = self.sampler.latest().await;
         self.gauges.lock().set(health.as_deref());
+        counter!(LOG_DROPPED).absolute(crate::output::dropped_lines());
         self.sweeps();
         self.scrubs();
         self.joins();

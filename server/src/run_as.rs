@@ -195,6 +195,7 @@ fn become_user(user: User, changes: &[(String, Option<String>)]) -> Failure {
                 None => command.env_remove(name),
             };
         }
+        crate::output::flush_briefly();
         command.exec()
     };
     let error = own_program(user).map_or_else(|error| error, replace);

@@ -26,7 +26,7 @@ pub(crate) async fn run<K: ProcessKind>(
     let (mut kind, mut plan) = K::plan(flags)?;
     if is_check {
         kind.check(&plan)?;
-        anstream::println!("the settings are valid");
+        crate::output::print_line("the settings are valid");
         return Ok(ExitCode::SUCCESS);
     }
 

@@ -16,6 +16,12 @@ pub(crate) struct NodeCommand {
     args: NodeArgs,
 }
 
+impl NodeCommand {
+    pub(super) fn is_serving(&self) -> bool {
+        self.offline.is_none()
+    }
+}
+
 /// What is done to the folder of a node that does not run.
 #[derive(Subcommand)]
 enum OfflineCommand {

@@ -16,6 +16,7 @@ mod imports;
 mod jobs;
 mod kms;
 mod kms_risks;
+mod log;
 mod nodes;
 mod redundancy;
 mod replication;
@@ -26,6 +27,7 @@ mod tiers;
 mod verdict;
 
 pub(crate) use cluster::quorum_obstacle;
+pub use log::LOG_JOB;
 pub(crate) use nodes::COMES_BACK_IN;
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
@@ -55,6 +57,7 @@ const LOOKS: &[(Look, ClaimKind)] = &[
     (snapshots::look, ClaimKind::Snapshots),
     (clones::look, ClaimKind::Jobs),
     (jobs::look, ClaimKind::Jobs),
+    (log::look, ClaimKind::Cluster),
 ];
 
 /// Who states claims.

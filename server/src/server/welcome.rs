@@ -6,6 +6,7 @@
 use super::store::Store;
 use crate::folder::{self, RootKey};
 use crate::listen::Endpoint;
+use crate::output::print_line;
 use ringfort_admin_api::figures::bytes;
 use ringfort_gateway::config::GatewayConfig;
 use ringfort_ring::layout::{DiskEntry, Layout};
@@ -76,18 +77,14 @@ pub(super) fn replicas(layout: &Layout, store: Option<&Store>) -> String {
     }
 }
 
-#[allow(
-    clippy::print_stdout,
-    reason = "what an operator is to copy goes to the standard output"
-)]
 pub(super) fn print_welcome(up: &StartupSummary<'_>) {
-    anstream::println!("{}", welcome(up, std::io::stdout().is_terminal()));
+    print_line(&welcome(up, std::io::stdout().is_terminal()));
 }
 
 /// Testcontainers' module for Rust waits for `API:`, on either output, depending on its version.
 pub(super) fn announce_as_minio(endpoint: &Endpoint) {
     let s3 = endpoint.s3.as_deref().unwrap_or_default();
-    anstream::println!("API: {s3}");
+    print_line(&format!("API: {s3}"));
     tracing::info!("API: {s3}");
 }
 

@@ -86,6 +86,7 @@ impl Process {
         let admin = AdminListener::open(admin, acceptor.clone(), waits, stops.clone());
         let recorder = metrics::install()?;
         let early_jobs = JobRunner::default();
+        crate::output::start_reporting(&early_jobs, &stops);
         if let Some(tls) = tls {
             tls.start_reloading(&early_jobs, plan.environment.clone(), &stops);
         }

@@ -54,6 +54,7 @@ const TITLES: Record<string, string> = {
   "watch-keys": "Following encryption keys",
   "watch-membership": "Checking its membership",
   "watch-nodes": "Watching the nodes",
+  "write-log": "Writing the log",
 };
 
 /** A newer process may have jobs that this console does not know. */

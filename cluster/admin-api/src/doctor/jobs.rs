@@ -1,6 +1,6 @@
 //! Whether the shared jobs of all processes make progress.
 
-use super::problem;
+use super::{LOG_JOB, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::figures::span;
 use crate::health::Finding;
@@ -62,7 +62,7 @@ impl<'a> Stall<'a> {
 fn stalls(list: &JobList) -> Vec<Stall<'_>> {
     let mut stalls: Vec<Stall<'_>> = Vec::new();
     for process in &list.processes {
-        let jobs = process.jobs.iter();
+        let jobs = process.jobs.iter().filter(|job| job.name != LOG_JOB);
         stalls.extend(jobs.filter_map(|job| Stall::of(&process.name, job)));
     }
     stalls.sort_by_key(|it| (it.job, it.item));
