@@ -153,7 +153,7 @@ pub fn token(
             ));
         }
         (Some(text), None) => text.to_owned(),
-        (None, Some(path)) => match secrets::read_line(path) {
+        (None, Some(path)) => match secrets::read_secret(path) {
             Err(_) if is_member => return Ok(None),
             read => read?,
         },

@@ -87,7 +87,7 @@ pub fn variable(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, Failur
         (None, Some(path)) => {
             let path = paths::one(&path, &mut Vec::new());
             let path = path.map_err(|why| Failure::usage(format!("{from_file}: {why}")))?;
-            read_line(Path::new(&path))?
+            return read_secret(Path::new(&path)).map(Some);
         }
         (None, None) => return Ok(None),
     };
@@ -101,34 +101,27 @@ pub fn variable(lookup: Lookup<'_>, name: &str) -> Result<Option<String>, Failur
     Ok(Some(value.to_owned()))
 }
 
-/// A secret from a file. Quotes around it are part of it: keys that were created from the same file have them.
+/// A secret from a file, whether a flag or a variable names it. Quotes around it are dropped.
 pub fn read_secret(path: &Path) -> Result<String, Failure> {
-    let secret = read_line(path)?;
-    let origin = path.display().to_string();
-    if text::unquote(&secret) != secret {
-        tracing::warn!(
-            "the quotes in {origin} are part of the secret: remove them if they do not belong to it"
-        );
-    }
-    warn_of_comment(&origin, &secret);
-    Ok(secret)
+    Ok(read_spellings(path)?.swap_remove(0))
 }
 
-/// A target's signing secret from a file. As in a variable, quotes around it are dropped.
-pub fn read_signing_secret(path: &Path) -> Result<String, Failure> {
+/// The secret in a file and then, if it is in quotes, the spelling with them, which releases up to 0.4.0 used.
+pub(crate) fn read_spellings(path: &Path) -> Result<Vec<String>, Failure> {
     let line = read_line(path)?;
-    let secret = text::unquote(&line);
+    let secret = text::unquote(&line).to_owned();
     let origin = path.display().to_string();
     if secret.is_empty() {
         return Err(is_empty(path));
     }
-    if secret != line {
-        tracing::warn!(
-            "ignoring the quotes around the secret in {origin}: if they belong to it, put quotes of the other kind around them"
-        );
+    warn_of_comment(&origin, &secret);
+    if secret == line {
+        return Ok(vec![secret]);
     }
-    warn_of_comment(&origin, secret);
-    Ok(secret.to_owned())
+    tracing::warn!(
+        "ignoring the quotes around the secret in {origin}: if they belong to it, put quotes of the other kind around them"
+    );
+    Ok(vec![secret, line])
 }
 
 /// A secret may contain any character, so this cannot be refused.
@@ -241,7 +234,7 @@ mod tests {
     }
 
     #[test]
-    fn only_signing_secrets_and_variables_lose_their_quotes() {
+    fn a_secret_is_the_same_from_a_flag_and_from_a_variable() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("secret");
         for (written, meant) in [
@@ -253,8 +246,9 @@ mod tests {
             ("\"\"", None),
         ] {
             file::write_durably(&path, written.as_bytes(), file::Secrecy::Secret).unwrap();
-            assert_eq!(read_secret(&path).unwrap(), written.trim());
-            assert_eq!(read_signing_secret(&path).ok().as_deref(), meant);
+            let last = read_spellings(&path).ok().and_then(|mut all| all.pop());
+            assert_eq!(last.as_deref(), meant.and(Some(written.trim())));
+            assert_eq!(read_secret(&path).ok().as_deref(), meant);
             for (name, value) in [("S", written), ("S_FILE", path.to_str().unwrap())] {
                 let lookup = |asked: &str| (asked == name).then(|| value.to_owned());
                 assert_eq!(variable(&lookup, "S").ok().flatten().as_deref(), meant);

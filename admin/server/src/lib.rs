@@ -118,8 +118,8 @@ pub struct AdminState {
     pub traffic: TrafficReporter,
     /// Proxies that may report a client's address and scheme.
     pub trusted_proxies: Arc<[Network]>,
-    /// The console's secret at OpenID Connect providers; `None` for a public client.
-    pub oidc_client_secret: Option<Arc<str>>,
+    /// The console's secret at OpenID Connect providers, in each spelling to try; `None` for a public client.
+    pub oidc_client_secret: Option<Arc<[String]>>,
     /// Files with unsealed secrets. `doctor` names those that exist.
     pub secret_files: Arc<[PathBuf]>,
     /// What counts as a day for lifecycle rules.

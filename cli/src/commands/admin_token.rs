@@ -2,7 +2,6 @@
 
 use crate::failure::Failure;
 use crate::folder;
-use crate::input::text::unquote;
 use crate::secrets;
 use crate::settings::{data_folder, whole_folders};
 use clap::Args;
@@ -31,7 +30,7 @@ pub(crate) fn replace_token(args: &AdminTokenArgs) -> Result<ExitCode, Failure> 
     let (homes, missing) = server::all_homes(&named).unwrap_or_default();
     let data = &data_folder(homes.first().or(named.first()))?;
     let token = match &args.admin_token_file {
-        Some(path) => unquote(&secrets::read_line(path)?).to_owned(),
+        Some(path) => secrets::read_secret(path)?,
         None => folder::draw_token(&Environment::os()),
     };
     if !is_usable(&token) {

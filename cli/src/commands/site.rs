@@ -151,7 +151,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
     };
     let own = client.call(GetSite {}).await.map_err(failure)?;
     let invitation = match (&args.invitation_file, args.peer_client()?) {
-        (Some(path), _) => Some(secrets::read_line(path)?),
+        (Some(path), _) => Some(secrets::read_secret(path)?),
         (None, Some(peer)) => consent(&peer, &own, args.existing).await?,
         (None, None) if own.site.is_some() && args.existing.is_none() => None,
         (None, None) => return Err(Failure::usage(NO_CONSENT)),

@@ -246,10 +246,10 @@ impl AddArgs {
                 Mechanism::ScramSha512 => SaslMechanism::ScramSha512,
             }),
             token: secret(self.token_file.as_deref(), "RINGFORT_TARGET_TOKEN")?,
-            signing_secret: match &self.signing_secret_file {
-                Some(path) => Some(secrets::read_signing_secret(path)?),
-                None => secret(None, "RINGFORT_TARGET_SIGNING_SECRET")?,
-            },
+            signing_secret: secret(
+                self.signing_secret_file.as_deref(),
+                "RINGFORT_TARGET_SIGNING_SECRET",
+            )?,
             ca_pem: ca_pem.transpose()?,
             format: self.format.map(|format| match format {
                 Format::Auto => MessageFormat::Auto,

@@ -134,7 +134,16 @@ impl Sources for Surroundings<'_> {
         let contents = text::read("named", &path).map_err(|it| it.message)?;
         match text::trim(&contents) {
             "" => Err(format!("the file {} is empty", path.display())),
-            trimmed => Ok(trimmed.to_owned()),
+            trimmed => {
+                // A set-up file is applied at every start. Dropping the quotes would change secrets that are in use.
+                if text::unquote(trimmed) != trimmed {
+                    tracing::warn!(
+                        "the quotes in {} are part of the value: remove them if they do not belong to it",
+                        path.display()
+                    );
+                }
+                Ok(trimmed.to_owned())
+            }
         }
     }
 

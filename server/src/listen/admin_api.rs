@@ -3,7 +3,7 @@
 use crate::failure::Failure;
 use crate::folder;
 use crate::listen::s3::S3Listeners;
-use crate::secrets::read_secret;
+use crate::secrets::read_spellings;
 use crate::settings::gateway::GatewayFlags;
 use ringfort_admin_server::{
     AdminAccess, AdminState, JoinTokens, Recover, S3Backend, TrafficReporter, by_the_control_set,
@@ -18,7 +18,7 @@ use std::sync::Arc;
 #[derive(Clone)]
 pub(crate) struct AdminApi {
     public_url: Option<Arc<str>>,
-    oidc_client_secret: Option<Arc<str>>,
+    oidc_client_secret: Option<Arc<[String]>>,
     s3_port: Option<u16>,
     secret_files: Arc<[PathBuf]>,
 }
@@ -41,7 +41,7 @@ impl AdminApi {
         }
         Ok(Self {
             public_url: public_url.transpose()?,
-            oidc_client_secret: secret_file.map(read_secret).transpose()?.map(Arc::from),
+            oidc_client_secret: secret_file.map(read_spellings).transpose()?.map(Arc::from),
             s3_port: None,
             secret_files: Arc::default(),
         })

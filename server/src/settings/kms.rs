@@ -172,6 +172,7 @@ fn trust(path: &Path, address: &str) -> Result<Trust, Failure> {
 
 fn token(file: Option<&Path>) -> Result<SecretText, Failure> {
     if let Some(path) = file {
+        // As `read_secret`, whose warnings would come with every request to Vault.
         let read = |path: &Path| Ok(text::unquote(&secrets::read_line(path)?).to_owned());
         return reread("--vault-token-file", path, read);
     }

@@ -135,7 +135,7 @@ impl CodeFlow {
         service: &IdentityService,
         code: &str,
         iss: Option<&str>,
-        client_secret: Option<&str>,
+        client_secret: Option<&[String]>,
     ) -> Result<WebIdentity, CodeFlowError> {
         let (provider, client_id) = client_at(service, &self.issuer)?;
         // A provider could send the browser on to another one, to receive that one's code (RFC 9207).
@@ -150,14 +150,16 @@ impl CodeFlow {
         }
         // The secret belongs to the first provider. No other may learn it.
         let is_first = service.oidc_providers.issuers().next() == Some(&provider.issuer);
-        let token = self
-            .redeem(
-                provider,
-                code,
-                client_id,
-                client_secret.filter(|_| is_first),
-            )
-            .await?;
+        let spellings = client_secret.filter(|_| is_first).unwrap_or_default();
+        let mut spellings = spellings.iter().map(String::as_str);
+        // A provider checks the client before it uses up the code.
+        let token = loop {
+            let secret = spellings.next();
+            match self.redeem(provider, code, client_id, secret).await {
+                Err(CodeFlowError::Rejected(_)) if spellings.len() > 0 => {}
+                redeemed => break redeemed?,
+            }
+        };
         let identity = service
             .oidc_providers
             .identify(&token, service.now_ms())
