@@ -62,7 +62,7 @@ def cluster(provider, tmp_path_factory):
     if os.environ.get("RINGFORT_ENDPOINTS"):
         pytest.skip("needs processes of its own")
     secret = tmp_path_factory.mktemp("oidc") / "secret"
-    secret.write_bytes(b"a+b\r\n")
+    secret.write_bytes(b'"a+b"\r\n')
     settings = {"OIDC_ISSUER": provider.url, "OIDC_AUDIENCE": "store,other", "OIDC_CLIENT_SECRET_FILE": str(secret)}
     settings |= {"PARTITIONS": "16", "TRUSTED_PROXY": "127.0.0.1"}
     made = Cluster(nodes=1, replicas=1, settings={f"RINGFORT_{name}": value for name, value in settings.items()}).start()
@@ -213,6 +213,10 @@ def test_single_sign_on(cluster, provider):
     browser.call("POST session", 403, **approve(sub="bob"))
     for claims in ({"nonce": "other"}, {"nonce": None}, {"aud": "other"}, {"azp": "other"}, {"exp": 1}):
         browser.call("POST session", 401, **approve(**claims))
+    # The quotes in the secret's file may be part of what the provider expects.
+    for login, status in ((b"store:other", 401), (b"store:%22a%2Bb%22", 200), (provider.login, 200)):
+        provider.login = login
+        browser.call("POST session", status, **approve())
     returned = approve()
     Browser(cluster).call("POST session", 401, **returned)
     browser.call("POST session", 401, **returned | {"state": "other"})

@@ -53,7 +53,10 @@ class Server:
 
     def lines(self, message):
         """The audit log's lines of a kind, oldest first."""
-        lines = self.process.log_path.read_text().splitlines()
+        # The log keeps its order, so all earlier lines precede that of this request.
+        marker = f"/log-marker/{fresh_name()}"
+        http_status(self.endpoint + marker, 60)
+        lines = [line for line in self.process.log_with(marker).splitlines() if "/log-marker/" not in line]
         lines = [json.loads(line) for line in lines if line.startswith("{")]
         return [it for it in lines if it["target"] == "ringfort::audit" and it["message"] == message]
 

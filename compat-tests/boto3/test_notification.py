@@ -23,7 +23,7 @@ def webhook(tmp_path, is_external):
 
 def test_a_webhook_gets_signed_events(cluster, s3, s3_other, bucket, webhook, tmp_path):
     name, token = fresh_name(), tmp_path / "token"
-    token.write_text("hidden-token\n")
+    token.write_text('"hidden-token" \r\n')
     add = ("target", "add", name, webhook.url, "--token-file", token)
     with pytest.raises(AssertionError, match="not acknowledged.*certificate"):
         cluster.admin(*add)

@@ -418,8 +418,8 @@ class FederatedServer:
 
     def issued(self, credentials):
         """What the audit log says of them."""
-        log = self.process.log_path.read_text()
-        (line,) = [line for line in log.splitlines() if f'what="{credentials["AccessKeyId"]}"' in line]
+        what = f'what="{credentials["AccessKeyId"]}"'
+        (line,) = [line for line in self.process.log_with(what).splitlines() if what in line]
         return line
 
     def stop(self):

@@ -193,7 +193,7 @@ def test_health_metrics_and_commands_work_over_tls(server):
 def test_the_log_names_the_client_behind_a_trusted_proxy(server):
     path = f"/{fresh_name()}"
     server.get(server.s3, path, {"X-Forwarded-For": "10.0.0.1, 203.0.113.7", "X-Forwarded-Proto": "http"})
-    line = next(line for line in server.process.log_path.read_text().splitlines() if path in line)
+    line = next(line for line in server.process.log_with(path).splitlines() if path in line)
     plain = re.sub(r"\x1b\[\d*m", "", line)
     assert 'client="203.0.113.7" tls=false' in plain, plain
     status, text = server.get(server.s3, path, {"X-Forwarded-For": "203.0.113.7", "Forwarded": "for=10.0.0.1"})

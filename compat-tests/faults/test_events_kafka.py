@@ -126,3 +126,14 @@ def test_a_quota_slows_delivery_and_repeats_nothing(sender, kafka):
     finally:
         kafka.configure("users", USER, "producer_byte_rate=1000000000")
     assert sender.check() == 0
+
+
+def test_added_partitions_are_used(sender, kafka):
+    def all_are_used():
+        sender.write()
+        return [it.stat().st_size > 0 for it in kafka.segments()] == [True] * 5
+
+    sender.write()
+    sender.wait("three partitions")
+    kafka.topic("--alter", "--partitions", "5")
+    wait_until(all_are_used, "events in the new partitions", 20, 1)

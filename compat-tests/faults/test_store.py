@@ -36,7 +36,7 @@ def test_one_folder_has_one_replica_and_takes_little_more_space_than_the_data(tm
     store = Store(tmp_path).start()
     try:
         assert store.used_bytes() < 20_000_000
-        assert "1 of each object, on one disk" in store.process.log_tail()
+        assert store.process.log_with("1 of each object, on one disk")
         assert store.ringfort("layout", "show")["replicas"] == 1
         fill(store)
         stored = sum(map(len, BODIES.values()))
@@ -83,7 +83,7 @@ def test_three_disks_have_three_replicas_and_any_disk_can_be_lost(tmp_path):
     store = Store(tmp_path, disks=("a", "b", "c")).start()
     try:
         # The folders of this test are on one file system.
-        assert "3 of each object, but some --data folders are on the same disk" in store.process.log_tail()
+        assert store.process.log_with("3 of each object, but some --data folders are on the same disk")
         fill(store)
         store.stop()
         a, b, c = store.disks
@@ -331,8 +331,8 @@ def test_a_store_serves_while_the_system_refuses_new_threads():
         store.process.argv[:1] = [*as_user, shutil.copy(store.binary, folder)]
         try:
             fill(store.start())
-            # The main thread, two of the engine, the runtime's workers, and one in reserve.
-            at_rest = 4 + len(os.sched_getaffinity(0))
+            # The main thread, two of the engine, two for output, the runtime's workers, and one in reserve.
+            at_rest = 6 + len(os.sched_getaffinity(0))
             wait_until(lambda: len(os.listdir(f"/proc/{store.process.pid}/task")) <= at_rest, "the end of spare threads", 30)
             subprocess.run([*as_user, "prlimit", f"--pid={store.process.pid}", "--nproc=1:"], check=True)
             s3 = store.s3()

@@ -16,12 +16,13 @@ Json = dict[str, Any]
 
 
 class Certificates:
-    """A private authority, and its certificate for 127.0.0.1."""
+    """A private authority, and its certificate for 127.0.0.1 and host.store.test."""
 
     def __init__(self, folder: Path) -> None:
         self.authority, self.certificate, self.key = folder / "ca.pem", folder / "server.pem", folder / "server.key"
         new = ["openssl", "req", "-x509", "-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:P-256", "-nodes", "-days", "2"]
-        issued = ["-CA", "ca.pem", "-CAkey", "ca.key", "-addext", "subjectAltName=IP:127.0.0.1", "-addext", "basicConstraints=CA:FALSE"]
+        names = "subjectAltName=IP:127.0.0.1,DNS:host.store.test"
+        issued = ["-CA", "ca.pem", "-CAkey", "ca.key", "-addext", names, "-addext", "basicConstraints=CA:FALSE"]
         for arguments in (
             ["-subj", "/CN=authority", "-keyout", "ca.key", "-out", "ca.pem"],
             ["-subj", "/CN=server", "-keyout", "server.key", "-out", "server.pem", *issued],

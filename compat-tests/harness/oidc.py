@@ -162,6 +162,7 @@ class CodeProvider(Provider):
     def __init__(self):
         super().__init__()
         self.keys, self.grants = [EcKey("one")], {}
+        self.login = b"store:a%2Bb"
         self.server.RequestHandlerClass.do_POST = self.server.RequestHandlerClass.do_GET
 
     def approve(self, url, **claims):
@@ -183,9 +184,10 @@ class CodeProvider(Provider):
             return
         document = {"issuer": self.url, "jwks_uri": f"{self.url}/keys"}
         document |= {"authorization_endpoint": f"{self.url}/auth?tenant=1", "token_endpoint": f"{self.url}/token"}
-        if request.command == "POST":
-            assert request.headers["authorization"] == "Basic " + base64.b64encode(b"store:a%2Bb").decode()
-            form = dict(parse_qsl(request.rfile.read(int(request.headers["content-length"])).decode()))
+        form = dict(parse_qsl(request.rfile.read(int(request.headers["content-length"] or 0)).decode()))
+        if form and request.headers["authorization"] != "Basic " + base64.b64encode(self.login).decode():
+            document = {"error": "invalid_client"}
+        elif form:
             challenge = b64(hashlib.sha256(form["code_verifier"].encode()).digest())
             claims = self.grants.pop((form["code"], challenge, form["redirect_uri"]), None)
             document = {"id_token": self.token(self.keys[0], **claims)} if claims else {"error": "invalid_grant"}

@@ -86,6 +86,15 @@ class ManagedProcess:
     def cpu_seconds(self):
         return cpu_seconds_of(self.pid)
 
+    def log_with(self, text: str) -> str:
+        """The log's whole lines, once they contain `text`. A line can follow its response."""
+
+        def probe() -> str:
+            log: str = self.log_path.read_text("utf-8", "replace").rpartition("\n")[0]
+            return log if text in log else ""
+
+        return str(wait_until(probe, f"{text!r} in the log of {self.name}", 30, 0.01))
+
     def log_tail(self, bytes_max=6000):
         try:
             data = self.log_path.read_bytes()

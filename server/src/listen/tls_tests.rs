@@ -116,6 +116,8 @@ fn the_certificate_for_trying_it_out_is_kept_as_long_as_it_serves() {
     };
     let first = authority(&[]);
     assert_eq!(authority(&[]), first);
+    made(folder.0.path(), &[], 5).unwrap();
+    assert_eq!(authority(&[]), first, "after a start in 1970");
     let second = authority(&["S3.test"]);
     assert_ne!(second, first);
     assert_eq!(authority(&["s3.test"]), second);
