@@ -30,6 +30,8 @@ use tokio::time::Instant;
 
 const PIECE_BYTES: u64 = 4 << 20;
 const NOT_DEMOTED: &str = "no other Ringfort has taken over from this bucket: `ringfort replication show` says what is on its way";
+const COVERS_KEPT: &str =
+    "An older change to this key cannot be discarded, and would become current without this one.";
 
 impl Replicator {
     /// Compares the next keys with the primary's, and discards what it never got if the request says so.
@@ -171,10 +173,15 @@ impl Link {
         for (history, listed) in &paired.keys {
             let work = KeyWork::new(history.key.clone(), SyncReason::Check);
             let task = KeyTask::new(self, &work);
+            let mut keeps_older = false;
             for (version, kind) in task.never_sent(history, listed).await? {
                 let mut error = None;
                 if request.discard && kind != UnsentKind::Labels {
-                    error = task.discard(version).await?;
+                    error = match keeps_older {
+                        true => Some(COVERS_KEPT.to_owned()),
+                        false => task.discard(version).await?,
+                    };
+                    keeps_older = error.is_some();
                 }
                 let object = version.object.as_ref();
                 changes.push(UnsentChange {
@@ -197,6 +204,7 @@ impl Link {
 }
 
 impl KeyTask<'_> {
+    /// Oldest first.
     async fn never_sent<'h>(
         &self,
         history: &'h KeyHistory,

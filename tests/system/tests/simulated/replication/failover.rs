@@ -165,6 +165,31 @@ fn an_abandoned_switch_lets_writes_go_on() {
 }
 
 #[test]
+fn discarding_uncovers_no_version_that_has_to_stay() {
+    on_pair(async |here, there| {
+        here.wire.cut();
+        there.wire.cut();
+        for key in ["deleted", "replaced"] {
+            here.send(&format!("PUT /bucket/{key}"), "held").await;
+            here.send(&format!("PUT /bucket/{key}?legal-hold"), HOLD)
+                .await;
+        }
+        here.send("DELETE /bucket/deleted", "").await;
+        here.send("PUT /bucket/replaced", "newer").await;
+        here.send("PUT /bucket/unheld", "x").await;
+        there.replicator().promote(&change()).await.unwrap();
+        here.wire.mend();
+        here.until_role(|it| it.unsent.as_ref().is_some_and(|it| it.is_complete))
+            .await;
+
+        assert_eq!(here.unsent(true).await.len(), 5);
+        assert_eq!(here.read("deleted").await, "NoSuchKey");
+        assert_eq!(here.read("replaced").await, "newer");
+        assert_eq!(here.read("unheld").await, "NoSuchKey");
+    });
+}
+
+#[test]
 fn a_deposed_site_refuses_writes_and_names_what_it_never_sent() {
     on_pair(async |here, there| {
         here.send("PUT /bucket/tagged", "x").await;
