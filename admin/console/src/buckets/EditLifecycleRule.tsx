@@ -7,6 +7,7 @@ import { Checkbox, Field } from "../ui/fields";
 import { PairsField } from "../ui/PairsField";
 import { Notice } from "../ui/status";
 import { LifecyclePreview } from "./LifecyclePreview";
+import { readTransitions, TransitionsField } from "./TransitionsField";
 
 const readForm = (values: FormValues, stored?: LifecycleRule): LifecycleRule => ({
   id: values.text("id"),
@@ -23,7 +24,7 @@ const readForm = (values: FormValues, stored?: LifecycleRule): LifecycleRule => 
   olderDays: values.text("olderDays"),
   olderKept: values.text("olderKept"),
   abortDays: values.text("abortDays"),
-  transitions: stored?.transitions ?? [],
+  transitions: readTransitions(values),
 });
 
 interface Props {
@@ -36,15 +37,15 @@ interface Props {
 function Review({ bucket, stored, rule }: Props & { rule: LifecycleRule }) {
   return (
     <FormDialog
-      title={`What “${rule.id}” would delete`}
+      title={`What “${rule.id}” would do`}
       submit="Save"
       onSubmit={() => changeRule(lifecycle, bucket, stored, rule)}
     >
       <LifecyclePreview bucket={bucket} document={ruleDocument({ ...rule, isEnabled: true })} />
       {rule.isEnabled ? (
-        <Notice tone="warn">Once you save, whatever is due can be deleted within minutes.</Notice>
+        <Notice tone="warn">Once you save, whatever is due can be deleted or moved within minutes.</Notice>
       ) : (
-        <Notice tone="info">The rule deletes nothing until you enable it.</Notice>
+        <Notice tone="info">The rule does nothing until you enable it.</Notice>
       )}
       <div>
         <Button onPress={() => openDialog(<EditLifecycleRule bucket={bucket} stored={stored} rule={rule} />)}>
@@ -83,6 +84,7 @@ export function EditLifecycleRule({ bucket, stored, rule = stored }: Props) {
         {numberField("olderDays", "Older versions")}
         {numberField("abortDays", "Unfinished uploads")}
       </fieldset>
+      <TransitionsField initial={rule?.transitions} />
       <details open={Boolean(usesMore)}>
         <summary>Tags, sizes and more</summary>
         <div className="stack">

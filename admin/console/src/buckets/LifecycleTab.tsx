@@ -20,14 +20,14 @@ export function LifecycleTab({ bucket }: { bucket: string }) {
     confirmAction({
       title: `Delete the rule ${rule.id}?`,
       submit: "Delete rule",
-      effect: "It stops deleting. What it has deleted does not come back.",
+      effect: "It no longer applies. What it has deleted or moved does not come back.",
       onSubmit: () => changeRule(lifecycle, bucket, rule, undefined),
     });
   return (
     <>
       <Card
         title="Lifecycle rules"
-        summary="Delete objects, older versions and unfinished uploads as they age."
+        summary="Delete objects, older versions and unfinished uploads as they age, or move data to a tier."
         actions={
           mayEdit &&
           setting.data && (
@@ -115,7 +115,8 @@ function moves({ transitions }: LifecycleRule): string {
   const parts = transitions.map((it) => {
     const days = Number(it.Days || it.NoncurrentDays);
     const when = it.Date ? `from ${it.Date.slice(0, 10)}` : `after ${count(days, "day")}`;
-    return `${it.NoncurrentDays ? "older versions" : "objects"} to ${it.StorageClass} ${when}`;
+    const kept = it.NewerNoncurrentVersions && ` except the newest ${it.NewerNoncurrentVersions}`;
+    return `${it.NoncurrentDays ? "older versions" : "objects"} to ${it.StorageClass} ${when}${kept}`;
   });
   return capitalize(parts.join(", "));
 }

@@ -2,6 +2,18 @@ import { readTags, tagElements } from "./object";
 import { xmlSetting } from "./settings";
 import { all, text, writeXml, type XmlTree } from "./xml";
 
+/** Versions only move down this list. */
+export const TRANSITION_CLASSES = [
+  "STANDARD_IA",
+  "INTELLIGENT_TIERING",
+  "ONEZONE_IA",
+  "GLACIER_IR",
+  "GLACIER",
+  "DEEP_ARCHIVE",
+];
+
+export type Transition = ReturnType<typeof readTransition>;
+
 const readTransition = (transition: Element) => ({
   Days: text(transition, "Days"),
   Date: text(transition, "Date"),

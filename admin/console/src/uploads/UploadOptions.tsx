@@ -1,5 +1,6 @@
 import { X } from "lucide-react";
 import { EncryptionFields } from "../buckets/EncryptionCard";
+import { TRANSITION_CLASSES } from "../s3/lifecycle";
 import { IconButton } from "../ui/Button";
 import { FormDialog, openDialog } from "../ui/Dialog";
 import type { FormValues } from "../ui/Form";
@@ -7,16 +8,7 @@ import { Select } from "../ui/fields";
 import { PairsField } from "../ui/PairsField";
 import { describeOptions, NO_OPTIONS, optionsOf, setOptions, useOptions } from "./options";
 
-const CLASSES = [
-  "STANDARD",
-  "REDUCED_REDUNDANCY",
-  "STANDARD_IA",
-  "INTELLIGENT_TIERING",
-  "ONEZONE_IA",
-  "GLACIER_IR",
-  "GLACIER",
-  "DEEP_ARCHIVE",
-];
+const CLASSES = ["STANDARD", "REDUCED_REDUNDANCY", ...TRANSITION_CLASSES];
 
 export function editUploadOptions(bucket: string) {
   const current = optionsOf(bucket);
