@@ -170,5 +170,6 @@ test("a user of one bucket can write there, and is offered nothing else", async 
   await follow("note.txt");
   await see("5 bytes");
   await region("Uploads").waitFor({ state: "detached" });
-  expect([await region("Tags").count(), await page.getByRole("link", { name: "Access keys" }).count()]).toEqual([0, 0]);
+  await region("Tags").waitFor();
+  expect(await page.getByRole("link", { name: "Access keys" }).count()).toBe(0);
 });

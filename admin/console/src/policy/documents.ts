@@ -11,22 +11,32 @@ export const policyOf = (...Statement: Statement[]) => pretty({ Version: "2012-1
 
 export const EXAMPLE_POLICY = policyOf({
   Effect: "Allow",
-  Action: ["s3:ListBucket", "s3:GetObject"],
+  Action: ["s3:ListBucket", "s3:GetObject", "s3:GetObjectTagging"],
   Resource: ["arn:aws:s3:::my-bucket", "arn:aws:s3:::my-bucket/*"],
 });
 
 const BUCKET_ACCESS = {
-  read: ["s3:ListBucket", "s3:GetBucketLocation", "s3:GetObject"],
+  read: [
+    "s3:ListBucket",
+    "s3:GetBucketLocation",
+    "s3:GetBucketVersioning",
+    "s3:GetObject",
+    "s3:GetObjectAttributes",
+    "s3:GetObjectTagging",
+  ],
   write: [
     "s3:PutObject",
+    "s3:PutObjectTagging",
     "s3:DeleteObject",
+    "s3:DeleteObjectTagging",
+    "s3:RestoreObject",
     "s3:AbortMultipartUpload",
     "s3:ListMultipartUploadParts",
     "s3:ListBucketMultipartUploads",
   ],
 };
 
-/** Access to the objects of one bucket, without its settings and older versions. */
+/** Access to the objects of one bucket, with their tags. It changes no settings, ACLs or locks, and reaches no older versions. */
 export const oneBucketPolicy = (bucket: string, mayWrite: boolean) =>
   policyOf({
     Effect: "Allow",
