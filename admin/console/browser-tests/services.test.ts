@@ -45,7 +45,7 @@ test("a key is created, exported, rotated and retired", async () => {
   await act("Rotate");
   await press("Encrypt a bucket");
   await act("Start", { Bucket: "reports" });
-  await see("no default encryption", dialog());
+  await see(/no default encryption.*in the bucket’s Settings/, dialog());
   await submit("Done");
   await see(/^Done$/, region("Existing objects"));
   await inspect("kms");
@@ -63,6 +63,14 @@ test("a key is created, exported, rotated and retired", async () => {
   await choose("reports, generation 1", "Retire");
   await act("Retire");
   await see(/^Retired$/, page.getByRole("table", { name: "Keys" }));
+
+  await choose("master, generation 1", "Rotate");
+  await act("Rotate");
+  await choose("master, generation 1", "Retire");
+  await press("Retire", dialog());
+  await see(/use “Rewrap”.*select “Retire it even if something needs it”/, dialog());
+  expect(await dialog().getByRole("alert").innerText()).not.toMatch(/ringfort|--/);
+  await inspect("retire-refused");
 });
 
 test("an event that a target refuses is skipped", async () => {

@@ -1,3 +1,5 @@
+import { inConsoleTerms } from "../lib/advice";
+
 /** A refusal by the S3 or admin API. Status 0 means that no response arrived. */
 export class ApiError extends Error {
   constructor(
@@ -7,7 +9,7 @@ export class ApiError extends Error {
     /** The S3 request, for "Why was this denied?". */
     readonly request?: { action: string; bucket: string; key?: string; "s3:prefix"?: string },
   ) {
-    super(message);
+    super(inConsoleTerms(message));
   }
 }
 

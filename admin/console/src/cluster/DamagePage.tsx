@@ -2,6 +2,7 @@ import { ShieldCheck } from "lucide-react";
 import { useState } from "react";
 import { admin, type Received, type Schemas, unwrap } from "../api/admin";
 import { pages } from "../api/pages";
+import { inConsoleTerms } from "../lib/advice";
 import { ringfort } from "../lib/command";
 import { capitalize, count, dateTime } from "../lib/format";
 import { given } from "../services/fields";
@@ -112,7 +113,7 @@ function describe({ bucket, key, version_id, reason, remedy }: Version) {
         <bdi>{[version_id && `Version ${version_id}`, reason].filter(Boolean).join(": ")}</bdi>
       </small>
       <p>
-        <Prose text={capitalize(remedy)} />
+        <Prose text={capitalize(inConsoleTerms(remedy))} />
       </p>
     </div>
   );

@@ -1,5 +1,6 @@
 import { useQuery } from "@tanstack/react-query";
 import { admin, type Received, unwrap } from "../api/admin";
+import { inConsoleTerms } from "../lib/advice";
 import { bytes, capitalize, count, duration } from "../lib/format";
 import { useSession } from "../session/session";
 import { Command } from "../ui/Action";
@@ -53,7 +54,7 @@ function details(plan: Received<"LayoutPlan">) {
       {plan.warnings.map((warning) => (
         <Notice key={warning} tone="warn">
           <p>
-            <Prose text={capitalize(warning)} />
+            <Prose text={capitalize(inConsoleTerms(warning))} />
           </p>
         </Notice>
       ))}

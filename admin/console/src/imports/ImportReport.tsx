@@ -1,6 +1,7 @@
 import { useState } from "react";
 import { admin, type Received, unwrap } from "../api/admin";
 import { useLive } from "../cluster/queries";
+import { inConsoleTerms } from "../lib/advice";
 import { capitalize } from "../lib/format";
 import { Loaded } from "../ui/states";
 import { Badge, Prose } from "../ui/status";
@@ -53,7 +54,7 @@ function describe({ bucket, key, version_id, message }: Received<"ImportItem">) 
       <small>{version_id}</small>
       <p>
         <bdi>
-          <Prose text={capitalize(message)} />
+          <Prose text={capitalize(inConsoleTerms(message))} />
         </bdi>
       </p>
     </div>

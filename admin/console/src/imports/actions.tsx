@@ -28,7 +28,7 @@ const DELETIONS = (
   <Field
     label="Codes that allow deletions"
     name="deletions"
-    hint="From the report, after --allow-deletions. What the source has lost is then deleted here too."
+    hint="From the report. What the source has lost is then deleted here too."
   />
 );
 
@@ -54,7 +54,7 @@ export const finishImport = ({ name, source }: Import) =>
         <Checkbox label={`Nothing writes to ${source} any more`} required />
         <MoreOptions>
           {DELETIONS}
-          <Field label="Codes that allow public access" name="public" hint="From the report, after --allow-public." />
+          <Field label="Codes that allow public access" name="public" hint="From the report." />
           <Checkbox
             label="Switch even if items fail, or the source still changes"
             name="force"

@@ -99,7 +99,7 @@ const discard = (bucket: string) =>
     submit: "Discard",
     confirm: bucket,
     effect:
-      "These objects and delete markers exist only here, and are deleted for good. Changes to tags and locks stay. To save the objects first, run the command with `--fetch FOLDER`.",
+      "These objects and delete markers exist only here, and are deleted for good. Changes to tags and locks stay. First download those that you need from the bucket.",
     command: ringfort("replication unsent", [bucket], { discard: true }),
     async onSubmit(_, progress) {
       const refused: Received<"UnsentChange">[] = [];

@@ -1,6 +1,7 @@
 // Switching between two sites. Without a bucket, each action applies to all.
 
 import { admin, type Received, unwrap } from "../api/admin";
+import { inConsoleTerms } from "../lib/advice";
 import { type Flags, ringfort } from "../lib/command";
 import { count, dateTime, number } from "../lib/format";
 import { given } from "../services/fields";
@@ -69,7 +70,7 @@ export const handOver = (bucket?: string, destinations?: string[]) =>
         answer = await ask();
       }
       // Another try could stop the writers again, so that is the operator's choice.
-      if (answer.outcome === "blocked") throw new Error(answer.why ?? "The switch is held up.");
+      if (answer.outcome === "blocked") throw new Error(inConsoleTerms(answer.why ?? "The switch is held up."));
       expectSome(answer);
       const { roles, staying, paused_ms } = answer;
       const peers = new Set(roles.map(({ peer }) => (bucket ? peer : peer?.split("/")[0])));

@@ -1,4 +1,5 @@
 import type { ReactNode } from "react";
+import { inConsoleTerms } from "../lib/advice";
 import { capitalize } from "../lib/format";
 import { InfoDialog, openDialog } from "../ui/Dialog";
 import { Badge, Notice, Prose, type Tone } from "../ui/status";
@@ -30,7 +31,7 @@ export function Subject({ name, detail, error }: { name: ReactNode; detail?: Rea
 
 const Sentence = ({ text }: { text: string }) => (
   <bdi>
-    <Prose text={capitalize(text)} />
+    <Prose text={capitalize(inConsoleTerms(text))} />
   </bdi>
 );
 

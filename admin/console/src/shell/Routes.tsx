@@ -9,8 +9,7 @@ import { findSection } from "./sections";
 const OPERATORS_ONLY = (
   <Page title="Cluster">
     <Empty icon={Lock} title="For operators">
-      You lack the right for this page. Sign in with the admin token, or with a key from{" "}
-      <code>ringfort operator create</code>.
+      You lack the right for this page. Sign in with the admin token, or with an operator’s key.
     </Empty>
   </Page>
 );

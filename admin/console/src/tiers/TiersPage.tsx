@@ -79,7 +79,7 @@ function TierCard({ tier }: { tier: Tier }) {
       {check && check.missing > 0 && (
         <Remark
           tone="bad"
-          text={`The store has lost or damaged ${count(check.missing, "object")}. \`ringfort damage list\` names them.`}
+          text={`The store has lost or damaged ${count(check.missing, "object")}. The Damaged objects page names them.`}
         />
       )}
       {check?.hidden_rules && (
