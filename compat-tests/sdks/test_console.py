@@ -103,6 +103,11 @@ def test_scenario(name):
         run_scenario(name, cluster)
 
 
+def test_scenario_with_bulk_changes():
+    with three_nodes() as cluster:
+        run_scenario("bulk", cluster)
+
+
 def test_scenario_with_a_large_folder():
     with three_nodes() as cluster:
         fill_folders(cluster)

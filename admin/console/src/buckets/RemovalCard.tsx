@@ -1,8 +1,9 @@
+import { count } from "../lib/format";
 import { href, navigate } from "../lib/route";
-import { deleteBatches } from "../objects/DeleteObjects";
-import { listVersions, walk } from "../s3/list";
+import { deleteAllVersions } from "../s3/delete";
 import { abortAllUploads } from "../s3/multipart";
 import { s3 } from "../s3/request";
+import { useSnapshots } from "../snapshots/point";
 import type { Task } from "../tasks/Task";
 import { startTask } from "../tasks/TaskViews";
 import { Button } from "../ui/Button";
@@ -48,8 +49,9 @@ export function RemovalCard({ bucket }: { bucket: string }) {
 
 function EmptyBucket({ bucket }: { bucket: string }) {
   const usage = useBucketInfo(bucket).data?.usage;
+  const snapshots = useSnapshots(bucket).data?.snapshots.length ?? 0;
   async function run(task: Task) {
-    await deleteBatches(task, bucket, walk(listVersions, bucket, {}, task));
+    await deleteAllVersions(task, bucket);
     await abortAllUploads(bucket, task);
   }
   return (
@@ -61,8 +63,14 @@ function EmptyBucket({ bucket }: { bucket: string }) {
     >
       <Notice tone="bad">
         All objects, older versions and unfinished uploads will be lost for good
-        {usage && `: about ${describeUsage(usage)}`}. Locked versions stay.
+        {usage && `: about ${describeUsage(usage)}`}. Versions that a snapshot, a lock or a policy protects stay, hidden
+        behind a delete marker.
       </Notice>
+      {snapshots > 0 && (
+        <Notice tone="warn">
+          This bucket has {count(snapshots, "snapshot")}. To free all of its space, delete its snapshots first.
+        </Notice>
+      )}
       <TypeToConfirm word={bucket} />
     </FormDialog>
   );

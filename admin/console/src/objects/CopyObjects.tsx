@@ -3,8 +3,9 @@ import { useState } from "react";
 import { hasStatus } from "../api/error";
 import { useBuckets } from "../buckets/queries";
 import { useDebounced } from "../lib/useDebounced";
-import { copyObject, moveObject } from "../s3/copy";
+import { type Copy, copyObject, moveObject } from "../s3/copy";
 import { listFolder, listObjects, walk } from "../s3/list";
+import { moveFolder } from "../s3/moveFolder";
 import type { ObjectRef } from "../s3/request";
 import { encryption } from "../s3/settings";
 import type { Task } from "../tasks/Task";
@@ -53,18 +54,18 @@ export function CopyObjects({ action, bucket, prefix, entries, onDone }: Props) 
     if (toBucket === bucket) refuseOverlap(placements);
     async function run(task: Task) {
       const namedKey = toBucket === bucket ? undefined : await task.send(() => namedKeyOf(toBucket));
-      await task.forEach(placeObjects(task, bucket, placements), ({ key, to }) =>
-        act(
-          {
-            source: { bucket, key },
-            destination: { bucket: toBucket, key: to },
-            mayReplace: values.has("replace"),
-            namedKey,
-            onProgress: (bytes) => task.advance({ bytes }),
-          },
-          task,
-        ),
-      );
+      const copyOf = ({ key, to }: Placement): Copy => ({
+        source: { bucket, key },
+        destination: { bucket: toBucket, key: to },
+        mayReplace: values.has("replace"),
+        namedKey,
+        onProgress: (bytes) => task.advance({ bytes }),
+      });
+      await task.forEach([placements.filter(({ kind }) => kind === "object")], (it) => act(copyOf(it), task));
+      for (const folder of placements.filter(({ kind }) => kind === "folder")) {
+        if (action === "Copy") await task.forEach(placeObjects(task, bucket, folder), (it) => act(copyOf(it), task));
+        else await moveFolder(copyOf(folder), task);
+      }
     }
     startTask({ verbs: [...verbs], subject: subjectOf(entries), total: totalOf(extent.data), run }, () =>
       onDone?.({ bucket: toBucket, key: placements[0]?.to ?? "" }),
@@ -101,12 +102,9 @@ async function namedKeyOf(bucket: string) {
   return encryptionHeaders({ ...NO_OPTIONS, encryption: setting.algorithm, kmsKey: setting.key });
 }
 
-/** The objects, with those of each folder in its stead. */
-async function* placeObjects(task: Task, bucket: string, placements: Placement[]) {
-  yield placements.filter(({ kind }) => kind === "object");
-  for (const folder of placements.filter(({ kind }) => kind === "folder"))
-    for await (const batch of walk(listObjects, bucket, { prefix: folder.key }, task))
-      yield placeAll(batch, folder.key, folder.to);
+async function* placeObjects(task: Task, bucket: string, folder: Placement) {
+  for await (const batch of walk(listObjects, bucket, { prefix: folder.key }, task))
+    yield placeAll(batch, folder.key, folder.to);
 }
 
 /** The suggestions are only a help: someone who may not list a bucket may still write to it. */

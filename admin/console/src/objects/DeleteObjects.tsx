@@ -1,24 +1,12 @@
 import { count } from "../lib/format";
-import type { Entry } from "../s3/list";
-import { deleteObjects } from "../s3/object";
+import { deleteAndReport } from "../s3/delete";
 import { useSetting, versioning } from "../s3/settings";
-import type { Task } from "../tasks/Task";
 import { startTask } from "../tasks/TaskViews";
 import { FormDialog } from "../ui/Dialog";
 import { TypeToConfirm } from "../ui/fields";
 import { Loaded } from "../ui/states";
 import { Notice } from "../ui/status";
 import { describeExtent, Names, objectsOf, type SelectionProps, subjectOf, totalOf, useExtent } from "./selection";
-
-export async function deleteBatches(task: Task, bucket: string, batches: AsyncIterable<Entry[]>) {
-  for await (const batch of batches) {
-    if (batch.length === 0) continue;
-    task.signal.throwIfAborted();
-    const errors = await task.send(() => deleteObjects(bucket, batch));
-    task.advance({ objects: batch.length - errors.length });
-    for (const error of errors) task.fail(error.request?.key ?? "", error);
-  }
-}
 
 export function DeleteObjects({ bucket, entries, onDone }: SelectionProps) {
   const batches = objectsOf(bucket, entries);
@@ -31,7 +19,9 @@ export function DeleteObjects({ bucket, entries, onDone }: SelectionProps) {
         verbs: ["Deleting", "Deleted"],
         subject: subjectOf(entries),
         total: total && { ...total, bytes: 0 },
-        run: (task) => deleteBatches(task, bucket, batches(task)),
+        async run(task) {
+          for await (const batch of batches(task)) await deleteAndReport(task, bucket, batch);
+        },
       },
       onDone,
     );

@@ -1,6 +1,6 @@
 // Copies on the server. They keep metadata, tags, storage class and encryption, but not locks or ACLs.
 
-import { hasStatus, messageOf } from "../api/error";
+import { ApiError, hasStatus, messageOf } from "../api/error";
 import { queryString } from "../lib/route";
 import type { Context } from "../tasks/Task";
 import { abortUpload, completeUpload, createUpload, partRanges } from "./multipart";
@@ -40,8 +40,12 @@ const sourceHeaders = ({ bucket, key, version }: ObjectRef, etag: string) => ({
 
 /** Returns the headers of what it copied and the ETag of the copy, once the server has confirmed it. */
 export async function copyObject(copy: Copy, context: Context) {
+  return copyStored(copy, await context.send(() => headObject(copy.source)), context);
+}
+
+/** Like `copyObject`, for a source whose headers are known. */
+export async function copyStored(copy: Copy, stored: HeaderMap | null, context: Context) {
   const { source, destination } = copy;
-  const stored = await context.send(() => headObject(source));
   // S3 ignores an empty condition, so nothing is safe without the ETag.
   if (!stored?.etag) throw new Error("The object no longer exists.");
   const { etag } = stored;
@@ -102,27 +106,34 @@ export async function moveObject(move: Copy, context: Context) {
   const { source, destination } = move;
   const { stored, etag, copyEtag } = await copyObject(move, context);
   const copiedMs = Date.now();
-  const changed = "The object changed after it was copied, so both stay.";
-  async function hasCopy() {
-    try {
-      return (await headObject(destination))?.etag === copyEtag;
-    } catch (error) {
-      if (hasStatus(error, 403) && Date.now() - copiedMs < UNREAD_COPY_TRUSTED_MS) return true;
-      throw error;
-    }
-  }
   async function deleteOrRefuse() {
     const current = await headObject(source);
     if (!current) return;
-    if (fingerprintOf(current) !== fingerprintOf(stored)) return changed;
-    if (!(await hasCopy())) return "The copy was deleted or replaced meanwhile, so the original stays.";
+    if (fingerprintOf(current) !== fingerprintOf(stored)) return CHANGED;
+    if (!(await hasCopy(destination, { copyEtag, copiedMs }))) return COPY_GONE;
     await s3("DELETE", "DeleteObject", source, { headers: { "if-match": etag } });
   }
   // Hours can pass before a new session, so the checks are repeated with the deletion.
-  const refusal = await context.send(deleteOrRefuse).catch((error) => {
-    if (hasStatus(error, 404)) return;
-    if (hasStatus(error, 412)) return changed;
-    return `The object was copied, but its original could not be deleted. ${messageOf(error)}`;
-  });
+  const refusal = await context.send(deleteOrRefuse).catch(deletionRefusal);
   if (refusal) throw new Error(refusal);
+}
+
+export const CHANGED = "The object changed after it was copied, so both stay.";
+export const COPY_GONE = "The copy was deleted or replaced meanwhile, so the original stays.";
+
+export async function hasCopy(destination: ObjectRef, { copyEtag, copiedMs }: { copyEtag: string; copiedMs: number }) {
+  try {
+    return (await headObject(destination))?.etag === copyEtag;
+  } catch (error) {
+    if (hasStatus(error, 403) && Date.now() - copiedMs < UNREAD_COPY_TRUSTED_MS) return true;
+    throw error;
+  }
+}
+
+/** Why an original stays, unless somebody else has deleted it. */
+export function deletionRefusal(error: unknown) {
+  const code = error instanceof ApiError && error.code;
+  if (code === "NoSuchKey") return undefined;
+  if (code === "PreconditionFailed") return CHANGED;
+  return `The object was copied, but its original could not be deleted. ${messageOf(error)}`;
 }

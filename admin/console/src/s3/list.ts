@@ -1,6 +1,6 @@
 import type { Query } from "../lib/route";
 import type { Context } from "../tasks/Task";
-import { s3Xml } from "./request";
+import { type HeaderMap, s3Xml } from "./request";
 import { all, text } from "./xml";
 
 export interface Entry {
@@ -33,15 +33,48 @@ function readEntries(root: Element): Entry[] {
   }));
 }
 
+const requestObjects = (bucket: string, query: Query, signal?: AbortSignal) =>
+  s3Xml("GET", "ListBucket", { bucket }, { query: { "list-type": "2", "encoding-type": "url", ...query }, signal });
+
 export async function listObjects(bucket: string, query: Query, signal?: AbortSignal): Promise<Listing> {
-  const root = await s3Xml(
-    "GET",
-    "ListBucket",
-    { bucket },
-    { query: { "list-type": "2", "encoding-type": "url", ...query }, signal },
-  );
+  const root = await requestObjects(bucket, query, signal);
   const token = text(root, "NextContinuationToken");
   return { entries: readEntries(root), next: token ? { "continuation-token": token } : undefined };
+}
+
+export interface Described {
+  key: string;
+  size: number;
+  etag: string;
+  /** Tells one write from another, even of the same content. */
+  fingerprint: string;
+  /** What HeadObject would say, if the query has `metadata` and the listing can tell. */
+  headers?: HeaderMap;
+}
+
+function describe(element: Element): Described {
+  const [etag, size] = [text(element, "ETag"), text(element, "Size")];
+  const fields = all(element, "UserMetadata > *").map((it) => [it.localName.toLowerCase(), it.textContent]);
+  const headers: HeaderMap = { ...Object.fromEntries(fields), etag, "content-length": size };
+  // XML and HTTP encode other characters differently, and a copy has to repeat this header.
+  const isExact = /^[ -~]*$/.test(headers["x-amz-website-redirect-location"] ?? "");
+  return {
+    key: decodeKey(text(element, "Key")),
+    size: Number(size),
+    etag,
+    fingerprint: JSON.stringify([headers, text(element, "LastModified"), text(element, "UserTags")]),
+    headers: fields.length > 0 && isExact ? headers : undefined,
+  };
+}
+
+/** The first page that has any objects. */
+export async function describeObjects(bucket: string, query: Query) {
+  for (let token: string | undefined; ; ) {
+    const root = await requestObjects(bucket, { ...query, "continuation-token": token });
+    const objects = all(root, "Contents").map(describe);
+    token = text(root, "NextContinuationToken");
+    if (objects.length > 0 || !token) return { objects, hasMore: Boolean(token) };
+  }
 }
 
 export async function listVersions(bucket: string, query: Query, signal?: AbortSignal): Promise<Listing> {

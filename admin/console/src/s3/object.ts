@@ -81,19 +81,32 @@ export const putRetention = (
     headers: isBypass ? { "x-amz-bypass-governance-retention": "true" } : {},
   });
 
-/** Deletes up to 1,000 objects or versions, and returns an error for each one that stays. */
-export async function deleteObjects(bucket: string, objects: { key: string; version?: string }[]): Promise<ApiError[]> {
+interface Deletion {
+  key: string;
+  version?: string;
+  ifMatch?: string;
+}
+
+/** Deletes up to 1,000 objects or versions. Returns for each why it stays, or the id of its delete marker. */
+export async function deleteObjects<T extends Deletion>(bucket: string, objects: T[]) {
   const action = objects[0]?.version ? "DeleteObjectVersion" : "DeleteObject";
   const xml = {
-    Delete: { Quiet: true, Object: objects.map(({ key, version }) => ({ Key: key, VersionId: version })) },
+    Delete: { Object: objects.map(({ key, version, ifMatch }) => ({ Key: key, VersionId: version, ETag: ifMatch })) },
   };
   const root = await s3Xml("POST", action, { bucket }, { query: { delete: "" }, xml, explainKey: objects[0]?.key });
-  return all(root, "Error").map(
-    (error) =>
-      new ApiError(200, text(error, "Code"), text(error, "Message"), {
-        action: `s3:${action}`,
-        bucket,
-        key: text(error, "Key"),
-      }),
-  );
+  // XML cannot carry every key, but the server answers in the order of the request.
+  const outcomes = all(root, "Deleted, Error");
+  const legible = (key: string) => key.replace(/[\p{Cc}\ufffd-\uffff]/gu, "");
+  return objects.map((object, index) => {
+    const outcome = outcomes[index];
+    if (!outcome || legible(text(outcome, "Key")) !== legible(object.key))
+      throw new Error(`The server did not say whether it deleted “${object.key}”.`);
+    const request = { action: `s3:${action}`, bucket, key: object.key };
+    const isRefused = outcome.localName === "Error";
+    return {
+      object,
+      error: isRefused ? new ApiError(200, text(outcome, "Code"), text(outcome, "Message"), request) : undefined,
+      marker: text(outcome, "DeleteMarkerVersionId") || undefined,
+    };
+  });
 }

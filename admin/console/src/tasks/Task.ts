@@ -82,25 +82,31 @@ export class Task implements Context {
     if (hasStatus(error, 0) || (error instanceof ApiError && error.code === "NoSuchBucket")) throw error;
   }
 
-  /** Acts on a few objects at a time. When it stops, it waits for those that have begun. */
-  async forEach<T extends { key: string }>(batches: AsyncIterable<T[]>, act: (item: T) => Promise<unknown>) {
-    for await (const batch of batches) {
-      const waiting = [...batch];
-      const errors: unknown[] = [];
-      const work = async () => {
-        for (let item = waiting.shift(); item && errors.length === 0; item = waiting.shift()) {
-          this.signal.throwIfAborted();
-          try {
-            await act(item);
-            this.advance({ objects: 1 });
-          } catch (error) {
-            this.fail(item.key, error);
-          }
+  /** Acts on each object, and counts it as done or failed. */
+  async forEach<T extends { key: string }>(batches: AsyncIterable<T[]> | T[][], act: (item: T) => Promise<unknown>) {
+    for await (const batch of batches)
+      await this.attempt(batch, async (item) => {
+        await act(item);
+        this.advance({ objects: 1 });
+      });
+  }
+
+  /** Acts on a few objects at a time, and records the failures. When it stops, it waits for those that have begun. */
+  async attempt<T extends { key: string }>(batch: T[], act: (item: T) => Promise<unknown>) {
+    const waiting = [...batch];
+    const errors: unknown[] = [];
+    const work = async () => {
+      for (let item = waiting.shift(); item && errors.length === 0; item = waiting.shift()) {
+        this.signal.throwIfAborted();
+        try {
+          await act(item);
+        } catch (error) {
+          this.fail(item.key, error);
         }
-      };
-      await Promise.all(Array.from({ length: OBJECTS_AT_ONCE }, () => work().catch((error) => errors.push(error))));
-      if (errors.length > 0) throw errors[0];
-    }
+      }
+    };
+    await Promise.all(Array.from({ length: OBJECTS_AT_ONCE }, () => work().catch((error) => errors.push(error))));
+    if (errors.length > 0) throw errors[0];
   }
 
   private async run() {
