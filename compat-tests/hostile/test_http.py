@@ -255,7 +255,8 @@ def test_row_179_subresources_that_are_not_built(h, name):
         assert bucket_get.xml().tag == READ_AS_ABSENT[name], "the base operation answered"
     else:
         owed(bucket_get, 501, 400, 403, 404, 405)
-    owed(h.signed("GET", h.path(), [(name, None)]), 501, 400, 403, 404, 405)
+    # A read of an object ignores a name that S3 does not have.
+    owed(h.signed("GET", h.path(), [(name, None)]), *([200] if name == "attributes-not" else [501, 400, 403, 404, 405]))
 
 
 def test_row_180_two_subresources(h):

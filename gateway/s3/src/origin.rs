@@ -83,6 +83,20 @@ impl Origin {
     }
 }
 
+/// Whether the request says that it came through a proxy. Anybody can say so, and no right may depend on it.
+#[must_use]
+pub fn is_forwarded(headers: &HeaderMap) -> bool {
+    let names = [
+        "forwarded",
+        "via",
+        "x-forwarded-for",
+        "x-forwarded-host",
+        "x-forwarded-proto",
+        "x-real-ip",
+    ];
+    names.iter().any(|name| headers.contains_key(*name))
+}
+
 /// `X-Forwarded-For: client, proxy` and `X-Forwarded-Proto: https`. Proxies rarely add to a list of schemes, so it cannot be
 /// matched with the addresses: it has to say `https` throughout.
 fn told_by_x_forwarded(

@@ -1,7 +1,8 @@
-//! The query string, parsed once: bounded, decoded, and without repeated parameters.
+//! The query string, parsed once: bounded, decoded, and without ambiguous parameters.
 
 use super::error::{ErrorCode, S3Error};
 use super::names;
+use super::sub_resource::is_known;
 
 /// The request URI (path and query) in bytes, as it was sent. Room for a key of 1,024 bytes in its longest encoding
 /// and a presigned signature with a session token.
@@ -16,7 +17,11 @@ pub const TAG_KEYS: &str = "tagKeys";
 /// The list of events that a listener wants.
 pub const EVENTS: &str = "events";
 
-/// The decoded parameters. Only the two lists may occur twice: a second one would let two readers see two different requests.
+/// The parameters of Signature Version 2.
+const SIGNATURE_FIELDS: [&str; 3] = ["AWSAccessKeyId", "Expires", "Signature"];
+
+/// The decoded parameters. Only the two lists and names that S3 ignores may occur twice: any other would let two readers see two
+/// different requests.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Query {
     parameters: Vec<(String, String)>,
@@ -25,11 +30,18 @@ pub struct Query {
 impl Query {
     /// Reads the raw query. In it, `+` is a space, as in S3; a plus is sent as `%2B`.
     pub fn parse(raw: &str) -> Result<Self, S3Error> {
-        Self::parse_with_lists(raw, &[TAG_KEYS, EVENTS])
+        Self::parse_repeating(raw, |name| {
+            let is_ignored = !is_known(name, true) && !SIGNATURE_FIELDS.contains(&name);
+            is_ignored || [TAG_KEYS, EVENTS].contains(&name)
+        })
     }
 
     /// Reads the query of an API in which only `lists` may be repeated.
     pub fn parse_with_lists(raw: &str, lists: &[&str]) -> Result<Self, S3Error> {
+        Self::parse_repeating(raw, |name| lists.contains(&name))
+    }
+
+    fn parse_repeating(raw: &str, may_repeat: impl Fn(&str) -> bool) -> Result<Self, S3Error> {
         if raw.len() > URI_BYTES_MAX {
             return Err(ErrorCode::URITooLong.into());
         }
@@ -43,8 +55,7 @@ impl Query {
             }
             let (name, value) = piece.split_once('=').unwrap_or((piece, ""));
             let name = decode(name)?;
-            if !lists.contains(&name.as_str()) && parameters.iter().any(|(known, _)| *known == name)
-            {
+            if parameters.iter().any(|(known, _)| *known == name) && !may_repeat(&name) {
                 return Err(S3Error::invalid_argument(
                     "Conflicting query string parameters: a parameter was given more than once",
                     "ResourceType",

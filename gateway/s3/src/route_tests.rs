@@ -109,6 +109,8 @@ fn every_operation_has_its_request() {
         ("DELETE", "/bkt/k?uploadId=u", AbortMultipartUpload),
         ("GET", "/bkt/k?uploadId=u&max-parts=3", ListParts),
         ("GET", "/bkt/k?unknown=1", GetObject),
+        ("GET", "/bkt/k?1790000000&v=1&v=2", GetObject),
+        ("HEAD", "/bkt/k?v=", HeadObject),
         (
             "GET",
             "/bkt?prefix&delimiter=&encoding-type=&max-keys=",
@@ -565,8 +567,8 @@ fn an_operation_that_a_client_means_is_never_taken_for_another() {
         ("DELETE", "/bkt?not-there-yet&name=a"),
         ("POST", "/bkt/k?uploads&not-there-yet"),
         ("GET", "/bkt?not-there-yet"),
-        ("GET", "/bkt/k?not-there-yet="),
-        ("HEAD", "/bkt/k?not-there-yet"),
+        ("GET", "/bkt/k?tagging&not-there-yet="),
+        ("GET", "/bkt/k?lambdaArn=a"),
         ("GET", "/bkt?x-id=GetBucketSomething"),
     ] {
         let found = op(method, uri);

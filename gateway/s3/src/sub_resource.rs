@@ -1,6 +1,6 @@
 //! The names in a query that say which part of a bucket or an object is meant: `?acl`, `?uploads`, `?policy`.
 //!
-//! Promises: two in one request are refused; an unknown one is recognised as unknown, because it never means the plain operation.
+//! Promises: two in one request are refused; an unknown one never means the plain operation, except in a read of an object.
 
 use super::error::S3Error;
 use super::operation::Operation;
@@ -131,19 +131,29 @@ const OF_READS: [&str; 22] = [
     "version-id-marker",
 ];
 
-/// Whether the request asks for an unknown sub-resource. Any that S3 adds in future would look like the plain operations:
-/// `PUT /bucket/key?new-thing` must not overwrite the object, nor `GET` return its bytes.
+/// MinIO's parameter that asks for a function's output instead of the object.
+const LAMBDA: &str = "lambdaArn";
+
+/// Whether the request asks for an unknown sub-resource. Any that S3 adds in future would look like the plain operations, and
+/// `PUT /bucket/key?new-thing` must not overwrite the object.
 pub(super) fn has_unknown_sub_resource(operation: Operation, query: &Query) -> bool {
-    query.iter().any(|(name, value)| {
-        // Headers that were moved into a presigned URL may be empty.
-        let is_header = name.get(..2).is_some_and(|x| x.eq_ignore_ascii_case("x-"))
-            || name.get(..3).is_some_and(|x| x.eq_ignore_ascii_case("if-"));
-        let is_known = is_header
-            || name == "versionId"
-            || SERVED.contains(&name)
-            || NOT_SERVED.contains(&name)
-            || !operation.is_write() && (OF_READS.contains(&name) || name.starts_with("response-"));
-        // A name with a value is a parameter, and S3 ignores unknown ones.
-        value.is_empty() && !is_known
-    })
+    if matches!(operation, Operation::GetObject | Operation::HeadObject) {
+        // Web pages append anything to a link, to get past caches. An SDK that means a newer operation says so in `x-id`.
+        return query.has(LAMBDA);
+    }
+    // A name with a value is a parameter, and S3 ignores unknown ones.
+    let mut bare = query.iter().filter(|(_, value)| value.is_empty());
+    bare.any(|(name, _)| !is_known(name, !operation.is_write()))
+}
+
+/// Whether a name means something to S3.
+pub(super) fn is_known(name: &str, is_read: bool) -> bool {
+    // Headers that were moved into a presigned URL may be empty.
+    let is_header = name.get(..2).is_some_and(|x| x.eq_ignore_ascii_case("x-"))
+        || name.get(..3).is_some_and(|x| x.eq_ignore_ascii_case("if-"));
+    is_header
+        || name == "versionId"
+        || SERVED.contains(&name)
+        || NOT_SERVED.contains(&name)
+        || is_read && (OF_READS.contains(&name) || name.starts_with("response-"))
 }

@@ -4,6 +4,7 @@
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html#canonical-request>).
 
 use super::query::Query;
+use super::transport::implied_value;
 use http::HeaderMap;
 use http::header::HeaderName;
 use std::fmt::Write as _;
@@ -46,7 +47,7 @@ pub(super) fn encode(out: &mut String, bytes: &[u8], keep_slash: bool) {
     }
 }
 
-/// The canonical request, as bytes: header values need not be UTF-8. `None` if a signed header is absent.
+/// The canonical request, as bytes: header values need not be UTF-8. A [missing](is_missing) header has an empty value.
 pub(super) fn canonical_request(
     method: &http::Method,
     path: &[u8],
@@ -54,7 +55,7 @@ pub(super) fn canonical_request(
     headers: &HeaderMap,
     signed_headers: &[HeaderName],
     payload: &str,
-) -> Option<Vec<u8>> {
+) -> Vec<u8> {
     let mut text = String::with_capacity(512);
     text.push_str(method.as_str());
     text.push('\n');
@@ -64,7 +65,7 @@ pub(super) fn canonical_request(
     text.push('\n');
     let mut bytes = text.into_bytes();
     for name in signed_headers {
-        canonical_header(&mut bytes, headers, name)?;
+        canonical_header(&mut bytes, headers, name);
     }
     bytes.push(b'\n');
     for (i, name) in signed_headers.iter().enumerate() {
@@ -75,20 +76,29 @@ pub(super) fn canonical_request(
     }
     bytes.push(b'\n');
     bytes.extend_from_slice(payload.as_bytes());
-    Some(bytes)
+    bytes
+}
+
+/// Whether a signed header did not arrive, and its value is unknown.
+pub(super) fn is_missing(name: &HeaderName, headers: &HeaderMap) -> bool {
+    !headers.contains_key(name) && implied_value(name, headers).is_none()
 }
 
 /// `name:value\n`, several values joined with commas.
-fn canonical_header(out: &mut Vec<u8>, headers: &HeaderMap, name: &HeaderName) -> Option<()> {
-    let mut values = headers.get_all(name).iter().peekable();
-    values.peek()?;
+fn canonical_header(out: &mut Vec<u8>, headers: &HeaderMap, name: &HeaderName) {
     out.extend_from_slice(name.as_str().as_bytes());
+    out.push(b':');
+    let mut values = headers.get_all(name).iter().peekable();
+    if values.peek().is_none() {
+        out.extend_from_slice(implied_value(name, headers).unwrap_or_default().as_bytes());
+    }
     for (i, value) in values.enumerate() {
-        out.push(if i == 0 { b':' } else { b',' });
+        if i > 0 {
+            out.push(b',');
+        }
         squeeze(out, value.as_bytes().trim_ascii());
     }
     out.push(b'\n');
-    Some(())
 }
 
 /// Appends a value with each run of spaces collapsed to one.
@@ -143,11 +153,8 @@ mod tests {
         headers.append(&name, "  one   two ".parse().unwrap());
         headers.append(&name, "three".parse().unwrap());
         let mut out = Vec::new();
-        canonical_header(&mut out, &headers, &name).unwrap();
+        canonical_header(&mut out, &headers, &name);
         assert_eq!(out, b"x-amz-meta-a:one two,three\n");
-        assert!(
-            canonical_header(&mut out, &headers, &HeaderName::from_static("x-amz-acl")).is_none()
-        );
     }
 
     proptest! {

@@ -82,7 +82,12 @@ impl ChunkSigner {
 
     fn check(&mut self, string_to_sign: &str, signature: &[u8; 32]) -> Result<(), S3Error> {
         if !is_signature(&Hmac::new(&self.signing_key), string_to_sign, signature) {
-            return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch));
+            let message = "The request's signature is correct, but that of a chunk or trailer in its body is not.";
+            return Err(
+                S3Error::with_message(ErrorCode::SignatureDoesNotMatch, message)
+                    .with_extra("StringToSign", string_to_sign)
+                    .with_extra("SignatureProvided", hex::encode(signature)),
+            );
         }
         self.previous_signature = hex::encode(signature);
         Ok(())

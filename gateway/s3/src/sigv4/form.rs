@@ -1,11 +1,12 @@
 //! Who signed the policy of a form, which is all that its signature covers.
 
+use super::mismatch::mismatch;
 use super::policy::verify_policy_signature;
 use super::request_time::RequestTime;
 use super::scope::Credential;
 use super::verify::{SignatureInfo, VerifiedRequest, Verifier};
 use super::{ALGORITHM, version_2};
-use crate::error::{ErrorCode, S3Error};
+use crate::error::S3Error;
 
 /// What a form claims.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -127,6 +128,7 @@ impl Verifier {
     /// # Errors
     /// `SignatureDoesNotMatch`; `InvalidArgument` for another region, `InvalidRequest` for a version that is not allowed.
     pub fn verify_form(&self, auth: &FormAuth, secret: &str) -> Result<VerifiedRequest, S3Error> {
+        let refusal = || mismatch(&auth.access_key_id, auth.policy.as_bytes(), &auth.signature);
         match &auth.scope {
             Some(scope) => {
                 if !self.accepts_region(&scope.region) {
@@ -147,13 +149,13 @@ impl Verifier {
                     &scope.region,
                     &auth.policy,
                     &auth.signature,
-                )?;
+                )
+                .map_err(|_| refusal())?;
             }
             None => {
                 self.version_2()?;
                 if !version_2::is_signature(secret, auth.policy.as_bytes(), &auth.signature) {
-                    return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
-                        .with_extra("AWSAccessKeyId", auth.access_key_id.clone()));
+                    return Err(refusal());
                 }
             }
         }
@@ -174,6 +176,7 @@ pub fn admit_anonymous_form() -> VerifiedRequest {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::error::ErrorCode;
     use aws_sigv4::sign::v4::{calculate_signature, generate_signing_key};
 
     fn read(fields: &[(&str, &str)]) -> Result<Option<FormAuth>, ErrorCode> {

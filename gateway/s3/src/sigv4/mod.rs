@@ -9,6 +9,7 @@
 mod canonical;
 mod chunk_signer;
 mod form;
+mod mismatch;
 mod parse;
 mod payload;
 mod policy;
@@ -23,6 +24,7 @@ mod test_signer;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests;
+mod transport;
 mod verify;
 mod version_2;
 

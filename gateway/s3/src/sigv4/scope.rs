@@ -26,7 +26,7 @@ impl Service {
 }
 
 /// A well-formed credential. Invariants: the service is the expected one, the day has eight digits, nothing is empty
-/// but the region of [`Service::MinioAdmin`].
+/// but the region.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Credential {
     pub(super) access_key_id: String,
@@ -60,7 +60,7 @@ impl Credential {
         let is_plain = |s: &str| !s.is_empty() && s.bytes().all(|b| b.is_ascii_graphic());
         if !is_plain(access_key_id)
             || access_key_id.len() > ACCESS_KEY_ID_CHARS_MAX
-            || !(is_plain(region) || region.is_empty() && expected == Service::MinioAdmin)
+            || !(is_plain(region) || region.is_empty())
         {
             return Err(FORM);
         }
@@ -110,7 +110,6 @@ mod tests {
             "a",
             "20130524/r/s3/aws4_request",
             "/20130524/r/s3/aws4_request",
-            "a/20130524//s3/aws4_request",
             "a/2013052x/r/s3/aws4_request",
             "a/20130524/r/ec2/aws4_request",
             "a/20130524/r/s3/aws4",

@@ -111,8 +111,7 @@ impl Client {
             &parts.headers,
             &names,
             payload,
-        )
-        .unwrap();
+        );
         let scope = self
             .credential
             .split_once('/')

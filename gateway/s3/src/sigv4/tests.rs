@@ -3,6 +3,7 @@
 mod oracle;
 mod payloads;
 mod presigned;
+mod proxies;
 
 use super::test_signer::{
     ACCESS_KEY_ID, Client, REGION, SECRET, now, seconds_later, verify, verify_at,
@@ -346,7 +347,13 @@ fn an_unsigned_payload_header_is_covered_all_the_same() {
 
 #[test]
 fn row_19_unsigned_ordinary_headers_are_accepted() {
-    for name in ["range", "if-match", "content-type", "x-amzn-trace-id"] {
+    for name in [
+        "range",
+        "if-match",
+        "content-type",
+        "x-amzn-trace-id",
+        "x-amz-cf-id",
+    ] {
         assert!(
             verify(&with_header(get().sign(), name, "v")).is_ok(),
             "{name}"

@@ -1,9 +1,10 @@
 //! Verifies a claim with the signer's secret.
 
 use super::MAX_SKEW_S;
-use super::canonical::{canonical_request, decode};
+use super::canonical::{canonical_request, decode, is_missing};
 use super::chunk_signer::{ChunkSigner, is_signature};
 use super::form::FileSize;
+use super::mismatch::request_mismatch;
 use super::parse::{
     AuthRequest, HeaderAuth, PresignedAuth, SignatureClaim, malformed_header, malformed_query,
     payload_header, use_version_4,
@@ -13,9 +14,11 @@ use super::query::Query;
 use super::request_time::{RequestTime, extended};
 use super::scope::Service;
 use super::signing_keys::SigningKeys;
+use super::transport::before_proxy;
 use super::version_2::Version2Auth;
 use crate::encryption::{CUSTOMER_KEY, CUSTOMER_KEY_MD5};
 use crate::error::{ErrorCode, S3Error};
+use crate::operation::Operation;
 use crate::sha256::Sha256;
 use http::header::{HOST, HeaderName, HeaderValue};
 use http::request::Parts;
@@ -25,7 +28,7 @@ use std::time::SystemTime;
 use time::OffsetDateTime;
 
 /// An authenticated or anonymous request. Invariants: only this file creates one; if it has an access key id, the signature was
-/// correct, covers `host` and every `x-amz-*` header but the SSE-C key that comes with a presigned URL, and is current.
+/// correct, covers `host` and every `x-amz-*` header that `check_all_signed` does not exempt, and is current.
 pub struct VerifiedRequest {
     access_key_id: Option<String>,
     payload: PayloadMode,
@@ -227,6 +230,21 @@ impl Verifier {
         secret: &str,
         now: SystemTime,
     ) -> Result<VerifiedRequest, S3Error> {
+        self.verify_for(None, auth, parts, secret, now)
+    }
+
+    /// As [`Self::verify`], but admits the operations that clients send before they know the region.
+    ///
+    /// # Errors
+    /// As [`Self::verify`].
+    pub fn verify_for(
+        &self,
+        operation: Option<Operation>,
+        auth: &AuthRequest,
+        parts: &Parts,
+        secret: &str,
+        now: SystemTime,
+    ) -> Result<VerifiedRequest, S3Error> {
         let now_s = OffsetDateTime::from(now).unix_timestamp();
         let (claim, is_presigned) = match auth {
             AuthRequest::Anonymous => return Err(S3Error::new(ErrorCode::AccessDenied)),
@@ -234,12 +252,12 @@ impl Verifier {
                 return self.verify_version_2(auth, parts, secret, now_s);
             }
             AuthRequest::Header(HeaderAuth(claim)) => {
-                self.check_region(claim, malformed_header)?;
+                self.check_region(claim, operation, malformed_header)?;
                 check_skew(claim, now_s)?;
                 (claim, false)
             }
             AuthRequest::Presigned(PresignedAuth { claim, expires_s }) => {
-                self.check_region(claim, |why| {
+                self.check_region(claim, operation, |why| {
                     malformed_query(format!(
                         "Error parsing the X-Amz-Credential parameter; {why}"
                     ))
@@ -276,11 +294,18 @@ impl Verifier {
     fn check_region(
         &self,
         claim: &SignatureClaim,
+        operation: Option<Operation>,
         error: impl Fn(&str) -> S3Error,
     ) -> Result<(), S3Error> {
         let region = &claim.credential.region;
+        let is_exempt = match operation {
+            Some(Operation::GetBucketLocation) => true,
+            // There is no bucket to ask about, so clients sign as for AWS's global endpoint.
+            Some(Operation::ListBuckets | Operation::CreateBucket) => region == "us-east-1",
+            _ => false,
+        };
         // The other services have no regions: clients send the region of AWS's endpoint.
-        if self.accepts_region(region) || claim.credential.service != Service::S3 {
+        if is_exempt || self.accepts_region(region) || claim.credential.service != Service::S3 {
             return Ok(());
         }
         let why = format!(
@@ -306,58 +331,44 @@ impl Verifier {
         } else {
             Cow::Borrowed(&parts.headers)
         };
+        let (names, payload) = (&claim.signed_headers, &claim.payload.text);
         let spell = |query: &Query, headers: &HeaderMap| {
-            let canonical = canonical_request(
-                &parts.method,
-                &path,
-                query,
-                headers,
-                &claim.signed_headers,
-                &claim.payload.text,
-            )?;
-            let mut digits = [0; 64];
-            hex::encode_to_slice(Sha256::digest(&canonical), &mut digits).ok()?;
-            let (hash, scope) = (str::from_utf8(&digits).ok()?, claim.credential.scope());
-            let lines = [super::ALGORITHM, claim.time.basic(), scope.as_str(), hash];
-            let string_to_sign = lines.join("\n");
-            Some((canonical, string_to_sign))
+            canonical_request(&parts.method, &path, query, headers, names, payload)
         };
-        let (Some((canonical, string_to_sign)), Some(signature)) =
-            (spell(&query, &headers), claim.signature)
-        else {
-            return Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
-                .with_extra("AWSAccessKeyId", claim.credential.access_key_id.clone()));
-        };
-        let key = self.signing_keys.of(secret, claim);
-        let is_signed = |text: &str| is_signature(&key.hmac, text, &signature);
-        let is_signed_with_spaces = || {
-            with_spaces_for_tabs(&headers)
-                .and_then(|headers| spell(&query, &headers))
-                .is_some_and(|(_, text)| is_signed(&text))
-        };
-        let is_signed_unsorted = || {
-            let spelt = query
-                .with_unsorted_lists(claim.credential.service)
-                .and_then(|query| spell(&query, &headers));
-            spelt.is_some_and(|(_, text)| is_signed(&text))
-        };
-        if is_signed(&string_to_sign) || is_signed_with_spaces() || is_signed_unsorted() {
-            return Ok((key.bytes, signature));
+        if let Some(signature) = claim.signature {
+            let key = self.signing_keys.of(secret, claim);
+            let is_signed = |query: &Query, headers: &HeaderMap| {
+                let text = string_to_sign(claim, &spell(query, headers));
+                is_signature(&key.hmac, &text, &signature)
+                    && !names.iter().any(|name| is_missing(name, headers))
+            };
+            let is_signed_with_spaces =
+                || with_spaces_for_tabs(&headers).is_some_and(|it| is_signed(&query, &it));
+            let is_signed_unsorted = || {
+                let unsorted = query.with_unsorted_lists(claim.credential.service);
+                unsorted.is_some_and(|it| is_signed(&it, &headers))
+            };
+            if is_signed(&query, &headers)
+                || is_signed_with_spaces()
+                || is_signed_unsorted()
+                || before_proxy(&headers, names).any(|it| is_signed(&query, &it))
+            {
+                return Ok((key.bytes, signature));
+            }
         }
-        // Show our canonical request: it is the only way for a client to find where its own differs.
-        let shown = &canonical[..canonical.len().min(CANONICAL_SHOWN_BYTES_MAX)];
-        Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
-            .with_extra("AWSAccessKeyId", claim.credential.access_key_id.clone())
-            .with_extra("StringToSign", string_to_sign)
-            .with_extra("SignatureProvided", hex::encode(signature))
-            .with_extra(
-                "CanonicalRequest",
-                String::from_utf8_lossy(shown).into_owned(),
-            ))
+        let canonical = spell(&query, &headers);
+        let text = string_to_sign(claim, &canonical);
+        Err(request_mismatch(claim, &headers, &canonical, &text))
     }
 }
 
-const CANONICAL_SHOWN_BYTES_MAX: usize = 8 * 1024;
+fn string_to_sign(claim: &SignatureClaim, canonical: &[u8]) -> String {
+    let (hash, scope) = (
+        hex::encode(Sha256::digest(canonical)),
+        claim.credential.scope(),
+    );
+    [super::ALGORITHM, claim.time.basic(), &scope, &hash].join("\n")
+}
 
 /// The headers as the presigner of a URL saw them. Some SDKs (version 2 of JavaScript's, .NET's) move `x-amz-*` headers into the
 /// query but still sign them by name, so that whoever holds the URL need not send them.
@@ -455,7 +466,8 @@ fn check_lifetime(claim: &SignatureClaim, expires_s: u32, now_s: i64) -> Result<
 }
 
 /// An intermediary could change a signed request's meaning by adding a header that the signature does not cover.
-/// `x-amz-content-sha256` is exempt, as in S3, because its value is always part of the canonical request.
+/// `x-amz-content-sha256` is exempt, as in S3, because its value is always part of the canonical request. So is the request id
+/// that CloudFront adds, which nothing reads.
 ///
 /// The holder of a URL may also bring an SSE-C key that its signer never sees. Such a key is refused without the algorithm's
 /// header, which must be signed.
@@ -465,7 +477,7 @@ fn check_all_signed(
     is_presigned: bool,
 ) -> Result<(), S3Error> {
     let must_be_signed = |name: &HeaderName| match name.as_str() {
-        "x-amz-content-sha256" => false,
+        "x-amz-content-sha256" | "x-amz-cf-id" => false,
         CUSTOMER_KEY | CUSTOMER_KEY_MD5 => !is_presigned,
         name => name == HOST.as_str() || name.starts_with("x-amz-"),
     };

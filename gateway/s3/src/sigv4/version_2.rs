@@ -5,6 +5,7 @@
 //! cannot turn it into another operation, nor add an `x-amz-*` header.
 
 use super::MAX_SKEW_S;
+use super::mismatch::mismatch;
 use super::parse::invalid_authorization;
 use super::query::Query;
 use super::request_time::{RequestTime, extended};
@@ -139,10 +140,7 @@ impl Version2Auth {
             return Ok(signed_s);
         }
         let text = self.string_to_sign(parts, base_domains, "")?;
-        Err(S3Error::new(ErrorCode::SignatureDoesNotMatch)
-            .with_extra("AWSAccessKeyId", self.access_key_id.clone())
-            .with_extra("StringToSign", String::from_utf8_lossy(&text))
-            .with_extra("SignatureProvided", self.signature.clone()))
+        Err(mismatch(&self.access_key_id, &text, &self.signature))
     }
 
     fn string_to_sign(

@@ -1,0 +1,95 @@
+//! `SignatureDoesNotMatch`, with what a client needs to find the difference.
+//!
+//! Errors end up in logs and bug reports, so the credentials and keys in a request are not repeated.
+
+use super::canonical::is_missing;
+use super::parse::SignatureClaim;
+use crate::error::{ErrorCode, S3Error};
+use crate::origin::is_forwarded;
+use http::HeaderMap;
+use http::header::{CONTENT_LENGTH, HOST, HeaderName};
+
+const SHOWN_BYTES_MAX: usize = 8 * 1024;
+
+/// Headers and query parameters.
+const SECRETS: [&str; 6] = [
+    "authorization",
+    "cookie",
+    "proxy-authorization",
+    "x-amz-copy-source-server-side-encryption-customer-key",
+    "x-amz-security-token",
+    "x-amz-server-side-encryption-customer-key",
+];
+
+/// The error for any kind of signature.
+pub(super) fn mismatch(access_key_id: &str, string_to_sign: &[u8], provided: &str) -> S3Error {
+    S3Error::new(ErrorCode::SignatureDoesNotMatch)
+        .with_extra("AWSAccessKeyId", access_key_id)
+        .with_extra("StringToSign", shown(string_to_sign))
+        .with_extra("SignatureProvided", provided)
+}
+
+/// The error for a request of version 4. Most clients print only the message, so that names the likely cause.
+pub(super) fn request_mismatch(
+    claim: &SignatureClaim,
+    headers: &HeaderMap,
+    canonical: &[u8],
+    string_to_sign: &str,
+) -> S3Error {
+    let provided = claim.signature.map(hex::encode).unwrap_or_default();
+    let id = &claim.credential.access_key_id;
+    let mut error = mismatch(id, string_to_sign.as_bytes(), &provided)
+        .with_extra("CanonicalRequest", shown(canonical));
+    if let Some(cause) = likely_cause(claim, headers) {
+        error.message = format!("{} {cause}", error.message).into();
+    }
+    error
+}
+
+fn likely_cause(claim: &SignatureClaim, headers: &HeaderMap) -> Option<String> {
+    let signed = claim.signed_headers.iter();
+    let missing = signed.filter(|name| is_missing(name, headers));
+    let missing: Vec<&str> = missing.map(HeaderName::as_str).collect();
+    if !missing.is_empty() {
+        let names = missing.join(", ");
+        let advice = match names.contains(['_', '.']) {
+            true => "nginx removes such names unless it has `ignore_invalid_headers off`.",
+            false => "The client must send them, and a proxy must pass them on.",
+        };
+        return Some(format!(
+            "These signed headers did not arrive: {names}. {advice}"
+        ));
+    }
+    if claim.signature.is_none() {
+        return Some("The signature is not 64 hexadecimal digits.".to_owned());
+    }
+    if claim.signed_headers.contains(&CONTENT_LENGTH) && !headers.contains_key(CONTENT_LENGTH) {
+        return Some(
+            "The signed header content-length did not arrive, and was taken to be 0.".to_owned(),
+        );
+    }
+    let host = headers.get(HOST)?.to_str().ok()?;
+    is_forwarded(headers).then(|| {
+        format!("The request came through a proxy, with the Host {host}. The proxy must not change the host, port, path or query.")
+    })
+}
+
+/// A signed text without its secrets. Its lines are headers (`name:value`), queries (`a=b&c=d`), or have no names.
+fn shown(text: &[u8]) -> String {
+    let text = String::from_utf8_lossy(&text[..text.len().min(SHOWN_BYTES_MAX)]);
+    let lines = text.split('\n').map(|line| {
+        let line = redacted(line, ':');
+        let pairs: Vec<_> = line.split('&').map(|pair| redacted(pair, '=')).collect();
+        pairs.join("&")
+    });
+    lines.collect::<Vec<_>>().join("\n")
+}
+
+fn redacted(pair: &str, separator: char) -> String {
+    match pair.split_once(separator) {
+        Some((name, _)) if SECRETS.iter().any(|it| it.eq_ignore_ascii_case(name)) => {
+            format!("{name}{separator}REDACTED")
+        }
+        _ => pair.to_owned(),
+    }
+}
