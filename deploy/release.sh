@@ -122,7 +122,7 @@ stage() { # binary, folder, notices
   install -D -m 644 -t "$2/usr/lib/systemd/system" "$root"/deploy/systemd/*.service
   install -D -m 644 -t "$2/etc/ringfort" "$root"/deploy/config/*.toml
   install -D -m 644 "$3" "$2/usr/share/doc/ringfort/copyright"
-  install -D -m 644 -t "$2/usr/share/doc/ringfort" "$root/CHANGELOG.md" "$root/deploy/haproxy/haproxy.cfg"
+  install -D -m 644 -t "$2/usr/share/doc/ringfort" "$root/CHANGELOG.md" "$root"/deploy/{caddy,haproxy,nginx,traefik}/*
   find "$2" -exec touch -h -d "@$SOURCE_DATE_EPOCH" {} +
 }
 

@@ -43,6 +43,16 @@ need_cargo_deny() {
   fi
 }
 
+# need_proxies FOLDER: the proxies of the examples in deploy/, from conda-forge, whose packages start no service.
+need_proxies() {
+  [ -x "$1/bin/traefik" ] && return 0
+  if command -v micromamba >/dev/null; then
+    micromamba create -q -y -p "$1" -c conda-forge nginx=1.31.1 caddy=2.11.2 traefik=3.7.1
+  else
+    echo "Install micromamba, or set RINGFORT_PROXIES to a folder with nginx, caddy and traefik, to test their examples."
+  fi
+}
+
 # need_peers FOLDER: the stores that the tests import from, also from conda-forge. Without them, those tests are skipped.
 need_peers() {
   [ -x "$1/bin/minio" ] && return 0

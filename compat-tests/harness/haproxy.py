@@ -1,6 +1,6 @@
 """HAProxy in front of the gateways, from the very file that `deploy/haproxy/` gives to operators.
 
-Only addresses are replaced: the bind line and the two server lines. A socket that tells who is up is added.
+Only addresses are replaced: the bind line, which loses its TLS, and the two server lines. A socket that tells who is up is added.
 """
 
 import re
@@ -22,7 +22,7 @@ def haproxy_binary():
 
 def adapted_config(gateway_addresses, port):
     text = CONFIG.read_text()
-    text, binds = re.subn(r"(?m)^(\s+bind\s+)\S+", rf"\g<1>127.0.0.1:{port}", text)
+    text, binds = re.subn(r"(?m)^(\s+bind\s+).+", rf"\g<1>127.0.0.1:{port}", text)
     assert binds == 1, "the example has one bind line"
     addresses = iter(gateway_addresses)
     text, servers = re.subn(r"(?m)^(\s+server\s+\S+\s+)\S+", lambda m: m[1] + next(addresses), text)
