@@ -9,6 +9,7 @@ pub use ringfort_objects::damage::VerificationPace;
 use ringfort_s3::encryption::ManagedEncryption;
 use ringfort_s3::origin::Network;
 use ringfort_s3::ownership::ObjectOwnership;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 /// How a gateway speaks S3. Components are passed to constructors, never kept here.
@@ -26,6 +27,8 @@ pub struct GatewayConfig {
     pub base_domains: Vec<String>,
     /// Whether it serves websites instead of S3. The domains above are then website domains.
     pub is_website: bool,
+    /// Where this process serves the console, for browsers that open the S3 port.
+    pub console_address: Option<SocketAddr>,
     /// Whether Signature Version 2 is accepted as well.
     pub allow_signature_v2: bool,
     /// Whether SSE-C keys are accepted from clients without TLS.
@@ -89,6 +92,7 @@ impl Default for GatewayConfig {
             cors_origins: Vec::new(),
             base_domains: Vec::new(),
             is_website: false,
+            console_address: None,
             allow_signature_v2: false,
             allow_sse_c_over_http: false,
             default_encryption: None,

@@ -77,9 +77,11 @@ impl Process {
         let s3 = bind_s3(&mut plan).await?;
         let admin = listen::bind("--admin-listen", plan.admin_listen).await?;
         admin_endpoint::record(&plan.data, &admin, tls.as_ref());
+        let admin_address = admin.local_addr().map_err(Failure::failed)?;
+        plan.gateway.console_address = Some(admin_address);
         let endpoint = Endpoint::new(
             s3.as_ref().map(S3Listeners::address),
-            admin.local_addr().map_err(Failure::failed)?,
+            admin_address,
             tls.as_ref(),
         );
         let (stop, stops) = watch::channel(false);

@@ -6,6 +6,7 @@ use crate::rate_limits::Throttle;
 use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt as _;
 use hyper::body::Body as _;
+use parking_lot::Mutex;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::BodySource;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -16,11 +17,18 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 use tokio::time::Instant;
 
+/// How much of a refused body [`BodyProgress::discard_rest`] reads: more than the parts of most uploads.
+const DISCARD_BYTES_MAX: u64 = 128 << 20;
+/// For how long.
+const DISCARD_MAX: Duration = Duration::from_secs(10);
+
 /// How much of a body has been read, shared with the code that answers.
 #[derive(Default)]
 pub(crate) struct BodyProgress {
     is_at_end: AtomicBool,
     received: AtomicU64,
+    /// The body, once its reader has given it up.
+    rest: Mutex<Option<hyper::body::Incoming>>,
 }
 
 impl BodyProgress {
@@ -33,11 +41,34 @@ impl BodyProgress {
     pub(crate) fn received(&self) -> u64 {
         self.received.load(Ordering::Relaxed)
     }
+
+    /// Reads what the handler has left of the body, within limits.
+    pub(crate) async fn discard_rest(&self) {
+        let Some(mut rest) = self.rest.lock().take() else {
+            return;
+        };
+        let discard = async {
+            let mut bytes = 0;
+            while rest.size_hint().lower().saturating_add(bytes) <= DISCARD_BYTES_MAX
+                && let Some(Ok(frame)) = rest.frame().await
+            {
+                bytes += frame.data_ref().map_or(0, |data| data.len() as u64);
+            }
+        };
+        // The answer is the same either way, and closes the connection.
+        let _ = tokio::time::timeout(DISCARD_MAX, discard).await;
+    }
+
+    /// Tells hyper that nobody will read the rest.
+    pub(crate) fn abandon_rest(&self) {
+        *self.rest.lock() = None;
+    }
 }
 
 /// A request's body as it arrives.
 pub(crate) struct RequestBody {
-    body: hyper::body::Incoming,
+    /// `None` only while it is dropped.
+    body: Option<hyper::body::Incoming>,
     progress: Arc<BodyProgress>,
     timeout: BodyTimeout,
     pace: Throttle,
@@ -89,7 +120,7 @@ impl RequestBody {
             .is_at_end
             .store(body.is_end_stream(), Ordering::Relaxed);
         let incoming = Self {
-            body,
+            body: Some(body),
             progress: Arc::clone(&progress),
             timeout: BodyTimeout {
                 window: config.body_timeout,
@@ -128,7 +159,8 @@ impl RequestBody {
         let began = Instant::now();
         loop {
             let left = self.timeout.left(began.elapsed());
-            let frame = match tokio::time::timeout(left, self.body.frame()).await {
+            let body = self.body.as_mut().ok_or(ErrorCode::IncompleteBody)?;
+            let frame = match tokio::time::timeout(left, body.frame()).await {
                 Ok(frame) => frame,
                 Err(_) if self.timeout.start_next_window() => continue,
                 Err(_) => return Err(ErrorCode::RequestTimeout.into()),
@@ -195,6 +227,14 @@ impl RequestBody {
         }
         reader.finish()?;
         Ok(document.freeze())
+    }
+}
+
+impl Drop for RequestBody {
+    fn drop(&mut self) {
+        if !self.progress.is_at_end() {
+            *self.progress.rest.lock() = self.body.take();
+        }
     }
 }
 

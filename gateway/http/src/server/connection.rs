@@ -18,10 +18,9 @@ use std::time::Duration;
 use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, DuplexStream};
 use tokio::sync::watch;
 
-/// How much to read and discard from a client that is still sending after its answer is complete, so that a reset does not
-/// destroy the answer.
+/// How much to read and discard from a client that is still sending after its answer is complete.
 const LINGER_BYTES_MAX: usize = 8 * 1024 * 1024;
-/// See [`LINGER_BYTES_MAX`].
+/// How long that client has to read the answer. Closing sends a reset, which may destroy it.
 pub(super) const LINGER_MAX: Duration = Duration::from_secs(5);
 
 /// A listener's client: its address and its connection's slot.
@@ -165,7 +164,8 @@ async fn close<S: AsyncRead + AsyncWrite + Unpin>(mut stream: S, is_sending: boo
         while let Ok(count @ 1..) = stream.read(&mut buffer).await {
             left = left.saturating_sub(count);
             if left == 0 {
-                return;
+                // nginx looks for an answer once it can send no more. It would take a reset for a failed gateway.
+                std::future::pending::<()>().await;
             }
         }
     };

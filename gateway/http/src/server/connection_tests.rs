@@ -246,6 +246,33 @@ async fn row_176_the_body_of_a_refused_request_is_never_answered() {
     assert_eq!(client.rest().await, "");
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_refused_sender_is_stalled_before_it_is_cut_off() {
+    let (mut client, server) = tokio::io::duplex(64 * 1024);
+    tokio::spawn(close(server, true));
+    let body = vec![0; 2 * LINGER_BYTES_MAX];
+    let sent = tokio::time::timeout(LINGER_MAX / 2, client.write_all(&body)).await;
+    assert!(sent.is_err(), "{sent:?}");
+    assert!(client.write_all(&body).await.is_err());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_proxy_gets_a_refusal_after_the_body_unless_that_is_held_back_or_huge() {
+    for (headers, waits) in [
+        ("Content-Length: 1", true),
+        ("Content-Length: 1\r\nExpect: 100-continue", false),
+        ("Content-Length: 9999999999", false),
+    ] {
+        let mut client = Client::connect();
+        let head =
+            format!("PUT /bucket/key?torrent HTTP/1.1\r\nHost: h\r\nVia: p\r\n{headers}\r\n\r\n");
+        client.send(head.as_bytes()).await;
+        let began = tokio::time::Instant::now();
+        assert!(client.answer().await.0.starts_with("http/1.1 403"));
+        assert_eq!(began.elapsed() > Duration::ZERO, waits, "{headers}");
+    }
+}
+
 #[tokio::test]
 async fn row_135_a_refused_request_is_not_asked_for_its_body() {
     let mut client = Client::connect();

@@ -85,7 +85,7 @@ async fn run(
         let why = "MinIO's admin API needs Signature Version 4";
         return Err(S3Error::with_message(ErrorCode::AccessDenied, why).into());
     }
-    let (_, key) = authenticate(gateway, &auth, &parts, audit).await?;
+    let (_, key) = authenticate(gateway, None, &auth, &parts, audit).await?;
     connection.mark_authenticated();
     gateway.rate_limits().enter_query(&key)?;
     let request = AdminRequest {

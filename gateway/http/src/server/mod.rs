@@ -5,9 +5,11 @@
 mod audit;
 mod browser;
 mod connection;
+mod console;
 mod form;
 mod framing;
 mod guard;
+mod header_case;
 mod health;
 mod interim;
 #[cfg(test)]

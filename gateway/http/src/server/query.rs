@@ -78,7 +78,7 @@ async fn run(
         false => None,
         true => {
             let auth = sigv4::parse_for(service, &parts, Sha256::digest(&body).into())?;
-            let (_, key) = authenticate(gateway, &auth, &parts, audit).await?;
+            let (_, key) = authenticate(gateway, None, &auth, &parts, audit).await?;
             connection.mark_authenticated();
             gateway.rate_limits().enter_query(&key)?;
             Some(key)

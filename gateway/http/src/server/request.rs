@@ -7,9 +7,10 @@ use super::browser::{self, CorsContext};
 use super::connection::DelegatedKey;
 use super::form::post_object;
 use super::guard::{ConnectionState, REFUSAL_HEADER};
+use super::header_case::with_aws_case;
 use super::health::health;
 use super::outgoing::{OutgoingBody, RequestGuards};
-use super::{minio, query, site, website};
+use super::{console, minio, query, site, website};
 use crate::exchange::{BodyProgress, RequestBody, Response, ResponseBody, catch_panic};
 use crate::metrics::{self, InFlight};
 use crate::ops;
@@ -26,7 +27,7 @@ use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::headers::check_section_size;
 use ringfort_s3::meaning::ParsedRequest;
 use ringfort_s3::operation::Operation;
-use ringfort_s3::origin::{Origin, Peer};
+use ringfort_s3::origin::{Origin, Peer, is_forwarded};
 use ringfort_s3::sigv4::{self, AuthRequest, VerifiedRequest};
 use ringfort_s3::unsupported::refuse_unsupported_headers;
 use ringfort_wire::unstoppable::Unstoppable;
@@ -93,14 +94,14 @@ pub(super) async fn answer(
         }
         response
     });
-    Ok(answered.unwrap_or_else(|error| {
+    Ok(with_aws_case(answered.unwrap_or_else(|error| {
         // Panics in handlers are caught earlier. This is a panic elsewhere, or the runtime is shutting down.
         tracing::error!(%request_id, %error, "a request's task ended early");
         metrics::panicked();
         let mut response = http::Response::new(OutgoingBody::detached());
         *response.status_mut() = StatusCode::INTERNAL_SERVER_ERROR;
         response
-    }))
+    })))
 }
 
 async fn respond(
@@ -117,6 +118,8 @@ async fn respond(
     let version = parts.version;
     let (incoming, progress) = RequestBody::new(body, gateway.config());
     let page = CorsContext::of(&parts, &gateway);
+    let is_proxied_upload = !progress.is_at_end() && is_forwarded(&parts.headers);
+    let expects_continue = parts.headers.contains_key(EXPECT);
     let mut permit = None;
     let handled = if is_refusal(&parts, &connection) {
         audit.operation = "Refused";
@@ -135,9 +138,19 @@ async fn respond(
                 let handled = handle(&gateway, &connection, acquired, parts, incoming, &mut audit);
                 catch_panic(&request_id, Box::pin(handled)).await
             }
-            Err(_) => Err(ErrorCode::SlowDown.into()),
+            Err(_) => {
+                drop(incoming);
+                Err(ErrorCode::SlowDown.into())
+            }
         }
     };
+    // Most proxies cut off a client that is still sending when the answer comes, and it never learns why it was refused.
+    let is_sending = !expects_continue || progress.received() > 0;
+    if is_proxied_upload && is_sending && handled.is_err() {
+        permit = None;
+        Box::pin(progress.discard_rest()).await;
+    }
+    progress.abandon_rest();
     let code = handled
         .as_ref()
         .err()
@@ -264,13 +277,20 @@ async fn handle(
         AuthRequest::Anonymous => {
             let meaning = meaning?;
             let verified = sigv4::admit_anonymous(&parts)?;
+            if meaning.routed.operation == Operation::ListBuckets
+                && console::is_visit(&parts)
+                && let Some(address) = gateway.config().console_address
+            {
+                return console::redirect(address, &parts.headers, audit.origin);
+            }
             if meaning.routed.operation.needs_signature() {
                 return Err(ErrorCode::AccessDenied.into());
             }
             (Ok(meaning), verified, None)
         }
         auth => {
-            let (verified, key) = authenticate(gateway, &auth, &parts, audit).await?;
+            let operation = meaning.as_ref().ok().map(|it| it.routed.operation);
+            let (verified, key) = authenticate(gateway, operation, &auth, &parts, audit).await?;
             connection.mark_authenticated();
             (meaning, verified, Some(key))
         }
@@ -298,6 +318,7 @@ async fn handle(
 /// S3's errors for a wrong signature.
 pub(super) async fn authenticate(
     gateway: &Gateway,
+    operation: Option<Operation>,
     auth: &AuthRequest,
     parts: &Parts,
     audit: &mut RequestLog,
@@ -316,7 +337,9 @@ pub(super) async fn authenticate(
         }
     };
     let now = UNIX_EPOCH + Duration::from_millis(gateway.coordinator().environment().now_ms());
-    let verified = gateway.verifier.verify(auth, parts, &key.secret, now);
+    let verified = gateway
+        .verifier
+        .verify_for(operation, auth, parts, &key.secret, now);
     audit.record_key(&key.id, verified.is_ok());
     Ok((verified?, key))
 }

@@ -28,7 +28,7 @@ pub(super) async fn answer(
     audit.operation = "FollowSite";
     let key = match sigv4::parse(&parts)? {
         AuthRequest::Anonymous => None,
-        auth => Some(authenticate(gateway, &auth, &parts, audit).await?.1),
+        auth => Some(authenticate(gateway, None, &auth, &parts, audit).await?.1),
     };
     if !key.is_some_and(|it| it.is_of_peer_site()) {
         return Err(ErrorCode::AccessDenied.into());

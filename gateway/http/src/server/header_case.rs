@@ -1,0 +1,111 @@
+//! Spells response headers as AWS does, because some clients compare their names byte for byte.
+//!
+//! hyper writes lower case, unless a response carries the spellings of a message that hyper has parsed. It offers no other way to
+//! supply them, so each thread has it parse one request with all the names.
+
+use futures_util::FutureExt as _;
+use http::{Extensions, Request, Response};
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::TokioIo;
+use std::cell::Cell;
+use std::convert::Infallible;
+
+/// All other names are in lower case. A name appears as often as a response may have it.
+const SAMPLE: &str = "PUT / HTTP/1.1\r\n\
+    Accept-Ranges:\r\n\
+    Access-Control-Allow-Credentials:\r\n\
+    Access-Control-Allow-Headers:\r\n\
+    Access-Control-Allow-Methods:\r\n\
+    Access-Control-Allow-Origin:\r\n\
+    Access-Control-Expose-Headers:\r\n\
+    Access-Control-Max-Age:\r\n\
+    Allow:\r\n\
+    Cache-Control:\r\n\
+    Connection:\r\n\
+    Content-Disposition:\r\n\
+    Content-Encoding:\r\n\
+    Content-Language:\r\n\
+    Content-Length: 0\r\n\
+    Content-Range:\r\n\
+    Content-Type:\r\n\
+    Date:\r\n\
+    ETag:\r\n\
+    Expires:\r\n\
+    Last-Modified:\r\n\
+    Location:\r\n\
+    Retry-After:\r\n\
+    Server:\r\n\
+    Transfer-Encoding: chunked\r\n\
+    Vary:\r\n\
+    \r\n";
+
+thread_local! {
+    /// Cloning it counts references, and threads would contend for a shared count.
+    static SPELLINGS: Extensions = parse_sample();
+}
+
+/// Makes hyper write the response's header names in AWS's case.
+pub(super) fn with_aws_case<B>(mut response: Response<B>) -> Response<B> {
+    response
+        .extensions_mut()
+        .extend(SPELLINGS.with(Extensions::clone));
+    response
+}
+
+fn parse_sample() -> Extensions {
+    let parsed = Cell::new(Extensions::new());
+    let service = service_fn(|request: Request<Incoming>| {
+        parsed.set(request.into_parts().0.extensions);
+        std::future::pending::<Result<Response<String>, Infallible>>()
+    });
+    let stream = tokio::io::join(SAMPLE.as_bytes(), Vec::<u8>::new());
+    // The stream is always ready, so one poll reaches the service. How the connection ends does not matter.
+    let _ = http1::Builder::new()
+        .preserve_header_case(true)
+        .header_read_timeout(None)
+        .serve_connection(TokioIo::new(stream), service)
+        .now_or_never();
+    parsed.take()
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+
+    fn names() -> impl Iterator<Item = &'static str> {
+        SAMPLE
+            .lines()
+            .filter_map(|line| Some(line.split_once(':')?.0))
+    }
+
+    #[tokio::test]
+    async fn every_name_is_written_in_its_case() {
+        for name in names().chain(["x-amz-meta-colour"]) {
+            let service = service_fn(|_| async move {
+                let response = Response::builder().header(name, "1");
+                response.body("x".to_owned()).map(with_aws_case)
+            });
+            let mut written = Vec::new();
+            let stream = tokio::io::join(&b"GET / HTTP/1.1\r\n\r\n"[..], &mut written);
+            let mut builder = http1::Builder::new();
+            let served = builder
+                .half_close(true)
+                .serve_connection(TokioIo::new(stream), service);
+            served.await.unwrap();
+            let written = String::from_utf8(written).unwrap();
+            assert!(written.contains(&format!("\r\n{name}: 1")), "{written}");
+        }
+    }
+
+    #[test]
+    fn the_haproxy_example_restores_every_name() {
+        let example = include_str!("../../../../deploy/haproxy/haproxy.cfg");
+        for name in names() {
+            let line = format!("h1-case-adjust {} {name}\n", name.to_ascii_lowercase());
+            assert!(example.contains(&line), "{line}");
+        }
+    }
+}
