@@ -119,7 +119,7 @@ pub(crate) enum Command {
     /// Define the other S3 stores to which buckets can be replicated
     #[command(subcommand)]
     Remote(remote::RemoteCommand),
-    /// Keep copies of buckets in another Ringfort or any S3 store
+    /// Keep copies of buckets in another Ringfort or another S3 store
     #[command(subcommand)]
     Replication(replication::ReplicationCommand),
     /// Let a whole site follow another: buckets, settings, users and keys

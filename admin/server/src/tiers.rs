@@ -181,6 +181,7 @@ fn definition_of(request: AddTier) -> Result<TierDefinition, ApiError> {
         storage_class: settings.storage_class,
         requires_restore: settings.requires_restore,
         is_draining: false,
+        purges_versions: true,
     })
 }
 

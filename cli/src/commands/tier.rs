@@ -64,7 +64,7 @@ pub(crate) struct AddArgs {
     tier: ClassArgs,
     #[command(flatten)]
     store: StoreArgs,
-    /// The bucket there. It must exist, without versioning
+    /// The bucket there. It must exist, without object lock
     #[arg(long)]
     bucket: String,
     /// A folder in that bucket [default: none]

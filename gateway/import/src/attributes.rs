@@ -138,6 +138,22 @@ pub(crate) fn checksum(headers: &HeaderMap, is_composite_unmarked: bool) -> Opti
     })
 }
 
+/// Google's CRC32C of an object whose ETag only looks like an MD5: it was composed, uploaded in parts, or encrypted with a KMS key.
+pub(crate) fn checksum_in_place_of_md5(headers: &HeaderMap) -> Option<StoredChecksum> {
+    let hash = |name: &str| {
+        let values = headers.get_all("x-goog-hash").iter();
+        let mut hashes = values
+            .filter_map(|it| it.to_str().ok())
+            .flat_map(|it| it.split(','));
+        hashes.find_map(|it| it.trim().strip_prefix(name))
+    };
+    if hash("md5=").is_some() && !headers.contains_key("x-goog-encryption-kms-key-name") {
+        return None;
+    }
+    let value = ChecksumValue::parse(ChecksumAlgorithm::Crc32c, hash("crc32c=")?)?;
+    Some(stored_checksums::to_stored(&value))
+}
+
 /// A retention is kept even if it seems to have ended: this clock may be wrong.
 pub(crate) fn lock(mut headers: HeaderMap) -> Result<Lock, WorkError> {
     // MinIO keeps empty values where a retention was lifted.

@@ -11,7 +11,9 @@ use metrics::counter;
 use ringfort_catalog::failure::OperationError;
 use ringfort_kms::{KeyName, KmsError};
 use ringfort_objects::history::{ForeignObject, ForeignPart, ForeignVersion, HistoryHandle};
-use ringfort_remote::{ListedVersion, ObjectBody, ObjectHead, ObjectRef, RemoteError};
+use ringfort_remote::{
+    ListedVersion, ObjectBody, ObjectHead, ObjectRef, RemoteError, is_implied_marker,
+};
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::encryption::SseAlgorithm;
 use ringfort_s3::storage_class;
@@ -146,6 +148,9 @@ impl KeyTask {
             attributes::part_count(&head.etag) > 0 && !pass.is_minio() && !self.is_last_attempt,
         );
         object.checksum = checksum.filter(|it| !it.is_composite || part_count > 0);
+        if let Some(checksum) = attributes::checksum_in_place_of_md5(&head.headers) {
+            (object.is_etag_opaque, object.checksum) = (true, Some(checksum));
+        }
         if let Some(Ok(Some(class))) = listed.storage_class.as_deref().map(storage_class::parse) {
             labels::set_storage_class(&mut object.labels, class);
         }
@@ -264,13 +269,14 @@ impl KeyTask {
 
     /// A listing may leave something out. Only a GET has the error code that tells a missing version from a missing bucket.
     pub(crate) async fn confirm_deleted(&self, id: &str) -> Result<(), WorkError> {
-        match self
-            .walk
-            .pass
-            .remote
-            .get_object(self.object(Some(id)), None)
-            .await
-        {
+        let remote = &self.walk.pass.remote;
+        // Among generations, only the live object can be what a null version was copied from.
+        let is_unnamed = id == NULL_ID && remote.has_generations(self.walk.name.as_str());
+        if is_implied_marker(id) || (is_unnamed && !self.source.is_empty()) {
+            return Ok(());
+        }
+        let object = self.object(Some(id).filter(|_| !is_unnamed));
+        match remote.get_object(object, None).await {
             Err(error) if has_code(&error, &["NoSuchKey", "NoSuchVersion"]) => Ok(()),
             // SeaweedFS answers for a folder that has taken the name.
             Ok((head, _))

@@ -115,21 +115,12 @@ impl KeyTask {
     }
 
     async fn list_again(&self) -> Result<Vec<ListedVersion>, WorkError> {
-        let mut listing =
-            self.walk
-                .pass
-                .remote
-                .list_histories(self.walk.name.as_str(), &self.key, None);
-        let page = match listing.next_page().await {
+        let (remote, bucket) = (&self.walk.pass.remote, self.walk.name.as_str());
+        match remote.list_history(bucket, &self.key).await {
             // Not every key is a valid prefix.
-            Err(RemoteError::Refused { status: 400, .. }) => return Ok(self.source.clone()),
-            page => page?.unwrap_or_default(),
-        };
-        Ok(page
-            .into_iter()
-            .find(|it| it.key == self.key)
-            .map(|it| it.versions)
-            .unwrap_or_default())
+            Err(RemoteError::Refused { status: 400, .. }) => Ok(self.source.clone()),
+            listed => Ok(listed?),
+        }
     }
 
     async fn attempt(&self, history: Option<HistoryHandle<'_>>) -> Result<(), WorkError> {

@@ -4,7 +4,7 @@ use crate::attributes::{self, NULL_ID};
 use crate::consent::ConsentCode;
 use crate::key::summary;
 use crate::origin::Continuity;
-use crate::sync::original_id;
+use crate::sync::{generation_of, original_id};
 use ringfort_objects::history::HistoryEntry;
 use ringfort_remote::ListedVersion;
 use std::collections::HashMap;
@@ -36,6 +36,7 @@ pub(crate) fn losses<'a>(
             Some(there) if attributes::summary(there).has_contents_of(&summary(here)) => {
                 return None;
             }
+            None if generation_of(here, source).is_some() => return None,
             _ if continuity.is_recreated_since(here.modified_ms) => Some(LossSuspicion::Recreated),
             Some(there) if there.modified_ms < here.modified_ms => Some(LossSuspicion::RolledBack),
             Some(there) if id == NULL_ID && !there.is_delete_marker => return None,

@@ -30,6 +30,20 @@ pub(crate) fn original_id(id: &str) -> &str {
     id.strip_prefix(SPARE_PREFIX).unwrap_or(id)
 }
 
+/// The generation that a null version here was copied from: before its bucket at Google got versioning, or by release 0.4.0.
+pub(crate) fn generation_of<'a>(
+    here: &HistoryEntry,
+    source: &'a [ListedVersion],
+) -> Option<&'a str> {
+    if here.id != VersionId::Null {
+        return None;
+    }
+    let copied = source.iter().filter(|it| is_copy_of(here, it));
+    copied
+        .map(attributes::version_id)
+        .find(|id| id.parse::<u64>().is_ok())
+}
+
 /// Changes a history, and follows which position is the newest.
 struct HistoryEditor<'a> {
     task: &'a KeyTask,
@@ -55,6 +69,8 @@ impl KeyTask {
                 present.insert(id, here);
             } else if listed.contains(original_id(id)) {
                 spares.insert(original_id(id), here);
+            } else if let Some(generation) = generation_of(here, &self.source) {
+                spares.insert(generation, here);
             } else {
                 gone.push(here);
             }

@@ -49,6 +49,12 @@ impl RemoteError {
         matches!(self, Self::Refused { status, code, .. } if matches!(status, 405 | 501) || code.ends_with("NotImplemented"))
     }
 
+    /// Whether the store says that it does not know this header, as opposed to its value.
+    pub(crate) fn is_unsupported_header(&self, name: &str) -> bool {
+        matches!(self, Self::Refused { message, .. }
+            if message.contains(name) && (self.is_not_implemented() || message.starts_with("Unsupported header")))
+    }
+
     /// Whether a setting is missing, as opposed to the bucket or object that would have it.
     pub(crate) fn is_unset(&self) -> bool {
         let Self::Refused { code, message, .. } = self else {

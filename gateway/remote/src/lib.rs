@@ -6,9 +6,12 @@
 mod bucket;
 mod config;
 mod error;
+mod lifecycle;
 mod listing;
 mod object;
 mod probe;
+mod profile;
+mod purge;
 mod request;
 mod retry;
 mod store;
@@ -19,10 +22,12 @@ mod xml;
 
 pub use config::{Clock, Credentials, RemoteConfig};
 pub use error::RemoteError;
+pub use lifecycle::Retention;
 pub use listing::{
     HistoryListing, KeyHistory, ListedDetails, ListedVersion, OpenUpload, UploadListing,
+    is_implied_marker,
 };
 pub use object::{ObjectBody, ObjectHead, ObjectRef};
-pub use probe::Retention;
+pub use profile::Feature;
 pub use store::{IMPORTING_HEADER, RemoteStore};
 pub use write::{BucketVersioning, Payload, StoredObject};

@@ -4,16 +4,17 @@ use crate::request::S3Request;
 use crate::retry::Failure;
 use crate::store::header;
 use crate::xml::{parse_tree_as, required};
-use crate::{RemoteError, RemoteStore};
+use crate::{Feature, RemoteError, RemoteStore};
 use bytes::Bytes;
 use futures_util::stream::{self, BoxStream, StreamExt, TryStreamExt};
-use http::{HeaderMap, Method};
+use http::{HeaderMap, HeaderName, Method};
 use ringfort_http_client::{BodyStream, HttpError};
 use std::ops::Range;
 use std::time::Duration;
 use tokio::time::timeout;
 
 const STALL_TIMEOUT: Duration = Duration::from_secs(20);
+const CHECKSUM_MODE: &str = "x-amz-checksum-mode";
 
 /// Names an object, or one version of it.
 #[derive(Clone, Copy, Debug)]
@@ -52,8 +53,16 @@ impl RemoteStore {
         object: ObjectRef<'_>,
         part: Option<u32>,
     ) -> Result<ObjectHead, RemoteError> {
-        let request = read_request(object, part);
-        let head = self.retry(|| self.attempt_head(&request)).await?;
+        let ask = || async { self.attempt_head(&self.read_request(object, part)).await };
+        let mut head = self.retry(ask).await;
+        if matches!(head, Err(RemoteError::Refused { status: 400, .. })) {
+            // Only the refusal of a GET tells whether the store objects to a header.
+            drop(self.get_object(object, part).await);
+            if self.lacks(object.bucket, Feature::ChecksumMode) {
+                head = self.retry(ask).await;
+            }
+        }
+        let head = head?;
         // SeaweedFS tells the size of a part only to GET.
         if part.is_some() && head.parts_count > Some(1) && content_range(&head.headers).is_none() {
             return Ok(self.get_object(object, part).await?.0);
@@ -70,11 +79,19 @@ impl RemoteStore {
         object: ObjectRef<'_>,
         part: Option<u32>,
     ) -> Result<(ObjectHead, ObjectBody), RemoteError> {
-        let request = read_request(object, part);
-        let (head, body) = self.retry(|| self.attempt_get(&request)).await?;
+        let ask = || async { self.attempt_get(&self.read_request(object, part)).await };
+        let mut answer = self.retry(ask).await;
+        if answer
+            .as_ref()
+            .is_err_and(|it| it.is_unsupported_header(CHECKSUM_MODE))
+        {
+            self.note_lack(object.bucket, Feature::ChecksumMode);
+            answer = self.retry(ask).await;
+        }
+        let (head, body) = answer?;
         let download = Download {
             store: self.clone(),
-            request: S3Request::object(object),
+            request: S3Request::object(object).accepting_gzip(is_gzip(&head.headers)),
             etag: head.etag.clone(),
             remaining: content_range(&head.headers)
                 .filter(|_| head.length > 0)
@@ -170,26 +187,56 @@ impl RemoteStore {
         object: ObjectRef<'_>,
         subresource: &str,
     ) -> Result<Option<Bytes>, RemoteError> {
+        if subresource == "tagging"
+            && self.has_generations(object.bucket)
+            && !self.has_tags(object).await?
+        {
+            return Ok(None);
+        }
         self.setting(S3Request::object(object).query(subresource, ""))
             .await
+    }
+
+    fn read_request(&self, object: ObjectRef<'_>, part: Option<u32>) -> S3Request {
+        let part = part.map(|number| number.to_string()).unwrap_or_default();
+        let request = S3Request::object(object).query_if_set("partNumber", &part);
+        match self.lacks(object.bucket, Feature::ChecksumMode) {
+            true => request,
+            false => request.header(CHECKSUM_MODE, "ENABLED"),
+        }
     }
 
     async fn attempt_head(&self, request: &S3Request) -> Result<ObjectHead, Failure> {
         let mut request = request.clone();
         request.method = Method::HEAD;
-        let headers = self.attempt(&request).await?.into_parts().0.headers;
+        let mut headers = self.attempt(&request).await?.into_parts().0.headers;
+        if may_be_unpacked(&headers) {
+            let request = request.accepting_gzip(true);
+            let packed = self.attempt(&request).await?.into_parts().0.headers;
+            // What a proxy compresses on the way has no length.
+            if is_gzip(&packed) && length(&packed).is_some() {
+                headers = packed;
+            }
+        }
         let length =
             length(&headers).ok_or_else(|| unexpected("an object has no Content-Length"))?;
         ObjectHead::new(headers, length)
     }
 
     async fn attempt_get(&self, request: &S3Request) -> Result<(ObjectHead, BodyStream), Failure> {
-        let (head, body) = self.attempt(request).await?.into_parts();
-        if let Some(length) = length(&head.headers) {
+        let (mut head, mut body) = self.attempt(request).await?.into_parts();
+        if let Some(length) = length(&head.headers).filter(|_| !may_be_unpacked(&head.headers)) {
             return Ok((ObjectHead::new(head.headers, length)?, body));
         }
-        // A proxy has removed the length, without which a short body would pass for a whole one.
+        // Without the stored length, a short body would pass for a whole one. A proxy may have removed it, too.
         let sized = self.attempt_head(request).await?;
+        if is_gzip(&sized.headers) && !is_gzip(&head.headers) {
+            let request = request.clone().accepting_gzip(true);
+            (head, body) = self.attempt(&request).await?.into_parts();
+            if !is_gzip(&head.headers) {
+                return Err(unexpected("it serves a gzip object only unpacked"));
+            }
+        }
         if sized.etag != etag(&head.headers) {
             return Err(Failure::Transient(RemoteError::Changed));
         }
@@ -198,11 +245,12 @@ impl RemoteStore {
 }
 
 impl ObjectHead {
-    fn new(headers: HeaderMap, length: u64) -> Result<Self, Failure> {
+    fn new(mut headers: HeaderMap, length: u64) -> Result<Self, Failure> {
         // An error page with status 200 must not become an object.
         if length > 0 && !headers.contains_key("etag") {
             return Err(unexpected("an object has no ETag"));
         }
+        rename_google_metadata(&mut headers);
         Ok(Self {
             etag: etag(&headers).to_owned(),
             length,
@@ -281,11 +329,26 @@ impl Download {
     }
 }
 
-fn read_request(object: ObjectRef<'_>, part: Option<u32>) -> S3Request {
-    let part = part.map(|number| number.to_string()).unwrap_or_default();
-    S3Request::object(object)
-        .query_if_set("partNumber", &part)
-        .header("x-amz-checksum-mode", "ENABLED")
+fn is_gzip(headers: &HeaderMap) -> bool {
+    header(headers, "content-encoding").is_some_and(|it| it.to_ascii_lowercase().contains("gzip"))
+}
+
+/// R2 and Google Cloud Storage unpack a gzip object for a client that does not accept gzip.
+fn may_be_unpacked(headers: &HeaderMap) -> bool {
+    !is_gzip(headers)
+        && (length(headers).is_none()
+            || etag(headers).starts_with("W/")
+            || header(headers, "x-goog-stored-content-encoding") == Some("gzip"))
+}
+
+fn rename_google_metadata(headers: &mut HeaderMap) {
+    let renamed = headers.iter().filter_map(|(name, value)| {
+        let name = name.as_str().strip_prefix("x-goog-meta-")?;
+        let name = HeaderName::try_from(format!("x-amz-meta-{name}")).ok()?;
+        Some((name, value.clone()))
+    });
+    let renamed: HeaderMap = renamed.collect();
+    headers.extend(renamed);
 }
 
 fn with_range(request: S3Request, range: &Range<u64>) -> S3Request {
@@ -300,6 +363,9 @@ fn etag(headers: &HeaderMap) -> &str {
 
 /// Some stores send the header with another text, such as `NotImplemented`, for an object that does not expire.
 pub(crate) fn expiry(headers: &HeaderMap) -> Option<String> {
+    if let Some(date) = header(headers, "x-goog-expiration") {
+        return Some(date.to_owned());
+    }
     let value = String::from_utf8_lossy(headers.get("x-amz-expiration")?.as_bytes());
     value.contains("expiry-date").then(|| value.into_owned())
 }

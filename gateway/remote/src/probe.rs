@@ -3,28 +3,16 @@
 use crate::bucket::parse_setting;
 use crate::request::S3Request;
 use crate::xml::parse_tree;
-use crate::{ObjectRef, Payload, RemoteError, RemoteStore};
+use crate::{ObjectRef, Payload, RemoteError, RemoteStore, Retention};
 use bytes::Bytes;
 use futures_util::TryStreamExt as _;
 use http::HeaderMap;
-use ringfort_s3::xml::tree::Element;
 
 const CONTENT: &[u8] = b"Ringfort tests this bucket. This object can be deleted.";
 
-/// What a bucket's lifecycle rules do to the objects below a prefix.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Retention {
-    /// The store has shown its rules, and they leave the objects readable.
-    Kept,
-    /// A rule expires or archives them.
-    TakenAway,
-    /// The store has refused to show its rules, in these words.
-    Unknown(String),
-}
-
 impl RemoteStore {
     /// Checks the bucket's settings. Then writes, reads, lists and deletes `prefix` + `name`, with these headers. Returns a
-    /// warning if a check could not run.
+    /// warning if a check could not run. A bucket with versions passes only if the caller `purges` its keys.
     ///
     /// # Errors
     /// [`RemoteError::Config`], which names the step and the reason.
@@ -33,34 +21,51 @@ impl RemoteStore {
         (bucket, prefix): (&str, &str),
         name: &str,
         headers: &HeaderMap,
+        purges: bool,
     ) -> Result<Option<String>, RemoteError> {
-        self.check_versioning(bucket).await?;
+        let is_versioned = self.has_versions(bucket).await;
+        let is_versioned = is_versioned.map_err(failed("reach", bucket))? == Some(true);
+        if is_versioned {
+            self.refuse_lock(bucket).await?;
+        }
         let retention = self.retention(bucket, prefix).await;
         let warning = match retention.map_err(failed("reach", bucket))? {
             Retention::Kept => None,
             Retention::TakenAway => return Err(has_rule(bucket, "expire or archive the objects")),
             Retention::Unknown(why) => Some(format!(
-                "the lifecycle rules of the remote bucket {bucket} were not checked ({why}): allow the key s3:GetLifecycleConfiguration, or make sure yourself that no rule expires or archives the objects"
+                "the lifecycle rules of the remote bucket {bucket} were not checked ({why}): make sure yourself that no rule expires or archives the objects. To read the rules, the key needs s3:GetLifecycleConfiguration"
             )),
         };
         let key = format!("{prefix}{name}");
-        let mut object = ObjectRef {
+        let object = ObjectRef {
             bucket,
             key: &key,
             version_id: None,
         };
         let stored = self.put_object_and_expiry(object, headers, Payload::of(CONTENT));
         let (stored, expiry) = stored.await.map_err(failed("write to", bucket))?;
-        object.version_id = stored.version_id.as_deref();
-        let checked = match (&stored.version_id, expiry) {
-            (Some(_), _) => Err(has_versions(bucket)),
-            (None, Some(expiry)) => Err(expires(bucket, &expiry)),
-            (None, None) => self.read_back(object).await,
+        let checked = match expiry {
+            Some(expiry) => Err(expires(bucket, &expiry)),
+            None => self.read_back(object).await,
         };
-        let deleted = self.delete_object(object).await;
+        let purged = self.purge_key(bucket, &key).await;
         checked?;
-        deleted.map_err(failed("delete from", bucket))?;
-        if self.is_listed(object).await? {
+        let may_keep = is_versioned || stored.version_id.is_some();
+        let step = if may_keep {
+            "list and delete versions in"
+        } else {
+            "delete from"
+        };
+        let had_versions = purged.map_err(failed(step, bucket))?;
+        if had_versions && !purges {
+            return Err(has_versions(bucket));
+        }
+        let mut is_left = self.is_listed(object).await?;
+        if may_keep || had_versions {
+            let left = self.list_history(bucket, &key).await;
+            is_left |= !left.map_err(failed(step, bucket))?.is_empty();
+        }
+        if is_left {
             let why = RemoteError::protocol("a deleted object is still listed");
             return Err(failed("delete from", bucket)(why));
         }
@@ -73,32 +78,27 @@ impl RemoteStore {
     /// See [`RemoteError`]. A missing bucket is an error.
     pub async fn retention(&self, bucket: &str, prefix: &str) -> Result<Retention, RemoteError> {
         let request = S3Request::bucket(bucket).query("lifecycle", "");
-        let rules = match self.fetch(&request, parse_setting).await {
-            Ok(Some(document)) => parse_tree(&document)?,
-            Ok(None) => Element::default(),
+        match self.fetch(&request, parse_setting).await {
+            Ok(document) => Ok(Retention::of(&document.unwrap_or_default(), prefix)),
             Err(RemoteError::Refused { status, code, .. }) if code != "NoSuchBucket" => {
                 if code != "NoSuchLifecycleConfiguration" {
                     return Ok(Retention::Unknown(format!("{status} {code}")));
                 }
-                Element::default()
+                Ok(Retention::Kept)
             }
-            Err(error) => return Err(error),
-        };
-        let is_taken_away = rules.all("Rule").any(|rule| takes_away(rule, prefix));
-        Ok(if is_taken_away {
-            Retention::TakenAway
-        } else {
-            Retention::Kept
-        })
+            Err(error) => Err(error),
+        }
     }
 
-    /// If the key may not read the setting, the version id of the test object decides. Object lock needs versions too.
-    async fn check_versioning(&self, bucket: &str) -> Result<(), RemoteError> {
-        match self.bucket_setting(bucket, "versioning").await {
-            Ok(Some(document)) if parse_tree(&document)?.text_of("Status").is_some() => {
-                Err(has_versions(bucket))
+    /// If the key may not read the setting, the deletion of the test object decides.
+    async fn refuse_lock(&self, bucket: &str) -> Result<(), RemoteError> {
+        match self.bucket_setting(bucket, "object-lock").await {
+            Ok(Some(it)) if parse_tree(&it)?.text_of("ObjectLockEnabled") == Some("Enabled") => {
+                Err(RemoteError::Config(format!(
+                    "the remote bucket {bucket} has versioning with object lock, so deleting may free nothing: use a bucket without object lock"
+                )))
             }
-            Ok(_) | Err(RemoteError::Refused { status: 403, .. }) => Ok(()),
+            Ok(_) | Err(RemoteError::Refused { .. }) => Ok(()),
             Err(error) => Err(failed("reach", bucket)(error)),
         }
     }
@@ -131,24 +131,9 @@ impl RemoteStore {
     }
 }
 
-/// Whether a lifecycle rule makes objects without tags below `prefix` unreadable.
-fn takes_away(rule: &Element, prefix: &str) -> bool {
-    let filter = rule.child("Filter").unwrap_or(rule);
-    let filter = filter.child("And").unwrap_or(filter);
-    let covered = filter.text_of("Prefix").or(rule.text_of("Prefix"));
-    let covered = covered.unwrap_or_default();
-    let expires = |it: &Element| it.text_of("Days").or(it.text_of("Date")).is_some();
-    let archives =
-        |it: &Element| matches!(it.text_of("StorageClass"), Some("GLACIER" | "DEEP_ARCHIVE"));
-    rule.text_of("Status") == Some("Enabled")
-        && filter.child("Tag").is_none()
-        && (prefix.starts_with(covered) || covered.starts_with(prefix))
-        && (rule.all("Expiration").any(expires) || rule.all("Transition").any(archives))
-}
-
 fn has_versions(bucket: &str) -> RemoteError {
     RemoteError::Config(format!(
-        "the remote bucket {bucket} has versioning or object lock, so deleting would free nothing: use a bucket that never had them"
+        "the remote bucket {bucket} has versioning, so deleting would free nothing: only a tier that is created or replaced at feature level 5 deletes versions"
     ))
 }
 
@@ -164,48 +149,9 @@ fn has_rule(bucket: &str, effect: &str) -> RemoteError {
 
 fn failed(step: &str, bucket: &str) -> impl FnOnce(RemoteError) -> RemoteError + use<> {
     let what = format!("cannot {step} the remote bucket {bucket}");
-    let missing =
-        format!("the remote store has no bucket {bucket}: create it there, without versioning");
+    let missing = format!("the remote store has no bucket {bucket}: create it there");
     move |why| match &why {
         RemoteError::Refused { code, .. } if code == "NoSuchBucket" => RemoteError::Config(missing),
         _ => RemoteError::Config(format!("{what}: {why}")),
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn only_rules_that_reach_the_objects_count() {
-        let (on, expiry) = (
-            "<Status>Enabled</Status>",
-            "<Expiration><Days>9</Days></Expiration>",
-        );
-        let to =
-            |class: &str| format!("<Transition><StorageClass>{class}</StorageClass></Transition>");
-        for (rule, is_harmful) in [
-            (format!("{on}<Filter/>{expiry}"), true),
-            (format!("{on}<Prefix>co</Prefix>{expiry}"), true),
-            (
-                format!("{on}<Filter><And><Prefix>cold/a</Prefix></And></Filter>{expiry}"),
-                true,
-            ),
-            (format!("{on}{}", to("GLACIER")), true),
-            (format!("{on}{}", to("STANDARD_IA")), false),
-            (
-                format!("{on}<Filter><Prefix>logs/</Prefix></Filter>{expiry}"),
-                false,
-            ),
-            (format!("{on}<Filter><Tag/></Filter>{expiry}"), false),
-            (format!("<Status>Disabled</Status>{expiry}"), false),
-        ] {
-            let parsed = parse_tree(format!("<Rule>{rule}</Rule>").as_bytes());
-            assert_eq!(
-                parsed.map(|it| takes_away(&it, "cold/")),
-                Ok(is_harmful),
-                "{rule}"
-            );
-        }
     }
 }

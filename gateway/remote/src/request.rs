@@ -31,6 +31,7 @@ pub(crate) struct S3Request {
     pub(crate) path_and_query: String,
     headers: Vec<(String, String)>,
     pub(crate) payload: Option<Payload>,
+    accepts_gzip: bool,
 }
 
 impl S3Request {
@@ -42,6 +43,7 @@ impl S3Request {
             path_and_query: format!("/{}", utf8_percent_encode(path, PATH)),
             headers: Vec::new(),
             payload: None,
+            accepts_gzip: false,
         }
     }
 
@@ -90,6 +92,19 @@ impl S3Request {
         self
     }
 
+    /// Only for an object that is stored so: a proxy might compress any other.
+    pub(crate) const fn accepting_gzip(mut self, accepts_gzip: bool) -> Self {
+        self.accepts_gzip = accepts_gzip;
+        self
+    }
+
+    /// Names the version as Google Cloud Storage wants it.
+    pub(crate) fn use_generation(&mut self) {
+        self.path_and_query = self
+            .path_and_query
+            .replacen("?versionId=", "?generation=", 1);
+    }
+
     pub(crate) fn sign(
         &self,
         route: &Route,
@@ -123,11 +138,16 @@ impl S3Request {
             .headers
             .iter()
             .map(|(name, value)| (name.as_str(), value.as_str()));
+        let encoding = if self.accepts_gzip {
+            "gzip"
+        } else {
+            "identity"
+        };
         // This header stays unsigned, because proxies change it.
         let mut builder = Request::builder()
             .method(&self.method)
             .uri(&url)
-            .header(ACCEPT_ENCODING, "identity");
+            .header(ACCEPT_ENCODING, encoding);
         for (name, value) in headers.clone() {
             builder = builder.header(name, value);
         }

@@ -1,6 +1,7 @@
 //! Sends requests, and learns the store's regions and clock from its refusals.
 
 use crate::config::{Route, origin_of};
+use crate::profile::BucketProfile;
 use crate::request::S3Request;
 use crate::retry::{Backoff, Failure};
 use crate::xml::{parse_tree, root_name};
@@ -8,7 +9,7 @@ use crate::{Clock, Credentials, RemoteConfig, RemoteError};
 use bytes::Bytes;
 use http::response::Parts;
 use http::{HeaderMap, Response, Uri};
-use parking_lot::Mutex;
+use parking_lot::{MappedMutexGuard, Mutex, MutexGuard};
 use ringfort_http_client::{BodyStream, HttpClient, HttpError, PooledClient, Proxies, read_body};
 use ringfort_s3::xml::tree::Element;
 use ringfort_tls::Trust;
@@ -44,6 +45,7 @@ struct Shared {
     credentials: Credentials,
     default_route: Route,
     bucket_routes: Mutex<BTreeMap<String, Route>>,
+    profiles: Mutex<BTreeMap<String, BucketProfile>>,
     clock: Clock,
     clock_offset_ms: AtomicI64,
     calls: AtomicU32,
@@ -71,6 +73,7 @@ impl RemoteStore {
             default_route: config.route()?,
             credentials: config.credentials,
             bucket_routes: Mutex::default(),
+            profiles: Mutex::default(),
             clock,
             clock_offset_ms: AtomicI64::new(0),
             calls: AtomicU32::new(0),
@@ -106,6 +109,22 @@ impl RemoteStore {
 
     pub(crate) fn mark_as_minio(&self) {
         self.0.is_minio.store(true, Relaxed);
+    }
+
+    pub(crate) fn profile(&self, bucket: &str) -> MappedMutexGuard<'_, BucketProfile> {
+        MutexGuard::map(self.0.profiles.lock(), |it| {
+            it.entry(bucket.to_owned()).or_default()
+        })
+    }
+
+    /// Whether an answer so far has shown that the bucket has Google Cloud Storage's generations.
+    #[must_use]
+    pub fn has_generations(&self, bucket: &str) -> bool {
+        self.0
+            .profiles
+            .lock()
+            .get(bucket)
+            .is_some_and(|it| it.has_generations)
     }
 
     /// A signed GET of up to 64 MiB, for the routes that a store has beside S3.
@@ -171,6 +190,9 @@ impl RemoteStore {
     ) -> Result<Response<BodyStream>, Failure> {
         let shared = &*self.0;
         let mut request = Cow::Borrowed(request);
+        if self.has_generations(&request.bucket) {
+            request.to_mut().use_generation();
+        }
         for _ in 0..=CORRECTIONS_MAX {
             let route = self.route(&request.bucket);
             let now_ms =
@@ -178,7 +200,7 @@ impl RemoteStore {
             let signed = request
                 .sign(&route, &shared.credentials, now_ms)
                 .map_err(Failure::Permanent)?;
-            let response = match &request.payload {
+            let mut response = match &request.payload {
                 Some(payload) => payload.send(&*shared.http, signed).await?,
                 None => shared.http.open(signed, RESPONSE_TIMEOUT).await?,
             };
@@ -192,6 +214,8 @@ impl RemoteStore {
                 ))));
             }
             if response.status().is_success() {
+                self.profile(&request.bucket)
+                    .accept_response(response.headers_mut());
                 return Ok(response);
             }
             let (head, body) = response.into_parts();

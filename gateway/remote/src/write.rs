@@ -4,11 +4,12 @@
 //! effect, or may yet have it. All other calls are retried.
 
 use crate::object::expiry;
+use crate::profile::{GENERATION, VERSION_ID};
 use crate::request::S3Request;
 use crate::retry::Failure;
 use crate::store::{RESPONSE_TIMEOUT, header};
 use crate::xml::{parse_bool, parse_tree, parse_tree_as, required};
-use crate::{ObjectRef, RemoteError, RemoteStore};
+use crate::{Feature, ObjectRef, RemoteError, RemoteStore};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
@@ -37,6 +38,8 @@ pub struct Payload {
 pub struct StoredObject {
     /// `None` if the bucket has no versions.
     pub version_id: Option<String>,
+    /// Its generation at Google Cloud Storage, which has one with or without versioning. Requests take it as a version id.
+    pub generation: Option<String>,
     /// The ETag without its quotes.
     pub etag: String,
 }
@@ -50,6 +53,14 @@ pub struct BucketVersioning {
     pub is_suspended: bool,
     /// The headers of the response.
     pub headers: HeaderMap,
+}
+
+impl BucketVersioning {
+    /// Whether the bucket may hold versions with ids.
+    #[must_use]
+    pub const fn has_versions(&self) -> bool {
+        self.is_enabled || self.is_suspended
+    }
 }
 
 impl Payload {
@@ -93,9 +104,10 @@ impl StoredObject {
     pub fn of(headers: &HeaderMap) -> Self {
         let etag = header(headers, "etag").unwrap_or_default();
         Self {
-            version_id: header(headers, "x-amz-version-id")
+            version_id: header(headers, VERSION_ID)
                 .filter(|id| !["", "null"].contains(id))
                 .map(str::to_owned),
+            generation: header(headers, GENERATION).map(str::to_owned),
             etag: etag.trim_matches('"').to_owned(),
         }
     }
@@ -111,7 +123,7 @@ impl S3Request {
         self
     }
 
-    fn delete(mut self) -> Self {
+    pub(crate) fn delete(mut self) -> Self {
         self.method = Method::DELETE;
         self
     }
@@ -130,16 +142,23 @@ impl RemoteStore {
     /// See [`RemoteError`]. A missing bucket is an error, but a store without versions is not.
     pub async fn bucket_versioning(&self, bucket: &str) -> Result<BucketVersioning, RemoteError> {
         let request = S3Request::bucket(bucket).query("versioning", "");
-        let (headers, body) = match self.retry(|| self.attempt_document(&request)).await {
-            Err(error) if error.is_not_implemented() => return Ok(BucketVersioning::default()),
-            answer => answer?,
-        };
-        let document = parse_tree(&body)?;
-        Ok(BucketVersioning {
-            is_enabled: document.text_of("Status") == Some("Enabled"),
-            is_suspended: document.text_of("Status") == Some("Suspended"),
-            headers,
-        })
+        let mut versioning = BucketVersioning::default();
+        match self.retry(|| self.attempt_document(&request)).await {
+            Err(error) if error.is_not_implemented() => {}
+            Err(error) => return Err(error),
+            Ok((headers, body)) if body.is_empty() => versioning.headers = headers,
+            Ok((headers, body)) => {
+                let document = parse_tree(&body)?;
+                versioning = BucketVersioning {
+                    is_enabled: document.text_of("Status") == Some("Enabled"),
+                    is_suspended: document.text_of("Status") == Some("Suspended"),
+                    headers,
+                };
+            }
+        }
+        self.profile(bucket)
+            .note_versioning(Some(versioning.has_versions()));
+        Ok(versioning)
     }
 
     /// CreateBucket, in the region that requests are signed for. Succeeds if the bucket is ours already.
@@ -171,10 +190,36 @@ impl RemoteStore {
         let document = "<VersioningConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Status>Enabled</Status></VersioningConfiguration>";
         let request = S3Request::bucket(bucket).query("versioning", "");
         let request = request.with(Method::PUT, Payload::of(document));
-        self.fetch(&request, Ok).await.map(drop)
+        self.fetch(&request, Ok).await?;
+        self.profile(bucket).note_versioning(Some(true));
+        Ok(())
     }
 
-    /// Replaces the document of a subresource such as `tagging`.
+    /// PutObjectTagging. Returns `false` if the bucket has no tags.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn put_object_tags(
+        &self,
+        object: ObjectRef<'_>,
+        document: String,
+    ) -> Result<bool, RemoteError> {
+        // A store that ignores the parameter would replace the object with the document.
+        if self.lacks(object.bucket, Feature::Tags)
+            || (self.has_generations(object.bucket) && !self.has_tags(object).await?)
+        {
+            return Ok(false);
+        }
+        match self.put_object_setting(object, "tagging", document).await {
+            Err(RemoteError::Refused { status: 501, .. }) => {
+                self.note_lack(object.bucket, Feature::Tags);
+                Ok(false)
+            }
+            outcome => outcome.map(|()| true),
+        }
+    }
+
+    /// Replaces the document of a subresource such as `retention`.
     ///
     /// # Errors
     /// See [`RemoteError`].
@@ -376,7 +421,10 @@ impl RemoteStore {
         self.once(&request.delete()).await.map(drop)
     }
 
-    async fn once(&self, request: &S3Request) -> Result<(HeaderMap, Bytes), RemoteError> {
+    pub(crate) async fn once(
+        &self,
+        request: &S3Request,
+    ) -> Result<(HeaderMap, Bytes), RemoteError> {
         let answer = self.attempt_document(request).await;
         answer.map_err(|failure| {
             let (Failure::Permanent(error)

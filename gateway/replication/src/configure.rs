@@ -26,6 +26,17 @@ impl Replicator {
         bucket: &Arc<Bucket>,
         rules: Replication,
     ) -> Result<(), ReplicationError> {
+        self.test_and_store_rules(bucket, rules, true).await
+    }
+
+    /// Only an operator may choose a destination that cannot keep versions.
+    #[boxed]
+    async fn test_and_store_rules(
+        &self,
+        bucket: &Arc<Bucket>,
+        rules: Replication,
+        needs_versions: bool,
+    ) -> Result<(), ReplicationError> {
         if bucket.versioning != Versioning::Enabled {
             return Err(ReplicationError::invalid(
                 "Versioning must be 'Enabled' on the bucket to apply a replication configuration",
@@ -45,7 +56,7 @@ impl Replicator {
             let link = self.open_destination(bucket, destination).await?;
             let link =
                 link.ok_or_else(|| ReplicationError::invalid("Destination bucket must exist."))?;
-            if !link.versioning.is_enabled {
+            if !link.versioning.is_enabled && (needs_versions || link.is_exact()) {
                 let why = "Destination bucket must have versioning enabled.";
                 return Err(ReplicationError::invalid(why));
             }
@@ -97,7 +108,7 @@ impl Replicator {
             self.prepare_destination(bucket, destination).await?;
             self.note_writer(bucket, destination, true).await?;
         }
-        self.put_rules(bucket, rules).await
+        self.test_and_store_rules(bucket, rules, false).await
     }
 
     /// Creates the destination if it does not exist, and enables its versioning.

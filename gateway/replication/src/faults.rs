@@ -313,6 +313,7 @@ impl KeyTask<'_> {
 pub(crate) fn stored(listed: &ListedVersion) -> StoredObject {
     StoredObject {
         version_id: listed.version_id.clone().filter(|id| id != "null"),
+        generation: None,
         etag: listed.etag.clone(),
     }
 }

@@ -153,6 +153,10 @@ impl Link {
         layout.is_some_and(|it| ExtensionTag::COPY_CURSORS.may_be_written(&it))
     }
 
+    pub(crate) fn warn_of_lost_tags(&self) {
+        tracing::warn!(destination = %self.destination, "the destination has no tags, so objects are replicated without them");
+    }
+
     pub(crate) fn id(&self) -> u64 {
         destination_id(&self.destination)
     }

@@ -1,4 +1,4 @@
-//! Brings a key up to date in any S3 store: it sends the versions oldest first, and makes the current one equal.
+//! Brings a key up to date in a store that is no Ringfort: it sends the versions oldest first, and makes the current one equal.
 //!
 //! The destination chooses its own ids and dates, so the key and its objects record what they became there. Such a store can only
 //! add versions on top. So once a client has written the key there, nothing more is sent until an operator decides.
@@ -197,10 +197,11 @@ impl KeyTask<'_> {
     }
 
     async fn cursor(&self) -> Result<CopyCursor, ReplicationError> {
-        Ok(CopyCursor::of(
-            &self.object().state().await?,
-            self.link.id(),
-        ))
+        let mut cursor = CopyCursor::of(&self.object().state().await?, self.link.id());
+        if let Some(top) = &mut cursor.top {
+            self.link.drop_void_id(&mut top.version_id);
+        }
+        Ok(cursor)
     }
 
     #[boxed]
@@ -396,20 +397,17 @@ impl KeyTask<'_> {
 
     /// The key's versions there, oldest first.
     pub(crate) async fn listed_there(&self) -> Result<Vec<ListedVersion>, RemoteError> {
-        let (store, key) = (self.link.store(), self.key());
-        let mut listing = store.list_histories(&self.link.destination.bucket, key, None);
-        let mut page = listing.next_page().await?.unwrap_or_default().into_iter();
-        Ok(page
-            .find(|it| it.key == key)
-            .map(|it| it.versions)
-            .unwrap_or_default())
+        let bucket = &self.link.destination.bucket;
+        self.link.store().list_history(bucket, self.key()).await
     }
 
     /// What the destination has of an object, if it has got it.
     pub(crate) fn delivery(&self, head: &ObjectHead) -> Option<ReplicaDelivery> {
         let state = ReplicationState::of(&head.extensions);
         let delivery = state.delivery(self.link.id());
-        delivery.filter(|it| it.labels.is_some()).cloned()
+        let mut delivery = delivery.filter(|it| it.labels.is_some()).cloned()?;
+        self.link.drop_void_id(&mut delivery.version_id);
+        Some(delivery)
     }
 
     pub(crate) async fn head_at_destination(
@@ -425,6 +423,11 @@ impl KeyTask<'_> {
 }
 
 impl Link {
+    /// Release 0.4.0 has recorded the ids that R2 gives to uploads, although they name nothing there.
+    fn drop_void_id(&self, recorded: &mut Option<String>) {
+        recorded.take_if(|_| !self.versioning.has_versions());
+    }
+
     /// Lets the destination keep what clients have made of these keys there, and returns those that they have changed. The next
     /// write here goes on top. Below feature level 4, nothing can record that.
     pub(crate) async fn accept_writes(

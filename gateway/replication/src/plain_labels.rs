@@ -4,7 +4,7 @@ use crate::ReplicationError;
 use crate::key::KeyTask;
 use crate::plain::is_copy;
 use ringfort_objects::history::{HistoryEntry, ReplicaLabels, TagsThere};
-use ringfort_remote::{ObjectHead as RemoteHead, StoredObject};
+use ringfort_remote::{Feature, ObjectHead as RemoteHead, StoredObject};
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::object_lock;
 use ringfort_s3::xml::object_lock::{write_legal_hold, write_retention};
@@ -78,15 +78,25 @@ impl KeyTask<'_> {
         for (subresource, document) in [
             ("retention", retention.as_ref().map(write_retention)),
             ("legal-hold", hold.map(write_legal_hold)),
-            (
-                "tagging",
-                (tags != labels.tags && tagger == TagsThere::Ours)
-                    .then(|| write_tagging(&labels.tags)),
-            ),
         ] {
             if let Some(document) = document {
                 let put = store.put_object_setting(object, subresource, document);
                 put.await?;
+            }
+        }
+        let wanted = match tagger {
+            TagsThere::Ours if tags != labels.tags => Some(&labels.tags),
+            // A store without tags looks as if a client had removed them. Writing the same empty set tells the two apart.
+            TagsThere::Contested if tags.is_empty() => Some(&tags),
+            _ => None,
+        };
+        if let Some(wanted) = wanted {
+            let was_known = store.lacks(object.bucket, Feature::Tags);
+            if !store.put_object_tags(object, write_tagging(wanted)).await? {
+                if !was_known {
+                    self.link.warn_of_lost_tags();
+                }
+                return Ok(());
             }
         }
         if tagger == TagsThere::Contested {

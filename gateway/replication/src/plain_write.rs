@@ -15,7 +15,7 @@ use ringfort_objects::history::{
     CopyCursor, CopyTop, DoubtfulWrite, HistoryEntry, ReplicaBody, ReplicaDelivery, ReplicaLabels,
     ReplicaObject,
 };
-use ringfort_remote::{RemoteError, StoredObject};
+use ringfort_remote::{Feature, RemoteError, StoredObject};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::encryption::{KMS_KEY_ID, SSE_HEADER, SseAlgorithm};
@@ -26,7 +26,6 @@ use ringfort_s3::storage_class::STORAGE_CLASS;
 use ringfort_s3::tags::TAGGING;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
 
 pub(crate) const RENAMED: &str = "the destination would store it under another key: copy it to a key without empty, `.` or `..` segments, and delete its versions";
 /// How many writes with an unknown outcome a key remembers.
@@ -89,11 +88,12 @@ impl KeyTask<'_> {
         current: &CopyTop,
         (version, replica, headers): (&Arc<ObjectVersion>, &ReplicaObject, &HeaderMap),
     ) -> Result<StoredObject, ReplicationError> {
-        let (lacks_conditions, mut is_unsupported) = (&self.link.remote.lacks_conditions, false);
-        if !lacks_conditions.load(Relaxed) {
+        let (store, bucket) = (self.link.store(), &self.link.destination.bucket);
+        let mut is_unsupported = false;
+        if !store.lacks(bucket, Feature::ConditionalWrites) {
             let condition = condition(current.etag.as_deref());
             let sent = self
-                .send_plain(version, replica, (headers, &condition))
+                .send_with_tags(version, replica, (headers, &condition))
                 .await;
             let Err(ReplicationError::Remote(error)) = &sent else {
                 return sent;
@@ -104,10 +104,39 @@ impl KeyTask<'_> {
             is_unsupported = !matches!(error, RemoteError::Refused { status: 412, .. });
         }
         let stored = self
-            .send_plain(version, replica, (headers, &HeaderMap::new()))
+            .send_with_tags(version, replica, (headers, &HeaderMap::new()))
             .await?;
-        lacks_conditions.fetch_or(is_unsupported, Relaxed);
+        if is_unsupported {
+            store.note_lack(bucket, Feature::ConditionalWrites);
+        }
         Ok(stored)
+    }
+
+    /// Leaves the tags behind only if the destination has none at all.
+    #[boxed]
+    async fn send_with_tags(
+        &self,
+        version: &Arc<ObjectVersion>,
+        replica: &ReplicaObject,
+        (headers, condition): (&HeaderMap, &HeaderMap),
+    ) -> Result<StoredObject, ReplicationError> {
+        let (store, there) = (self.link.store(), self.link.at(self.key(), None));
+        if !store.lacks(there.bucket, Feature::Tags) {
+            let sent = self
+                .send_plain(version, replica, (headers, condition))
+                .await;
+            let Err(ReplicationError::Remote(error)) = &sent else {
+                return sent;
+            };
+            if !headers.contains_key(TAGGING) || !store.is_refusal_of_tags(there, error).await? {
+                return sent;
+            }
+            self.link.warn_of_lost_tags();
+        }
+        let mut headers = headers.clone();
+        headers.remove(TAGGING);
+        self.send_plain(version, replica, (&headers, condition))
+            .await
     }
 
     /// Deletes the key there, unless it is deleted already.
@@ -230,7 +259,8 @@ impl KeyTask<'_> {
         stored: &StoredObject,
         why: &'static str,
     ) -> Result<T, ReplicationError> {
-        let there = self.link.at(self.key(), stored.version_id.as_deref());
+        let id = stored.version_id.as_ref().or(stored.generation.as_ref());
+        let there = self.link.at(self.key(), id.map(String::as_str));
         self.link.store().delete_object(there).await?;
         Err(ReplicationError::invalid(why))
     }

@@ -16,7 +16,6 @@ use ringfort_s3::replication::ReplicationDestination;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::sync::atomic::AtomicBool;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
@@ -52,8 +51,6 @@ pub(crate) struct Remote {
     pub(crate) limiter: Option<RateLimiter>,
     pub(crate) slots: Semaphore,
     pub(crate) line: Line,
-    /// Whether the store refuses conditional writes.
-    pub(crate) lacks_conditions: AtomicBool,
     /// When each destination that is a Ringfort last answered GetBucketVersioning, and how.
     pub(crate) answers: Mutex<BTreeMap<String, (Instant, BucketVersioning)>>,
 }
@@ -184,7 +181,6 @@ impl Replicator {
                 limiter: definition.bandwidth.map(RateLimiter::new),
                 slots: Semaphore::new(keys.map_or(KEYS_AT_ONCE, |it| it.min(KEYS_AT_ONCE))),
                 line: Line::new(definition.bandwidth),
-                lacks_conditions: AtomicBool::new(false),
                 answers: Mutex::default(),
                 definition,
             })

@@ -1,6 +1,6 @@
-//! Sends the body of a version to any S3 store: in one request, or as a multipart upload that survives a break.
+//! Sends the body of a version to a store that is no Ringfort: in one request, or as a multipart upload that survives a break.
 //!
-//! With its own parts, the copy gets the object's ETag. So the body is *cut* into small parts only if S3 would refuse its own, if it
+//! With its own parts, the copy gets the object's ETag. So the body is *cut* into small parts only if the store refuses its own, if it
 //! is one long piece, or if the line breaks too often for them.
 
 use crate::ReplicationError;
@@ -14,7 +14,7 @@ use http::HeaderMap;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::ObjectVersion;
 use ringfort_objects::history::{HistoryEntry, ReplicaObject, WHOLE_BYTES};
-use ringfort_remote::{ObjectHead as RemoteHead, Payload, StoredObject};
+use ringfort_remote::{Feature, ObjectHead as RemoteHead, Payload, RemoteError, StoredObject};
 use ringfort_s3::etag::ETag;
 use ringfort_wire::task::boxed;
 use std::ops::Range;
@@ -69,7 +69,9 @@ impl KeyTask<'_> {
             let put = |body| async move { Ok(store.put_object(there, headers, body).await?) };
             return self.send_whole(body, put).await;
         }
-        let mut is_cut = own.is_none();
+        let is_uneven = own.as_deref().is_some_and(are_uneven);
+        let mut is_cut =
+            own.is_none() || (is_uneven && store.lacks(there.bucket, Feature::UnevenParts));
         loop {
             let mut open = match upload.take() {
                 Some(found) => found,
@@ -81,7 +83,15 @@ impl KeyTask<'_> {
                 Ok(Some(etags)) => {
                     let completed =
                         store.complete_upload(there, &open.record.id, &etags, condition);
-                    completed.await.map(Some).map_err(ReplicationError::from)
+                    match completed.await {
+                        Err(RemoteError::Refused { code, .. })
+                            if code == "InvalidPart" && is_uneven && !open.record.is_cut =>
+                        {
+                            store.note_lack(there.bucket, Feature::UnevenParts);
+                            Ok(None)
+                        }
+                        completed => completed.map(Some).map_err(ReplicationError::from),
+                    }
                 }
                 other => other.map(|_| None),
             };
@@ -263,6 +273,13 @@ fn own_parts(replica: &ReplicaObject) -> Option<Vec<Range<u64>>> {
         Some(range)
     });
     (are_allowed && last.size <= PART_BYTES_MAX).then(|| ranges.collect())
+}
+
+/// R2 wants parts of one size. Only the last may be shorter.
+fn are_uneven(parts: &[Range<u64>]) -> bool {
+    let mut sizes = parts.iter().map(|it| it.end - it.start);
+    let (first, last) = (sizes.next(), sizes.next_back());
+    last > first || sizes.any(|it| Some(it) != first)
 }
 
 fn cut_bytes(size: u64) -> u64 {

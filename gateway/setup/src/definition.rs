@@ -202,6 +202,7 @@ impl Tier {
             requires_restore: self.requires_restore.unwrap_or(false),
             // A tier that is being brought home stays so.
             is_draining: false,
+            purges_versions: true,
         })
     }
 }

@@ -13,9 +13,12 @@ use ringfort_catalog::{
 use ringfort_objects::tier_store::TierDefinition;
 use ringfort_ring::class::ClassName;
 use ringfort_ring::layout::Layout;
+use ringfort_ring::level::Level;
 use ringfort_s3::storage_class::STORAGE_CLASS;
 
 const PREFIX_BYTES_MAX: usize = 512;
+/// From this level on, every gateway can delete the versions of a body.
+const PURGE_LEVEL: Level = Level(5);
 
 impl DefinitionKind for Tiers {
     type Definition = TierDefinition;
@@ -36,14 +39,16 @@ impl DefinitionKind for Tiers {
         let store = self.stores().connect(tier)?;
         let id = self.coordinator().environment().random_id();
         let name = format!("probe-{}", hex::encode(id));
+        let purges = tier.purges_versions && self.can_purge();
         let probed = store
-            .probe((&tier.bucket, &tier.prefix), &name, &headers)
+            .probe((&tier.bucket, &tier.prefix), &name, &headers, purges)
             .await;
         probed.map_err(|why| DefinitionError::ProbeFailed(why.to_string()))
     }
 
     /// A tier changes its place only if the new one has its bodies, or if no version needs any.
     async fn commit(&self, mut new: NewDefinition<TierDefinition>) -> Result<(), DefinitionError> {
+        new.definition.purges_versions &= self.can_purge();
         let name = new.name.as_str();
         let Some(before) = &new.replaces else {
             // A recovery may have lost only the definition.
@@ -92,6 +97,10 @@ impl Tiers {
             .swap(&before, Some((&before.accounts, &definition)))
             .await?;
         self.request_scan(name).await
+    }
+
+    fn can_purge(&self) -> bool {
+        self.catalog.level().is_some_and(|it| it >= PURGE_LEVEL)
     }
 
     async fn has_bodies(&self, name: &str) -> Result<bool, CatalogError> {

@@ -33,7 +33,7 @@ export function FirstSteps() {
           <Choice
             icon={FolderInput}
             title="Move in"
-            text="Copy buckets and users from MinIO, or buckets from any S3 store."
+            text="Copy buckets and users from MinIO, or buckets from another S3 store."
           >
             <a className="button" href={href(["imports"])}>
               Start with a dry run

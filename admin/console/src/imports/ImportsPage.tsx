@@ -25,7 +25,7 @@ function ImportsPage() {
   return (
     <Page
       title="Moving in from MinIO"
-      summary="Or from any other S3 store. It is only read, and stays in use until you switch."
+      summary="Or from another S3 store. It is only read, and stays in use until you switch."
     >
       <Loaded query={list}>
         {({ imports }) => (

@@ -83,7 +83,7 @@ function BucketTable({ rows }: { rows: Replicated[] }) {
       rowKey={({ bucket }) => bucket}
       empty={
         <Empty icon={CopyPlus} title="No bucket is replicated">
-          Copy single buckets to any S3 store, or let a second Ringfort follow this whole site.
+          Copy single buckets to another S3 store, or let a second Ringfort follow this whole site.
         </Empty>
       }
       columns={[

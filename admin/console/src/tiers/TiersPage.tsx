@@ -85,7 +85,7 @@ function TierCard({ tier }: { tier: Tier }) {
       {check?.hidden_rules && (
         <Remark
           tone="warn"
-          text={`The store hides its lifecycle rules, so check that none expires objects: ${check.hidden_rules}`}
+          text={`The store's lifecycle rules cannot be read, so check that none expires objects: ${check.hidden_rules}`}
         />
       )}
       {unsaved_buckets.length > 0 && (

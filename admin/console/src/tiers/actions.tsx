@@ -41,7 +41,7 @@ export const defineTier = (classes: string[], old?: Tier) =>
             name="bucket"
             isRequired
             defaultValue={old?.settings.bucket}
-            hint="It must exist, without versioning."
+            hint="It must exist, without object lock."
           />
           <Field label="Folder in it" name="prefix" defaultValue={old?.settings.prefix} hint="Optional." />
         </div>

@@ -129,9 +129,11 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
     let finding = note(
         "tier-rules-unchecked",
         name,
-        format!("The store of the tier {name} does not show its lifecycle rules ({refusal})."),
         format!(
-            "Allow the tier's key s3:GetLifecycleConfiguration on the bucket {}, and run `ringfort tier sweep {name} --wait`.",
+            "The lifecycle rules in the store of the tier {name} cannot be checked ({refusal})."
+        ),
+        format!(
+            "Allow the tier's key s3:GetLifecycleConfiguration on the bucket {}, or remove the rule that is not understood. Then run `ringfort tier sweep {name} --wait`.",
             tier.settings.bucket
         ),
     );

@@ -20,6 +20,7 @@ use ringfort_s3::storage_class::STORAGE_CLASS;
 use ringfort_types::id::UploadId;
 use ringfort_types::manifest::BodyList;
 use ringfort_types::tier::RemoteName;
+use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::ops::Range;
 use std::sync::Arc;
@@ -247,8 +248,17 @@ impl TierClient {
     }
 
     /// Deletes an object, unless it is gone.
+    #[boxed]
     pub async fn delete(&self, key: &str) -> Result<(), ReadError> {
-        match self.store.delete_object(self.object(key)).await {
+        let deleted = if self.definition.purges_versions {
+            self.store
+                .purge_key(&self.definition.bucket, key)
+                .await
+                .map(drop)
+        } else {
+            self.store.delete_object(self.object(key)).await
+        };
+        match deleted {
             Err(error) if is_missing(&error) => Ok(()),
             outcome => self.note(key, outcome),
         }
@@ -261,8 +271,8 @@ impl TierClient {
         })
     }
 
-    /// Looks for a lifecycle rule that reaches a folder. If the store hides its rules, two of the objects are asked instead.
-    /// Returns the store's refusal in that case, because objects announce only some rules.
+    /// Looks for a lifecycle rule that reaches a folder. If the rules cannot be read, two of the objects are asked instead.
+    /// Returns the reason in that case, because objects announce only some rules.
     pub async fn check_rules(self: &Arc<Self>, folder: &str) -> Result<Option<String>, ReadError> {
         let retention = self.store.retention(&self.definition.bucket, folder);
         let refusal = match self.note(folder, retention.await)? {

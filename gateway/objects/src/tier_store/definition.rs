@@ -31,6 +31,10 @@ pub struct TierDefinition {
     pub requires_restore: bool,
     /// Whether it takes nothing new, and its bodies are recalled.
     pub is_draining: bool,
+    /// Whether deleting a body deletes its versions there. Tiers from before feature level 5 leave them: their keys may lack the
+    /// right, and their operators may count on those versions.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub purges_versions: bool,
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 //!
 //! A listing is no snapshot. A key that changes meanwhile may appear in its old state, its new state, or a mix of both.
 
+mod by_generation;
 mod by_marker;
 mod by_prefix;
 mod keys;
@@ -9,9 +10,11 @@ mod page;
 mod pager;
 mod uploads;
 
+pub use by_generation::is_implied_marker;
 pub use uploads::{OpenUpload, UploadListing};
 
 use crate::{RemoteError, RemoteStore};
+use by_generation::GenerationScan;
 use by_marker::MarkerScan;
 use by_prefix::PrefixScan;
 use page::Marker;
@@ -66,6 +69,7 @@ enum Scan {
     Undecided(KeyRange),
     ByMarker(MarkerScan),
     ByPrefix(PrefixScan),
+    ByGeneration(GenerationScan),
 }
 
 /// The keys with a prefix that are greater than `after`.
@@ -89,6 +93,20 @@ impl KeyRange {
 }
 
 impl RemoteStore {
+    /// The versions of one key, oldest first.
+    ///
+    /// # Errors
+    /// See [`RemoteError`].
+    pub async fn list_history(
+        &self,
+        bucket: &str,
+        key: &str,
+    ) -> Result<Vec<ListedVersion>, RemoteError> {
+        let page = self.list_histories(bucket, key, None).next_page().await?;
+        let history = page.into_iter().flatten().find(|it| it.key == key);
+        Ok(history.map(|it| it.versions).unwrap_or_default())
+    }
+
     /// Lists versions, or objects if the store does not implement versions.
     #[must_use]
     pub fn list_histories(
@@ -122,9 +140,19 @@ impl HistoryListing {
         let range = match &mut self.scan {
             Scan::ByMarker(scan) => return scan.step(&mut self.pager).await,
             Scan::ByPrefix(scan) => return scan.step(&mut self.pager).await,
+            Scan::ByGeneration(scan) => return scan.step(&mut self.pager).await,
             Scan::Undecided(range) => range.clone(),
         };
         let page = self.pager.fetch(&range.prefix, Marker::default()).await?;
+        if page.has_generations {
+            let Pager { store, bucket, .. } = &self.pager;
+            store.profile(bucket).has_generations = true;
+            let has_versions = store.has_versions(bucket).await? != Some(false);
+            let mut scan = GenerationScan::new(range, has_versions);
+            let histories = scan.accept(page);
+            self.scan = Scan::ByGeneration(scan);
+            return Ok(Some(histories));
+        }
         if page.may_have_gaps {
             self.scan = Scan::ByPrefix(PrefixScan::new(range));
             return Ok(Some(Vec::new()));

@@ -1,6 +1,6 @@
 //! Parses one page of ListObjectVersions or ListObjectsV2.
 
-use super::{KeyHistory, ListedDetails, ListedVersion};
+use super::{KeyHistory, ListedDetails, ListedVersion, by_generation};
 use crate::RemoteError;
 use crate::xml::{parse_bool, parse_time_ms, parse_tree, required, url_decode};
 use ringfort_s3::xml::tree::Element;
@@ -29,12 +29,13 @@ pub(super) struct Page {
     /// Set if the page is truncated.
     pub(super) next: Option<Marker>,
     pub(super) has_versions: bool,
+    pub(super) has_generations: bool,
     /// A truncated page that may be from SeaweedFS, which is known by ignoring `encoding-type`. A proxy could hide its name.
     pub(super) may_have_gaps: bool,
 }
 
-struct Entry {
-    version: ListedVersion,
+pub(super) struct Entry {
+    pub(super) version: ListedVersion,
     is_latest: bool,
 }
 
@@ -42,6 +43,9 @@ impl Page {
     pub(super) fn parse(document: &[u8]) -> Result<Self, RemoteError> {
         let root = parse_tree(document)?;
         let is_truncated = required(&root, "IsTruncated", parse_bool)?;
+        if let Some(page) = by_generation::parse_page(&root, is_truncated)? {
+            return Ok(page);
+        }
         let is_entry = |element: &&Element| {
             matches!(
                 element.name.as_str(),
@@ -57,7 +61,17 @@ impl Page {
         let mut keys = BTreeMap::<String, Vec<Entry>>::new();
         for element in elements {
             let key = required(element, "Key", |key| decode_key(&root, key))?;
-            keys.entry(key).or_default().push(Entry::parse(element)?);
+            let (entry, entries) = (Entry::parse(element)?, keys.entry(key).or_default());
+            // All of them would pass for the one null version.
+            if has_versions
+                && element.child("VersionId").is_none()
+                && entries
+                    .iter()
+                    .any(|it| it.version.version_id == entry.version.version_id)
+            {
+                return Err(RemoteError::protocol("it lists versions without ids"));
+            }
+            entries.push(entry);
         }
         let histories: Vec<KeyHistory> = keys
             .into_iter()
@@ -79,13 +93,14 @@ impl Page {
             next: is_truncated.then(|| next_marker(&root, histories.last())),
             histories,
             has_versions,
+            has_generations: false,
             may_have_gaps: is_truncated && has_versions && root.child("EncodingType").is_none(),
         })
     }
 }
 
 impl Entry {
-    fn parse(element: &Element) -> Result<Self, RemoteError> {
+    pub(super) fn parse(element: &Element) -> Result<Self, RemoteError> {
         let is_delete_marker = element.name == "DeleteMarker";
         let version = ListedVersion {
             version_id: (element.name != "Contents")

@@ -9,8 +9,8 @@ use crate::{RemoteError, RemoteStore};
 const EMPTY_PAGES_MAX: usize = 10_000;
 
 pub(super) struct Pager {
-    store: RemoteStore,
-    bucket: String,
+    pub(super) store: RemoteStore,
+    pub(super) bucket: String,
     kind: Kind,
     has_listed_versions: bool,
 }

@@ -193,3 +193,77 @@ async fn no_key_is_lost_between_the_pages_of_a_directory_walk() {
         );
     }
 }
+
+const VERSIONED: &str =
+    "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>";
+
+/// A page of Google's. Each entry has a key and a generation, and may be live.
+fn generations(entries: &[(&str, &str, bool)], is_truncated: bool) -> Reply {
+    let entries = entries.iter().map(|(key, number, is_live)| {
+        entry(key, number)
+            .replace("VersionId", "Generation")
+            .replace("<Size>", &format!("<IsLatest>{is_live}</IsLatest><Size>"))
+    });
+    document(&entries.collect::<String>(), is_truncated)
+}
+
+#[tokio::test(start_paused = true)]
+async fn generations_become_histories_across_pages() {
+    let (store, sent) = script(vec![
+        generations(&[("a", "1", false), ("b", "2", false)], true),
+        ok(VERSIONED),
+        generations(&[("b", "3", false), ("b", "4", true)], true),
+        generations(&[("c", "5", false)], false),
+    ]);
+    assert_eq!(
+        list(&store, None).await.unwrap(),
+        ["a:1,1-deleted", "b:2,3,4", "c:5,5-deleted"]
+    );
+    assert_eq!(parameter(&sent.lock()[3], "version-id-marker"), "4");
+}
+
+#[tokio::test(start_paused = true)]
+async fn without_versioning_a_generation_is_the_null_version() {
+    let (store, _) = script(vec![
+        generations(&[("a", "1", true)], false),
+        ok("<VersioningConfiguration/>"),
+    ]);
+    assert_eq!(list(&store, None).await.unwrap(), ["a:null"]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn versions_without_ids_are_not_taken_for_one() {
+    let entries = (entry("a", "2") + &entry("a", "1")).replace("VersionId", "Revision");
+    let (store, _) = serve(ENDPOINT, move |_| document(&entries, false));
+    assert!(matches!(
+        list(&store, None).await,
+        Err(RemoteError::Protocol(_))
+    ));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_purge_deletes_every_version_of_its_key_and_no_other() {
+    for (listed, expected) in [
+        (
+            page("k.1:x3 k.1:2 k.10:4", None),
+            &["versionId=2", "versionId=x3"][..],
+        ),
+        (page("k.10:4", None), &[]),
+        (
+            generations(&[("k.1", "7", false)], false),
+            &["generation=7"],
+        ),
+    ] {
+        let (store, sent) = script(vec![
+            ok(VERSIONED),
+            listed,
+            error(404, "NoSuchVersion"),
+            ok(" "),
+        ]);
+        store.purge_key("b", "k.1").await.unwrap();
+        let sent = sent.lock();
+        let deletions = sent.iter().filter(|it| it.method() == "DELETE");
+        let queries: Vec<_> = deletions.map(|it| it.uri().query().unwrap()).collect();
+        assert_eq!(queries, expected);
+    }
+}

@@ -64,7 +64,7 @@ async fn probe(flaw: &'static str) -> (String, bool) {
             _ => error(403, "AccessDenied"),
         }
     });
-    let probed = store.probe(("b", "p/"), "n", &HeaderMap::new()).await;
+    let probed = store.probe(("b", "p/"), "n", &HeaderMap::new(), true).await;
     let is_deleted = sent.lock().iter().any(|it| it.method() == "DELETE");
     (
         probed.map_or_else(|it| it.to_string(), Option::unwrap_or_default),
@@ -76,7 +76,7 @@ async fn probe(flaw: &'static str) -> (String, bool) {
 async fn a_store_must_return_what_it_got_and_free_what_is_deleted() {
     assert_eq!(probe("none").await, (String::new(), true));
     for (flaw, reason) in [
-        ("versions", "versioning"),
+        ("versions", "list and delete versions"),
         ("keeps", "still listed"),
         ("damages", "other bytes"),
     ] {

@@ -14,6 +14,9 @@ use tokio::time::{sleep, timeout};
 
 /// Few keys, so that listings have several pages.
 const PAGE: usize = 3;
+/// In the format of Google Cloud Storage.
+const HARMLESS_RULES: &str = "<LifecycleConfiguration><Rule><Action><Delete/></Action>\
+    <Condition><IsLive>false</IsLive></Condition></Rule></LifecycleConfiguration>";
 /// How long after its failure a PUT may land.
 pub const LATE_PUT: Duration = Duration::from_secs(20);
 
@@ -134,7 +137,11 @@ impl TierStore {
         while self.is(Behaviour::HoldsAnswers) {
             sleep(Duration::from_secs(1)).await;
         }
-        respond(200, Bytes::new())
+        // Like R2, it names a version although it has none.
+        let mut response = respond(200, Bytes::new());
+        let id = HeaderValue::from_static("void");
+        response.headers_mut().insert("x-amz-version-id", id);
+        response
     }
 
     fn read_object(&self, key: &str, request: &Request<Bytes>) -> Response<Bytes> {
@@ -174,7 +181,7 @@ impl TierStore {
     fn read_bucket(&self, query: &str) -> Response<Bytes> {
         match query {
             "lifecycle=" if self.is(Behaviour::Expires) => access_denied(),
-            "lifecycle=" => error(404, "NoSuchLifecycleConfiguration", ""),
+            "lifecycle=" => respond(200, HARMLESS_RULES.into()),
             "versioning=" => respond(200, "<VersioningConfiguration/>".into()),
             _ => self.list(query),
         }

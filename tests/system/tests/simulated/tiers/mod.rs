@@ -77,6 +77,7 @@ fn definition() -> TierDefinition {
         secret_key: "secret".to_owned(),
         bucket: "cold".to_owned(),
         prefix: "site/".to_owned(),
+        purges_versions: true,
         ..TierDefinition::default()
     }
 }
