@@ -116,6 +116,7 @@ pub(super) fn parse_page(root: &Element, is_truncated: bool) -> Result<Option<Pa
         next: is_truncated.then_some(next),
         has_versions: true,
         has_generations,
+        has_google_markers: root.child("NextMarker").is_some(),
         may_have_gaps: false,
     }))
 }

@@ -30,6 +30,8 @@ pub(super) struct Page {
     pub(super) next: Option<Marker>,
     pub(super) has_versions: bool,
     pub(super) has_generations: bool,
+    /// Whether it gives its markers Google's names.
+    pub(super) has_google_markers: bool,
     /// A truncated page that may be from SeaweedFS, which is known by ignoring `encoding-type`. A proxy could hide its name.
     pub(super) may_have_gaps: bool,
 }
@@ -94,6 +96,7 @@ impl Page {
             histories,
             has_versions,
             has_generations: false,
+            has_google_markers: false,
             may_have_gaps: is_truncated && has_versions && root.child("EncodingType").is_none(),
         })
     }

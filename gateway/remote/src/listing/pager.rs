@@ -13,6 +13,7 @@ pub(super) struct Pager {
     pub(super) bucket: String,
     kind: Kind,
     has_listed_versions: bool,
+    has_google_markers: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -29,6 +30,7 @@ impl Pager {
             bucket: bucket.to_owned(),
             kind: Kind::VersionsWithDetails,
             has_listed_versions: false,
+            has_google_markers: false,
         }
     }
 
@@ -41,6 +43,7 @@ impl Pager {
         let mut backoff = self.store.backoff();
         for _ in 0..EMPTY_PAGES_MAX {
             let page = self.fetch_any(prefix, &marker).await?;
+            self.has_google_markers |= page.has_google_markers;
             match &page.next {
                 Some(next) if *next == marker || *next == Marker::default() => {
                     backoff.wait(Failure::Transient(stuck())).await?;
@@ -85,7 +88,11 @@ impl Pager {
         let request = request
             .query("encoding-type", "url")
             .query_if_set("prefix", prefix);
-        if self.kind != Kind::Objects {
+        if self.has_google_markers {
+            request
+                .query_if_set("marker", &marker.key)
+                .query_if_set("generation-marker", &marker.token)
+        } else if self.kind != Kind::Objects {
             request
                 .query_if_set("key-marker", &marker.key)
                 .query_if_set("version-id-marker", &marker.token)
