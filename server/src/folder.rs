@@ -13,12 +13,14 @@
 //! root-key.json       0600, likewise: the first access key, kept before it is proposed
 //! root-key.made       exists once the first access key is in the catalog, so a deleted key stays deleted
 //! root-key.former     0600: the hashes of its rotated secrets, which the environment cannot bring back
+//! drop-leading-slash  exists until that choice of `cluster init` is in the catalog
 //! ```
 
 pub mod admin_endpoint;
 pub mod admin_token;
 pub(crate) mod first_key;
 pub(crate) mod first_secret;
+pub mod leading_slash;
 pub(crate) mod probe;
 
 use crate::failure::Failure;

@@ -24,7 +24,7 @@ pub use settings::ServerArgs;
 use crate::drain::Signals;
 use crate::failure::Failure;
 use crate::folder::first_secret::FirstSecret;
-use crate::folder::{self, RootKey, admin_token, first_key};
+use crate::folder::{self, RootKey, admin_token, first_key, leading_slash};
 use crate::input::ranges;
 use crate::listen::s3::gateway_ready;
 use crate::listen::{ReadinessCheck, check_distinct, or_loopback};
@@ -82,6 +82,8 @@ struct ServerProcess {
     key: Option<RootKey>,
     /// The first key as the environment gives it.
     given: Option<GivenKeys>,
+    /// Whether the catalog has yet to learn that the store drops leading slashes.
+    owes_slash_rule: bool,
     /// `None` with several nodes.
     store: Option<Store>,
     /// Turns true when the catalog has the first key, so that further disks copy the file that says so.
@@ -153,6 +155,7 @@ impl ProcessKind for ServerProcess {
             buckets,
             key: None,
             given: None,
+            owes_slash_rule: false,
             store: None,
             is_prepared: watch::Sender::new(false),
             is_serving: Arc::default(),
@@ -182,6 +185,7 @@ impl ProcessKind for ServerProcess {
         self.home.catch_up().map_err(Failure::start)?;
         network::check_unclaimed(data, self.args.node_listen).await?;
         let made = manifest::load_or_create(self.home.folders(), &self.args, environment)?;
+        self.owes_slash_rule = made.drops_leading_slash && !first_key::is_made(data)?;
         // With an external master key, secrets from the environment stay off the disks.
         let is_external = plan.gateway.kms.is_external();
         let given = keys::given(data, &mut self.variables, self.is_minio)?;
@@ -272,6 +276,9 @@ impl ProcessKind for ServerProcess {
         // The key may wait for a quorum or for the master key, and an operator needs the admin API to find out why.
         process.admin.show(admin_routes.clone());
         let gateway = &parts.gateway;
+        if self.owes_slash_rule {
+            leading_slash::propose(gateway.catalog(), false).await;
+        }
         first_key::propose(
             &process.plan.data,
             self.key.as_ref(),

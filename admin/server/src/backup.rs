@@ -12,7 +12,7 @@ use ringfort_admin_api::backup::{
 };
 use ringfort_catalog::{
     BackupEntry, Bucket, BucketBackup, Catalog, CatalogError, CreateOutcome, IdentityError,
-    IdentityKind, KeyTerms, KnownIds, NewKey, Quota, ROOT_ACCOUNT, RateLimit,
+    IdentityKind, KeyTerms, KnownIds, LeadingSlash, NewKey, Quota, ROOT_ACCOUNT, RateLimit,
 };
 use ringfort_coordinator::{
     AfterVersion, BucketRef, Coordinator, ListQuery, ListedVersion, ReadError, VersionQuery,
@@ -383,6 +383,10 @@ pub(crate) async fn restore(
                     None => problem,
                 }
             }
+            Ok(BackupEntry::DropsLeadingSlash) => (catalog.leading_slash().await? == LeadingSlash::Keep).then(|| {
+                "the saved store dropped the slash at the start of a key, and this one keeps it: if applications use such keys, \
+                 restore into a store that was created with --leading-slash drop".to_owned()
+            }),
             Ok(BackupEntry::Account(account, quota, limit)) => {
                 let loaded = load_saved_account(catalog, &caller, &account, quota, limit).await;
                 loaded.err().map(|error| error.to_string())

@@ -77,6 +77,18 @@ async fn load_saved_key(
     saved: &SavedHistory,
 ) -> Result<RestoredTiered, OperationError> {
     let mut restored = RestoredTiered::default();
+    if objects
+        .catalog()
+        .without_dropped_slash(&saved.key)
+        .await?
+        .is_some()
+    {
+        let why = ringfort_catalog::LeadingSlash::UNREACHABLE;
+        restored
+            .problems
+            .push(format!("{}/{}: {why}", bucket.name, saved.key));
+        return Ok(restored);
+    }
     let key = ObjectKey::parse(&saved.key).filter(|key| !key.as_str().contains('\0'));
     for state in &saved.states {
         let state = hex::decode(state)

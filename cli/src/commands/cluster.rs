@@ -14,10 +14,11 @@ use ringfort_admin_api::message::{
     CreateToken, GetStatus, PostToken, PostTokenRevocation, RevokeToken, TokenRole,
 };
 use ringfort_admin_server::hash_token;
+use ringfort_catalog::LeadingSlash;
 use ringfort_control::authority::{Authority, ClusterPlan, Member, check_code, check_sizes};
 use ringfort_control::token::JoinToken;
 use ringfort_ring::code::Code;
-use ringfort_server::folder::admin_token;
+use ringfort_server::folder::{admin_token, leading_slash};
 use ringfort_server::member;
 use ringfort_server::node::{NodeArgs, NodeSettings};
 use ringfort_wire::environment::Environment;
@@ -88,6 +89,14 @@ pub(crate) struct InitArgs {
     /// Number of partitions; cannot be changed later
     #[arg(long, env = "RINGFORT_PARTITIONS", default_value_t = 4096)]
     partitions: u32,
+    /// Whether the key /a differs from a (keep), or is the same object, as in MinIO (drop); cannot be changed later
+    #[arg(
+        long,
+        env = "RINGFORT_LEADING_SLASH",
+        value_name = "RULE",
+        default_value = "keep"
+    )]
+    leading_slash: LeadingSlash,
     /// Number of join tokens for gateways
     #[arg(long, env = "RINGFORT_GATEWAYS", default_value_t = 1)]
     gateways: u16,
@@ -211,6 +220,7 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
     };
     let admin_token_hash = hash_token(&admin_token);
     settings.remember()?;
+    leading_slash::choose(data, args.leading_slash)?;
     let plan = ClusterPlan {
         nodes: args.nodes,
         replicas: args.replicas,

@@ -33,6 +33,7 @@ mod key_cache;
 mod key_lookup;
 mod key_rules;
 mod kms_registry;
+mod leading_slash;
 mod lifecycle_jobs;
 mod mirror;
 mod object_lock;
@@ -91,6 +92,7 @@ pub use import_jobs::{ImportPages, ImportRecord, StoredImport};
 pub use job_claim::JobClaim;
 pub use key_rules::{check_id as check_key_id, check_secret as check_key_secret};
 pub use key_rules::{check_owner as check_account, check_shown};
+pub use leading_slash::LeadingSlash;
 pub use lifecycle_jobs::{LifecycleJob, Removed};
 pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
 pub use quota::Quota;
@@ -163,6 +165,7 @@ pub struct Catalog {
     /// See [`Catalog::pinned_to`].
     pin: Option<Arc<identities::PinnedName>>,
     region: Arc<str>,
+    leading_slash: Arc<leading_slash::CachedRule>,
     token_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
     session_key: Arc<std::sync::OnceLock<Arc<[u8]>>>,
 }
@@ -199,6 +202,7 @@ impl Catalog {
             import_updates: Default::default(),
             pin: None,
             region: Arc::from(region),
+            leading_slash: Arc::default(),
             token_key: Arc::default(),
             session_key: Arc::default(),
         }

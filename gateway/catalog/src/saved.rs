@@ -31,6 +31,8 @@ pub enum BackupEntry {
     Policy(Box<ManagedPolicy>),
     /// A target, a remote or a tier.
     Definition(Box<DefinitionBackup>),
+    /// The store dropped leading slashes.
+    DropsLeadingSlash,
 }
 
 /// A bucket without its contents.
@@ -72,6 +74,9 @@ impl BackupEntry {
                 settings: record.extensions,
                 policy: decoded.policy,
             })));
+        }
+        if name == crate::leading_slash::REGISTER {
+            return Ok(Self::DropsLeadingSlash);
         }
         if quota::is_of_account(name) {
             let (account, quota, limit) =

@@ -18,6 +18,8 @@ use ringfort_tiers::Tiers;
 use std::sync::Arc;
 use tokio::sync::{Semaphore, watch};
 
+const ARCHIVES_MAX: usize = 4;
+
 /// A gateway: speaks S3 to clients, and coordinates quorums of storage nodes.
 pub struct Gateway {
     coordinator: Arc<Coordinator>,
@@ -36,6 +38,8 @@ pub struct Gateway {
     pub(crate) requests: Arc<Semaphore>,
     /// Limits the clients that listen for events. Each also counts as a request.
     pub(crate) listeners: Arc<Semaphore>,
+    /// Limits the batch uploads, each of which holds its archive in memory.
+    pub(crate) archives: Semaphore,
     tasks: Arc<TaskRegistry>,
     /// A random id of this process: the second half of a request's name.
     host_id: String,
@@ -92,6 +96,7 @@ impl Gateway {
             verifier,
             requests: Arc::new(Semaphore::new(config.requests_max)),
             listeners: Arc::new(Semaphore::new(config.requests_max.div_ceil(8))),
+            archives: Semaphore::new(ARCHIVES_MAX),
             tasks: Arc::default(),
             host_id: hex::encode(id),
             is_draining: watch::Sender::new(false),
@@ -124,6 +129,7 @@ impl Gateway {
             verifier: Verifier::new(self.config.region.clone()),
             requests: Arc::clone(&self.requests),
             listeners: Arc::clone(&self.listeners),
+            archives: Semaphore::new(0),
             tasks: Arc::clone(&self.tasks),
             host_id: self.host_id.clone(),
             is_draining: watch::Sender::new(false),

@@ -11,6 +11,7 @@ use crate::progress::{KeyOutcome, item, item_of_error};
 use crate::walk::{BucketWalk, KeyPair};
 use parking_lot::Mutex;
 use ringfort_admin_api::import::{ImportAmount, ImportItem, ImportSeverity};
+use ringfort_catalog::LeadingSlash;
 use ringfort_objects::history::{HistoryEntry, HistoryHandle};
 use ringfort_remote::{ListedVersion, RemoteError};
 use ringfort_s3::storage_class;
@@ -50,8 +51,14 @@ impl KeyTask {
     }
 
     pub(crate) async fn run(mut self) -> Result<KeyOutcome, WorkError> {
+        let catalog = self.walk.pass.worker.objects.catalog();
+        let is_unreachable = catalog.without_dropped_slash(&self.key).await?.is_some();
         match ObjectKey::parse(&self.key) {
             _ if self.walk.pass.job.phase == Phase::Counting => {}
+            _ if is_unreachable => self.report(
+                None,
+                item(ImportSeverity::Skipped, LeadingSlash::UNREACHABLE),
+            ),
             Some(key) => self.retry(&key).await?,
             None => self.report(
                 None,

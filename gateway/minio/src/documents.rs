@@ -4,12 +4,15 @@
 //! rule selects the same objects, and deletes none of them sooner.
 
 use crate::bucket::element;
-use http::HeaderMap;
-use http::header::USER_AGENT;
-use ringfort_s3::error::{ErrorCode, S3Error};
+use crate::extension::not_offered;
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::dialect::Dialect;
+use ringfort_s3::error::S3Error;
 use ringfort_s3::lifecycle::TransitionMinimumSize;
 use ringfort_s3::xml::lifecycle::read_lifecycle;
+use ringfort_s3::xml::replication::read_replication;
 use ringfort_s3::xml::tree::Element;
+use ringfort_s3::xml::write::Checksums;
 
 /// The lifecycle actions that only MinIO has.
 pub(crate) const OWN_ACTIONS: [&str; 2] = ["DelMarkerExpiration", "AllVersionsExpiration"];
@@ -19,21 +22,15 @@ const EXPIRATIONS: [&str; 3] = [
     "AbortIncompleteMultipartUpload",
 ];
 
-/// `mc` and all of MinIO's SDKs begin their name alike.
-fn is_from_minio_client(headers: &HeaderMap) -> bool {
-    let agent = headers.get(USER_AGENT);
-    agent.is_some_and(|it| it.as_bytes().starts_with(b"MinIO ("))
-}
-
 /// The lifecycle rules of a request in S3's form; `None`: read the document as it is.
 ///
 /// # Errors
 /// `NotImplemented` for an action that only MinIO has.
-pub fn tidy_lifecycle(headers: &HeaderMap, document: &[u8]) -> Result<Option<String>, S3Error> {
+pub fn tidy_lifecycle(dialect: Dialect, document: &[u8]) -> Result<Option<String>, S3Error> {
     // A valid document is read back as it was written, and tools compare the two.
     let mut ids = 0_u32..;
     let new_id = || format!("unnamed-{}", ids.next().unwrap_or_default());
-    if !is_from_minio_client(headers)
+    if dialect != Dialect::Minio
         || read_lifecycle(document, TransitionMinimumSize::default(), new_id).is_ok()
     {
         return Ok(None);
@@ -57,12 +54,72 @@ pub fn tidy_lifecycle(headers: &HeaderMap, document: &[u8]) -> Result<Option<Str
     Ok(Some(root.to_xml()))
 }
 
+/// The replication rules of a request in S3's form; `None`: read the document as it is. MinIO's clients write whatever is not set
+/// as an empty element, and some leave out the role.
+#[must_use]
+pub fn tidy_replication(dialect: Dialect, document: &[u8]) -> Option<String> {
+    if dialect != Dialect::Minio || read_replication(document).is_ok() {
+        return None;
+    }
+    let mut root = element::parse(document, "ReplicationConfiguration").ok()?;
+    if root.child("Role").is_none() {
+        root.children.push(Element::new("Role", Vec::new()));
+    }
+    for mut rule in root.take("Rule") {
+        remove_empty(&mut rule);
+        // The schema with filters requires both.
+        if rule.child("Priority").is_none() {
+            rule.children.push(leaf("Priority", "0"));
+        }
+        if rule.child("DeleteMarkerReplication").is_none() {
+            let status = vec![leaf("Status", "Disabled")];
+            rule.children
+                .push(Element::new("DeleteMarkerReplication", status));
+        }
+        root.children.push(with_standard_filter(rule));
+    }
+    Some(root.to_xml())
+}
+
+fn remove_empty(parent: &mut Element) {
+    if parent.name == "Tag" && parent.text_of("Key").is_some_and(|key| !key.is_empty()) {
+        // An empty value is still a value.
+        if parent.child("Value").is_none() {
+            parent.children.push(leaf("Value", ""));
+        }
+        return;
+    }
+    parent.children.iter_mut().for_each(remove_empty);
+    parent
+        .children
+        .retain(|it| !it.text.is_empty() || !it.children.is_empty());
+}
+
+fn leaf(name: &str, text: &str) -> Element {
+    Element {
+        text: text.to_owned(),
+        ..Element::new(name, Vec::new())
+    }
+}
+
+/// The checksums in the answer to CompleteMultipartUpload. minio-java 8 discards the whole answer if it has the checksum's type, or
+/// the default checksum. `is_named`: whether the request itself has a checksum of the object or its parts.
+#[must_use]
+pub fn completed_checksums(dialect: Dialect, is_named: bool, mut all: Checksums) -> Checksums {
+    if dialect == Dialect::Minio && !is_named {
+        let default = ChecksumAlgorithm::DEFAULT.element_name();
+        all.values.retain(|(name, _)| *name != default);
+        all.kind = None;
+    }
+    all
+}
+
 /// Names the options of versioning that only MinIO has, which S3's reader would call malformed.
 ///
 /// # Errors
 /// `NotImplemented`.
-pub fn check_versioning(headers: &HeaderMap, document: &[u8]) -> Result<(), S3Error> {
-    if is_from_minio_client(headers)
+pub fn check_versioning(dialect: Dialect, document: &[u8]) -> Result<(), S3Error> {
+    if dialect == Dialect::Minio
         && let Ok(mut root) = element::parse(document, "VersioningConfiguration")
     {
         for name in ["ExcludedPrefixes", "ExcludeFolders"] {
@@ -76,8 +133,7 @@ fn refuse_if_set(elements: &[Element], name: &str) -> Result<(), S3Error> {
     if !elements.iter().any(element::is_set) {
         return Ok(());
     }
-    let why = format!("{name} is an extension of MinIO, which Ringfort does not have.");
-    Err(S3Error::with_message(ErrorCode::NotImplemented, why))
+    Err(not_offered(name))
 }
 
 /// Removes empty actions, and writes out the days that MinIO omits if they are 0. Returns whether surplus versions now expire
@@ -99,10 +155,7 @@ pub(crate) fn tidy_actions(rule: &mut Element) -> bool {
             _ => continue,
         };
         action.take(name);
-        action.children.push(Element {
-            text: days.to_owned(),
-            ..Element::new(name, Vec::new())
-        });
+        action.children.push(leaf(name, days));
     }
     is_delayed
 }
@@ -125,12 +178,15 @@ pub(crate) fn with_standard_filter(mut rule: Element) -> Element {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use http::HeaderMap;
+    use http::header::USER_AGENT;
+    use ringfort_s3::error::ErrorCode;
 
     fn tidied(agent: &str, actions: &str) -> Result<Option<String>, ErrorCode> {
         let headers = HeaderMap::from_iter([(USER_AGENT, agent.parse().unwrap())]);
         let rule = format!("<Rule><Status>Enabled</Status><Filter/>{actions}</Rule>");
         let document = format!("<LifecycleConfiguration>{rule}</LifecycleConfiguration>");
-        tidy_lifecycle(&headers, document.as_bytes()).map_err(|error| error.code)
+        tidy_lifecycle(Dialect::of(&headers), document.as_bytes()).map_err(|error| error.code)
     }
 
     #[test]

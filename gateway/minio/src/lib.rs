@@ -5,9 +5,11 @@
 //! Left out: fetching the documents, and objects.
 
 pub mod admin;
+pub mod batch;
 mod bucket;
 pub mod documents;
 mod export;
+pub mod extension;
 mod identities;
 mod omission;
 mod policy;

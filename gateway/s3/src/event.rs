@@ -1,17 +1,9 @@
 //! S3's names for events, and the patterns that select them
 //! (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/notification-how-to-event-types-and-destinations.html>).
 
+pub use crate::dialect::Dialect;
 use ringfort_types::event::{Cause, Event, EventKind};
 use serde::{Deserialize, Serialize};
-
-/// Whose names, filters and messages a rule has.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Dialect {
-    /// Amazon S3's.
-    Aws,
-    /// MinIO's.
-    Minio,
-}
 
 /// The names that [`event_name`] returns.
 const SENT: [&str; 17] = [

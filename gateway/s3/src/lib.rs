@@ -10,6 +10,7 @@ pub mod configuration;
 pub mod control;
 pub mod copy_source;
 pub mod cors;
+pub mod dialect;
 pub mod encryption;
 pub mod error;
 pub mod error_code;

@@ -256,6 +256,10 @@ fn service_operation(method: &Method, query: &Query) -> Result<Operation, S3Erro
     match sub_resource(query)? {
         None if method == Method::GET => Ok(Operation::ListBuckets),
         None => Err(method_not_allowed(method, "SERVICE")),
+        // MinIO's ListenNotification.
+        Some("events") if method == Method::GET => Ok(Operation::Unsupported {
+            name: "listening to all buckets",
+        }),
         Some(name) => not_served(name).ok_or_else(|| method_not_allowed(method, "SERVICE")),
     }
 }
@@ -347,6 +351,10 @@ fn object_operation(method: &Method, query: &Query, is_copy: bool) -> Result<Ope
         (None, "PUT") if is_copy => Ok(Operation::CopyObject),
         (None, "PUT") => Ok(Operation::PutObject),
         (None, "DELETE") => Ok(Operation::DeleteObject),
+        // MinIO's PromptObject.
+        (None, "POST") if query.has("lambdaArn") => {
+            Ok(Operation::Unsupported { name: "lambdaArn" })
+        }
         // UpdateObjectEncryption.
         (Some(name @ "encryption"), "PUT") => Ok(Operation::Unsupported { name }),
         (Some("acl"), "GET") => Ok(Operation::GetObjectAcl),

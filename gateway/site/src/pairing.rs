@@ -9,7 +9,9 @@ use futures_util::FutureExt as _;
 use ringfort_admin_api::site::{
     AddSite, InviteSite, SiteInfo, SiteInvitation, SiteOptions, SiteRole, SiteStatus,
 };
-use ringfort_catalog::{AllowedAccounts, CatalogError, Definition as _, DefinitionKind as _};
+use ringfort_catalog::{
+    AllowedAccounts, CatalogError, Definition as _, DefinitionKind as _, LeadingSlash,
+};
 use ringfort_kms::SecretKey;
 use ringfort_replication::{SITE_REMOTE, StoredRemote};
 use ringfort_ring::level;
@@ -17,6 +19,8 @@ use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 
 const INVITATION_PREFIX: &str = "ringfort-site-";
+/// Ends the invitation of a site that drops leading slashes.
+const DROPS_SLASH: &str = "-drop";
 const EXCLUSIONS_MAX: usize = 100;
 /// A date that is further ahead comes from a wrong clock.
 const CLOCK_ERROR_MS: u64 = 60_000;
@@ -77,13 +81,20 @@ impl Sites {
                 "the site that is to follow has objects or identities of its own: check that it is the right one, and say what becomes of them with `--existing keep` or `--existing remove`",
             ));
         }
+        let suffix = match self.catalog.leading_slash().await? {
+            LeadingSlash::Keep => "",
+            LeadingSlash::Drop => DROPS_SLASH,
+        };
         self.catalog.set_site_secret(Some(&pair.secret)).await?;
         self.update_pairing(|slot| {
             *slot = Some(pair.pairing.clone());
             Ok(())
         })
         .await?;
-        let invitation = format!("{INVITATION_PREFIX}{}", hex::encode(pair.secret.as_bytes()));
+        let invitation = format!(
+            "{INVITATION_PREFIX}{}{suffix}",
+            hex::encode(pair.secret.as_bytes())
+        );
         Ok(SiteInvitation { invitation })
     }
 
@@ -152,12 +163,21 @@ impl Sites {
         let Some(invitation) = invitation else {
             return self.pair().await;
         };
+        let (invitation, theirs) = match invitation.trim().strip_suffix(DROPS_SLASH) {
+            Some(rest) => (rest, LeadingSlash::Drop),
+            None => (invitation.trim(), LeadingSlash::Keep),
+        };
         let secret = invitation
-            .trim()
             .strip_prefix(INVITATION_PREFIX)
             .and_then(SecretKey::parse);
         let secret = secret
             .ok_or_else(|| SiteError::invalid("this is not what `ringfort site invite` prints"))?;
+        let ours = self.catalog.leading_slash().await?;
+        if ours != theirs {
+            return Err(SiteError::Invalid(format!(
+                "the two sites treat a slash at the start of a key differently, so clients would miss objects after a failover: create the site that is to follow with `--leading-slash {ours}`"
+            )));
+        }
         match self.pairing().await? {
             Some(pairing) if pairing.fingerprint == secret.fingerprint() => {
                 Ok(Pair { secret, pairing })

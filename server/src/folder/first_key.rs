@@ -2,7 +2,7 @@
 //! proposes the same key, and a marker file says when it is done. So an operator may delete it later.
 
 use crate::failure::Failure;
-use crate::folder::{self, RootKey};
+use crate::folder::{self, RootKey, leading_slash};
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{Catalog, CatalogError, NewKey, Role};
 use ringfort_control::file::{self, Secrecy};
@@ -15,9 +15,9 @@ use std::time::Duration;
 pub(crate) const ROOT_ACCOUNT: &str = "root";
 const AGAIN_AFTER: Duration = Duration::from_millis(250);
 
-/// Whether the first key still has to reach the catalog.
+/// Whether the first key, or the rule that precedes it, still has to reach the catalog.
 pub(crate) fn is_owed(folder: &Path) -> Result<bool, Failure> {
-    Ok(!is_made(folder)? && folder::root_key(folder)?.is_some())
+    Ok(leading_slash::is_owed(folder)? || !is_made(folder)? && folder::root_key(folder)?.is_some())
 }
 
 /// Whether it has reached the catalog.
@@ -28,6 +28,7 @@ pub(crate) fn is_made(folder: &Path) -> Result<bool, Failure> {
 
 /// As [`propose`], with the key that the folder keeps. A cluster's first key is no operator.
 pub(crate) async fn propose_kept(folder: &Path, catalog: &Catalog) -> Result<(), Failure> {
+    leading_slash::propose_kept(folder, catalog).await?;
     if is_made(folder)? {
         return Ok(());
     }

@@ -4,6 +4,7 @@ use super::folders::{FOLDER, check_new};
 use super::settings::ServerArgs;
 use crate::failure::Failure;
 use crate::folder::{self, remembered_path};
+use ringfort_catalog::LeadingSlash;
 use ringfort_control::authority::{Authority, check_code, check_sizes};
 use ringfort_control::file::Secrecy;
 use ringfort_control::layout_store::look_at_layout;
@@ -36,6 +37,9 @@ pub(super) struct ServerManifest {
     /// Whether MinIO's command line has created it, in a release that then admits every web page and IPv6.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) has_minio_defaults: bool,
+    /// Whether it drops leading slashes. The catalog has the rule that counts.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(super) drops_leading_slash: bool,
 }
 
 #[cfg(test)]
@@ -86,6 +90,9 @@ pub(super) fn load_or_create(
         partitions: shape.partitions,
         is_store: shape.is_store,
         has_minio_defaults: args.has_minio_defaults,
+        drops_leading_slash: args
+            .leading_slash
+            .map_or(args.has_minio_defaults, |it| it == LeadingSlash::Drop),
     };
     folder::write_json(&folders[0].join("server.json"), &made, Secrecy::Plain)?;
     Ok(made)
@@ -160,6 +167,11 @@ fn read(folders: &[PathBuf], args: &ServerArgs) -> Result<FolderState, Failure> 
         }
         unchanged(data, "--nodes", args.nodes, nodes)?;
         unchanged(data, "--partitions", args.partitions, made.partitions)?;
+        let rule = match made.drops_leading_slash {
+            true => LeadingSlash::Drop,
+            false => LeadingSlash::Keep,
+        };
+        unchanged(data, "--leading-slash", args.leading_slash, rule)?;
         same_code(data, wanted_code(args)?, made.code)?;
         return Ok(FolderState::Whole(made));
     }

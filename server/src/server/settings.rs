@@ -5,6 +5,7 @@ use crate::settings::gateway::with_gateway_settings;
 use crate::settings::storage::with_storage_settings;
 use crate::settings::{listen_at, read_folders, read_listen_at, read_names};
 use clap::Args;
+use ringfort_catalog::LeadingSlash;
 use serde::{Deserialize, Serialize};
 use std::net::SocketAddr;
 use std::path::PathBuf;
@@ -54,6 +55,11 @@ with_gateway_settings! { with_storage_settings! {
         /// Number of partitions; fixed at the first start [default: 256]
         #[arg(long, env = "RINGFORT_PARTITIONS")]
         pub(super) partitions: Option<u32>,
+        /// Whether the key /a differs from a (keep), or is the same object, as in MinIO (drop); fixed at the first start
+        /// [default: keep, but drop with MinIO's command line]
+        #[arg(long, env = "RINGFORT_LEADING_SLASH", value_name = "RULE")]
+        #[serde(skip_serializing_if = "Option::is_none")]
+        pub(super) leading_slash: Option<LeadingSlash>,
         /// A bucket to create, if it does not exist (repeatable). NAME:download, NAME:upload and NAME:public let everybody
         /// read, write or do both
         #[arg(long, env = "RINGFORT_BUCKET", value_delimiter = ',')]

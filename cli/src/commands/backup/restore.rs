@@ -8,11 +8,12 @@ use ringfort_admin_api::backup::{Restored, RestoredTiered, SavedRegister};
 use ringfort_catalog::DEFINITIONS_PREFIX;
 use serde::Serialize;
 
-const RESTORED_KINDS: [&str; 5] = [
+const RESTORED_KINDS: [&str; 6] = [
     "bucket/",
     "key/",
     "account/",
     "identity/",
+    "store/",
     DEFINITIONS_PREFIX,
 ];
 

@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::BodySource;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::payload::PayloadReader;
+use ringfort_s3::payload::{BodyDigests, PayloadReader};
 use ringfort_s3::xml::too_big;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -214,7 +214,7 @@ impl RequestBody {
         mut self,
         mut reader: PayloadReader,
         bytes_max: usize,
-    ) -> Result<Bytes, S3Error> {
+    ) -> Result<(Bytes, BodyDigests), S3Error> {
         if reader.length() > bytes_max as u64 {
             return Err(too_big("Its body", bytes_max));
         }
@@ -225,8 +225,7 @@ impl RequestBody {
             data.drain(..)
                 .for_each(|piece| document.extend_from_slice(&piece));
         }
-        reader.finish()?;
-        Ok(document.freeze())
+        Ok((document.freeze(), reader.finish()?))
     }
 }
 

@@ -54,12 +54,23 @@ impl RequestContext {
         entry: &DeleteEntry,
         error: Option<&S3Error>,
     ) {
+        self.audit_entry(bucket, &entry.key, entry.version_id.as_deref(), error);
+    }
+
+    /// Notes the outcome for one of a request's many objects.
+    pub(super) fn audit_entry(
+        &self,
+        bucket: &Bucket,
+        key: &str,
+        version_id: Option<&str>,
+        error: Option<&S3Error>,
+    ) {
         tracing::info!(
             target: "ringfort::audit",
             request_id = self.request_id.as_str(),
             bucket = bucket.name.as_str(),
-            key = shortened(&entry.key),
-            version_id = entry.version_id.as_deref().map_or("", shortened),
+            key = shortened(key),
+            version_id = version_id.map_or("", shortened),
             code = error.map_or("", |error| error.code.as_str()),
             "entry"
         );

@@ -44,7 +44,7 @@ pub(super) async fn put_bucket_lifecycle(
         made.insert(id.clone());
         id
     };
-    let tidied = documents::tidy_lifecycle(request.headers(), document)?;
+    let tidied = documents::tidy_lifecycle(request.dialect, document)?;
     let document = tidied.as_ref().map_or(&document[..], String::as_bytes);
     let mut lifecycle = read_lifecycle(document, smallest, new_id)?;
     if let Some(before) = &bucket.lifecycle {

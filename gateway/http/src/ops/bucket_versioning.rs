@@ -39,7 +39,7 @@ pub(super) async fn put_bucket_versioning(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    documents::check_versioning(request.headers(), document)?;
+    documents::check_versioning(request.dialect, document)?;
     let asked = read_versioning(document, bucket.versioning)?;
     let catalog = request.gateway.catalog();
     catalog

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use http::HeaderMap;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_minio::documents::completed_checksums;
 use ringfort_objects::multipart::{CompleteOptions, ExpectedObject};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::checksum_headers::multipart_checksum_type;
@@ -34,6 +35,9 @@ pub(super) async fn complete_multipart_upload(
     };
     let result = object.complete_upload(id, &options).await?;
     let receipt = &result.receipt;
+    let checksums = stored_checksums::to_document(&receipt.checksums, receipt.part_count);
+    let is_named = !options.expected.checksums.is_empty()
+        || options.parts.iter().any(|part| part.checksum.is_some());
     let mut response = xml(write_completed(
         &address(
             request.origin.is_secure,
@@ -43,7 +47,7 @@ pub(super) async fn complete_multipart_upload(
         bucket.name.as_str(),
         object.key.as_str(),
         &receipt.etag,
-        &stored_checksums::to_document(&receipt.checksums, receipt.part_count),
+        &completed_checksums(request.dialect, is_named, checksums),
     ));
     put_result_headers(request, &result, response.headers_mut());
     Ok(response)

@@ -8,6 +8,7 @@ use http::StatusCode;
 use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{AccessKey, CreateOutcome, Role};
+use ringfort_minio::extension::Extension;
 use ringfort_s3::access_list::{CannedAcl, RequestedAcl};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::ownership::ObjectOwnership;
@@ -118,7 +119,8 @@ pub(super) async fn create_bucket(request: &RequestContext) -> Result<Response, 
         CreateOutcome::New(bucket) => request.note_sharing(&bucket),
         CreateOutcome::AlreadyYours(there) => {
             // A bucket with other tags, or without the requested object lock, is not what the client expects.
-            let is_meant = region == LENIENT_REGION
+            let is_forced = request.extension == Some(Extension::ForceCreate);
+            let is_meant = (region == LENIENT_REGION || is_forced)
                 && asked.bucket_tags.is_empty()
                 && (lock.is_none() || there.lock.is_some())
                 && request.share_again(&there, &sharing).await?;

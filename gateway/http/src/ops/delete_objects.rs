@@ -57,13 +57,32 @@ pub(super) async fn delete_objects(
         )
         .into());
     }
-    let parsed = read_delete(document)?;
+    let mut parsed = read_delete(document)?;
+    for entry in &mut parsed.objects {
+        if let Some(stored) = request
+            .gateway
+            .catalog()
+            .without_dropped_slash(&entry.key)
+            .await?
+        {
+            entry.key = stored.to_owned();
+        }
+    }
     if !bucket.rate_limit.is_none() && allows_any(request, bucket, &parsed.objects).await? {
         request.charge(bucket, &mut Throttle::default()).await?;
     }
-    let is_quiet = parsed.is_quiet;
+    let outcomes = delete_entries(request, bucket, parsed.objects).await?;
+    Ok(xml(write_outcomes(&outcomes, parsed.is_quiet)))
+}
+
+/// Authorizes and carries out each entry, and returns the outcomes in the same order.
+pub(super) async fn delete_entries(
+    request: &RequestContext,
+    bucket: &Arc<Bucket>,
+    entries: Vec<DeleteEntry>,
+) -> Result<Vec<DeleteOutcome>, OperationError> {
     let mut by_key: BTreeMap<String, (Vec<usize>, Vec<DeleteEntry>)> = BTreeMap::new();
-    for (index, entry) in parsed.objects.into_iter().enumerate() {
+    for (index, entry) in entries.into_iter().enumerate() {
         let (indexes, entries) = by_key.entry(entry.key.clone()).or_default();
         indexes.push(index);
         entries.push(entry);
@@ -79,8 +98,7 @@ pub(super) async fn delete_objects(
     for (indexes, outcomes) in indexes.into_iter().zip(groups) {
         in_order.extend(indexes.into_iter().zip(outcomes?));
     }
-    let outcomes: Vec<_> = in_order.into_values().collect();
-    Ok(xml(write_outcomes(&outcomes, is_quiet)))
+    Ok(in_order.into_values().collect())
 }
 
 /// Whether the requester may delete any of the entries.

@@ -4,10 +4,10 @@ use super::{
     RequestContext, abort_multipart_upload, access_control, bucket_configuration, bucket_lifecycle,
     bucket_lock, bucket_notification, bucket_ownership, bucket_policy, bucket_settings,
     bucket_tagging, bucket_versioning, complete_multipart_upload, copy_object,
-    create_multipart_upload, delete_bucket, delete_object, delete_objects, get_object,
-    get_object_attributes, get_part, head_bucket, list_multipart_uploads, list_object_versions,
-    list_objects, list_parts, object_lock, object_tagging, replication, resource_tags,
-    restore_object, upload_part_copy,
+    create_multipart_upload, delete_bucket, delete_object, delete_objects, force_delete,
+    get_object, get_object_attributes, get_part, head_bucket, list_multipart_uploads,
+    list_object_versions, list_objects, list_parts, object_lock, object_tagging, replication,
+    resource_tags, restore_object, upload_part_copy,
 };
 use crate::exchange::Response;
 use bytes::Bytes;
@@ -15,6 +15,7 @@ use futures_util::FutureExt as _;
 use futures_util::future::{BoxFuture, ready};
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_minio::extension::Extension;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::operation::Operation;
 use ringfort_s3::settings::Setting;
@@ -26,7 +27,12 @@ pub(super) fn dispatch<'a>(
     bucket: &'a Arc<Bucket>,
     document: &'a Bytes,
 ) -> BoxFuture<'a, Result<Response, OperationError>> {
+    let is_forced = request.extension == Some(Extension::ForceDelete);
     match request.routed.operation {
+        Operation::DeleteBucket if is_forced => force_delete::bucket(request, bucket).boxed(),
+        Operation::DeleteObject if is_forced && request.routed.version.is_none() => {
+            force_delete::folder(request, bucket).boxed()
+        }
         Operation::HeadBucket => ready(Ok(head_bucket::head_bucket(bucket))).boxed(),
         Operation::DeleteBucket => delete_bucket::delete_bucket(request, bucket).boxed(),
         Operation::GetBucketLocation => {

@@ -211,7 +211,7 @@ async fn after_version(
 }
 
 /// The position after a key is after all of its versions.
-fn after_versions_of(after: After) -> AfterVersion {
+pub(super) fn after_versions_of(after: After) -> AfterVersion {
     AfterVersion::Key(match after {
         After::Key(key) => After::Prefix(format!("{key}\0")),
         after => after,

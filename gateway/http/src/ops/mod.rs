@@ -9,6 +9,7 @@ mod actor;
 mod admission;
 mod audit;
 mod authorize;
+mod batch_upload;
 mod bucket_configuration;
 mod bucket_lifecycle;
 mod bucket_lock;
@@ -29,11 +30,13 @@ mod delete_objects;
 mod dispatch;
 mod encryption;
 mod expiration;
+mod force_delete;
 mod get_object;
 mod get_object_attributes;
 mod get_part;
 mod head_bucket;
 mod labels;
+mod leading_slash;
 mod list_buckets;
 mod list_details;
 mod list_multipart_uploads;
@@ -68,7 +71,9 @@ use parking_lot::Mutex;
 use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_catalog::{AccessKey, Bucket};
 use ringfort_coordinator::Coordinator;
+use ringfort_minio::extension::Extension;
 use ringfort_objects::ATTEMPTS_MAX;
+use ringfort_s3::dialect::Dialect;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::host::UnknownHost;
 use ringfort_s3::not_found::no_such_upload;
@@ -91,7 +96,11 @@ pub(crate) struct RequestContext {
     pub(crate) gateway: Arc<Gateway>,
     pub(crate) parts: Parts,
     pub(crate) routed: RoutedRequest,
-    pub(crate) verified: VerifiedRequest,
+    pub(crate) verified: Arc<VerifiedRequest>,
+    /// How its documents are read and written.
+    dialect: Dialect,
+    /// What it asks for beyond S3.
+    extension: Option<Extension>,
     /// The key that signed it; `None`: anonymous.
     pub(crate) key: Option<Arc<AccessKey>>,
     pub(crate) origin: Origin,
@@ -136,9 +145,11 @@ impl RequestContext {
         };
         Self {
             gateway: Arc::clone(gateway),
+            dialect: Dialect::of(&parts.headers),
+            extension: None,
             parts,
             routed,
-            verified: sender.verified,
+            verified: Arc::new(sender.verified),
             key: sender.key,
             origin: sender.origin,
             parameters,
@@ -148,6 +159,39 @@ impl RequestContext {
             work: LazyLock::default(),
             _permit: permit,
         }
+    }
+
+    /// A request that this one implies, from the same sender to the same bucket. It is not authorized yet.
+    fn implied(
+        &self,
+        operation: Operation,
+        key: Option<ObjectKey>,
+        headers: HeaderMap,
+    ) -> Result<Self, S3Error> {
+        let routed = RoutedRequest {
+            operation,
+            key,
+            version: None,
+            ..self.routed.clone()
+        };
+        let mut parts = self.parts.clone();
+        parts.headers = headers;
+        Ok(Self {
+            gateway: Arc::clone(&self.gateway),
+            parameters: Parameters::parse(&routed, &parts.headers, self.now_ms())?,
+            parts,
+            routed,
+            verified: Arc::clone(&self.verified),
+            dialect: self.dialect,
+            extension: None,
+            key: self.key.clone(),
+            origin: self.origin,
+            invalid: None,
+            copied_tags: Mutex::default(),
+            request_id: self.request_id.clone(),
+            work: LazyLock::default(),
+            _permit: Arc::clone(&self._permit),
+        })
     }
 
     fn check_parameters(&self) -> Result<(), S3Error> {
@@ -260,6 +304,11 @@ pub(crate) async fn run(
     if !request.routed.operation.streams_body() {
         request.verified.refuse_streaming()?;
     }
+    request.extension = Extension::of(&request.routed, request.headers())?;
+    if let Some(extension) = request.extension {
+        extension.check_signed(&request.verified)?;
+    }
+    request.resolve_keys().await?;
     let response = if Parameters::are_in_document(request.routed.operation) {
         let done = run_with_document(&mut request, incoming, &mut pace).await;
         done.map_err(|failure| client_error(&request, &failure))?
@@ -278,7 +327,8 @@ pub(crate) async fn run(
 ///
 /// # Errors
 /// The error for the client.
-pub(crate) async fn read(request: RequestContext) -> Result<Response, S3Error> {
+pub(crate) async fn read(mut request: RequestContext) -> Result<Response, S3Error> {
+    request.resolve_keys().await?;
     let mut pace = Throttle::default();
     let read = async {
         let bucket = authorized_bucket(&request, &mut pace).await?;
@@ -328,6 +378,9 @@ async fn run_inner(
     }
     let bucket = authorized_bucket(request, pace).await?;
     incoming.set_throttle(pace);
+    if request.extension == Some(Extension::BatchUpload) {
+        return batch_upload::batch_upload(request, bucket, incoming).await;
+    }
     if operation.streams_body() || matches!(operation, Operation::Replica(_)) {
         return upload(request, bucket, incoming).await;
     }
@@ -406,7 +459,8 @@ async fn document(
     }
     let reader = PayloadReader::new(&request.verified, &headers, None)?;
     // Boxed: it holds the state of several hashes, and most requests have no document.
-    Ok(Box::pin(incoming.document(reader, bytes_max)).await?)
+    let (document, _) = Box::pin(incoming.document(reader, bytes_max)).await?;
+    Ok(document)
 }
 
 fn refuse_content(request: &RequestContext, incoming: &RequestBody) -> Result<(), S3Error> {

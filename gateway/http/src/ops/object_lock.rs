@@ -11,6 +11,7 @@ use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
 use ringfort_ring::register::lock::Lock;
 use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::dialect::Dialect;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::object_lock::{
     BYPASS, check_future, hold_name, refuse_held, refuse_unlocked_bucket,
@@ -148,7 +149,9 @@ impl RequestContext {
     pub(super) fn check_bypass(&self, bucket: &Bucket) -> Result<(), S3Error> {
         // Programs that empty buckets, such as ceph/s3-tests, send it with DeleteObjects to every bucket.
         let is_batch = self.routed.operation == Operation::DeleteObjects;
-        if is_batch || bucket.lock.is_some() || !self.headers().contains_key(BYPASS) {
+        // MinIO's examples send it with every deletion.
+        let is_habit = is_batch || self.dialect == Dialect::Minio;
+        if is_habit || bucket.lock.is_some() || !self.headers().contains_key(BYPASS) {
             return Ok(());
         }
         let refused = S3Error::with_message(

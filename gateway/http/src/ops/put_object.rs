@@ -26,10 +26,6 @@ pub(super) async fn put_object(
 ) -> Result<Response, OperationError> {
     let expect = request.headers().get(EXPECT);
     let options = PutOptions {
-        headers: ObjectHeaders::from_request(request.headers())?,
-        labels: request.labels(bucket)?,
-        condition: request.parameters.condition.clone(),
-        encryption: request.parameters.encryption.clone(),
         is_body_deferred: expect
             .is_some_and(|it| it.as_bytes().eq_ignore_ascii_case(b"100-continue")),
         // The length of a form's file is only known at its end.
@@ -37,6 +33,7 @@ pub(super) async fn put_object(
             PayloadMode::File(_) => FIELDS_BYTES_MAX,
             _ => 0,
         },
+        ..put_options(request, bucket)?
     };
     let decoder = Box::new(PayloadReader::new(
         &request.verified,
@@ -50,4 +47,18 @@ pub(super) async fn put_object(
     stored_checksums::write_headers(&receipt.checksums, receipt.part_count, headers);
     put_result_headers(request, &result, headers);
     Ok(response)
+}
+
+/// What the request says about the new object.
+pub(super) fn put_options(
+    request: &RequestContext,
+    bucket: &Bucket,
+) -> Result<PutOptions, OperationError> {
+    Ok(PutOptions {
+        headers: ObjectHeaders::from_request(request.headers())?,
+        labels: request.labels(bucket)?,
+        condition: request.parameters.condition.clone(),
+        encryption: request.parameters.encryption.clone(),
+        ..PutOptions::default()
+    })
 }

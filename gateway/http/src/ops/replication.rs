@@ -6,6 +6,7 @@ use crate::exchange::{RequestBody, Response, ResponseBody, empty};
 use http::StatusCode;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
+use ringfort_minio::documents::tidy_replication;
 use ringfort_objects::BodySource as _;
 use ringfort_replication::receive;
 use ringfort_s3::error::{ErrorCode, S3Error};
@@ -21,7 +22,8 @@ pub(super) async fn put_bucket_replication(
     bucket: &Arc<Bucket>,
     document: &[u8],
 ) -> Result<Response, OperationError> {
-    let rules = read_replication(document)?;
+    let tidied = tidy_replication(request.dialect, document);
+    let rules = read_replication(tidied.as_ref().map_or(document, String::as_bytes))?;
     request.require_form(ExtensionTag::REPLICATION, "replication")?;
     // A rule writes with the remote's key, which may reach the copies of other buckets.
     let before = bucket.settings.replication.clone().unwrap_or_default();

@@ -10,6 +10,7 @@ use http::header::{CONTENT_TYPE, ETAG, HeaderValue, LOCATION};
 use http::request::Parts;
 use http::{HeaderMap, StatusCode};
 use ringfort_access::sts;
+use ringfort_minio::extension::check_form;
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::form::{
     BEHIND_BYTES_MAX, PostForm, PostPolicy, SuccessAction, boundary, encoded_key, write_posted,
@@ -47,8 +48,13 @@ pub(super) async fn post_object(
             "Only one auth mechanism allowed; a form is signed by its fields",
         ));
     }
-    let length = body_length(&parts.headers, false)?;
-    let (form, incoming) = incoming.form(&boundary).await?;
+    let length = body_length(&parts.headers, false);
+    let read = incoming.form(&boundary).await;
+    // minio-go sends its fan-out without a length, and should learn the real reason.
+    if let Ok((form, _)) = &read {
+        check_form(form)?;
+    }
+    let (length, (form, incoming)) = (length?, read?);
     let key = form.key()?;
     audit.key = Some(key.clone());
     let (verified, allowed, access_key) = match FormAuth::read(|name| form.get(name))? {

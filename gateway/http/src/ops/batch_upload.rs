@@ -1,0 +1,165 @@
+//! MinIO's batch upload: a PutObject whose body is an archive. Each file in it is stored as by a PutObject of its own.
+//!
+//! Promises: nothing is stored until the whole archive is verified and every file is allowed; success means that all are stored.
+
+use super::put_object::put_options;
+use super::{RequestContext, client_error, put_header};
+use crate::exchange::{RequestBody, Response, empty};
+use bytes::Bytes;
+use futures_util::{FutureExt as _, StreamExt as _, stream};
+use http::StatusCode;
+use http::header::ETAG;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_minio::batch::{ARCHIVE_BYTES_MAX, BatchEntry, read_archive, too_large};
+use ringfort_objects::{ATTEMPTS_MAX, BodySource};
+use ringfort_s3::checksum::ChecksumAlgorithm;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::etag::ETag;
+use ringfort_s3::headers::check_section_size;
+use ringfort_s3::operation::Operation;
+use ringfort_s3::payload::PayloadReader;
+use ringfort_s3::stored_checksums;
+use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::task::boxed;
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+/// How many objects are in flight at once.
+const AT_ONCE: usize = 32;
+/// How long a request waits for the memory that other archives hold.
+const TURN_WITHIN: Duration = Duration::from_secs(20);
+/// The body pipeline gets pieces of the size that a connection delivers.
+const PIECE_BYTES: usize = 256 * 1024;
+
+/// Stores the archive's files, and not the archive.
+#[boxed]
+pub(super) async fn batch_upload(
+    request: &RequestContext,
+    bucket: Arc<Bucket>,
+    body: RequestBody,
+) -> Result<Response, OperationError> {
+    let reader = Box::new(PayloadReader::new(
+        &request.verified,
+        request.headers(),
+        None,
+    )?);
+    if reader.length() > ARCHIVE_BYTES_MAX as u64 {
+        return Err(too_large().into());
+    }
+    let turn = tokio::time::timeout(TURN_WITHIN, request.gateway.archives.acquire());
+    let Ok(Ok(_turn)) = turn.await else {
+        return Err(ErrorCode::SlowDown.into());
+    };
+    let (archive, digests) = Box::pin(body.document(*reader, ARCHIVE_BYTES_MAX)).await?;
+    let headers = request.headers().clone();
+    let entries = spawn_blocking(move || read_archive(archive, &headers)).await;
+    let entries = entries.map_err(|_| ErrorCode::InternalError)??;
+    // No refusal may come from a stale policy.
+    let bucket = request
+        .reload_bucket(request.addressed_name(&bucket))
+        .await?;
+    for entry in &entries {
+        let allowed = authorized_put(request, &bucket, entry).await;
+        allowed.map_err(|failure| entry_error(request, entry, &failure))?;
+        tokio::task::consume_budget().await;
+    }
+    store_all(request, &bucket, entries).await?;
+    let mut response = empty(StatusCode::OK);
+    put_header(
+        response.headers_mut(),
+        ETAG,
+        &ETag::from_md5(digests.md5).quoted(),
+    );
+    let checksum = digests.checksum.as_ref().map(stored_checksums::to_stored);
+    stored_checksums::write_headers(checksum.as_slice(), 0, response.headers_mut());
+    Ok(response)
+}
+
+/// The PutObject that an entry stands for, if it is valid and allowed.
+#[boxed]
+async fn authorized_put(
+    request: &RequestContext,
+    bucket: &Bucket,
+    entry: &BatchEntry,
+) -> Result<RequestContext, OperationError> {
+    let headers = entry.headers(request.headers());
+    check_section_size(&headers)?;
+    let put = request.implied(Operation::PutObject, Some(entry.key.clone()), headers)?;
+    put.authorize(bucket, &put.access()).await?;
+    put_options(&put, bucket)?;
+    Ok(put)
+}
+
+/// After a failure, no further write begins, and none is cancelled.
+async fn store_all(
+    request: &RequestContext,
+    bucket: &Arc<Bucket>,
+    entries: Vec<BatchEntry>,
+) -> Result<(), S3Error> {
+    let first_error = &OnceLock::new();
+    let store_one = |entry: BatchEntry| {
+        async move {
+            if first_error.get().is_some() {
+                return;
+            }
+            let failure = store(request, Arc::clone(bucket), &entry).await.err();
+            let error = failure.map(|it| entry_error(request, &entry, &it));
+            request.audit_entry(bucket, entry.key.as_str(), None, error.as_ref());
+            if let Some(error) = error {
+                first_error.get_or_init(|| error);
+            }
+        }
+        .boxed()
+    };
+    stream::iter(entries)
+        .for_each_concurrent(AT_ONCE, store_one)
+        .await;
+    first_error.get().cloned().map_or(Ok(()), Err)
+}
+
+#[boxed]
+async fn store(
+    request: &RequestContext,
+    mut bucket: Arc<Bucket>,
+    entry: &BatchEntry,
+) -> Result<(), OperationError> {
+    let put = authorized_put(request, &bucket, entry).await?;
+    for _ in 0..ATTEMPTS_MAX {
+        let reader = Box::new(PayloadReader::plain(
+            entry.body.len() as u64,
+            ChecksumAlgorithm::DEFAULT,
+        ));
+        let (object, options) = (put.object(&bucket)?, put_options(&put, &bucket)?);
+        let Err(failure) = object
+            .put(options, &mut EntryBody(entry.body.clone()), reader)
+            .await
+        else {
+            return Ok(());
+        };
+        match put.confirm_failure(&bucket, failure).await {
+            // The other entries are in this bucket, so no other of its name will do.
+            OperationError::BucketChanged => {
+                bucket = put.reauthorize_bucket(&bucket, &put.access()).await?
+            }
+            failure => return Err(failure),
+        }
+    }
+    Err(ErrorCode::SlowDown.into())
+}
+
+fn entry_error(request: &RequestContext, entry: &BatchEntry, failure: &OperationError) -> S3Error {
+    let mut error = client_error(request, failure);
+    error.extra.retain(|(name, _)| *name != "Key");
+    error.with_extra("Key", entry.key.as_str())
+}
+
+struct EntryBody(Bytes);
+
+impl BodySource for EntryBody {
+    async fn next_bytes(&mut self) -> Result<Option<Bytes>, OperationError> {
+        // A copy, so that a slow replica does not keep the whole archive in memory.
+        let piece = self.0.split_to(self.0.len().min(PIECE_BYTES));
+        Ok((!piece.is_empty()).then(|| Bytes::copy_from_slice(&piece)))
+    }
+}

@@ -1,0 +1,197 @@
+//! MinIO's forced deletes: of a bucket with its contents, and of a key with its versions and the keys below it.
+//!
+//! Promises: each version goes as an entry of DeleteObjects would; nothing is deleted if the requester may not delete everything,
+//! or if the bucket has object lock or snapshots.
+
+use super::RequestContext;
+use super::delete_bucket::delete_bucket;
+use super::delete_objects::delete_entries;
+use super::list_object_versions::after_versions_of;
+use crate::exchange::{Response, empty};
+use http::StatusCode;
+use ringfort_catalog::Bucket;
+use ringfort_catalog::failure::OperationError;
+use ringfort_coordinator::{AfterVersion, ListQuery, ListedVersion, VersionQuery};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::error::{ErrorCode, S3Error};
+use ringfort_s3::names::{VersionId, object_key};
+use ringfort_s3::operation::Operation;
+use ringfort_s3::versioning::Versioning;
+use ringfort_s3::xml::read_delete::{DeleteEntry, KEYS_MAX};
+use ringfort_wire::message::{After, ListWhat};
+use ringfort_wire::task::boxed;
+use std::sync::Arc;
+
+/// Which keys go.
+#[derive(Clone, Copy)]
+enum Selection<'a> {
+    Key(&'a str),
+    Prefix(&'a str),
+}
+
+/// Empties the bucket, and removes it.
+pub(super) async fn bucket(
+    request: &RequestContext,
+    bucket: &Arc<Bucket>,
+) -> Result<Response, OperationError> {
+    match delete_bucket(request, bucket).await {
+        Err(OperationError::Refused(error)) if error.code == ErrorCode::BucketNotEmpty => {}
+        done => return done,
+    }
+    purge(request, bucket, &[Selection::Prefix("")]).await?;
+    delete_bucket(request, bucket).await
+}
+
+/// Removes the key, and the folder of that name.
+pub(super) async fn folder(
+    request: &RequestContext,
+    bucket: &Arc<Bucket>,
+) -> Result<Response, OperationError> {
+    if request.parameters.condition != WriteCondition::None {
+        let why = "A forced delete cannot have a condition.";
+        return Err(S3Error::with_message(ErrorCode::NotImplemented, why).into());
+    }
+    let key = request.object_key()?.as_str();
+    let folder = format!("{key}/");
+    let selections = match key.ends_with('/') {
+        true => vec![Selection::Prefix(key)],
+        false => vec![Selection::Key(key), Selection::Prefix(&folder)],
+    };
+    purge(request, bucket, &selections).await?;
+    Ok(empty(StatusCode::NO_CONTENT))
+}
+
+#[boxed]
+async fn purge(
+    request: &RequestContext,
+    bucket: &Arc<Bucket>,
+    selections: &[Selection<'_>],
+) -> Result<(), OperationError> {
+    bucket.check_write(Operation::DeleteObjects)?;
+    if bucket.lock.is_some() || bucket.snapshots.generations().next().is_some() {
+        let why = "A forced delete is not allowed in a bucket with object lock or snapshots.";
+        return Err(S3Error::with_message(ErrorCode::InvalidRequest, why).into());
+    }
+    let batch = request.implied(Operation::DeleteObjects, None, request.headers().clone())?;
+    for is_rehearsal in [true, false] {
+        for selection in selections {
+            let mut next = Some(AfterVersion::Key(After::Start));
+            while let Some(after) = next {
+                let entries;
+                (entries, next) = page(request, bucket, *selection, after).await?;
+                match is_rehearsal {
+                    true => authorize_all(&batch, bucket, &entries).await?,
+                    false => delete_all(&batch, bucket, entries).await?,
+                }
+            }
+        }
+    }
+    Ok(())
+}
+
+/// The error names no key: the requester may not be allowed to list them.
+async fn authorize_all(
+    batch: &RequestContext,
+    bucket: &Bucket,
+    entries: &[DeleteEntry],
+) -> Result<(), OperationError> {
+    for entry in entries {
+        let (key, version) = (entry.object_key()?, entry.version()?);
+        let access = batch.deletion(&key, version.as_ref(), &WriteCondition::None);
+        batch.authorize(bucket, &access).await?;
+    }
+    Ok(())
+}
+
+async fn delete_all(
+    batch: &RequestContext,
+    bucket: &Arc<Bucket>,
+    mut entries: Vec<DeleteEntry>,
+) -> Result<(), OperationError> {
+    // Oldest first, so that readers do not see older versions return.
+    entries.reverse();
+    for outcome in delete_entries(batch, bucket, entries).await? {
+        outcome.result?;
+    }
+    Ok(())
+}
+
+/// Some of the selected versions, and where to continue.
+#[boxed]
+async fn page<'a>(
+    request: &RequestContext,
+    bucket: &'a Bucket,
+    selection: Selection<'a>,
+    after: AfterVersion,
+) -> Result<(Vec<DeleteEntry>, Option<AfterVersion>), OperationError> {
+    let (Selection::Key(prefix) | Selection::Prefix(prefix)) = selection;
+    let (objects, prefix) = (request.gateway.objects(), prefix.to_owned());
+    let (mut entries, mut next): (Vec<_>, _) = match (bucket.versioning, after) {
+        // Unlike a listing of versions, this works at every feature level.
+        (Versioning::Unversioned, AfterVersion::Key(after)) => {
+            let query = ListQuery {
+                prefix,
+                after,
+                delimiter: None,
+                limit: KEYS_MAX,
+                what: ListWhat::Objects,
+            };
+            let page = objects.list(bucket, &query).await?;
+            let keys = page.entries.iter().map(|it| it.name().to_owned());
+            let last = keys.clone().next_back().filter(|_| page.is_truncated);
+            (
+                keys.map(|key| entry(key, None)).collect(),
+                last.map(After::Key).map(AfterVersion::Key),
+            )
+        }
+        (_, after) => {
+            let query = VersionQuery {
+                prefix,
+                after,
+                delimiter: None,
+                limit: KEYS_MAX,
+            };
+            let page = objects.list_versions(bucket, &query).await?;
+            let next = match page.next {
+                Some((key, Some(id))) => Some(AfterVersion::Version(object_key(key)?, id)),
+                other => other.map(|(key, _)| after_versions_of(After::Key(key))),
+            };
+            (
+                page.entries.into_iter().filter_map(version_entry).collect(),
+                next,
+            )
+        }
+    };
+    // A key comes before all others that begin with it.
+    if let Selection::Key(key) = selection
+        && let Some(end) = entries.iter().position(|it| it.key != key)
+    {
+        entries.truncate(end);
+        next = None;
+    }
+    Ok((entries, next))
+}
+
+fn version_entry(listed: ListedVersion) -> Option<DeleteEntry> {
+    let ListedVersion::Version {
+        key,
+        version,
+        original_id,
+        ..
+    } = listed
+    else {
+        return None;
+    };
+    let id = VersionId::of(version, original_id.as_deref());
+    Some(entry(key, Some(id.as_str().to_owned())))
+}
+
+fn entry(key: String, version_id: Option<String>) -> DeleteEntry {
+    DeleteEntry {
+        key,
+        version_id,
+        etag: None,
+        last_modified_ms: None,
+        size_bytes: None,
+    }
+}
