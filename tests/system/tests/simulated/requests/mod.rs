@@ -6,6 +6,7 @@ mod client;
 mod encryption;
 mod events;
 mod examples;
+mod minio;
 mod notifications;
 mod replicas;
 mod rights;

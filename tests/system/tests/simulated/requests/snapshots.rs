@@ -39,7 +39,7 @@ impl Client {
     }
 
     /// Returns the alias.
-    async fn take(&self, bucket: &str, snapshot: &str) -> String {
+    pub(super) async fn take(&self, bucket: &str, snapshot: &str) -> String {
         let body = CreateSnapshot {
             name: Some(snapshot.to_owned()),
         };
@@ -51,7 +51,7 @@ impl Client {
             .alias
     }
 
-    async fn drop_snapshot(&self, bucket: &str, snapshot: &str) {
+    pub(super) async fn drop_snapshot(&self, bucket: &str, snapshot: &str) {
         let (name, snapshot) = (bucket.to_owned(), snapshot.to_owned());
         self.admin()
             .call(DeleteSnapshot { name, snapshot })
@@ -60,7 +60,7 @@ impl Client {
     }
 
     /// The body, or the error code.
-    async fn read(&self, path: &str) -> String {
+    pub(super) async fn read(&self, path: &str) -> String {
         let answer = self.send(request(&format!("GET /{path}"))).await;
         match answer.status().is_success() {
             true => String::from_utf8(answer.body.to_vec()).unwrap(),
