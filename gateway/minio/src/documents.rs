@@ -5,10 +5,12 @@
 
 use crate::bucket::element;
 use crate::extension::not_offered;
+use http::{HeaderMap, HeaderValue};
 use ringfort_s3::checksum::ChecksumAlgorithm;
 use ringfort_s3::dialect::Dialect;
 use ringfort_s3::error::S3Error;
 use ringfort_s3::lifecycle::TransitionMinimumSize;
+use ringfort_s3::object_lock::LEGAL_HOLD;
 use ringfort_s3::xml::lifecycle::read_lifecycle;
 use ringfort_s3::xml::replication::read_replication;
 use ringfort_s3::xml::tree::Element;
@@ -43,6 +45,12 @@ pub fn tidy_lifecycle(dialect: Dialect, document: &[u8]) -> Result<Option<String
     for mut rule in root.take("Rule") {
         for name in OWN_ACTIONS {
             refuse_if_set(&rule.take(name), name)?;
+        }
+        // These have an effect even when they are empty.
+        for name in ["Compression", "NoncurrentVersionCompression"] {
+            if rule.child(name).is_some() {
+                return Err(not_offered(name));
+            }
         }
         if let Some(expiration) = rule.child_mut("Expiration") {
             const ALL_VERSIONS: &str = "ExpiredObjectAllVersions";
@@ -82,13 +90,6 @@ pub fn tidy_replication(dialect: Dialect, document: &[u8]) -> Option<String> {
 }
 
 fn remove_empty(parent: &mut Element) {
-    if parent.name == "Tag" && parent.text_of("Key").is_some_and(|key| !key.is_empty()) {
-        // An empty value is still a value.
-        if parent.child("Value").is_none() {
-            parent.children.push(leaf("Value", ""));
-        }
-        return;
-    }
     parent.children.iter_mut().for_each(remove_empty);
     parent
         .children
@@ -114,19 +115,43 @@ pub fn completed_checksums(dialect: Dialect, is_named: bool, mut all: Checksums)
     all
 }
 
-/// Names the options of versioning that only MinIO has, which S3's reader would call malformed.
+/// The versioning of a request in S3's form; `None`: read the document as it is.
 ///
 /// # Errors
-/// `NotImplemented`.
-pub fn check_versioning(dialect: Dialect, document: &[u8]) -> Result<(), S3Error> {
-    if dialect == Dialect::Minio
-        && let Ok(mut root) = element::parse(document, "VersioningConfiguration")
-    {
-        for name in ["ExcludedPrefixes", "ExcludeFolders"] {
-            refuse_if_set(&root.take(name), name)?;
-        }
+/// `NotImplemented` for an option that only MinIO has, unless it is off.
+pub fn tidy_versioning(dialect: Dialect, document: &[u8]) -> Result<Option<String>, S3Error> {
+    if dialect != Dialect::Minio {
+        return Ok(None);
     }
-    Ok(())
+    let Ok(mut root) = element::parse(document, "VersioningConfiguration") else {
+        return Ok(None);
+    };
+    // A prefix may be any text, even "false".
+    let excluded = root.take("ExcludedPrefixes");
+    if excluded
+        .iter()
+        .any(|it| !it.children.is_empty() || !it.text.is_empty())
+    {
+        return Err(not_offered("ExcludedPrefixes"));
+    }
+    for name in ["ExcludeFolders", "PurgeOnDelete"] {
+        refuse_if_set(&root.take(name), name)?;
+    }
+    // minio-py's spelling.
+    if let Some(switch) = root.child_mut("MFADelete") {
+        "MfaDelete".clone_into(&mut switch.name);
+    }
+    Ok(Some(root.to_xml()))
+}
+
+/// Brings the headers of a request into S3's form, after its signature was checked. minio-js writes a legal hold in lower case.
+pub fn tidy_headers(dialect: Dialect, headers: &mut HeaderMap) {
+    if dialect == Dialect::Minio
+        && let Some(hold) = headers.get_mut(LEGAL_HOLD)
+        && let Ok(tidied) = HeaderValue::from_bytes(&hold.as_bytes().to_ascii_uppercase())
+    {
+        *hold = tidied;
+    }
 }
 
 fn refuse_if_set(elements: &[Element], name: &str) -> Result<(), S3Error> {
@@ -168,6 +193,12 @@ pub(crate) fn with_standard_filter(mut rule: Element) -> Element {
         conditions.append(&mut filter.children);
     }
     conditions.retain(|it| it.name != "Prefix" || !it.text.is_empty());
+    for tag in conditions.iter_mut().filter(|it| it.name == "Tag") {
+        // MinIO and its clients leave out an empty value.
+        if tag.child("Value").is_none() {
+            tag.children.push(leaf("Value", ""));
+        }
+    }
     if conditions.len() > 1 {
         conditions = vec![Element::new("And", conditions)];
     }
@@ -178,7 +209,6 @@ pub(crate) fn with_standard_filter(mut rule: Element) -> Element {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use http::HeaderMap;
     use http::header::USER_AGENT;
     use ringfort_s3::error::ErrorCode;
 

@@ -5,6 +5,7 @@
 //! Left out: fetching the documents, and objects.
 
 pub mod admin;
+pub mod answers;
 pub mod batch;
 mod bucket;
 pub mod documents;

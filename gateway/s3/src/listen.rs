@@ -18,6 +18,8 @@ pub struct Listen {
     suffix: String,
     /// How long the answer may be silent.
     pub ping: Duration,
+    /// What breaks the silence. Only a client that asks for pings skips a line without records.
+    pub filler: &'static str,
 }
 
 impl Listen {
@@ -47,6 +49,10 @@ impl Listen {
             prefix: query.get("prefix").unwrap_or_default().to_owned(),
             suffix: query.get("suffix").unwrap_or_default().to_owned(),
             ping: Duration::from_secs(ping_s),
+            filler: match query.get_spoken("ping") {
+                Some(_) => "{\"Records\":null}\n",
+                None => " ",
+            },
         })
     }
 

@@ -39,7 +39,8 @@ pub(super) async fn put_bucket_versioning(
     bucket: &Bucket,
     document: &Bytes,
 ) -> Result<Response, OperationError> {
-    documents::check_versioning(request.dialect, document)?;
+    let tidied = documents::tidy_versioning(request.dialect, document)?;
+    let document = tidied.as_ref().map_or(&document[..], String::as_bytes);
     let asked = read_versioning(document, bucket.versioning)?;
     let catalog = request.gateway.catalog();
     catalog

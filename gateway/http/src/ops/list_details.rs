@@ -79,21 +79,14 @@ impl RequestContext {
         if self.may_read(bucket, &read_tags, head).await? {
             object.tags = labels::tags(&head.extensions);
         }
-        let encryption = object_encryption(head);
-        // HeadObject needs the customer's key for SSE-C, and a signature for SSE-KMS.
-        let is_locked = match &encryption {
-            Some(managed) => managed.algorithm == SseAlgorithm::Kms && self.key.is_none(),
-            None => head.body.key().is_some(),
-        };
-        let read_head = self.access_for(Operation::HeadObject, key, version);
-        if is_locked || !self.may_read(bucket, &read_head, head).await? {
+        if !self.may_head(bucket, (key, version), head).await? {
             return Ok(());
         }
         let mut headers = HeaderMap::new();
         write_object(head, &ResponseOverrides::default(), &mut headers);
         self.hide_restricted_of(bucket, (key, version), head, &mut headers)
             .await?;
-        self.put_encryption(encryption.as_ref(), &mut headers);
+        self.put_encryption(object_encryption(head).as_ref(), &mut headers);
         for listed_anyway in [ACCEPT_RANGES, ETAG, LAST_MODIFIED, TAGGING_COUNT] {
             headers.remove(listed_anyway);
         }
@@ -103,5 +96,21 @@ impl RequestContext {
         });
         object.metadata = Some(headers.collect());
         Ok(())
+    }
+
+    /// Whether HeadObject would show this version to the requester.
+    pub(super) async fn may_head(
+        &self,
+        bucket: &Bucket,
+        (key, version): (Option<&ObjectKey>, Option<&VersionId>),
+        head: &ObjectHead,
+    ) -> Result<bool, OperationError> {
+        // HeadObject needs the customer's key for SSE-C, and a signature for SSE-KMS.
+        let is_locked = match object_encryption(head) {
+            Some(managed) => managed.algorithm == SseAlgorithm::Kms && self.key.is_none(),
+            None => head.body.key().is_some(),
+        };
+        let read_head = self.access_for(Operation::HeadObject, key, version);
+        Ok(!is_locked && self.may_read(bucket, &read_head, head).await?)
     }
 }

@@ -14,9 +14,11 @@ use ringfort_feed::{Start, Watch, WatchError, minio_record};
 use ringfort_s3::error::{ErrorCode, S3Error};
 use ringfort_s3::event::event_name;
 use ringfort_s3::listen::Listen;
+use ringfort_s3::names::VersionId;
 use ringfort_s3::sigv4::session_token;
-use ringfort_types::event::KeyEvent;
+use ringfort_types::event::{EventKind, KeyEvent};
 use ringfort_types::form::ExtensionTag;
+use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 use serde_json::json;
 use std::sync::Arc;
@@ -24,8 +26,7 @@ use std::time::Duration;
 use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::{Instant, sleep};
 
-/// What clients skip.
-const PING: &str = "{\"Records\":null}\n";
+const READS_AT_ONCE: usize = 16;
 /// How soon a listener notices that the gateway is stopping.
 const WAIT: Duration = Duration::from_millis(500);
 
@@ -53,6 +54,7 @@ pub(super) async fn listen(
         Err(WatchError::Catalog(error)) => return Err(error.into()),
         Ok(_) | Err(_) => return Err(OperationError::BucketChanged),
     };
+    let filler = Bytes::from(wanted.filler);
     let listener = Listener {
         request,
         wanted,
@@ -62,7 +64,7 @@ pub(super) async fn listen(
     let lines = stream::unfold(listener, |mut listener| {
         async move { Some((listener.next_lines().await?, listener)) }.boxed()
     });
-    let lines = stream::iter([Bytes::from_static(PING.as_bytes())]).chain(lines);
+    let lines = stream::iter([filler]).chain(lines);
     let mut response = Response::new(ResponseBody::Endless(lines.boxed()));
     let headers = response.headers_mut();
     headers.insert(CONTENT_TYPE, HeaderValue::from_static("text/event-stream"));
@@ -83,15 +85,15 @@ impl Listener {
     /// `None` ends the answer, rather than go on after a gap.
     async fn next_lines(&mut self) -> Option<Bytes> {
         let ping_at = Instant::now() + self.wanted.ping;
-        let mut lines = String::new();
-        while lines.is_empty() {
+        let mut selected: Vec<KeyEvent> = Vec::new();
+        while selected.is_empty() && Instant::now() < ping_at {
             if self.request.gateway.is_draining() {
                 return None;
             }
             match self.watch.next(WAIT).await {
                 Ok(events) => {
-                    let selected = events.iter().filter(|(it, _)| self.wanted.selects(it));
-                    lines.extend(selected.map(|(it, _)| line(self.watch.bucket(), it)));
+                    let events = events.into_iter().map(|(it, _)| it);
+                    selected.extend(events.filter(|it| self.wanted.selects(it)));
                 }
                 Err(WatchError::Catalog(_)) => sleep(WAIT).await,
                 Err(why) => {
@@ -99,12 +101,17 @@ impl Listener {
                     return None;
                 }
             }
-            if lines.is_empty() && Instant::now() >= ping_at {
-                lines.push_str(PING);
-            }
         }
         self.authorize_again().await.ok()?;
-        Some(lines.into())
+        if selected.is_empty() {
+            return Some(self.wanted.filler.into());
+        }
+        let mut lines = Vec::with_capacity(selected.len());
+        for event in &selected {
+            lines.push(line(&self.request, self.watch.bucket(), event).boxed());
+        }
+        let lines = stream::iter(lines).buffered(READS_AT_ONCE).boxed();
+        Some(lines.collect::<String>().await.into())
     }
 
     /// The key may have been deleted since, or a policy changed.
@@ -122,8 +129,44 @@ impl Listener {
 }
 
 /// MinIO does not encode the key for a listener.
-fn line(bucket: &Bucket, found: &KeyEvent) -> String {
-    let mut record = minio_record(bucket, event_name(&found.event), found, None);
+async fn line(request: &RequestContext, bucket: &Bucket, found: &KeyEvent) -> String {
+    // A listener has no cursor, so an event without metadata is better than none.
+    let head = readable_head(request, bucket, found)
+        .await
+        .unwrap_or_else(|error| {
+            tracing::debug!(
+                request_id = request.request_id,
+                ?error,
+                "an event is sent without its metadata"
+            );
+            None
+        });
+    let mut record = minio_record(bucket, event_name(&found.event), found, head.as_deref());
     record["s3"]["object"]["key"] = found.key.as_str().into();
     format!("{}\n", json!({"Records": [record]}))
+}
+
+/// The event's version, if it still exists and the listener may read it.
+async fn readable_head(
+    request: &RequestContext,
+    bucket: &Bucket,
+    KeyEvent { key, event }: &KeyEvent,
+) -> Result<Option<Box<ObjectHead>>, OperationError> {
+    if event.kind == EventKind::Delete || event.object.is_none() {
+        return Ok(None);
+    }
+    let coordinator = request.gateway.coordinator();
+    let read = coordinator.read_version(bucket.reference, key, event.version);
+    let Some(head) = read.await?.and_then(|state| state.head) else {
+        return Ok(None);
+    };
+    let version = event
+        .version_id
+        .as_deref()
+        .map(VersionId::parse)
+        .transpose()?;
+    let is_allowed = request
+        .may_head(bucket, (Some(key), version.as_ref()), &head)
+        .await?;
+    Ok(is_allowed.then_some(head))
 }

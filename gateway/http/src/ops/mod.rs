@@ -27,6 +27,7 @@ mod create_multipart_upload;
 mod delete_bucket;
 mod delete_object;
 mod delete_objects;
+pub(crate) mod dialect;
 mod dispatch;
 mod encryption;
 mod expiration;
@@ -71,6 +72,7 @@ use parking_lot::Mutex;
 use ringfort_catalog::failure::{OperationError, refusal};
 use ringfort_catalog::{AccessKey, Bucket};
 use ringfort_coordinator::Coordinator;
+use ringfort_minio::documents::tidy_headers;
 use ringfort_minio::extension::Extension;
 use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_s3::dialect::Dialect;
@@ -98,7 +100,7 @@ pub(crate) struct RequestContext {
     pub(crate) routed: RoutedRequest,
     pub(crate) verified: Arc<VerifiedRequest>,
     /// How its documents are read and written.
-    dialect: Dialect,
+    pub(crate) dialect: Dialect,
     /// What it asks for beyond S3.
     extension: Option<Extension>,
     /// The key that signed it; `None`: anonymous.
@@ -128,13 +130,15 @@ impl RequestContext {
     /// Parses the request's parameters. `parts` has the headers that count, including those from a query or a form.
     pub(crate) fn new(
         gateway: &Arc<Gateway>,
-        parts: Parts,
+        mut parts: Parts,
         routed: RoutedRequest,
         sender: Requester,
         request_id: &str,
         permit: Arc<OwnedSemaphorePermit>,
     ) -> Self {
         let now_ms = gateway.coordinator().environment().now_ms();
+        let dialect = Dialect::of(&parts.headers);
+        tidy_headers(dialect, &mut parts.headers);
         let (parameters, invalid) = match Parameters::parse(&routed, &parts.headers, now_ms) {
             Ok(parameters) => {
                 let is_secure = sender.origin.is_secure || gateway.config().allow_sse_c_over_http;
@@ -145,7 +149,7 @@ impl RequestContext {
         };
         Self {
             gateway: Arc::clone(gateway),
-            dialect: Dialect::of(&parts.headers),
+            dialect,
             extension: None,
             parts,
             routed,

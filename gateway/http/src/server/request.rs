@@ -308,8 +308,10 @@ async fn handle(
     };
     let call = ops::RequestContext::new(gateway, parts, routed, sender, &audit.request_id, permit);
     audit.record_parameters(&call.parameters);
+    let (dialect, operation) = (call.dialect, call.routed.operation);
     // Boxed: this future contains those of all operations.
-    Box::pin(ops::run(call, incoming)).await
+    let outcome = Box::pin(ops::run(call, incoming)).await;
+    ops::dialect::translate(dialect, operation, outcome)
 }
 
 /// Verifies the request's signature, and returns the key that signed it.

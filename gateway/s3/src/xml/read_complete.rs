@@ -49,6 +49,8 @@ pub fn read_complete(body: &[u8]) -> Result<Vec<CompletePart>, S3Error> {
                 set_once(&mut draft.number, part_number(text.trim())?)
             }
             ElementEvent::Close(["Part", "ETag"], text) => set_once(&mut draft.etag, text),
+            // Programs hand back what ListParts or UploadPartCopy said. The number and the ETag already name the part.
+            ElementEvent::Close(["Part", "LastModified" | "Size" | "ChecksumType"], _) => Ok(()),
             ElementEvent::Close(["Part", name], text) => {
                 let algorithm = ChecksumAlgorithm::ALL
                     .into_iter()
@@ -147,6 +149,17 @@ mod tests {
         assert_eq!((&parts[0].checksum, &parts[1].checksum), (&crc, &None));
         assert_eq!((parts[0].number, parts[0].etag.as_str()), (1, "e1"));
         assert_eq!((parts[1].number, parts[1].etag.as_str()), (10_000, "e2"));
+    }
+
+    #[test]
+    fn a_part_may_be_sent_as_it_was_listed() {
+        let plain = format!(
+            "<CompleteMultipartUpload>{}</CompleteMultipartUpload>",
+            part("1", "e")
+        );
+        let more = "<LastModified>2026-01-01T00:00:00.000Z</LastModified><Size>1</Size></Part>";
+        let read = |body: &str| read_complete(body.as_bytes()).unwrap();
+        assert_eq!(read(&plain.replace("</Part>", more)), read(&plain));
     }
 
     #[test]

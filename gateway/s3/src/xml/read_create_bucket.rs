@@ -37,7 +37,11 @@ pub fn read_create_bucket(body: &[u8]) -> Result<NewBucket, S3Error> {
                 set_once(&mut location, text.trim().to_owned())
             }
             ElementEvent::Close(["Tags"], _) => set_once(&mut tags, ()),
-            ElementEvent::Close(["Tags", inside @ ..], text) => list.close(inside, text),
+            // minio-java wraps them as in PutBucketTagging.
+            ElementEvent::Close(["Tags", "TagSet"], _) => Ok(()),
+            ElementEvent::Close(["Tags", "TagSet", inside @ ..] | ["Tags", inside @ ..], text) => {
+                list.close(inside, text)
+            }
             ElementEvent::Close(..) => Err(unexpected()),
         },
     )?;
