@@ -1,6 +1,6 @@
 //! For every S3 operation: the events that it adds to its bucket's feed.
 
-use super::client::{as_root, request, statement};
+use super::client::{as_root, elements, request, statement};
 use super::examples::{create_source, example, operations, prepare};
 use ringfort_feed::{Start, Watch};
 use ringfort_s3::event::event_name;
@@ -121,5 +121,23 @@ fn a_listener_needs_the_permission_to_list_its_prefix() {
         root.set_policy(&user, &policy).await;
         assert_eq!(user.status(listen.clone()).await, 403);
         assert_eq!(user.status(listen.parameter("prefix", "home/")).await, 200);
+    });
+}
+
+/// Listeners get metadata by the same rule.
+#[test]
+fn the_permission_to_list_shows_no_metadata() {
+    as_root(async |root| {
+        root.must(request("PUT /bucket")).await;
+        let put = request("PUT /bucket/a").header("x-amz-meta-colour", "red");
+        root.must(put.body("a")).await;
+        let user = root.user("user").await;
+        let policy = [statement("Allow", "s3:List*", None)];
+        root.set_policy(&user, &policy).await;
+        for (client, count) in [(&root, 1), (&user, 0)] {
+            let list = request("GET /bucket?list-type=2").parameter("metadata", "true");
+            let answer = client.must(list).await;
+            assert_eq!(elements(&answer, "X-Amz-Meta-Colour").len(), count);
+        }
     });
 }
