@@ -207,7 +207,8 @@ def test_a_user_sees_its_buckets_and_gets_more_by_any_route(store):
 def test_self_service_reaches_only_ones_own_keys(store):
     root, _ = add_uploader(store)
     root.user_add("bob", SECRET)
-    iam, ann = iam_client(f"http://{store.endpoint}", Keys("ann", SECRET)), admin(store, Keys("ann", SECRET))
+    iam = iam_client(f"http://{store.endpoint}", Keys("ann", SECRET), parameter_validation=False)
+    ann = admin(store, Keys("ann", SECRET))
     made = iam.create_access_key()["AccessKey"]["AccessKeyId"]
     assert {it["AccessKeyId"] for it in iam.list_access_keys()["AccessKeyMetadata"]} == {"ann", made}
     ann.add_service_account(access_key="narrow", secret_key=SECRET, policy=READ)
@@ -250,3 +251,6 @@ def test_the_status_line_names_the_command_to_use(store):
         connection.request("GET", "/minio/admin/v3/export-iam", headers={"User-Agent": "madmin-go/3"})
         answer = connection.getresponse()
         assert answer.status == 501 and "`ringfort export`" in answer.reason
+    with closing(HTTPConnection(store.endpoint)) as connection:
+        connection.request("GET", "/minio/v2/metrics/cluster", headers={"Authorization": "Bearer token"})
+        assert "/metrics on the admin port" in connection.getresponse().reason

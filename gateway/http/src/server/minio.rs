@@ -17,15 +17,20 @@ use sha2::{Digest as _, Sha256};
 
 /// The call that a request makes, or why there is no such call; `None` for S3 requests, even to a bucket named `minio`.
 pub(super) fn admin_route(parts: &Parts) -> Option<Result<&'static Route, AdminError>> {
-    let path = parts
-        .uri
-        .path()
-        .strip_prefix("/minio/")
-        .filter(|it| it.starts_with("admin/v") || it.starts_with("kms/v"))?;
+    let path = parts.uri.path().strip_prefix("/minio/")?;
     let has = |name, part: &str| {
         let value = parts.headers.get(name).and_then(|it| it.to_str().ok());
         value.is_some_and(|it| it.contains(part))
     };
+    // Scrapers and `mc admin prometheus` send a bearer token, which no S3 client does.
+    if (path.starts_with("v2/metrics") || path.starts_with("metrics/v3"))
+        && has(AUTHORIZATION, "Bearer ")
+    {
+        return Some(Route::find(&parts.method, path));
+    }
+    if !path.starts_with("admin/v") && !path.starts_with("kms/v") {
+        return None;
+    }
     let route = Route::find(&parts.method, path);
     // Admin clients sign without a region, which no S3 client may. Python's can be given one, and has its S3 client's name.
     let is_admin = has(AUTHORIZATION, "//s3/aws4_request")
@@ -44,7 +49,7 @@ pub(super) async fn answer(
     incoming: RequestBody,
     audit: &mut RequestLog,
 ) -> Response {
-    // For traces and exports, MinIO's Go client discards the body of any error, and keeps only the status line.
+    // For traces, metrics and exports, MinIO's Go client discards the body of any error, and keeps only the status line.
     let hint = route.as_ref().err().map(|error| error.message.as_bytes());
     let hint = hint.and_then(|it| ReasonPhrase::try_from(it).ok());
     let replied = match route {

@@ -119,13 +119,23 @@ const COMMANDS: &[(&str, &str)] = &[
     ("replication", "replication"),
     ("pools", "layout"),
     ("rebalance", "layout"),
-    ("trace", "audit"),
-    ("log", "audit"),
     ("config", "config"),
     ("job", "jobs"),
     ("scanner", "jobs"),
-    ("metrics", "status"),
     ("info", "status"),
+];
+
+/// Where no single command does the job. These come first.
+const ADVICE: [(&str, &str); 3] = [
+    (
+        "/metrics",
+        "scrape /metrics on the admin port, or use `ringfort status`",
+    ),
+    (
+        "/trace",
+        "the server's log has a line for each request, and `ringfort audit` shows recent changes",
+    ),
+    ("/log", "read the server's log, or use `ringfort doctor`"),
 ];
 
 impl Route {
@@ -149,9 +159,18 @@ impl Route {
         let found = routes.find(|it| it.method == method.as_str() && Some(it.path) == call);
         found.ok_or_else(|| {
             let named = COMMANDS.iter().find(|(word, _)| path.contains(word));
+            let advice = match ADVICE
+                .iter()
+                .find(|(word, _)| format!("/{path}").contains(word))
+            {
+                Some((_, advice)) => (*advice).to_owned(),
+                None => format!(
+                    "use `ringfort {}`",
+                    named.map_or("help", |(_, command)| command)
+                ),
+            };
             AdminError::not_implemented(format!(
-                "This is Ringfort, which does not have this call of MinIO's admin API: use `ringfort {}`",
-                named.map_or("help", |(_, command)| command)
+                "This is Ringfort, which does not have this call of MinIO's admin API: {advice}"
             ))
         })
     }
