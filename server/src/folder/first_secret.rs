@@ -26,7 +26,7 @@ use tokio::time::{sleep, timeout};
 pub(crate) const FORMER_FILE: &str = "root-key.former";
 /// While a cache has the key. A rotation takes longer, so the file is usually current when the command returns.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// While each look needs a quorum.
+/// The longest pause, while each look needs a quorum.
 const READ_EVERY: Duration = Duration::from_secs(30);
 /// How long a start waits for the environment's secret to take effect.
 const COMPARED_WITHIN: Duration = Duration::from_secs(5);
@@ -75,8 +75,12 @@ impl FirstSecret {
                 }
                 compared.send_replace(());
                 report::pass_finished();
+                let mut pause = LOOK_EVERY;
                 while let Some(kept) = &mut kept {
-                    let pause = this.follow(&catalog, kept).await;
+                    pause = match this.follow(&catalog, kept).await && this.has_cache {
+                        true => LOOK_EVERY,
+                        false => READ_EVERY.min(pause * 2),
+                    };
                     report::pass_finished();
                     pulse.wait(pause).await;
                 }
@@ -147,16 +151,16 @@ impl FirstSecret {
         Ok(())
     }
 
-    /// Writes the catalog's secret to the file, if it has changed. Returns when to look again.
+    /// Writes the catalog's secret to the file, if it has changed. Returns whether the key was found.
     #[boxed]
-    async fn follow(&self, catalog: &Catalog, kept: &mut RootKey) -> Duration {
+    async fn follow(&self, catalog: &Catalog, kept: &mut RootKey) -> bool {
         let key = match catalog.access_key(&kept.access_key).await {
             Ok(Some(key)) if key.owner == ROOT_ACCOUNT => key,
-            Ok(_) => return READ_EVERY,
+            Ok(_) => return false,
             // Other jobs report an outage, and a node may lack the gateways' master key for good.
             Err(error) => {
                 tracing::debug!(%error, "cannot read the first access key");
-                return READ_EVERY;
+                return false;
             }
         };
         let must_stay = catalog.level() < Some(FILE_MAY_DIFFER)
@@ -177,11 +181,7 @@ impl FirstSecret {
                 Err(failure) => report::error(&failure),
             }
         }
-        if self.has_cache {
-            LOOK_EVERY
-        } else {
-            READ_EVERY
-        }
+        true
     }
 }
 
