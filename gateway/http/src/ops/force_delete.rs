@@ -29,6 +29,15 @@ enum Selection<'a> {
     Prefix(&'a str),
 }
 
+/// What one walk over the keys does.
+#[derive(Clone, Copy, PartialEq)]
+enum Pass {
+    Authorize,
+    /// These go first, so that none becomes current, even if the request fails halfway.
+    DeleteOlderVersions,
+    DeleteRest,
+}
+
 /// Empties the bucket, and removes it.
 pub(super) async fn bucket(
     request: &RequestContext,
@@ -73,13 +82,16 @@ async fn purge(
         return Err(S3Error::with_message(ErrorCode::InvalidRequest, why).into());
     }
     let batch = request.implied(Operation::DeleteObjects, None, request.headers().clone())?;
-    for is_rehearsal in [true, false] {
+    for pass in [Pass::Authorize, Pass::DeleteOlderVersions, Pass::DeleteRest] {
+        if pass == Pass::DeleteOlderVersions && bucket.versioning == Versioning::Unversioned {
+            continue;
+        }
         for selection in selections {
             let mut next = Some(AfterVersion::Key(After::Start));
             while let Some(after) = next {
                 let entries;
-                (entries, next) = page(request, bucket, *selection, after).await?;
-                match is_rehearsal {
+                (entries, next) = page(request, bucket, *selection, pass, after).await?;
+                match pass == Pass::Authorize {
                     true => authorize_all(&batch, bucket, &entries).await?,
                     false => delete_all(&batch, bucket, entries).await?,
                 }
@@ -106,10 +118,8 @@ async fn authorize_all(
 async fn delete_all(
     batch: &RequestContext,
     bucket: &Arc<Bucket>,
-    mut entries: Vec<DeleteEntry>,
+    entries: Vec<DeleteEntry>,
 ) -> Result<(), OperationError> {
-    // Oldest first, so that readers do not see older versions return.
-    entries.reverse();
     for outcome in delete_entries(batch, bucket, entries).await? {
         outcome.result?;
     }
@@ -122,6 +132,7 @@ async fn page<'a>(
     request: &RequestContext,
     bucket: &'a Bucket,
     selection: Selection<'a>,
+    pass: Pass,
     after: AfterVersion,
 ) -> Result<(Vec<DeleteEntry>, Option<AfterVersion>), OperationError> {
     let (Selection::Key(prefix) | Selection::Prefix(prefix)) = selection;
@@ -153,11 +164,15 @@ async fn page<'a>(
             };
             let page = objects.list_versions(bucket, &query).await?;
             let next = match page.next {
+                Some((last, _)) if matches!(selection, Selection::Key(key) if key != last) => None,
                 Some((key, Some(id))) => Some(AfterVersion::Version(object_key(key)?, id)),
                 other => other.map(|(key, _)| after_versions_of(After::Key(key))),
             };
             (
-                page.entries.into_iter().filter_map(version_entry).collect(),
+                page.entries
+                    .into_iter()
+                    .filter_map(|it| version_entry(it, pass))
+                    .collect(),
                 next,
             )
         }
@@ -172,18 +187,20 @@ async fn page<'a>(
     Ok((entries, next))
 }
 
-fn version_entry(listed: ListedVersion) -> Option<DeleteEntry> {
+fn version_entry(listed: ListedVersion, pass: Pass) -> Option<DeleteEntry> {
     let ListedVersion::Version {
         key,
         version,
         original_id,
+        is_latest,
         ..
     } = listed
     else {
         return None;
     };
     let id = VersionId::of(version, original_id.as_deref());
-    Some(entry(key, Some(id.as_str().to_owned())))
+    let is_due = !is_latest || pass != Pass::DeleteOlderVersions;
+    is_due.then(|| entry(key, Some(id.as_str().to_owned())))
 }
 
 fn entry(key: String, version_id: Option<String>) -> DeleteEntry {
