@@ -148,7 +148,8 @@ def test_a_real_store_takes_a_link_and_a_tier(store, tmp_path, start):
         there.create_bucket(Bucket=TIER_BUCKET)
         if start is peers.minio:
             there.put_bucket_versioning(Bucket=TIER_BUCKET, VersioningConfiguration={"Status": "Enabled"})
-        assert not store.ringfort(*create_tier(store, "GLACIER", peer)).get("warnings")
+        # Without lifecycle rules, Garage answers with a bare 404, as a proxy without a route would.
+        assert bool(store.ringfort(*create_tier(store, "GLACIER", peer)).get("warnings")) == (start is peers.garage)
         s3.put_object(Bucket="photos", Key="cold", Body=body, StorageClass="GLACIER")
         assert store.ringfort("tier", "sweep", "GLACIER", "--wait")["bodies"] == 1
         assert current(s3, "photos")["cold"] == body
