@@ -23,6 +23,7 @@ from minio.commonconfig import SnowballObject
 BATCH = {"x-amz-meta-snowball-auto-extract": "true"}
 FORCE = {"x-minio-force-delete": "true"}
 AGENT = {"User-Agent": "MinIO (Linux; amd64) minio-java/8.5.17"}
+HTTP = urllib3.PoolManager(timeout=300, retries=False)
 
 
 @pytest.fixture(scope="module")
@@ -56,7 +57,7 @@ def app(store):
 def send(store, method, path, headers=None, body=b"", unsigned=None):
     request, keys = AWSRequest(method, f"http://{store.endpoint}/{path}", headers, body), store.keys()
     S3SigV4Auth(Credentials(keys.access_key, keys.secret_key), "s3", "us-east-1").add_auth(request)
-    return urllib3.request(method, request.url, body=body, headers=dict(request.headers) | (unsigned or {}), retries=False)
+    return HTTP.request(method, request.url, body=body, headers=dict(request.headers) | (unsigned or {}))
 
 
 def archive(*names, body=b"text", **fields):
@@ -147,11 +148,11 @@ def test_a_signature_for_one_object_reaches_no_other(store, app):
     s3, one = store.s3(), {"Bucket": app, "Key": "dir"}
     s3.put_object(Bucket=app, Key="dir/a")
     assert send(store, "DELETE", f"{app}/dir", unsigned=FORCE).status == 403
-    assert urllib3.request("DELETE", s3.generate_presigned_url("delete_object", one), headers=FORCE).status == 403
+    assert HTTP.request("DELETE", s3.generate_presigned_url("delete_object", one), headers=FORCE).status == 403
     url = s3.generate_presigned_url("put_object", one | {"Metadata": {"snowball-auto-extract": "true"}})
-    assert urllib3.request("PUT", url, headers=BATCH, body=archive("b")).status == 403
+    assert HTTP.request("PUT", url, headers=BATCH, body=archive("b")).status == 403
     form = s3.generate_presigned_post(**one, Fields=BATCH, Conditions=[BATCH])
-    assert urllib3.request("POST", form["url"], fields=form["fields"] | {"file": ("f", archive("b"))}).status == 403
+    assert HTTP.request("POST", form["url"], fields=form["fields"] | {"file": ("f", archive("b"))}).status == 403
     assert keys_in(store, app) == ["dir/a"]
 
 
@@ -167,7 +168,7 @@ def test_other_extensions_are_refused(store, app):
         assert send(store, method, app + path, headers).status == 501, (path, headers)
     form = store.s3().generate_presigned_post(app, "a")
     fields = form["fields"] | {"x-minio-fanout-list": '{"key": "b"}', "file": ("f", b"")}
-    assert urllib3.request("POST", form["url"], fields=fields).status == 501
+    assert HTTP.request("POST", form["url"], fields=fields).status == 501
     assert keys_in(store, app) == []
 
 
