@@ -72,3 +72,8 @@ def test_a_listener_gets_only_the_metadata_that_it_may_read(cluster, s3, bucket)
             described = json.loads(lines.readline())["Records"][0]["s3"]["object"]
             seen[described["key"]] = described.get("userMetadata", {}).get("X-Amz-Meta-Colour")
     assert seen == {"public": "red", "private": None}
+
+
+def test_a_listing_has_the_metadata_of_large_objects(s3, sdk, bucket):
+    s3.put_object(Bucket=bucket, Key="large", Body=bytes(2 << 20), Metadata={"colour": "red"})
+    assert [it.metadata.get("X-Amz-Meta-Colour") for it in sdk.list_objects(bucket, include_user_meta=True)] == ["red"]

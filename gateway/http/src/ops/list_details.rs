@@ -108,7 +108,7 @@ impl RequestContext {
         // HeadObject needs the customer's key for SSE-C, and a signature for SSE-KMS.
         let is_locked = match object_encryption(head) {
             Some(managed) => managed.algorithm == SseAlgorithm::Kms && self.key.is_none(),
-            None => head.body.key().is_some(),
+            None => head.body.envelope().is_some(),
         };
         let read_head = self.access_for(Operation::HeadObject, key, version);
         Ok(!is_locked && self.may_read(bucket, &read_head, head).await?)
