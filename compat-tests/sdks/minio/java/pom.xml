@@ -1,0 +1,46 @@
+<?xml version="1.0" encoding="UTF-8"?>
+<project xmlns="http://maven.apache.org/POM/4.0.0">
+  <modelVersion>4.0.0</modelVersion>
+  <groupId>ringfort</groupId>
+  <artifactId>minio-driver</artifactId>
+  <version>0</version>
+  <licenses>
+    <license><name>Apache-2.0</name></license>
+  </licenses>
+  <profiles>
+    <profile>
+      <id>8</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.minio</groupId>
+          <artifactId>minio</artifactId>
+          <version>8.5.17</version>
+        </dependency>
+      </dependencies>
+    </profile>
+    <profile>
+      <id>9</id>
+      <dependencies>
+        <dependency>
+          <groupId>io.minio</groupId>
+          <artifactId>minio</artifactId>
+          <version>9.0.4</version>
+        </dependency>
+        <!-- Maven does not find OkHttp 5's classes by itself. -->
+        <dependency>
+          <groupId>com.squareup.okhttp3</groupId>
+          <artifactId>okhttp-jvm</artifactId>
+          <version>5.5.1</version>
+        </dependency>
+      </dependencies>
+    </profile>
+  </profiles>
+  <build>
+    <plugins>
+      <plugin>
+        <artifactId>maven-dependency-plugin</artifactId>
+        <version>3.11.0</version>
+      </plugin>
+    </plugins>
+  </build>
+</project>
