@@ -28,7 +28,10 @@ impl Part for Views {
 }
 
 async fn check_export(admins: &Admins) -> Result<(), String> {
-    let query = ExportQuery { secrets: None };
+    let query = ExportQuery {
+        secrets: None,
+        operator: Some(true),
+    };
     let body = ApplySetup {
         setup: admins.call(GetSetup { query }).await?.setup,
         prune: false,
