@@ -1,6 +1,7 @@
 """Replication between real stores, checked through boto3. With `-s`, the long test prints its figures."""
 
 import itertools
+import tarfile
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
@@ -215,6 +216,21 @@ def test_a_key_that_minio_changes_spares_its_neighbour(first, tmp_path):
         catch_up(first)
         listing = copy.list_object_versions(Bucket="paths")
         assert [(it["Key"], it["Size"]) for it in listing["Versions"] + listing.get("DeleteMarkers", [])] == [("a", 4)]
+
+
+def test_minio_is_not_asked_to_unpack_a_replica(first, tmp_path):
+    with peers.minio(tmp_path / "minio") as minio:
+        s3, copy, archive = first.s3(), minio.client(), tarfile.TarInfo("other").tobuf() + bytes(1024)
+        s3.create_bucket(Bucket="tars")
+        add_remote(first, "minio", minio.address, minio)
+        first.ringfort("replication", "add", "tars", "--to", "minio")
+        s3.put_object(Bucket="tars", Key="a", Body=archive)
+        metadata = {"snowball-auto-extract": "true", "colour": "red"}
+        s3.copy_object(Bucket="tars", Key="b", CopySource="tars/a", MetadataDirective="REPLACE", Metadata=metadata)
+        catch_up(first)
+        assert [it["Key"] for it in copy.list_objects_v2(Bucket="tars")["Contents"]] == ["a", "b"]
+        found = copy.get_object(Bucket="tars", Key="b")
+        assert (found["Body"].read(), list(found["Metadata"].values())) == (archive, ["red"])
 
 
 def test_encrypting_a_bucket_names_the_replicas_that_stay_unencrypted(first, second):

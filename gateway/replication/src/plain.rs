@@ -7,7 +7,7 @@ use crate::ReplicationError;
 use crate::key::{KeyTask, KeyWork};
 use crate::link::Link;
 use crate::plain_top::{Memory, Top, Writer};
-use crate::plain_write::RENAMED;
+use crate::plain_write::{RENAMED, sent_metadata};
 use crate::plan::SyncReason;
 use ringfort_objects::history::{
     CopyCursor, CopyTop, HistoryEntry, KeyHistory, ReplicaDelivery, ReplicaLabels, ReplicationState,
@@ -288,8 +288,10 @@ impl KeyTask<'_> {
             };
             let is_same = ((current.length, &current.etag) == (head.size, &head.etag)
                 || self.is_reshaped_copy(entry, current).await?)
-                && ObjectHeaders::from_request(&current.headers)
-                    .is_ok_and(|it| it.headers == head.headers && it.metadata == head.metadata);
+                && ObjectHeaders::from_request(&current.headers).is_ok_and(|it| {
+                    it.headers == head.headers
+                        && sent_metadata(&it.metadata) == sent_metadata(&head.metadata)
+                });
             if !is_same {
                 continue;
             }

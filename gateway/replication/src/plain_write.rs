@@ -28,6 +28,8 @@ use ringfort_wire::task::boxed;
 use std::sync::Arc;
 
 pub(crate) const RENAMED: &str = "the destination would store it under another key: copy it to a key without empty, `.` or `..` segments, and delete its versions";
+/// Metadata that stays behind. MinIO would take the object for an archive, and unpack it over other keys.
+const AUTO_EXTRACT: &str = "snowball-auto-extract";
 /// How many writes with an unknown outcome a key remembers.
 const DOUBTFUL_MAX: usize = 8;
 
@@ -281,6 +283,13 @@ impl KeyTask<'_> {
     }
 }
 
+/// The user metadata that a copy gets.
+pub(crate) fn sent_metadata(metadata: &[(String, String)]) -> Vec<(String, String)> {
+    let mut sent = metadata.to_vec();
+    sent.retain(|(name, _)| !name.eq_ignore_ascii_case(AUTO_EXTRACT));
+    sent
+}
+
 fn headers_of(
     replica: &ReplicaObject,
     rule: &ReplicationRule,
@@ -292,7 +301,8 @@ fn headers_of(
         ));
     };
     let mut headers = HeaderMap::new();
-    write_stored(&replica.headers, &replica.metadata, &mut headers);
+    let metadata = sent_metadata(&replica.metadata);
+    write_stored(&replica.headers, &metadata, &mut headers);
     headers.remove("x-amz-missing-meta");
     if headers
         .values()
