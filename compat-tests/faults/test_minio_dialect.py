@@ -106,6 +106,7 @@ def test_a_bad_batch_stores_nothing(store, app):
         (b"\x01no archive" * 100, {}, "InvalidRequest"),
         (archive("a", "b")[:1538], {}, "InvalidRequest"),
         (gzip.compress(archive("a"))[:-4], {}, "InvalidRequest"),
+        (archive("a") + archive("b"), {}, "InvalidRequest"),
         (archive("a", "b/../c"), {}, "InvalidRequest"),
         (archive("a", "b" * 1025), {}, "KeyTooLong"),
         (archive("a", body=b"", type=tarfile.SYMTYPE), {}, "NotImplemented"),

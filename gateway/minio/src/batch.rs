@@ -107,6 +107,10 @@ pub fn read_archive(sent: Bytes, headers: &HeaderMap) -> Result<Vec<BatchEntry>,
             return Err(too_large());
         }
     }
+    // The reader stops at the first block of zeros.
+    if reader.into_inner().iter().any(|byte| *byte != 0) {
+        return Err(unreadable("there is data after its end"));
+    }
     Ok(objects.into_values().collect())
 }
 
