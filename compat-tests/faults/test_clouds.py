@@ -177,6 +177,19 @@ def test_an_import_ends_with_the_whole_history(store, kind):
         assert (head["ContentEncoding"], head["Metadata"]) == ("gzip", {"owner": "web"})
 
 
+def test_keys_that_come_back_at_google_need_no_consent(store):
+    with Gcs("old") as cloud:
+        cloud.is_versioned = True
+        for key in "abc":
+            cloud.put(key, b"first")
+            cloud.put(key, None)
+        store.start_import(f"http://{cloud.address}", cloud)
+        for key in "abc":
+            cloud.put(key, b"second")
+        store.run_import("finish")
+        assert_same_history(store.s3(), cloud)
+
+
 @contextmanager
 def release_0_4_0(folder, monkeypatch):
     """A store that runs it, and a function that upgrades the store."""

@@ -6,7 +6,7 @@ use crate::key::summary;
 use crate::origin::Continuity;
 use crate::sync::{generation_of, original_id};
 use ringfort_objects::history::HistoryEntry;
-use ringfort_remote::ListedVersion;
+use ringfort_remote::{ListedVersion, is_implied_marker};
 use std::collections::HashMap;
 
 /// If so many lost versions are newer than all that the source lists, it has probably been restored from a backup.
@@ -37,6 +37,7 @@ pub(crate) fn losses<'a>(
                 return None;
             }
             None if generation_of(here, source).is_some() => return None,
+            None if is_outdated_marker(here, source) => return None,
             _ if continuity.is_recreated_since(here.modified_ms) => Some(LossSuspicion::Recreated),
             Some(there) if there.modified_ms < here.modified_ms => Some(LossSuspicion::RolledBack),
             Some(there) if id == NULL_ID && !there.is_delete_marker => return None,
@@ -45,6 +46,13 @@ pub(crate) fn losses<'a>(
         Some((here, doubt))
     };
     local.iter().filter_map(judge).collect()
+}
+
+/// Whether it is an implied delete marker that has vanished only because its key was written again.
+pub(crate) fn is_outdated_marker(here: &HistoryEntry, source: &[ListedVersion]) -> bool {
+    here.object.is_none()
+        && is_implied_marker(here.id.as_str())
+        && source.iter().any(|it| it.modified_ms >= here.modified_ms)
 }
 
 /// The losses of a bucket.

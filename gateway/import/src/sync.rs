@@ -6,7 +6,7 @@
 use crate::attributes::{self, NULL_ID};
 use crate::error::WorkError;
 use crate::key::{KeyTask, amount, summary};
-use crate::losses::losses;
+use crate::losses::{is_outdated_marker, losses};
 use futures_util::FutureExt as _;
 use futures_util::future::try_join_all;
 use metrics::counter;
@@ -79,6 +79,7 @@ impl KeyTask {
             // While deletions wait for consent, the key still gets its new versions, unless one would replace what must stay.
             let budget = &self.walk.budget;
             let lost = losses(&self.source, &self.local, budget.continuity);
+            gone.retain(|it| !is_outdated_marker(it, &self.source));
             if budget.refusal.is_none() || lost.len() > gone.len() {
                 return Ok(());
             }
