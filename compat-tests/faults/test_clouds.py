@@ -138,6 +138,19 @@ def test_replication_ends_with_an_equal_copy(store, kind):
         store.ringfort("replication", "compare", "photos", codes=(1,))
 
 
+def test_replication_goes_on_after_it_has_deleted_a_plaintext_copy(store):
+    with R2("photos") as cloud:
+        link(store, cloud)
+        s3, name = store.s3(), {"Bucket": "photos", "Key": "a"}
+        s3.put_object(**name, Body=b"first")
+        wait_for_link(store)
+        encrypted = s3.put_object(**name, Body=b"secret", ServerSideEncryption="AES256")["VersionId"]
+        wait_until(lambda: "does not encrypt" in store.run("replication", "show", "photos").stdout, "a parked key", 60)
+        s3.delete_object(**name, VersionId=encrypted)
+        s3.put_object(**name, Body=b"third")
+        wait_until(lambda: cloud.current() == {"a": b"third"}, "the next version", 60)
+
+
 @pytest.mark.parametrize("start", [peers.garage, peers.minio])
 def test_a_real_store_takes_a_link_and_a_tier(store, tmp_path, start):
     with start(tmp_path / "peer") as peer:

@@ -71,10 +71,11 @@ impl KeyTask<'_> {
         }
         let stored = sent?;
         if self.is_renamed_there().await? {
-            return self.delete_wrong_copy(&stored, RENAMED).await;
+            self.delete_wrong_copy(&stored).await?;
+            return Err(ReplicationError::invalid(RENAMED));
         }
         if is_encrypted {
-            self.confirm_encrypted(&stored).await?;
+            self.confirm_encrypted(&stored, cursor).await?;
         }
         counter!(metrics::SENT).increment(1);
         *current = self
@@ -245,26 +246,38 @@ impl KeyTask<'_> {
     }
 
     /// A store may ignore the request for encryption. Its plaintext copy is then deleted.
-    async fn confirm_encrypted(&self, stored: &StoredObject) -> Result<(), ReplicationError> {
+    async fn confirm_encrypted(
+        &self,
+        stored: &StoredObject,
+        cursor: &mut CopyCursor,
+    ) -> Result<(), ReplicationError> {
         let id = stored.version_id.as_deref();
         let head = self.head_at_destination(id).await?;
         if head.is_none_or(|it| it.headers.contains_key(SSE_HEADER)) {
             return Ok(());
         }
+        self.delete_wrong_copy(stored).await?;
+        // Without version ids, the copy before it does not come back. That must not pass for a client's deletion.
+        if id.is_none()
+            && let Some(top) = cursor.top.as_mut().filter(|it| it.etag.is_some())
+        {
+            (top.version_id, top.etag) = (None, None);
+            if !top.is_accepted {
+                // The earlier version is sent again if it becomes current.
+                top.through = Ballot::ZERO;
+            }
+            self.store_cursor(cursor).await?;
+        }
         let why = "it is encrypted, but the destination does not encrypt its copy";
-        self.delete_wrong_copy(stored, why).await
+        Err(ReplicationError::invalid(why))
     }
 
-    /// Deletes a copy that is not what was asked for, and fails.
-    async fn delete_wrong_copy<T>(
-        &self,
-        stored: &StoredObject,
-        why: &'static str,
-    ) -> Result<T, ReplicationError> {
+    /// Deletes a copy that is not what was asked for.
+    async fn delete_wrong_copy(&self, stored: &StoredObject) -> Result<(), ReplicationError> {
         let id = stored.version_id.as_ref().or(stored.generation.as_ref());
         let there = self.link.at(self.key(), id.map(String::as_str));
         self.link.store().delete_object(there).await?;
-        Err(ReplicationError::invalid(why))
+        Ok(())
     }
 
     /// Whether the object that the destination shows for this key is listed under another. Some stores clean keys as they would
