@@ -76,6 +76,17 @@ impl Change {
     pub(crate) fn appoints_operator(&self) -> bool {
         self.goal.contains_key("operator") && (self.touches("operator") || self.touches("secret"))
     }
+
+    /// Takes the new secret out of a key's change. Returns whether the rest should be made: the old secret may have leaked, so it
+    /// must gain nothing.
+    fn keep_old_secret(&mut self) -> bool {
+        let Some(old) = self.before.get("secret") else {
+            return false;
+        };
+        self.goal.insert("secret".to_owned(), old.clone());
+        self.fields.retain(|it| it.name != "secret");
+        !self.fields.is_empty() && self.risks.is_empty() && !self.appoints_operator()
+    }
 }
 
 /// A plan in the making.
@@ -299,14 +310,14 @@ impl Plan {
         }
     }
 
-    /// Drops the changes of the items whose fields these remarks are about.
+    /// Drops the changes of the items whose fields these remarks are about. A key is still disabled or restricted.
     pub fn withhold(&mut self, remarks: &[Remark]) {
         let items: BTreeSet<&[String]> = remarks
             .iter()
             .filter_map(|it| Some(it.path.split_last()?.1))
             .collect();
         self.changes
-            .retain(|it| !items.contains(&it.item.path()[..]));
+            .retain_mut(|it| !items.contains(&it.item.path()[..]) || it.keep_old_secret());
     }
 
     /// Drops the changes that an earlier run with these failures has made. What somebody has revoked since then stays revoked.

@@ -163,6 +163,22 @@ fn a_variables_name_does_not_become_a_secret() {
 }
 
 #[test]
+fn a_withheld_secret_holds_back_no_revocation() {
+    let file = |fields: &str| format!("keys: {{key: {{role: read-only, {fields}}}}}");
+    let changes = |old: &str, is_active: bool| {
+        let text = file(&format!("secret: $NEW_SECRET, active: {is_active}"));
+        let mut plan = plan_for(&file(old), &text, &PlanOptions::default());
+        plan.withhold(&parse(&text).doubts.placeholders);
+        plan.changes
+    };
+    let disabling = changes("secret: old-secret", false);
+    assert_eq!(disabling[0].goal["secret"], "old-secret");
+    assert!(disabling[0].touches("active"));
+    assert!(changes("secret: old-secret", true).is_empty());
+    assert!(changes("secret: old-secret, active: false", true).is_empty());
+}
+
+#[test]
 fn sizes_and_spans_have_short_forms() {
     let short = "quota: 1.5TB\nbuckets: {one: {quota: 10Gi, feed: {retention_s: 1d12h}}}";
     let long = "quota: {bytes: 1500GB}\nbuckets: {one: {quota: {bytes: 10GiB}, feed: {retention_s: 129600}}}";
