@@ -249,7 +249,7 @@ def test_the_first_start_takes_the_admin_token_from_a_file(tmp_path, monkeypatch
         store.stop()
         token.write_text("b" * 32)
         store.start()
-        assert "ignoring RINGFORT_ADMIN_TOKEN" in store.process.log_tail()
+        store.process.log_with("ignoring RINGFORT_ADMIN_TOKEN")
         assert (store.data / "admin-token").read_text().strip() == "a" * 32
     finally:
         store.process.terminate()

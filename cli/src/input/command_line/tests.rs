@@ -41,7 +41,7 @@ fn no_variable_keeps_stray_characters() {
             .filter(|(arg, _)| !is_secret(arg))
         {
             let name = arg.get_env().unwrap().to_str().unwrap();
-            let mut values = ["1", ":9000", "json", "2+1"].into_iter();
+            let mut values = ["1", ":9000", "json", "2+1", "drop"].into_iter();
             let (value, plain) = values
                 .find_map(|value| Some((value, read(words, name, value).ok()?)))
                 .expect(name);
