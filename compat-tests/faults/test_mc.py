@@ -1,6 +1,6 @@
 """Each `mc` command that writes a setting or an identity runs twice against a real MinIO and against Ringfort.
 
-Exit codes, what is read back and the resulting access must agree. docs/guide/minio.md lists the commands in DIFFERENCES.
+Exit codes, what is read back and the resulting access must agree. docs/reference/minio.md lists the commands in DIFFERENCES.
 """
 
 import json
