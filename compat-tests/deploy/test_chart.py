@@ -7,6 +7,7 @@ import base64
 import os
 import re
 import shlex
+import shutil
 import subprocess
 import sys
 
@@ -17,6 +18,13 @@ from harness.page import blocks
 from harness.prometheus import for_kubernetes
 
 PODS = {"store-node": 3, "store-gateway": 1}
+USUAL = {
+    "imageTag": "1.2.3-minimal",
+    "userId": 1000680000,
+    "service": {"type": "LoadBalancer", "annotations": {"example.net/internal": "true"}, "ipFamilyPolicy": "PreferDualStack"},
+    "nodes": {"resources": {"requests": {"memory": "2Gi"}}, "podAnnotations": {"example.net/port": "9011"}},
+    "gateways": {"resources": {"limits": {"cpu": "1"}}, "podAnnotations": {"example.net/note": 'a: "b"'}},
+}
 CLIENT = """
 import sys
 sys.path.insert(0, sys.argv[1])
@@ -30,21 +38,21 @@ assert s3.get_object(Bucket="my-bucket", Key="key")["Body"].read() == b"kept"
 """
 # An address and a name for each pod, as Kubernetes gives them, on a bridge.
 NETWORK = """
-ip link show pods >/dev/null 2>&1 || { ip link add pods type bridge; ip addr add 10.1.0.1/16 dev pods; ip link set pods up; }
+ip link show pods >/dev/null 2>&1 || { ip link add pods type bridge; ip addr add $BRIDGE dev pods; ip link set pods up; }
 ip link delete $POD 2>/dev/null || true
 ip netns add $POD
 ip link add $POD type veth peer name eth0 netns $POD
 ip link set $POD master pods up
 ip -n $POD link set lo up
-ip -n $POD addr add $ADDRESS/16 dev eth0
+ip -n $POD addr add $ADDRESS dev eth0
 ip -n $POD link set eth0 up
 """
 START = """
 mkdir -p /srv/$POD /data /shell /script /keys
-chown 10001:10001 /srv/$POD
+chown $ID:$ID /srv/$POD
 setsid nsenter --net=/run/netns/$POD unshare --mount sh -c '
   mount --bind /srv/$POD /data
-  exec env -i $ENVIRONMENT setpriv --reuid 10001 --regid 10001 --clear-groups --no-new-privs $COMMAND
+  exec env -i $ENVIRONMENT setpriv --reuid $ID --regid $ID --clear-groups --no-new-privs $COMMAND
 ' </dev/null >>/run/$POD.log 2>&1 &
 echo $! >/run/$POD.pid
 """
@@ -61,13 +69,17 @@ def test_manifests_are_those_of_helm():
     production |= {"setup": "buckets: {one: {}}\n", "setupSecret": "users"}
     for values in ({"secret": "mine"}, production, {"secret": "mine", "storageClass": "fast", "replicas": 5, "nodes": nodes}):
         assert by_hand("store", values) == by_helm("store", values)
+    for values in (USUAL, USUAL | {"userId": "auto", "setup": "buckets: {}"}):
+        assert by_hand("store", values | {"secret": "mine"}) == by_helm("store", values | {"secret": "mine"})
     assert ("Secret", "store-keys") in by_helm("store", {})
 
 
 def test_helm_rejects_wrong_values():
     if not has_helm():
         pytest.skip("helm is not installed")
-    for values in ({"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.5.0"}, {"nodes.storage": "100GB"}):
+    wrong = [{"replicas": 2}, {"nodes.count": 2}, {"replica": 1}, {"image": "ringfort:0.5.0"}, {"nodes.storage": "100GB"}]
+    wrong += [{"userId": 0}, {"userId": "me"}, {"imageTag": "a:b"}, {"service.type": "Public"}, {"nodes.podAnnotations.port": 1}]
+    for values in wrong:
         with pytest.raises(AssertionError, match="schema"):
             by_helm("store", values)
     by_helm("store", {"image": "registry.example.net:5000/ringfort", "replicas": 1, "nodes.count": 1})
@@ -138,9 +150,46 @@ def test_probes_use_tls_if_gateways_do():
         assert any(entry["name"] == "RINGFORT_TLS_CERT" for entry in container["env"]) == bool(secret)
 
 
+def test_the_usual_values_arrive_and_change_nothing_immutable():
+    plain, usual = rendered("store"), rendered("store", **USUAL)
+    for name, given in zip(PODS, (USUAL["nodes"], USUAL["gateways"]), strict=True):
+        before, after = (it["StatefulSet", name]["spec"] for it in (plain, usual))
+        assert before | {"template": after["template"]} == after
+        assert plain["Service", name] == usual["Service", name]
+        assert after["template"]["metadata"]["annotations"] == given["podAnnotations"]
+        pod = after["template"]["spec"]
+        assert all(it["resources"] == given["resources"] for it in pod["initContainers"] + pod["containers"])
+        assert pod["containers"][0]["image"] == "ringfort:1.2.3-minimal"
+    service = usual["Service", "store"]
+    assert USUAL["service"].items() <= (service["metadata"] | service["spec"]).items()
+
+
+def test_annotations_keep_the_checksum_of_the_setup():
+    pod = rendered("store", setup="buckets: {}", **USUAL)["StatefulSet", "store-gateway"]["spec"]["template"]
+    assert set(pod["metadata"]["annotations"]) == {"checksum/setup", "example.net/note"}
+
+
+@pytest.mark.parametrize(("given", "expected"), [(1000680000, 1000680000), ("auto", None)])
+def test_pods_run_as_any_user_but_root(given, expected):
+    manifests = rendered("store", userId=given)
+    for name in PODS:
+        context = manifests["StatefulSet", name]["spec"]["template"]["spec"]["securityContext"]
+        assert {context.get(key) for key in ("runAsUser", "runAsGroup", "fsGroup")} == {expected}
+        assert context["runAsNonRoot"]
+
+
+def test_values_that_an_older_chart_lacks_have_defaults_in_the_templates():
+    """`helm upgrade --reuse-values` ignores the new values.yaml. A null removes a value."""
+    pods = {"podAnnotations": None}
+    older = {"imageTag": None, "userId": None, "service": None, "nodes": pods, "gateways": pods}
+    given = {"secret": "mine", "setup": "buckets: {}"}
+    assert rendered("store", **given, **older) == rendered("store", **given)
+
+
 class Pods:
-    def __init__(self, machine, manifests):
-        self.machine, self.manifests, self.starts = machine, manifests, 0
+    def __init__(self, machine, manifests, ipv6=False):
+        self.machine, self.manifests, self.ipv6, self.starts = machine, manifests, ipv6, 0
+        self.counts = PODS | {"store-node": manifests["StatefulSet", "store-node"]["spec"]["replicas"]}
         secret = manifests["Secret", "store-keys"]["data"]
         self.keys = {name: base64.b64decode(value).decode() for name, value in secret.items()}
         for name, value in self.keys.items():
@@ -153,7 +202,7 @@ class Pods:
         self.starts += 1
         self.addresses = {}
         self.machine.run("echo 127.0.0.1 localhost >/etc/hosts")
-        pods = [(of, number) for of, count in PODS.items() for number in range(count)]
+        pods = [(of, number) for of, count in self.counts.items() for number in range(count)]
         for of, number in pods:
             self.name(of, number)
         for of, number in pods:
@@ -164,7 +213,7 @@ class Pods:
 
     def name(self, of, number):
         pod = f"{of}-{number}"
-        self.addresses[pod] = f"10.1.{self.starts}.{10 + len(self.addresses)}"
+        self.addresses[pod] = ("fd01::{}:{}" if self.ipv6 else "10.1.{}.{}").format(self.starts, 10 + len(self.addresses))
         self.machine.run(f"echo {self.addresses[pod]} {pod}.{of} {pod} >>/etc/hosts")
 
     def environment(self, of, pod):
@@ -179,10 +228,16 @@ class Pods:
     def start_one(self, of, number):
         pod = f"{of}-{number}"
         environment, command = self.environment(of, pod)
-        self.machine.run(NETWORK + START, POD=pod, ADDRESS=self.addresses[pod], ENVIRONMENT=environment, COMMAND=command)
+        user = self.manifests["StatefulSet", of]["spec"]["template"]["spec"]["securityContext"]["runAsUser"]
+        bridge, suffix = ("fd01::1", "/64 nodad") if self.ipv6 else ("10.1.0.1", "/16")
+        network = {"BRIDGE": bridge + suffix, "ADDRESS": self.addresses[pod] + suffix}
+        self.machine.run(NETWORK + START, POD=pod, ID=str(user), ENVIRONMENT=environment, COMMAND=command, **network)
+
+    def host(self, pod):
+        return f"[{self.addresses[pod]}]" if self.ipv6 else self.addresses[pod]
 
     def wait_ready(self, pod):
-        self.machine.wait_for(f"curl -fs http://{self.addresses[pod]}:9011/health/ready", f"{pod} ready")
+        self.machine.wait_for(f"curl -fs http://{self.host(pod)}:9011/health/ready", f"{pod} ready")
 
     def kubectl(self, script):
         """Runs a script that calls `kubectl exec POD -- COMMAND` for pods of nodes."""
@@ -202,7 +257,7 @@ class Pods:
 
     def client(self, act):
         keys = [self.keys["access-key"], self.keys["secret-key"]]
-        endpoint = f"http://{self.addresses['store-gateway-0']}:9000"
+        endpoint = f"http://{self.host('store-gateway-0')}:9000"
         done = self.machine.beside([sys.executable, "-c", CLIENT, str(CHART.parents[2] / "compat-tests"), endpoint, *keys, act])
         assert done.returncode == 0, done.stderr + self.machine.logs()
 
@@ -232,6 +287,25 @@ def test_pods_form_a_cluster_and_survive_a_power_cut(release):
         pods.start_one("store-node", 0)
         pods.wait_ready("store-node-0")
         machine.run(pods.kubectl("kubectl exec store-node-1 -- ringfort layout apply --wait"))
+        pods.client("get")
+    finally:
+        machine.stop()
+
+
+@pytest.mark.skipif(not os.path.exists("/bin/busybox"), reason="busybox is missing: install busybox-static")
+@pytest.mark.skipif(not os.path.exists("/proc/net/if_inet6"), reason="the kernel has no IPv6")
+def test_pods_with_only_ipv6_and_an_unknown_user_serve_and_scale_down(tmp_path):
+    shutil.copy(os.environ["RINGFORT_BIN"], tmp_path / "ringfort")
+    machine = Machine(tmp_path)
+    try:
+        machine.run("install ringfort /usr/bin/")
+        pods = Pods(machine, rendered("store", nodes={"count": 4}, partitions=64, userId=USUAL["userId"]), ipv6=True)
+        pods.start()
+        pods.client("put")
+        machine.run(pods.kubectl(blocks("Scale down")[0]))
+        pods.cut_power()
+        pods.counts["store-node"] = 3
+        pods.start()
         pods.client("get")
     finally:
         machine.stop()

@@ -28,7 +28,9 @@ FUNCTIONS = {
     "not": lambda value: not value,
     "print": lambda *values: "".join(map(str, values)),
     "default": lambda other, value=None: value or other,
-    "dict": dict,
+    "ne": lambda one, other: one != other,
+    "dict": lambda *items: dict(zip(items[::2], items[1::2], strict=True)),
+    "merge": lambda first, second: second | first,
     "get": lambda mapping, key: mapping.get(key, ""),
     "upper": str.upper,
     "b64enc": lambda text: base64.b64encode(text.encode()).decode(),
@@ -43,7 +45,7 @@ FUNCTIONS = {
 
 
 class Template:
-    """Pipelines, variables, `range` without nesting, and `if` without `else`."""
+    """Pipelines, variables, `range` without nesting, and `if` with at most one `else if`."""
 
     def __init__(self, scope):
         self.scope = scope
@@ -68,7 +70,7 @@ class Template:
             result = self.value(tokens)
             # A field of what is in the brackets.
             if tokens and re.fullmatch(r"\.\w+", tokens[0]):
-                result = result.get(tokens.pop(0)[1:])
+                result = (result or {}).get(tokens.pop(0)[1:])
             return result
         if token in FUNCTIONS:
             return FUNCTIONS[token]
@@ -78,7 +80,7 @@ class Template:
             return self.scope[token]
         found = self.scope
         for name in token.removeprefix(".").split("."):
-            found = found[name]
+            found = found.get(name)
         return found
 
     def repeat(self, loop):
@@ -95,6 +97,8 @@ class Template:
                 shown.pop()
             elif code.startswith("if "):
                 shown.append(all(shown) and bool(self.value(TOKEN.findall(code[3:]))))
+            elif code.startswith("else if "):
+                shown[-1] = all(shown[:-1]) and not shown[-1] and bool(self.value(TOKEN.findall(code[8:])))
             elif code and all(shown):
                 name, is_set, expression = code.partition(" := ")
                 result = self.value(TOKEN.findall(expression if is_set else code))

@@ -1,19 +1,34 @@
-# The image, without a tag: the tag is the chart's version. A release on GitHub has it at ghcr.io/OWNER/REPOSITORY.
+# The image, without a tag. A release on GitHub has it at ghcr.io/OWNER/REPOSITORY.
 image: ringfort
+# Such as VERSION-minimal. Empty: the chart's version. If you set a tag, change it at each upgrade.
+imageTag: ""
 # Where the start script gets its shell from. Ringfort's images have no libraries that it can rely on, so this /bin/busybox must be
 # static: the plain tag `1.36` is not.
 shellImage: busybox:1.36-musl
 imagePullSecrets: []
+# The user and group of all pods and their files. Choose it at the installation. auto: the cluster assigns them, as OpenShift does.
+userId: 10001
+
+# The Service through which clients reach S3.
+service:
+  # ClusterIP, NodePort or LoadBalancer. Empty: ClusterIP.
+  type: ""
+  annotations: {}
+  # PreferDualStack gives it both an IPv4 and an IPv6 address. Empty: one address.
+  ipFamilyPolicy: ""
 
 nodes:
   # At least `replicas`. Nodes that you add later get no data until you run `ringfort layout apply --use`.
+  # Before you lower it, drain and remove the last nodes: see "Scale down" in the installation guide.
   count: 3
   # Fixed at the installation: Kubernetes refuses a change. To grow a volume, edit its PersistentVolumeClaim.
   storage: 100Gi
   # true, for production: a pod waits rather than share a machine with another node. false: it only avoids that.
   onePerMachine: false
   topologySpreadConstraints: []
+  # For every container of the pod.
   resources: {}
+  podAnnotations: {}
   nodeSelector: {}
   tolerations: []
   # Further settings (`ringfort node --help`), such as {name: RINGFORT_OUT_AFTER, value: 30m}.
@@ -25,6 +40,7 @@ gateways:
   onePerMachine: false
   topologySpreadConstraints: []
   resources: {}
+  podAnnotations: {}
   nodeSelector: {}
   tolerations: []
   # Further settings (`ringfort gateway --help`), such as {name: RINGFORT_BASE_DOMAIN, value: s3.example.net}.

@@ -50,6 +50,10 @@ create() {
     echo "Creating the cluster failed. Trying to start from the existing folder."
 }
 
+# `[::]` takes both IPv4 and IPv6, but a kernel without IPv6 refuses it.
+if [ ! -e /proc/net/if_inet6 ]; then
+  export RINGFORT_LISTEN="${RINGFORT_LISTEN#"[::]"}" RINGFORT_ADMIN_LISTEN="${RINGFORT_ADMIN_LISTEN#"[::]"}"
+fi
 busybox mkdir -p "$RINGFORT_DATA"
 if [ "$role" = node ]; then
   export RINGFORT_ADVERTISE="$RINGFORT_NAME.$NODE:9010"

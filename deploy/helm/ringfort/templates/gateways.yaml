@@ -14,7 +14,9 @@ spec:
       labels: {app: {{ .Release.Name }}-gateway}
       {{- if .Values.setup }}
       # Gateways read the file only when they start.
-      annotations: {checksum/setup: "{{ .Values.setup | sha256sum }}"}
+      annotations: {{ .Values.gateways.podAnnotations | default dict | merge (dict "checksum/setup" (sha256sum .Values.setup)) | toJson }}
+      {{- else if .Values.gateways.podAnnotations }}
+      annotations: {{ toJson .Values.gateways.podAnnotations }}
       {{- end }}
     spec:
       # In a release named `ringfort`, the variables of Services would be mistaken for settings.
@@ -23,9 +25,12 @@ spec:
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
+        {{- $id := .Values.userId | default 10001 }}
+        {{- if ne (print $id) "auto" }}
+        runAsUser: {{ toJson $id }}
+        runAsGroup: {{ toJson $id }}
+        fsGroup: {{ toJson $id }}
+        {{- end }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
@@ -56,11 +61,13 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          # A ResourceQuota demands them of every container. They add nothing to the pod's total, because this one ends first.
+          resources: {{ toJson .Values.gateways.resources }}
           volumeMounts:
             - {name: shell, mountPath: /shell}
       containers:
         - name: gateway
-          image: "{{ .Values.image }}:{{ .Chart.AppVersion }}"
+          image: "{{ .Values.image }}:{{ .Values.imageTag | default .Chart.AppVersion }}"
           command: ["/shell/busybox", "sh", "/script/start.sh", "gateway"]
           securityContext: *confined
           env:
@@ -68,8 +75,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             # A subfolder, because the volume may contain lost+found.
             - {name: RINGFORT_DATA, value: /data/ringfort}
-            - {name: RINGFORT_LISTEN, value: ":9000"}
-            - {name: RINGFORT_ADMIN_LISTEN, value: ":9011"}
+            - {name: RINGFORT_LISTEN, value: "[::]:9000"}
+            - {name: RINGFORT_ADMIN_LISTEN, value: "[::]:9011"}
             - {name: PATH, value: "/usr/bin:/shell"}
             - {name: KEYS, value: /keys}
             - {name: RINGFORT_ADMIN_TOKEN_FILE, value: /keys/admin-token}

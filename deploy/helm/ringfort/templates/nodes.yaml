@@ -12,6 +12,9 @@ spec:
   template:
     metadata:
       labels: {app: {{ .Release.Name }}-node}
+      {{- if .Values.nodes.podAnnotations }}
+      annotations: {{ toJson .Values.nodes.podAnnotations }}
+      {{- end }}
     spec:
       # In a release named `ringfort`, the variables of Services would be mistaken for settings.
       enableServiceLinks: false
@@ -19,9 +22,12 @@ spec:
       terminationGracePeriodSeconds: 60
       securityContext:
         runAsNonRoot: true
-        runAsUser: 10001
-        runAsGroup: 10001
-        fsGroup: 10001
+        {{- $id := .Values.userId | default 10001 }}
+        {{- if ne (print $id) "auto" }}
+        runAsUser: {{ toJson $id }}
+        runAsGroup: {{ toJson $id }}
+        fsGroup: {{ toJson $id }}
+        {{- end }}
         fsGroupChangePolicy: OnRootMismatch
         seccompProfile: {type: RuntimeDefault}
       imagePullSecrets: {{ toJson .Values.imagePullSecrets }}
@@ -52,11 +58,13 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: {drop: [ALL]}
+          # A ResourceQuota demands them of every container. They add nothing to the pod's total, because this one ends first.
+          resources: {{ toJson .Values.nodes.resources }}
           volumeMounts:
             - {name: shell, mountPath: /shell}
       containers:
         - name: node
-          image: "{{ .Values.image }}:{{ .Chart.AppVersion }}"
+          image: "{{ .Values.image }}:{{ .Values.imageTag | default .Chart.AppVersion }}"
           command: ["/shell/busybox", "sh", "/script/start.sh", "node"]
           securityContext: *confined
           env:
@@ -64,8 +72,8 @@ spec:
               valueFrom: {fieldRef: {fieldPath: metadata.name}}
             # A subfolder, because the volume may contain lost+found.
             - {name: RINGFORT_DATA, value: /data/ringfort}
-            - {name: RINGFORT_LISTEN, value: ":9010"}
-            - {name: RINGFORT_ADMIN_LISTEN, value: ":9011"}
+            - {name: RINGFORT_LISTEN, value: "[::]:9010"}
+            - {name: RINGFORT_ADMIN_LISTEN, value: "[::]:9011"}
             - {name: PATH, value: "/usr/bin:/shell"}
             - {name: KEYS, value: /keys}
             # For `kubectl exec`.

@@ -3,7 +3,16 @@ apiVersion: v1
 kind: Service
 metadata:
   name: {{ .Release.Name }}
+  {{- if (.Values.service).annotations }}
+  annotations: {{ toJson .Values.service.annotations }}
+  {{- end }}
 spec:
+  {{- if (.Values.service).type }}
+  type: {{ .Values.service.type }}
+  {{- end }}
+  {{- if (.Values.service).ipFamilyPolicy }}
+  ipFamilyPolicy: {{ .Values.service.ipFamilyPolicy }}
+  {{- end }}
   selector: {app: {{ .Release.Name }}-gateway}
   ports:
     - {name: s3, port: 9000}
