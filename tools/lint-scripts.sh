@@ -29,7 +29,8 @@ mapfile -t go_packages < <(files go | xargs -r dirname | sort -u)
 "$venv/bin/ruff" format --no-cache --check "${python[@]}"
 "$venv/bin/mypy" --cache-dir "$venv/cache" --strict --no-namespace-packages --ignore-missing-imports --follow-imports silent --allow-untyped-calls "${python_source[@]}"
 shellcheck --external-sources "${shell[@]}"
-for package in "${go_packages[@]}"; do
-  # Vetting an SDK's driver first compiles the SDK, for minutes. Only the full run uses these drivers.
-  if [[ $package != compat-tests/sdks/* || -n ${RINGFORT_LONG:-} ]]; then (cd "$package" && go vet .); fi
-done
+if command -v go >/dev/null; then
+  for package in "${go_packages[@]}"; do (cd "$package" && go vet .); done
+else
+  echo "Go is not installed, so these are neither vetted nor run: ${go_packages[*]}"
+fi

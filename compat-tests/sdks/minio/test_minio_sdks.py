@@ -34,7 +34,7 @@ from harness.twins import BIG, QUEUE, SMALL, Twin, public_policy
 
 HERE = Path(__file__).resolve().parent
 KNOWN = tomllib.loads((HERE / "differences.toml").read_text())
-JAVAC = "javac -encoding UTF-8 -proc:none -cp target/dependency/* Driver.java Reflection.java"
+JAVAC = "javac -Xlint:all,-path,-classfile -Werror -encoding UTF-8 -proc:none -cp target/dependency/* Driver.java Reflection.java"
 JAVA = "java -XX:TieredStopAtLevel=1 -cp {0}:{0}/target/dependency/* Driver"
 # Each SDK: its folder, how its driver is built, and how it is run.
 SDKS = {
