@@ -115,13 +115,14 @@ def test_the_s3_port_does_not_quote_the_cookies(cluster, provider):
     browser, signer = signed_in(cluster), Signer(cluster.keys.access_key, "wrong secret")
     browser.call("POST oidc", issuer=provider.url, redirect_uri=PAGE)
 
-    def is_quoted(cookie):
-        headers = {"Host": cluster.endpoints[0].removeprefix("http://"), "cookie": f"a=b; {cookie}"}
+    def is_quoted(cookie, name="cookie"):
+        headers = {"Host": cluster.endpoints[0].removeprefix("http://"), name: f"a=b; {cookie}"}
         headers |= {"x-amz-date": signer.date, "x-amz-content-sha256": "UNSIGNED-PAYLOAD"}
         headers["authorization"] = signer.header_auth("GET", "/admin/v1/x", [], headers.items(), "UNSIGNED-PAYLOAD")
         return cookie.encode() in fetch("GET", f"{cluster.endpoints[0]}/admin/v1/x", headers=headers)[1]
 
-    assert [is_quoted(cookie) for cookie in ("other=1", *browser.cookies.values())] == [True, False, False]
+    assert is_quoted("other=1", name="x-other")
+    assert [is_quoted(cookie) for cookie in ("other=1", *browser.cookies.values())] == [False, False, False]
 
 
 def test_a_user_gets_what_its_policy_allows(cluster, s3):
