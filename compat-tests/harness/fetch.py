@@ -10,6 +10,7 @@ def fetch(method, url, body=None, headers=None):
     target = parts.path + ("?" + parts.query if parts.query else "")
     connection.request(method, target, body=body, headers={"Host": parts.netloc, **(headers or {})})
     answer = connection.getresponse()
-    data = answer.readline() if answer.headers["content-type"] == "text/event-stream" else answer.read()
+    # A stream of events never ends, and has no lines while it is idle.
+    data = answer.read(1) if answer.headers["content-type"] == "text/event-stream" else answer.read()
     connection.close()
     return answer.status, data, answer.headers
