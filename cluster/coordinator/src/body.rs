@@ -31,6 +31,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If a chunk could not be stored. [`WriteError::Corrupt`] if parts are sealed and there is no key, or the other way round.
+    #[boxed]
     pub async fn body_place(
         &self,
         owner: &ChunkOwner,
@@ -82,6 +83,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Self::body_list`], and if they do not add up to the size.
+    #[boxed]
     pub async fn data_chunks(
         &self,
         place: &BodyPlace,
@@ -100,6 +102,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Self::body_list`].
+    #[boxed]
     pub async fn all_chunks(
         &self,
         place: &BodyPlace,
@@ -185,7 +188,7 @@ impl Body {
         };
         let key = self.key.as_ref().map(|key| key.stored().clone());
         // Boxed, so that small writes have a small future.
-        let placed = Box::pin(self.coordinator.body_place(&self.owner, list, key));
+        let placed = self.coordinator.body_place(&self.owner, list, key);
         Ok((placed.await?, Bytes::new()))
     }
 

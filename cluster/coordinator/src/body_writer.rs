@@ -14,6 +14,7 @@ use ringfort_types::data_key::{BodyKey, DataKey};
 use ringfort_types::id::ChunkId;
 use ringfort_types::manifest::{ChunkOwner, ChunkRef};
 use ringfort_types::sealed;
+use ringfort_wire::task::boxed;
 use std::pin::pin;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -168,6 +169,7 @@ impl BodyWriter {
     ///
     /// # Errors
     /// If a chunk could not be stored; the writer is then unusable.
+    #[boxed]
     pub async fn push(&mut self, data: Bytes) -> Result<(), WriteError> {
         let buffer_max = self.buffer_max();
         if self.filling.is_none() && self.buffer.len() + data.len() <= buffer_max {
@@ -197,6 +199,7 @@ impl BodyWriter {
     ///
     /// # Errors
     /// If the chunk could not be stored.
+    #[boxed]
     pub async fn push_sealed(&mut self, digest: [u8; 32], data: Bytes) -> Result<(), WriteError> {
         self.is_sealed = true;
         let len = u32::try_from(data.len()).unwrap_or(u32::MAX);
@@ -224,6 +227,7 @@ impl BodyWriter {
     ///
     /// # Errors
     /// If a chunk could not be stored.
+    #[boxed]
     pub async fn finish(mut self) -> Result<Body, WriteError> {
         let stored = if self.chunked == 0 && self.buffer.len() <= self.inline_max {
             StoredBody::Inline(std::mem::take(&mut self.buffer).freeze())

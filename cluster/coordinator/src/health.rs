@@ -207,6 +207,7 @@ impl Coordinator {
     }
 
     /// Pings the nodes every half second, until `shutdown` turns true.
+    #[boxed]
     pub async fn watch_nodes(&self, mut shutdown: watch::Receiver<bool>) {
         let pulse = Pulse::new(self.environment().now_ms());
         for round in 0_u64.. {

@@ -7,6 +7,7 @@ use ringfort_ring::id::NodeId;
 use ringfort_wire::error::CallError;
 use ringfort_wire::link::Pulse;
 use ringfort_wire::message::{GatewayJobs, ReportJobsRequest};
+use ringfort_wire::task::boxed;
 use std::time::Duration;
 
 /// How often a gateway reports its jobs.
@@ -56,6 +57,7 @@ impl Coordinator {
     }
 
     /// Keeps reporting this process's jobs to the control set. Only a gateway without a node needs to.
+    #[boxed]
     pub async fn report_jobs(self, id: NodeId, name: String) {
         self.inner.gateway.get_or_init(|| (id, name));
         let pulse = Pulse::new(self.environment().now_ms());

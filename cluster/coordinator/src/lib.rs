@@ -41,6 +41,7 @@ mod read_repair;
 mod readiness;
 mod retry_budget;
 mod rewrite;
+mod rounds;
 mod sealed_transfer;
 mod spread;
 mod suspicions;

@@ -103,6 +103,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If fetching a body's chunk list or listing the key's versions fails.
+    #[boxed]
     pub async fn named_by(
         &self,
         bucket: BucketRef,

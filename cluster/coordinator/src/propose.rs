@@ -32,7 +32,6 @@ use ringfort_ring::register::operations::OperationRecord;
 use ringfort_ring::register::proposer::{Decision, Outcome, Proposer, Step, Value};
 use ringfort_types::id::{BucketId, RowKey};
 use ringfort_wire::message::PrepareReply;
-use ringfort_wire::task::boxed;
 use rows::RowsFirst;
 use split::VoteSplit;
 use std::time::Duration;
@@ -43,7 +42,7 @@ use unresolved::UnresolvedAccepts;
 pub(super) const STRAGGLER: Duration = Duration::from_millis(250);
 
 /// An operation's closure without its own types, so that a round is compiled once for all operations.
-type Decide<'a, S> = dyn FnMut(Seen<'_, S>) -> Change<S, ()> + Send + 'a;
+pub(crate) type Decide<'a, S> = dyn FnMut(Seen<'_, S>) -> Change<S, ()> + Send + 'a;
 
 /// A value to send: the encoded state and the inline body.
 struct EncodedValue {
@@ -103,10 +102,7 @@ impl Coordinator {
         let mut refusal = None;
         let mut decide = |seen: Seen<'_, S>| move_refusal(decide(seen), &mut refusal);
         Ok(
-            match self
-                .run_attempts((bucket, follower), row, operation, &mut decide)
-                .await?
-            {
+            match S::run_proposal(self, (bucket, follower), row, operation, &mut decide).await? {
                 Proposed::Written {
                     ballot,
                     state,
@@ -124,8 +120,7 @@ impl Coordinator {
         )
     }
 
-    #[boxed]
-    async fn run_attempts<S: RegisterState>(
+    pub(crate) async fn run_attempts<S: RegisterState>(
         &self,
         (bucket, follower): (BucketRef, Option<&dyn BucketFollower>),
         row: &RowKey,

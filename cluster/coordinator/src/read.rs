@@ -65,11 +65,11 @@ impl Coordinator {
             true => BodyNeed::Required,
             false => BodyNeed::None,
         };
-        self.read_for(bucket, row, need).await
+        S::run_read(self, bucket, row, need).await
     }
 
     /// As [`Coordinator::read`]. A body that is not required is empty if no replica can supply it.
-    pub(crate) async fn read_for<S: RegisterState>(
+    pub(crate) async fn read_until_agreed<S: RegisterState>(
         &self,
         bucket: BucketRef,
         row: &RowKey,

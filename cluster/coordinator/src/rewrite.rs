@@ -148,6 +148,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// As [`Coordinator::swap_body`].
+    #[boxed]
     pub async fn swap_body_and(
         &self,
         bucket: BucketRef,

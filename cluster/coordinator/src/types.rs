@@ -1,6 +1,7 @@
 //! The coordinator's request, result and error types.
 
 use crate::ClockBounds;
+use crate::rounds::Rounds;
 use bytes::Bytes;
 use futures_util::future::BoxFuture;
 use ringfort_ring::ballot::Ballot;
@@ -90,7 +91,7 @@ pub struct OperationContext {
 }
 
 /// A register's state: a key's or a part's.
-pub trait RegisterState: Clone + Default + Send + Sync + 'static {
+pub trait RegisterState: Rounds + Clone + Default + Send + Sync + 'static {
     /// The bytes that are stored.
     fn encode_state(&self) -> Bytes;
     /// Decodes the stored bytes.

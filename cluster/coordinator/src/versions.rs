@@ -153,6 +153,7 @@ impl Coordinator {
     ///
     /// # Errors
     /// If a read fails.
+    #[boxed]
     pub async fn read_version(
         &self,
         bucket: BucketRef,

@@ -126,6 +126,7 @@ impl Kms {
 
     /// Checks the keys once per cache time, and at once when something has changed. The job fails while this gateway cannot get a
     /// generation. Never returns.
+    #[boxed]
     pub async fn keep_checking(&self) {
         self.checks.is_scheduled.store(true, Ordering::Relaxed);
         self.checks.state.lock().last = None;

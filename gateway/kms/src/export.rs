@@ -12,6 +12,7 @@ use crate::sources::entry;
 use futures_util::future::{BoxFuture, FutureExt as _};
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_wire::message::KeyringEntry;
+use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 
 const RECORDS_AT_ONCE: usize = 32;
@@ -23,6 +24,7 @@ impl Kms {
     ///
     /// # Errors
     /// If a recorded generation may be on a node that does not answer.
+    #[boxed]
     pub async fn export(&self) -> Result<KeyFile, KmsError> {
         self.resolve(&KeyName::master(), Purpose::Other).await?;
         let records = self.registry.list().await?;
@@ -54,6 +56,7 @@ impl Kms {
     ///
     /// # Errors
     /// If a record cannot be changed.
+    #[boxed]
     pub async fn mark_exported(&self, fingerprints: &BTreeSet<String>) -> Result<(), KmsError> {
         let mut changes = Vec::new();
         for record in self.registry.list().await? {
@@ -81,6 +84,7 @@ impl Kms {
     ///
     /// # Errors
     /// `Invalid` if they do not fit, or if too few nodes answer. It is safe to repeat the call.
+    #[boxed]
     pub async fn import(&self, file: &KeyFile) -> Result<usize, KmsError> {
         self.check_level()?;
         let held = self.sources.built_in.entries().await?;

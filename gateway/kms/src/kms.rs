@@ -20,6 +20,7 @@ use ringfort_ring::level;
 use ringfort_types::form::ExtensionTag;
 use ringfort_types::id::BucketId;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
 use zeroize::Zeroizing;
@@ -90,6 +91,7 @@ impl Kms {
     ///
     /// # Errors
     /// `LevelTooLow`, `NoSuchKey`, or why the key cannot be reached.
+    #[boxed]
     pub async fn wrap(
         &self,
         data_key: &[u8; 32],
@@ -120,6 +122,7 @@ impl Kms {
     ///
     /// # Errors
     /// If `customer` does not fit the envelope, or why its key cannot be reached.
+    #[boxed]
     pub async fn open(
         &self,
         envelope: &Envelope,
@@ -137,6 +140,7 @@ impl Kms {
     ///
     /// # Errors
     /// As [`Kms::open`] and [`Kms::wrap`].
+    #[boxed]
     pub async fn rewrap(
         &self,
         envelope: &Envelope,
@@ -165,6 +169,7 @@ impl Kms {
     ///
     /// # Errors
     /// As [`Kms::wrap`].
+    #[boxed]
     pub async fn seal_secret(&self, owner: &str, secret: &[u8]) -> Result<SealedSecret, KmsError> {
         let key = self.resolve(&KeyName::master(), Purpose::Other).await?;
         let sealing = self.credential_key(&key).await?;
@@ -190,6 +195,7 @@ impl Kms {
     ///
     /// # Errors
     /// As [`Kms::wrap`].
+    #[boxed]
     pub async fn prepare(&self) -> Result<KeyVersion, KmsError> {
         let loading = async {
             let key = self

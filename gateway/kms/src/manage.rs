@@ -8,6 +8,7 @@ use crate::kms::{CURRENT_FOR, Kms};
 use crate::name::KeyName;
 use crate::registry::{Generation, KeyVersion, Location, NamedKey, Source};
 use crate::sources::needs_line;
+use ringfort_wire::task::boxed;
 use std::time::Duration;
 
 pub(crate) const ATTEMPTS_MAX: usize = 16;
@@ -27,6 +28,7 @@ impl Kms {
     ///
     /// # Errors
     /// `KeyExists`, `Invalid`, or why the source cannot be reached.
+    #[boxed]
     pub async fn create(
         &self,
         name: &KeyName,
@@ -62,6 +64,7 @@ impl Kms {
     ///
     /// # Errors
     /// `KeyMissing` if the current generation cannot be found, unless `is_forced`; otherwise as [`Kms::create`].
+    #[boxed]
     pub async fn rotate(
         &self,
         name: &KeyName,
@@ -104,6 +107,7 @@ impl Kms {
     ///
     /// # Errors
     /// If the key's record or the key file cannot be read.
+    #[boxed]
     pub async fn next_source(
         &self,
         name: &KeyName,
@@ -121,6 +125,7 @@ impl Kms {
     ///
     /// # Errors
     /// If Vault or the records cannot be reached.
+    #[boxed]
     pub async fn refresh(&self) -> Result<Vec<(KeyName, KmsError)>, KmsError> {
         let mut refused = Vec::new();
         let Some(vault) = &self.sources.vault else {
@@ -196,6 +201,7 @@ impl Kms {
     }
 
     /// A new generation. Its material is safe in `source` when this returns.
+    #[boxed]
     async fn new_generation(
         &self,
         name: &KeyName,

@@ -5,6 +5,7 @@ use crate::kms::{CURRENT_FOR, Kms};
 use crate::manage::{ATTEMPTS_MAX, busy};
 use crate::name::KeyName;
 use crate::registry::{GENERATIONS_MAX, Generation, KeyVersion, NamedKey};
+use ringfort_wire::task::boxed;
 
 impl Kms {
     /// The generations with these numbers or fingerprints; without any, all of a named key.
@@ -24,6 +25,7 @@ impl Kms {
     ///
     /// # Errors
     /// If the record cannot be changed. It is safe to repeat the call.
+    #[boxed]
     pub async fn retire(&self, name: &KeyName, selected: &[Generation]) -> Result<(), KmsError> {
         for _ in 0..ATTEMPTS_MAX {
             let found = self.record(name).await?;
@@ -47,6 +49,7 @@ impl Kms {
     ///
     /// # Errors
     /// If the record cannot be changed.
+    #[boxed]
     pub async fn note_needed(&self, key: &KeyVersion, is_new: bool) -> Result<(), KmsError> {
         let foreign = Generation {
             key: key.clone(),

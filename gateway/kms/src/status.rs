@@ -8,6 +8,7 @@ use crate::secret_key::{Fingerprint, SecretKey};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use ringfort_ring::layout::NodeStanding;
+use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
@@ -79,6 +80,7 @@ impl Kms {
     ///
     /// # Errors
     /// `LevelTooLow`, or if the records cannot be read.
+    #[boxed]
     pub async fn status(&self) -> Result<KmsStatus, KmsError> {
         let mut status = self.locate_all().await?;
         let in_vault = status.generations.iter().filter(|it| !it.is_checked);

@@ -13,6 +13,7 @@ use http::{HeaderValue, Method, Request, StatusCode};
 use ringfort_http_client::Limits;
 use ringfort_jobs::report;
 use ringfort_wire::environment::Environment;
+use ringfort_wire::task::boxed;
 use serde_json::{Value, json};
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -269,6 +270,7 @@ impl Vault {
         })
     }
 
+    #[boxed]
     async fn transit(&self, path: &str, body: Value) -> Result<Value, VaultError> {
         self.call(&format!("{}/{path}", self.0.mount), Some(body))
             .await

@@ -5,6 +5,7 @@ use crate::error::KmsError;
 use crate::kms::Kms;
 use crate::registry::KeyVersion;
 use crate::secret_key::{Fingerprint, SecretKey};
+use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use tokio::sync::Mutex;
 
@@ -40,6 +41,7 @@ impl EnvelopeVerifier {
     ///
     /// # Errors
     /// As [`Kms::open`].
+    #[boxed]
     pub async fn verify(&self, encoded: &[u8]) -> Result<(), KmsError> {
         let envelope = Envelope::decode(encoded)?;
         if envelope.key().is_some_and(|it| self.kms.must_reach(it)) {
@@ -52,6 +54,7 @@ impl EnvelopeVerifier {
     ///
     /// # Errors
     /// As [`Kms::open`].
+    #[boxed]
     pub async fn open(&self, envelope: &Envelope) -> Result<(), KmsError> {
         if let Some(key) = envelope.key() {
             envelope.open_managed(&self.material(key).await?)?;

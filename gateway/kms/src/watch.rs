@@ -8,6 +8,7 @@ use crate::name::KeyName;
 use crate::secret_key::SecretKey;
 use ringfort_jobs::report;
 use ringfort_wire::link::Pulse;
+use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -24,6 +25,7 @@ const MARK_CHARS: usize = 12;
 
 impl Kms {
     /// Keeps reporting the key file as the job's subject, and a missing master key as its error. Never returns.
+    #[boxed]
     pub async fn watch_keys(&self) {
         let pulse = Pulse::new(self.sources.environment.now_ms());
         let has_file = self.sources.key_file.is_some();
@@ -60,6 +62,7 @@ impl Kms {
     ///
     /// # Errors
     /// If the key file cannot be read.
+    #[boxed]
     pub async fn key_file_mark(&self, name: &KeyName) -> Result<Option<String>, KmsError> {
         let file = self.sources.file().await?;
         Ok(file.newest(name).map(|key| match name.is_master() {

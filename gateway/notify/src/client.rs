@@ -8,6 +8,7 @@ use ringfort_http_client::{HttpClient, PooledClient, Proxies};
 use ringfort_s3::event::Dialect;
 use ringfort_s3::notification::NotificationRule;
 use ringfort_targets::Target;
+use ringfort_wire::task::boxed;
 use std::fmt;
 use std::sync::Arc;
 
@@ -54,6 +55,7 @@ impl TargetClient {
 
 impl Notifier {
     /// The client for a target as it is defined now, if `account` may use it.
+    #[boxed]
     pub async fn client_for(
         &self,
         account: &str,

@@ -15,6 +15,7 @@ use ringfort_feed::Feeds;
 use ringfort_ring::level::{self, Level};
 use ringfort_s3::notification::{SUBSCRIPTION_KIND, target_arn};
 use ringfort_targets::SigningKey;
+use ringfort_wire::task::boxed;
 use std::collections::BTreeMap;
 use std::time::Duration;
 
@@ -59,6 +60,7 @@ impl DefinitionKind for Notifier {
 
 impl Notifier {
     /// Defines a target, if it passes its check.
+    #[boxed]
     pub async fn add(
         &self,
         name: &str,
@@ -82,6 +84,7 @@ impl Notifier {
     }
 
     /// Checks a stored target. One that gets no test events is only reached.
+    #[boxed]
     pub async fn test(&self, name: &str) -> Result<TargetCheck, DefinitionError> {
         let (_, target) = self.definitions().open(name).await?;
         if check_of(&target.0) == TargetCheck::Event {
@@ -92,6 +95,7 @@ impl Notifier {
     }
 
     /// Removes a target. With `force`, buckets may still use it; their events then wait for a new one of the same name.
+    #[boxed]
     pub async fn remove(&self, name: &str, force: bool) -> Result<(), DefinitionError> {
         if !force {
             return self.remove_definition(name).await;
@@ -101,6 +105,7 @@ impl Notifier {
     }
 
     /// All targets, with the buckets that use them.
+    #[boxed]
     pub async fn list(&self, feeds: &Feeds) -> Result<Vec<TargetInfo>, CatalogError> {
         let targets = self.definitions().list().await?;
         if targets.is_empty() {

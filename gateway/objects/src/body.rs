@@ -15,6 +15,7 @@ use ringfort_types::manifest::{
     BodyList, BodyOwner, ChunkOwner, Extensions, ObjectHead, StoredChecksum,
 };
 use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::task::boxed;
 use std::ops::Range;
 
 /// Up to this size, the task that reads a body computes its MD5. Longer ones join the pool, if memory allows.
@@ -67,6 +68,7 @@ pub(crate) struct BodyOptions<'a> {
 impl ObjectHandle<'_> {
     /// A range of a version's body. Waits for the first bytes, so that an unreadable body fails before a response has begun.
     /// A version with SSE-C must be [unlocked](Self::unlock).
+    #[boxed]
     pub async fn read(
         &self,
         version: &ObjectVersion,

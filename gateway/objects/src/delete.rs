@@ -66,6 +66,7 @@ type RemovalResult = Result<DeleteResult, S3Error>;
 
 impl ObjectHandle<'_> {
     /// Deletes the current object, or removes the named version. Succeeds even if it does not exist.
+    #[boxed]
     pub async fn delete(
         &self,
         version: Option<&VersionId>,

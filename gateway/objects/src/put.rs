@@ -177,7 +177,7 @@ impl ObjectHandle<'_> {
         }
         let exact = async {
             // Boxed: only a write near its quota gets here.
-            let state = Box::pin(self.state()).await.ok()?;
+            let state = self.state().await.ok()?;
             Some(usage_delta(self.bucket.versioning, Some(&state), size))
         };
         self.precheck_quota(UsageDelta::of_object(size), exact)
@@ -202,6 +202,7 @@ impl ObjectHandle<'_> {
             .digest()
     }
 
+    #[boxed]
     async fn commit_object(
         &self,
         id: OperationId,

@@ -9,16 +9,18 @@ use ringfort_s3::not_found::{found_marker, no_such_key};
 use ringfort_types::alias::Alias;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
+use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
     /// The stored id of the imported version that has this id, or had it until recently. Reads nothing unless the bucket was imported.
+    #[boxed]
     pub async fn resolve_alias(
         &self,
         named: Option<&VersionId>,
     ) -> Result<Option<Ballot>, OperationError> {
         match named {
             Some(named @ VersionId::Id(_)) if self.bucket.has_original_ids() => {
-                let state = Box::pin(self.state()).await?;
+                let state = self.state().await?;
                 self.resolve_alias_in(&state, named).await
             }
             _ => Ok(None),
@@ -44,7 +46,7 @@ impl ObjectHandle<'_> {
         }
         let (bucket, coordinator) = (self.bucket.reference, self.coordinator());
         let row = RowKey::object(bucket.id, self.key.row_of(row));
-        let read = Box::pin(coordinator.read::<KeyState>(bucket, &row, false)).await?;
+        let read = coordinator.read::<KeyState>(bucket, &row, false).await?;
         Ok(read
             .state
             .and_then(|alias| alias.aliased_version().or(alias.formerly_aliased_version())))

@@ -1,5 +1,6 @@
 //! Buckets and their settings.
 
+use crate::boxed;
 use crate::request::S3Request;
 use crate::xml::{parse_time_ms, parse_tree, parse_tree_as, required};
 use crate::{RemoteError, RemoteStore};
@@ -25,6 +26,7 @@ impl RemoteStore {
     ///
     /// # Errors
     /// See [`RemoteError`].
+    #[boxed]
     pub async fn bucket_dates(&self) -> Result<BTreeMap<String, Option<u64>>, RemoteError> {
         let mut buckets = BTreeMap::new();
         let mut tokens = BTreeSet::new();

@@ -20,6 +20,7 @@ mod tests;
 mod write;
 mod xml;
 
+use async_recursion::async_recursion as boxed;
 pub use config::{Clock, Credentials, RemoteConfig};
 pub use error::RemoteError;
 pub use lifecycle::Retention;

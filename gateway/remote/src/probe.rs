@@ -1,5 +1,6 @@
 //! Tests whether a place in a bucket can be trusted with the only copy of objects, and frees them when they are deleted.
 
+use crate::boxed;
 use crate::bucket::parse_setting;
 use crate::request::S3Request;
 use crate::xml::parse_tree;
@@ -16,6 +17,7 @@ impl RemoteStore {
     ///
     /// # Errors
     /// [`RemoteError::Config`], which names the step and the reason.
+    #[boxed]
     pub async fn probe(
         &self,
         (bucket, prefix): (&str, &str),
@@ -76,6 +78,7 @@ impl RemoteStore {
     ///
     /// # Errors
     /// See [`RemoteError`]. A missing bucket is an error.
+    #[boxed]
     pub async fn retention(&self, bucket: &str, prefix: &str) -> Result<Retention, RemoteError> {
         let request = S3Request::bucket(bucket).query("lifecycle", "");
         match self.fetch(&request, parse_setting).await {

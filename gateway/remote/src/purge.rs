@@ -1,5 +1,6 @@
 //! Deletes a key so that its space is freed, also in a bucket that keeps versions.
 
+use crate::boxed;
 use crate::profile::VERSION_ID;
 use crate::request::S3Request;
 use crate::store::header;
@@ -10,6 +11,7 @@ impl RemoteStore {
     ///
     /// # Errors
     /// See [`RemoteError`].
+    #[boxed]
     pub async fn purge_key(&self, bucket: &str, key: &str) -> Result<bool, RemoteError> {
         let current = ObjectRef {
             bucket,

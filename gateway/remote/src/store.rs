@@ -1,5 +1,6 @@
 //! Sends requests, and learns the store's regions and clock from its refusals.
 
+use crate::boxed;
 use crate::config::{Route, origin_of};
 use crate::profile::BucketProfile;
 use crate::request::S3Request;
@@ -149,6 +150,7 @@ impl RemoteStore {
     }
 
     /// Returns the headers and the whole body of a response that is no error.
+    #[boxed]
     pub(crate) async fn attempt_document(
         &self,
         request: &S3Request,
@@ -184,6 +186,7 @@ impl RemoteStore {
     }
 
     /// Returns a response with a 2xx status.
+    #[boxed]
     pub(crate) async fn attempt(
         &self,
         request: &S3Request,

@@ -3,6 +3,7 @@
 //! A call that adds a version is tried once, because a second try could add another. After `Unavailable` it may have had its
 //! effect, or may yet have it. All other calls are retried.
 
+use crate::boxed;
 use crate::object::expiry;
 use crate::profile::{GENERATION, VERSION_ID};
 use crate::request::S3Request;
@@ -78,6 +79,7 @@ impl Payload {
     }
 
     /// Sends a signed request with this body. It times out only if nothing moves.
+    #[boxed]
     pub(crate) async fn send(
         &self,
         http: &dyn HttpClient,
@@ -140,6 +142,7 @@ impl RemoteStore {
     ///
     /// # Errors
     /// See [`RemoteError`]. A missing bucket is an error, but a store without versions is not.
+    #[boxed]
     pub async fn bucket_versioning(&self, bucket: &str) -> Result<BucketVersioning, RemoteError> {
         let request = S3Request::bucket(bucket).query("versioning", "");
         let mut versioning = BucketVersioning::default();
@@ -165,6 +168,7 @@ impl RemoteStore {
     ///
     /// # Errors
     /// See [`RemoteError`].
+    #[boxed]
     pub async fn create_bucket(&self, bucket: &str, has_lock: bool) -> Result<(), RemoteError> {
         let document = match self.route(bucket).region.as_str() {
             "us-east-1" => String::new(),
@@ -186,6 +190,7 @@ impl RemoteStore {
     ///
     /// # Errors
     /// See [`RemoteError`].
+    #[boxed]
     pub async fn enable_versioning(&self, bucket: &str) -> Result<(), RemoteError> {
         let document = "<VersioningConfiguration xmlns=\"http://s3.amazonaws.com/doc/2006-03-01/\"><Status>Enabled</Status></VersioningConfiguration>";
         let request = S3Request::bucket(bucket).query("versioning", "");
@@ -421,6 +426,7 @@ impl RemoteStore {
         self.once(&request.delete()).await.map(drop)
     }
 
+    #[boxed]
     pub(crate) async fn once(
         &self,
         request: &S3Request,

@@ -57,6 +57,15 @@ impl Coordinator {
         row: &RowKey,
         bound: Timestamp,
     ) -> Result<Option<S>, WriteError> {
+        S::run_bound(self, bucket, row, bound).await
+    }
+
+    pub(crate) async fn bound_round<S: RegisterState>(
+        &self,
+        bucket: BucketRef,
+        row: &RowKey,
+        bound: Timestamp,
+    ) -> Result<Option<S>, WriteError> {
         let written = self
             .identity_round::<S>(bucket, row, Decision::Rewrite, (Some(bound), Ballot::ZERO))
             .await?;

@@ -4,11 +4,12 @@
 //! read, however busy the key is. The rows are valid for one attempt only.
 
 use super::{Decide, Round};
+use crate::rounds::Rounds;
 use crate::{
     BucketRef, Coordinator, FoundRow, InlineBody, ReadError, RegisterState, RowRead, WriteError,
 };
 use bytes::Bytes;
-use futures_util::future::{BoxFuture, join, try_join_all};
+use futures_util::future::{join, try_join_all};
 use ringfort_ring::register::proposer::Step;
 use ringfort_types::id::RowKey;
 use ringfort_types::manifest::KeyState;
@@ -51,24 +52,19 @@ impl<S: RegisterState> Round<'_, S> {
     }
 }
 
-/// Boxed, because a read may run a round of its own to settle the row.
-fn read_row<'a>(
-    coordinator: &'a Coordinator,
+async fn read_row(
+    coordinator: &Coordinator,
     bucket: BucketRef,
     key: &RowKey,
     RowRead { id, body: asked }: RowRead,
-) -> BoxFuture<'a, Result<FoundRow, ReadError>> {
+) -> Result<FoundRow, ReadError> {
     let row = RowKey::object(key.bucket, key.key.row_of(id));
-    Box::pin(async move {
-        let read = coordinator
-            .read_for::<KeyState>(bucket, &row, asked)
-            .await?;
-        let inline_len = read.state.as_ref().map_or(0, RegisterState::inline_len);
-        Ok(FoundRow {
-            id,
-            state: read.state,
-            body: (read.body.len() as u64 == inline_len).then_some(read.body),
-            asked,
-        })
+    let read = KeyState::run_read(coordinator, bucket, &row, asked).await?;
+    let inline_len = read.state.as_ref().map_or(0, RegisterState::inline_len);
+    Ok(FoundRow {
+        id,
+        state: read.state,
+        body: (read.body.len() as u64 == inline_len).then_some(read.body),
+        asked,
     })
 }

@@ -70,7 +70,7 @@ impl Coordinator {
             };
             // A search through many tombstones must neither hold the key's turn nor use up the proposal's time.
             let (began, limit) = (Instant::now(), limits.next().ok_or(WriteError::Conflict)?);
-            listed = Some(Box::pin(self.ids_below(bucket, key, from, limit)).await?);
+            listed = Some(self.ids_below(bucket, key, from, limit).await?);
             operation.deadline += began.elapsed();
         }
     }
@@ -210,12 +210,13 @@ impl Coordinator {
         if let Some(answer) = attempt.unrecorded_answer
             && operation.invocation.is_some()
         {
-            Box::pin(self.record_invocation(bucket, key, operation, answer)).await;
+            self.record_invocation(bucket, key, operation, answer).await;
         }
         Ok(Ok(Edited::Done(attempt.result)))
     }
 
     /// Lets retries recognise a change that was written in place. It must be chosen: until then, a rival can overwrite its row.
+    #[boxed]
     async fn record_invocation(
         &self,
         bucket: BucketRef,
@@ -267,6 +268,7 @@ impl Coordinator {
         }
     }
 
+    #[boxed]
     async fn ids_below(
         &self,
         bucket: BucketRef,

@@ -14,6 +14,7 @@ use ringfort_s3::versioning::Versioning;
 use ringfort_types::alias::Alias;
 use ringfort_types::manifest::{KeyState, ObjectHead};
 use ringfort_types::merge::Origin;
+use ringfort_wire::task::boxed;
 
 /// The refusal if the history is not what the caller has read.
 pub(super) const OUTDATED: ErrorCode = ErrorCode::PreconditionFailed;
@@ -29,6 +30,7 @@ pub(super) struct Append<'a> {
 impl ObjectHandle<'_> {
     /// Appends a version whose body is stored already and belongs to an open hidden upload, or without `head` a delete marker.
     /// Returns `false` if it is the newest version already.
+    #[boxed]
     pub async fn append_stored(
         &self,
         version: &ForeignVersion,
@@ -48,6 +50,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Whether the key, in this state, has a version. A recovered cluster may have it under its own id, and not as an original one.
+    #[boxed]
     pub async fn has_version(
         &self,
         state: &KeyState,

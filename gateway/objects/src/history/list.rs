@@ -13,6 +13,7 @@ use ringfort_ring::register::stamp::Stamp;
 use ringfort_s3::names::VersionId;
 use ringfort_types::id::ObjectKey;
 use ringfort_wire::message::{After, ObjectSummary};
+use ringfort_wire::task::boxed;
 
 /// An object or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,6 +60,7 @@ pub struct HistoryPage {
 
 impl Objects {
     /// The next keys that begin with `prefix`: one page of versions, and the rest of its last key.
+    #[boxed]
     pub async fn histories(
         &self,
         bucket: &Bucket,
@@ -169,6 +171,7 @@ impl HistoryHandle<'_> {
     }
 
     /// The newest `limit` versions of the key, oldest first.
+    #[boxed]
     pub async fn newest_versions(&self, limit: usize) -> Result<Vec<HistoryEntry>, OperationError> {
         let (handle, mut keys) = (self.0, Vec::new());
         // No such key exists, but the row of another key's version may have that name.

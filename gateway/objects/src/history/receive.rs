@@ -88,6 +88,7 @@ impl ObjectHandle<'_> {
     ///
     /// # Errors
     /// `InvalidRequest` for a lock in a bucket without object lock.
+    #[boxed]
     pub async fn receive_labels(
         &self,
         (id, revision): (&VersionId, u64),

@@ -196,6 +196,7 @@ impl ObjectHandle<'_> {
     }
 
     /// A part of an open upload, as an object made of that part alone.
+    #[boxed]
     pub async fn find_part(
         &self,
         upload: &OpenUpload,

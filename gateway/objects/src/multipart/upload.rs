@@ -94,6 +94,7 @@ impl ObjectHandle<'_> {
     }
 
     /// An open upload, by a linearizable read.
+    #[boxed]
     pub async fn find_upload(&self, id: UploadId) -> Result<OpenUpload, OperationError> {
         let open = self
             .state()

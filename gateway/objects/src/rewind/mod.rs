@@ -119,6 +119,7 @@ impl Objects {
 
     /// Whether the bucket's history begins before that time. Imported versions and replicas can be older than their bucket, so it
     /// looks for one until `budget` is over. A rewind to an earlier time would hide every object.
+    #[boxed]
     pub async fn reaches_back(
         &self,
         bucket: &Bucket,

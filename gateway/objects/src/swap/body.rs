@@ -152,6 +152,7 @@ impl ObjectHandle<'_> {
 
     /// Swaps in the body that `upload` has written, and frees the old one if every replica has the swap. After the outer error,
     /// the swap may have been applied. The inner one is a refusal.
+    #[boxed]
     pub async fn swap_and_release(
         &self,
         swap: &BodySwap<'_>,
@@ -355,6 +356,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Ends a hidden upload. If that fails, the upload expires later.
+    #[boxed]
     pub async fn abort(&self, owner: BodyOwner) {
         if let Err(error) = self
             .coordinator()

@@ -26,6 +26,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Like [`Self::stage_relocation`]. Without `needs_room`, it also begins while the key's own disks are full.
+    #[boxed]
     pub async fn open_and_copy(
         &self,
         version: ObjectVersion,

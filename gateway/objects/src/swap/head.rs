@@ -8,9 +8,11 @@ use ringfort_catalog::failure::OperationError;
 use ringfort_coordinator::{BodySwap, ClassChange, WriteError};
 use ringfort_kms::Envelope;
 use ringfort_types::manifest::ObjectHead;
+use ringfort_wire::task::boxed;
 
 impl ObjectHandle<'_> {
     /// Gives a version the storage class that `new` names. Both heads must have the same body.
+    #[boxed]
     pub async fn swap_class(
         &self,
         old: &ObjectHead,
@@ -28,6 +30,7 @@ impl ObjectHandle<'_> {
     }
 
     /// Wraps a version's data key with the newest generation of the key that wraps it now.
+    #[boxed]
     pub async fn rewrap(&self, old: &ObjectHead) -> Result<RewriteOutcome, OperationError> {
         let Some(encoded) = old.body.envelope() else {
             return Ok(RewriteOutcome::Unchanged);

@@ -9,6 +9,7 @@ use ringfort_ring::level::Level;
 use ringfort_s3::names::BucketName;
 use ringfort_types::labels;
 use ringfort_types::manifest::{KeyState, ObjectHead};
+use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeSet;
 
@@ -67,6 +68,7 @@ impl TierStores {
     }
 
     /// Call this before a backup reads the first of a bucket's versions.
+    #[boxed]
     pub async fn begin_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
             let mut register = self.catalog.ledger_register::<RenameRecord>(name).await?;
@@ -79,6 +81,7 @@ impl TierStores {
     }
 
     /// Call this with the versions that it has read. It cannot bring back one that was encrypted and has yet to move back.
+    #[boxed]
     pub async fn note_saved(
         &self,
         bucket: &Bucket,
@@ -110,6 +113,7 @@ impl TierStores {
     }
 
     /// Call this once it has read the last.
+    #[boxed]
     pub async fn end_backup(&self, bucket: &BucketName) -> Result<(), CatalogError> {
         for name in self.renames(&format!("{PREFIX}{bucket}/")).await? {
             let register = self.catalog.ledger_register::<RenameRecord>(name).await?;
@@ -129,6 +133,7 @@ impl TierStores {
     }
 
     /// No backup reads a bucket that is gone, so the scan removes its records.
+    #[boxed]
     pub async fn forget_removed_buckets(&self) -> Result<(), CatalogError> {
         for name in self.renames(PREFIX).await? {
             let Some(bucket) = parse(&name).and_then(|it| BucketName::parse(it.0).ok()) else {

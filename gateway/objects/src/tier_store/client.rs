@@ -88,6 +88,7 @@ pub enum Piece {
 
 impl TierStores {
     /// The tier of a storage class, by a linearizable read.
+    #[boxed]
     pub async fn client(&self, name: &str) -> Result<Option<Arc<TierClient>>, CatalogError> {
         if !TRANSITION_CLASSES.contains(&name) {
             return Ok(None);
@@ -124,6 +125,7 @@ impl TierStores {
     }
 
     /// A tier to read from. Any definition will do for that, because every byte is verified.
+    #[boxed]
     pub async fn readable(&self, name: &str) -> Result<Arc<TierClient>, ReadError> {
         let unavailable =
             |why: String| ReadError::TierUnavailable(format!("the tier {name} {why}"));
@@ -229,6 +231,7 @@ impl TierClient {
     }
 
     /// Tried once. Returns what the store says about the object's expiry.
+    #[boxed]
     pub async fn put(&self, key: &str, payload: Payload) -> Result<Option<String>, RemoteError> {
         let mut headers = HeaderMap::new();
         if let Some(class) = &self.definition.storage_class {
@@ -304,6 +307,7 @@ impl TierClient {
     }
 
     /// Fails quickly if the store has just announced an expiry, or if the last call has failed and it still does not answer.
+    #[boxed]
     pub async fn check_answers(&self) -> Result<(), ReadError> {
         let expiry = self.health.lock().expiry.clone();
         if let Some((_, why)) = expiry.filter(|(at, _)| at.elapsed() < EXPIRY_PAUSE) {
@@ -326,6 +330,7 @@ impl TierClient {
     }
 
     /// The sizes that the store's listing gives for those of these keys that it shows. Pages without any of them are skipped.
+    #[boxed]
     pub async fn listed_sizes(
         &self,
         folder: &str,

@@ -1,6 +1,7 @@
 //! Lists only the keys of current objects.
 
 use super::page::decode_key;
+use crate::boxed;
 use crate::request::S3Request;
 use crate::xml::{parse_bool, parse_tree_as, required};
 use crate::{RemoteError, RemoteStore};
@@ -27,6 +28,7 @@ impl RemoteStore {
     ///
     /// # Errors
     /// See [`RemoteError`].
+    #[boxed]
     pub async fn list_sizes(
         &self,
         bucket: &str,

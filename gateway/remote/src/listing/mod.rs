@@ -13,6 +13,7 @@ mod uploads;
 pub use by_generation::is_implied_marker;
 pub use uploads::{OpenUpload, UploadListing};
 
+use crate::boxed;
 use crate::{RemoteError, RemoteStore};
 use by_generation::GenerationScan;
 use by_marker::MarkerScan;
@@ -127,6 +128,7 @@ impl HistoryListing {
     ///
     /// # Errors
     /// See [`RemoteError`].
+    #[boxed]
     pub async fn next_page(&mut self) -> Result<Option<Vec<KeyHistory>>, RemoteError> {
         loop {
             match self.step().await? {

@@ -2,6 +2,7 @@
 
 use super::page::{Marker, decode_key};
 use super::pager::stuck;
+use crate::boxed;
 use crate::request::S3Request;
 use crate::xml::{parse_bool, parse_tree_as, required};
 use crate::{ObjectRef, RemoteError, RemoteStore};
@@ -48,6 +49,7 @@ impl UploadListing {
     ///
     /// # Errors
     /// See [`RemoteError`].
+    #[boxed]
     pub async fn next_page(&mut self) -> Result<Option<Vec<OpenUpload>>, RemoteError> {
         while let Some(marker) = &self.marker {
             if self.pages == PAGES_MAX {
