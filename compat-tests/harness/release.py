@@ -10,6 +10,7 @@ import re
 import shutil
 import signal
 import subprocess
+import sys
 import tomllib
 from pathlib import Path
 
@@ -89,3 +90,7 @@ def dependencies(manifest):
     """The lines of the workspace's list."""
     listed = manifest.split("[workspace.dependencies]\n")[1].split("\n[")[0]
     return [line for line in listed.splitlines() if " = " in line and not line.startswith("#")]
+
+
+if __name__ == "__main__":
+    print(binary_of(sys.argv[1]))
