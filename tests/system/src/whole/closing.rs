@@ -4,7 +4,9 @@
 //! bucket removes its rows in another way, which would hide leaks.
 
 use super::cluster::Cluster;
+use super::exemption::Exemption;
 use super::network::short;
+use super::promise::Promise;
 use super::run::Report;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::clients::cluster::Cluster as Clients;
@@ -98,8 +100,9 @@ impl<'a> Closing<'a> {
         let buckets = self.buckets().await?.into_keys().collect();
         let mut inventory = Inventory::new(self.clients, buckets);
         inventory.remove_lifecycle_rules().await?;
-        // A restart empties the caches, which could spare collection its searches. A damaged disk may not start again.
-        if !report.faults.keys().any(|fault| fault.destroys()) {
+        // A restart empties the caches, which could spare collection its searches.
+        let is_damaged = report.faults.keys().any(|fault| fault.destroys());
+        if !(is_damaged && Exemption::DamagedDiskNotRestarted.excuses()) {
             self.cluster.restart_with_clocks(0)?;
         }
         self.jump(FIRST_JUMP_MS);
@@ -107,9 +110,9 @@ impl<'a> Closing<'a> {
         // The three replicas of a partition take turns.
         sleep(garbage.every * 4 + garbage.delete_grace).await;
         let read = inventory.read_all().await;
-        report.check("every listed version reads back", read);
+        report.check(Promise::ReadsBack, read);
         let freed = self.delete_all(&mut inventory).await;
-        report.check("deleted data leaves no live bytes", freed);
+        report.check(Promise::SpaceReturns, freed);
         Ok(())
     }
 

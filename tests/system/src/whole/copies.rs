@@ -6,6 +6,7 @@
 use super::feature::Feature;
 use super::objects::equip;
 use super::part::{Part, Run, Step};
+use super::promise::Promise;
 use super::run::Report;
 use crate::clients::body;
 use crate::clients::client::create_bucket;
@@ -88,10 +89,7 @@ impl Part for Copies {
                 done.wrong.extend(compare_at_rest(run, object).await.err());
             }
             let first = done.wrong.into_iter().next();
-            report.check(
-                "a copy equals its source, and survives it",
-                first.map_or(Ok(()), Err),
-            );
+            report.check(Promise::CopiesSurvive, first.map_or(Ok(()), Err));
             report.operations += done.copies;
             *report.asked.entry("copy".to_owned()).or_default() += done.copies;
             if done.copies > 0 && run.cluster.world.network.carried().linked > 0 {
@@ -115,7 +113,7 @@ impl Part for Copies {
             }
             let counted = segments.is_empty().then_some(());
             let counted = counted.ok_or_else(|| format!("segments {segments:?} are miscounted"));
-            report.check("the space of deleted links returns", counted);
+            report.check(Promise::SpaceReturns, counted);
             Ok(())
         })
     }

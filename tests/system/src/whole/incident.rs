@@ -2,6 +2,7 @@
 
 use super::cluster::Cluster;
 use super::network::{Weather, short};
+use super::promise::Promise;
 use super::rest::await_rest;
 use super::run::{Report, STEPS_MAX};
 use super::settings::Settings;
@@ -46,10 +47,7 @@ impl<'a> Incident<'a> {
     /// Runs the theme's incident, if it has one, and waits until the cluster is at rest again.
     pub(super) async fn run(mut self, report: &mut Report) -> Result<(), String> {
         let (promise, outcome) = match self.settings.theme {
-            Theme::Codes if self.can_lose_two() => (
-                "a recovery keeps every fragment",
-                self.lose_two(report).await,
-            ),
+            Theme::Codes if self.can_lose_two() => (Promise::Recovers, self.lose_two(report).await),
             Theme::Mixed
             | Theme::Codes
             | Theme::OlderVersions
@@ -57,11 +55,11 @@ impl<'a> Incident<'a> {
             | Theme::WrongDate
             | Theme::Feed
             | Theme::Rewrites => return Ok(()),
-            Theme::NarrowLinks => ("a narrow link fails no request", self.narrow_link().await),
-            Theme::BusyKeys => ("a busy key starves nobody", self.busy_key(report).await),
-            Theme::HungDisks => ("a hung disk costs only itself", self.hang_disk().await),
-            Theme::NineNodes => ("a partial outage stays partial", self.stop_two().await),
-            Theme::Recovery => ("a recovery restores service", self.lose_two(report).await),
+            Theme::NarrowLinks => (Promise::NarrowLinkServes, self.narrow_link().await),
+            Theme::BusyKeys => (Promise::NoStarvation, self.busy_key(report).await),
+            Theme::HungDisks => (Promise::HungDiskIsolated, self.hang_disk().await),
+            Theme::NineNodes => (Promise::OutageStaysPartial, self.stop_two().await),
+            Theme::Recovery => (Promise::Recovers, self.lose_two(report).await),
         };
         report.check(promise, outcome);
         await_rest(self.cluster, true).await
@@ -102,7 +100,7 @@ impl<'a> Incident<'a> {
         network.set_accept_jitter(self.settings.accept_jitter_ms);
         let judged = Box::pin(versioned::contest::on_busy_key(self.clients, &workload)).await;
         network.set_accept_jitter(0);
-        report.take_in(judged?);
+        report.take_in(Promise::Linearizable, judged?);
         Ok(())
     }
 
@@ -206,7 +204,10 @@ impl<'a> Incident<'a> {
         };
         tokio::join!(operate, register.run(stops)).0?;
         register.read_all().await?;
-        report.take_in(recorded::check(&register.take_lines(), STEPS_MAX));
+        report.take_in(
+            Promise::Linearizable,
+            recorded::check(&register.take_lines(), STEPS_MAX),
+        );
         Ok(())
     }
 

@@ -1,7 +1,8 @@
 //! Many seeds, each in a process of its own: tokio counts the runtimes of a process and draws from that, so a second run
 //! in one process would not be the first again. It also makes a hang or an abort one seed's.
 
-use super::run::{ENDS, Report, run};
+use super::promise::Promise;
+use super::run::{Report, run};
 use super::settings::Bias;
 use std::collections::BTreeSet;
 use std::fmt::Debug;
@@ -77,7 +78,7 @@ pub fn run_seed(binary: &Path, seed: u64, bias: &Bias) -> Report {
     });
     told.unwrap_or_else(|why| Report {
         seed,
-        violations: vec![(ENDS.to_owned(), vec![why])],
+        violations: vec![(Promise::Ends, vec![why])],
         ..Report::default()
     })
 }

@@ -2,9 +2,11 @@
 //! found and mended.
 
 use super::cluster::Cluster;
+use super::exemption::Exemption;
 use super::network::short;
 use super::operator::look_after;
 use super::pieces;
+use super::promise::Promise;
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
 use ringfort_ring::layout::{Layout, Members};
 use ringfort_types::id::Payload;
@@ -26,6 +28,7 @@ const WITHIN_S: u64 = 400;
 /// # Errors
 /// What keeps it from that, in a sentence.
 pub async fn await_rest(cluster: &Cluster, has_operator: bool) -> Result<(), String> {
+    Promise::Heals.checked();
     // Lies may keep replicas repairing each other for ever, and what they break shows without rest.
     let within_s = match cluster.lie {
         None => WITHIN_S,
@@ -119,7 +122,9 @@ pub(super) async fn look(cluster: &Cluster, is_compared: bool) -> Result<(), Str
     let layout = cluster.layout().ok_or("there is no layout")?;
     let services = services(cluster, &layout)?;
     look_at_control(cluster, &layout)?;
-    let has_late_garbage = cluster.has_late_garbage.load(Ordering::Relaxed);
+    let has_late_garbage = is_compared
+        && cluster.has_late_garbage.load(Ordering::Relaxed)
+        && Exemption::FutureGarbage.excuses();
     for number in 0..layout.partition_count() {
         // A dropped pool has no rows.
         let Some(row) = layout.row(PartitionId(number)) else {

@@ -3,6 +3,7 @@
 use super::ballast::Ballast;
 use super::closing::Closing;
 use super::cluster::Cluster;
+use super::exemption::Exemption;
 use super::fault::Fault;
 use super::faults::{Faults, Happened, NOT_STARTED};
 use super::feature::Features;
@@ -11,9 +12,11 @@ use super::incident::Incident;
 use super::joins::join_in_pairs;
 use super::objects::Model;
 use super::part::{Parts, Run};
+use super::promise::Promise;
 use super::rest::{await_rest, await_scrubbed};
 use super::rewrites;
 use super::settings::{Bias, Settings};
+use super::tally::{self, Tally};
 use super::theme::Theme;
 use super::trace::Trace;
 use super::workload::{self, Asked};
@@ -38,13 +41,6 @@ pub(super) const STEPS_MAX: usize = 2_000_000;
 
 /// How long it may take to read every key once all is well again.
 const READ_WITHIN: Duration = Duration::from_secs(100);
-
-/// Promises that a lie may break without being seen for what it is.
-pub const LIVENESS: &[&str] = &[HEALS, ENDS];
-/// After the last fault the cluster becomes whole.
-const HEALS: &str = "the cluster heals";
-/// No run hangs.
-pub(super) const ENDS: &str = "a run comes to its end";
 
 /// What became of a seed.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -76,31 +72,40 @@ pub struct Report {
     /// The features that did some work.
     pub features: Features,
     /// Broken promises, each with what shows it.
-    pub violations: Vec<(String, Vec<String>)>,
+    pub violations: Vec<(Promise, Vec<String>)>,
+    /// What was checked, and what was excused.
+    pub tally: Tally,
 }
 
 impl Report {
-    /// Records a failed check as a broken promise.
-    pub(super) fn check(&mut self, promise: &str, outcome: Result<(), String>) {
-        if let Err(why) = outcome {
-            self.violations.push((promise.to_owned(), vec![why]));
+    /// Counts a check, and records its failure as a broken promise.
+    pub(super) fn check(&mut self, promise: Promise, outcome: Result<(), String>) {
+        self.check_none(promise, Vec::from_iter(outcome.err()));
+    }
+
+    /// Counts a check that has found these breaches.
+    pub(super) fn check_none(&mut self, promise: Promise, breaches: Vec<String>) {
+        promise.checked();
+        if !breaches.is_empty() {
+            self.violations.push((promise, breaches));
         }
     }
 
-    /// Adds what a workload came to.
-    pub(super) fn take_in(&mut self, judged: recorded::Report) {
+    /// Adds the verdict of a workload that checks `promise`.
+    pub(super) fn take_in(&mut self, promise: Promise, judged: recorded::Report) {
         self.operations += count(judged.operations);
         self.acknowledged += count(judged.acknowledged);
         self.unknown += count(judged.unknown);
+        if judged.operations > 0 {
+            promise.checked();
+        }
         for broken in judged.violations {
-            let mut excerpt = vec![format!("key {}", broken.key)];
+            let mut excerpt = vec![format!("key {}: {}", broken.key, broken.promise)];
             excerpt.extend(broken.excerpt);
-            let what = (broken.promise.to_owned(), excerpt);
-            self.violations.push(what);
+            self.check_none(promise, excerpt);
         }
         for key in judged.undecided {
-            let what = ("every key can be judged".to_owned(), vec![key]);
-            self.violations.push(what);
+            self.check(promise, Err(format!("key {key} cannot be judged")));
         }
     }
 }
@@ -126,11 +131,11 @@ pub fn run(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report {
         .start_paused(true)
         .build()
         .expect("a runtime without IO asks nothing of the system");
+    tally::begin(&bias.without);
     let mut report = runtime.block_on(whole(seed, bias, folder, is_shown));
     let panics = PANICS.lock().map(|panics| panics.clone());
-    for panic in panics.unwrap_or_default() {
-        report.violations.push(("no panic".to_owned(), vec![panic]));
-    }
+    report.check_none(Promise::Ends, panics.unwrap_or_default());
+    report.tally = tally::take();
     report
 }
 
@@ -145,11 +150,10 @@ async fn whole(seed: u64, bias: &Bias, folder: &Path, is_shown: bool) -> Report 
     };
     if let Err(why) = Box::pin(use_it(&cluster, &settings, seed, &mut report)).await {
         let promise = match why.contains(NOT_STARTED) {
-            true => "a disk that lost power opens again",
-            false => HEALS,
+            true => Promise::DisksReopen,
+            false => Promise::Heals,
         };
-        let broken = (promise.to_owned(), vec![why]);
-        report.violations.push(broken);
+        report.check(promise, Err(why));
     }
     let carried = cluster.world.network.carried();
     report.messages = (carried.sent, carried.lost);
@@ -172,8 +176,9 @@ async fn await_writes(
     // Far below what clocks were wrong by, and longer than anything else takes that has to come first.
     const WITHIN: Duration = Duration::from_secs(30);
     let mut served = register.write_all(WITHIN).await;
-    let is_whole = !report.faults.keys().any(|fault| fault.destroys());
-    if served.is_ok() && is_whole {
+    let is_damaged = report.faults.keys().any(|fault| fault.destroys());
+    let restarts = !(is_damaged && Exemption::DamagedDiskNotRestarted.excuses());
+    if served.is_ok() && restarts {
         for machine in &cluster.machines {
             let mut machine = machine.lock();
             machine.crash(true);
@@ -184,15 +189,12 @@ async fn await_writes(
     let may_have_one_replica = [Fault::Resized, Fault::Reclassed]
         .iter()
         .any(|fault| report.faults.contains_key(fault));
-    if served.is_ok() && is_whole && !may_have_one_replica {
+    if served.is_ok() && restarts && !(may_have_one_replica && Exemption::SingleReplica.excuses()) {
         cluster.machines[0].lock().crash(false);
         served = register.write_all(WITHIN).await;
         cluster.machines[0].lock().start()?;
     }
-    if let Err(why) = served {
-        let broken = ("writes go on after the last fault".to_owned(), vec![why]);
-        report.violations.push(broken);
-    }
+    report.check(Promise::SurvivesClocks, served);
     Ok(())
 }
 
@@ -218,7 +220,7 @@ async fn close(
     let mut closing = Closing::new(cluster, clients);
     if settings.has_short_days() && cluster.has_late_garbage.load(Ordering::Relaxed) {
         let expired = closing.await_new_expiry().await;
-        report.check("expiry goes on after a wrong clock", expired);
+        report.check(Promise::SurvivesClocks, expired);
     }
     if !settings.features.is_empty() {
         closing.quiet_gateways();
@@ -231,20 +233,16 @@ async fn check_versions(
     mut versions: Versioned,
     report: &mut Report,
 ) -> Result<(), String> {
-    if !report
-        .faults
-        .keys()
-        .any(|it| matches!(it, Fault::ClocksFar | Fault::ClockSpike))
-        && let Err(why) = versions.await_expiry(clients).await
-    {
-        let broken = ("expired versions are removed".to_owned(), vec![why]);
-        report.violations.push(broken);
+    let mut faults = report.faults.keys();
+    let was_ahead = faults.any(|it| matches!(it, Fault::ClocksFar | Fault::ClockSpike));
+    if !(was_ahead && Exemption::FutureVersions.excuses()) {
+        report.check(Promise::RulesWork, versions.await_expiry(clients).await);
     }
     let judged = versions.check(clients).await?;
     report
         .asked
         .insert("versions".to_owned(), count(judged.operations));
-    report.take_in(judged);
+    report.take_in(Promise::VersionsStay, judged);
     Ok(())
 }
 
@@ -315,13 +313,12 @@ async fn use_it(
     let segments = cluster.machines.iter().map(|it| it.lock().segments());
     report.segments = count(segments.max().unwrap_or(0));
     report.asked.insert("join".to_owned(), joins.decided);
-    if !joins.broken.is_empty() {
-        let broken = ("a join token admits once".to_owned(), joins.broken);
-        report.violations.push(broken);
+    if joins.decided > 0 || !joins.broken.is_empty() {
+        report.check_none(Promise::JoinsOnce, joins.broken);
     }
     for (name, judged) in beside? {
         *report.asked.entry(name.to_owned()).or_default() += count(judged.operations);
-        report.take_in(judged);
+        report.take_in(Promise::Linearizable, judged);
     }
     if report.faults.contains_key(&Fault::ClocksFar) {
         await_writes(cluster, &register, report).await?;
@@ -346,7 +343,7 @@ async fn use_it(
         let trace = &cluster.world.trace;
         trace.note("line", &[told.as_bytes()], || told.clone());
     }
-    report.take_in(recorded::check(&lines, STEPS_MAX));
+    report.take_in(Promise::Linearizable, recorded::check(&lines, STEPS_MAX));
     if let Some(versions) = versions {
         let checked = check_versions(&clients, versions, report).await;
         at_rest = at_rest.and(checked);
@@ -357,13 +354,10 @@ async fn use_it(
     for contest in contests {
         let judged = contest.finish().await;
         *report.asked.entry("older versions".to_owned()).or_default() += count(judged.operations);
-        report.take_in(judged);
+        report.take_in(Promise::VersionsStay, judged);
     }
-    if let Some(ballast) = ballast
-        && let Err(why) = ballast.check(&clients).await
-    {
-        let broken = ("a large object stays whole".to_owned(), vec![why]);
-        report.violations.push(broken);
+    if let Some(ballast) = ballast {
+        report.check(Promise::ReadsBack, ballast.check(&clients).await);
     }
     if at_rest.is_ok() {
         cluster.world.trace.begin("checks");
@@ -373,21 +367,15 @@ async fn use_it(
     let disks = layout.iter().flat_map(|layout| &layout.disks);
     let given_up = disks.filter(|disk| disk.given_up > Epoch(0));
     let given_up: Vec<_> = given_up.map(|disk| format!("disk {}", disk.id)).collect();
-    if !given_up.is_empty() && report.faults.contains_key(&Fault::FlippedBit) {
-        let broken = (
-            "no disk is taken for an old copy of itself".to_owned(),
-            given_up,
-        );
-        report.violations.push(broken);
+    if report.faults.contains_key(&Fault::FlippedBit) {
+        report.check_none(Promise::DisksReopen, given_up);
     }
-    let surprises = match report.faults.contains_key(&Fault::ClocksFar) {
+    let was_skewed = report.faults.contains_key(&Fault::ClocksFar);
+    let surprises = match was_skewed && Exemption::SkewedRequests.excuses() {
         true => clients.take_surprises_of_wrong_clocks(),
         false => clients.take_surprises(),
     };
-    if !surprises.is_empty() {
-        let broken = ("every answer is owed".to_owned(), surprises);
-        report.violations.push(broken);
-    }
+    report.check_none(Promise::ValidAnswers, surprises);
     at_rest.and(all_read)?;
     // After a lie or a broken promise, the disks can be in any state.
     if cluster.lie.is_some() || !report.violations.is_empty() {

@@ -1,5 +1,6 @@
 //! What a seed decides before anything runs: how large the cluster is, how long it is used, what may go wrong.
 
+use super::exemption::Exemption;
 use super::fault::Fault;
 use super::feature::{self, Feature, Features};
 use super::health;
@@ -69,6 +70,8 @@ pub struct Bias {
     pub features: Option<Features>,
     /// Clients pause at least this long on average, in milliseconds. A seed then has the same faults and takes less CPU time.
     pub least_pause_ms: u64,
+    /// The exemptions that are turned off.
+    pub without: BTreeSet<Exemption>,
 }
 
 impl Bias {

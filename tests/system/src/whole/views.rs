@@ -3,6 +3,7 @@
 use super::admin::Admins;
 use super::objects::MAIN;
 use super::part::{Part, Run, Step};
+use super::promise::Promise;
 use super::run::Report;
 use crate::clients::client::{Client, Request};
 use crate::clients::document::Element;
@@ -17,11 +18,8 @@ impl Part for Views {
     fn check<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
         Box::pin(async move {
             let admins = Admins::of(run.cluster);
-            report.check("an export plans no change", check_export(&admins).await);
-            report.check(
-                "a search finds what is listed",
-                check_search(run, &admins).await,
-            );
+            report.check(Promise::ExportMatches, check_export(&admins).await);
+            report.check(Promise::SearchMatches, check_search(run, &admins).await);
             Ok(())
         })
     }

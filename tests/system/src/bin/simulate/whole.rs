@@ -7,7 +7,8 @@ use ringfort_tests::whole::feature::Feature;
 use ringfort_tests::whole::many::{CHILD, NONE, child, flags_of, kept, run_seed};
 use ringfort_tests::whole::mutation::Mutation;
 use ringfort_tests::whole::pairs::PairCoverage;
-use ringfort_tests::whole::run::{LIVENESS, Report};
+use ringfort_tests::whole::promise::Promise;
+use ringfort_tests::whole::run::Report;
 use ringfort_tests::whole::settings::Bias;
 use ringfort_tests::whole::shrink::shrink;
 use ringfort_tests::whole::theme::Theme;
@@ -57,7 +58,7 @@ struct Arguments {
 struct Sums {
     seeds: u64,
     /// The failing seeds, each with its place in the run and the first promise that it broke, if any.
-    broken: Vec<(usize, u64, Option<String>)>,
+    broken: Vec<(usize, u64, Option<Promise>)>,
     twice: u64,
     events: u64,
     operations: u64,
@@ -209,7 +210,7 @@ fn run_many(arguments: &Arguments) -> ExitCode {
             all.count(&report, is_twice);
             *all.themes.entry(bias.theme_of(seed)).or_default() += 1;
             if is_broken {
-                let promise = report.violations.first().map(|(it, _)| it.clone());
+                let promise = report.violations.first().map(|(it, _)| *it);
                 all.broken.push((place + 1, seed, promise));
             }
             if all.seeds.is_multiple_of(PROGRESS_EVERY) {
@@ -283,7 +284,7 @@ fn print_failures(binary: &Path, arguments: &Arguments, all: &Sums) {
         let flags = [flags_of(&bias), vec![format!("--trace {seed}")]].concat();
         println!(
             "number {place} of the run failed ({}). Replay it: {} --whole {}",
-            promise.as_deref().unwrap_or("see above"),
+            promise.map_or("see above", Promise::sentence),
             binary.display(),
             flags.join(" ")
         );
@@ -338,7 +339,7 @@ fn run_mutations(arguments: &Arguments) -> ExitCode {
 }
 
 /// The first seed that shows a lie, counted from 1, and the promise that it breaks.
-fn first_caught(binary: &Path, arguments: &Arguments, lie: Mutation) -> Option<(u64, String)> {
+fn first_caught(binary: &Path, arguments: &Arguments, lie: Mutation) -> Option<(u64, Promise)> {
     let bias = Bias {
         lie: Some(lie),
         ..arguments.bias.clone()
@@ -346,7 +347,7 @@ fn first_caught(binary: &Path, arguments: &Arguments, lie: Mutation) -> Option<(
     (0..arguments.seeds).find_map(|place| {
         let report = run_seed(binary, arguments.first + place, &bias);
         let mut broken = report.violations.into_iter();
-        let found = broken.find(|(promise, _)| !LIVENESS.contains(&promise.as_str()));
+        let found = broken.find(|(promise, _)| !promise.is_liveness());
         found.map(|(promise, _)| (place + 1, promise))
     })
 }

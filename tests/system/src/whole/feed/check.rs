@@ -1,6 +1,7 @@
 //! Holds the events that a consumer got against what clients were told, and against what is stored. Pure.
 
 use crate::recorded::line::Outcome;
+use crate::whole::promise::Promise;
 use crate::whole::run::Report;
 use ringfort_types::event::{Cause, EventKind, KeyEvent};
 use std::collections::{BTreeMap, BTreeSet};
@@ -60,22 +61,16 @@ pub(in crate::whole) fn judge(
         })
         .collect();
     let missing = placed.iter().find(|(it, at)| it.is_change && at.is_none());
-    report.check("every acknowledged change has its event", none(missing));
-    report.check("no event is invented", check_sources(sent, &firsts));
-    report.check("events are in order per key", check_order(&placed, &firsts));
-    report.check(
-        "the events add up to what is stored",
-        check_replay(&firsts, stored),
-    );
+    report.check(Promise::FeedComplete, none(missing));
+    report.check(Promise::FeedFaithful, check_sources(sent, &firsts));
+    report.check(Promise::FeedFaithful, check_order(&placed, &firsts));
+    report.check(Promise::FeedFaithful, check_replay(&firsts, stored));
     let is_late = |(it, at): &&(&Sent, Option<usize>)| {
         watermarks
             .iter()
             .any(|mark| it.returned_ms < mark.before_ms && *at >= Some(mark.delivered))
     };
-    report.check(
-        "a watermark is never too late",
-        none(placed.iter().find(is_late)),
-    );
+    report.check(Promise::FeedComplete, none(placed.iter().find(is_late)));
 }
 
 fn none(found: Option<impl std::fmt::Debug>) -> Result<(), String> {

@@ -14,6 +14,7 @@ use crate::clients::document::Element;
 use crate::model::digest::{etag, md5_base64};
 use crate::random::{Random, mix};
 use crate::recorded::line::Outcome;
+use crate::whole::promise::Promise;
 use check::{Sent, Watermark};
 use futures_util::future::join_all;
 use http::Method;
@@ -144,7 +145,7 @@ impl FeedRun {
                 break;
             }
         }
-        report.check("a subscription catches up", outcome);
+        report.check(Promise::FeedComplete, outcome);
         let events = self.sink.events();
         report.asked.insert("event".to_owned(), events.len() as u64);
         check::judge(&self.sent, &events, &self.watermarks, &stored, report);

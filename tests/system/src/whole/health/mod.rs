@@ -24,6 +24,7 @@ use super::part::{Part, Run, Step};
 use super::run::Report;
 use super::settings::Settings;
 use crate::random::{Random, mix};
+use crate::whole::promise::Promise;
 use checker::{has_false_alarm, summary};
 use lost_key::KeyFile;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
@@ -36,12 +37,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
-
-const CONSISTENT: &str = "a report agrees with itself";
-const NO_FALSE_DAMAGE: &str = "only real losses are recorded";
-const NO_FALSE_ALARM: &str = "a healthy store shows no problem";
-const CLEARS: &str = "the report clears after the last fault";
-const GREEN: &str = "as many nodes can fail as the report says";
 
 /// Sets the draw of a staged fault apart from the others of a seed.
 const STAGED: u64 = 0x73_7461_6765;
@@ -67,7 +62,7 @@ pub(super) struct Health {
     key_file: Option<KeyFile>,
     repeats_passes: bool,
     /// The first promise that a report broke while clients worked.
-    broken: RefCell<Option<(&'static str, String)>>,
+    broken: RefCell<Option<(Promise, String)>>,
 }
 
 impl Health {
@@ -103,13 +98,16 @@ impl Health {
             .await?
             .remove_lifecycle_rules()
             .await?;
-        report.check(CLEARS, stage.await_green().await);
+        report.check(Promise::ReportClears, stage.await_green().await);
         if report.violations.is_empty() {
             let nothing = BTreeSet::new();
             let damage = stage.checker.await_damage(&nothing, Duration::ZERO).await;
-            report.check(NO_FALSE_DAMAGE, damage);
+            report.check(Promise::NoFalseAlarm, damage);
             let versions = census::versions(run).await?;
-            report.check(GREEN, stage.check_margin(&versions).await.map(drop));
+            report.check(
+                Promise::MarginHolds,
+                stage.check_margin(&versions).await.map(drop),
+            );
         }
         for fault in run.settings.faults.iter().filter(|it| it.is_staged()) {
             if report.violations.is_empty() {
@@ -155,16 +153,16 @@ async fn judge(
     checker: &Checker<'_>,
     report: &Diagnosis,
     settings: &Settings,
-) -> Result<(), (&'static str, String)> {
-    consistency::check(report).map_err(|why| (CONSISTENT, why))?;
+) -> Result<(), (Promise, String)> {
+    consistency::check(report).map_err(|why| (Promise::ReportConsistent, why))?;
     let mut broken = (report.claims.iter()).filter(|it| it.state == ClaimState::Broken);
     let is_lost = broken.any(|it| matches!(it.kind, ClaimKind::Readable | ClaimKind::Keys));
     if is_lost && !settings.faults.contains(&Fault::StoreLoses) {
-        return Err((NO_FALSE_DAMAGE, summary(report)));
+        return Err((Promise::NoFalseAlarm, summary(report)));
     }
     if settings.faults.iter().all(|it| it.is_staged()) {
         let checked = checker.check_twice(report, has_false_alarm).await;
-        checked.map_err(|said| (NO_FALSE_ALARM, said))?;
+        checked.map_err(|said| (Promise::NoFalseAlarm, said))?;
     }
     Ok(())
 }

@@ -1,15 +1,16 @@
 //! Strikes a green cluster with one fault, mends it, and waits until it is green again.
 
+use super::Health;
 use super::census::{self, VersionName};
 use super::checker::{Checker, POLL_EVERY, summary};
 use super::periods::{CLEARS_WITHIN, RESTARTS_WITHIN};
-use super::{CLEARS, GREEN, Health, NO_FALSE_ALARM};
 use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::random::{Random, mix};
 use crate::whole::fault::Fault;
 use crate::whole::objects::equip;
 use crate::whole::part::Run;
+use crate::whole::promise::Promise;
 use crate::whole::rest::await_rest;
 use crate::whole::run::Report;
 use crate::whole::settings::DISK_BYTES;
@@ -55,28 +56,19 @@ impl<'a> Stage<'a> {
         create_bucket(self.run.clients, BUCKET).await?;
         equip(self.run, BUCKET).await?;
         let (promise, outcome) = match fault {
-            Fault::LostChunk => (
-                "a lost chunk stays in the report",
-                Box::pin(self.lose_chunk()).await,
-            ),
-            Fault::LostKey => (
-                "a lost key stays in the report",
-                Box::pin(self.lose_key()).await,
-            ),
-            Fault::StoppedNode => (GREEN, Box::pin(self.stop_nodes()).await),
-            Fault::ThinMargin => (GREEN, Box::pin(self.thin_margin()).await),
-            Fault::Drain => (
-                "a drain succeeds only if the node is empty",
-                Box::pin(self.drain()).await,
-            ),
-            Fault::Reshaped => (NO_FALSE_ALARM, Box::pin(self.reshape()).await),
+            Fault::LostChunk => (Promise::LossReported, Box::pin(self.lose_chunk()).await),
+            Fault::LostKey => (Promise::LossReported, Box::pin(self.lose_key()).await),
+            Fault::StoppedNode => (Promise::MarginHolds, Box::pin(self.stop_nodes()).await),
+            Fault::ThinMargin => (Promise::MarginHolds, Box::pin(self.thin_margin()).await),
+            Fault::Drain => (Promise::DrainEmpties, Box::pin(self.drain()).await),
+            Fault::Reshaped => (Promise::NoFalseAlarm, Box::pin(self.reshape()).await),
             other => return Err(format!("{other:?} is not staged")),
         };
         report.check(promise, outcome);
         if report.violations.is_empty() {
             self.note("mends everything");
             self.mend().await?;
-            report.check(CLEARS, self.await_green().await);
+            report.check(Promise::ReportClears, self.await_green().await);
         }
         Ok(())
     }

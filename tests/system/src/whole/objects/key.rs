@@ -3,6 +3,7 @@
 //! A request without a definite answer may take effect at any later time, also after the writer's next requests.
 
 use crate::recorded::line::Outcome;
+use crate::whole::promise::Promise;
 use bytes::Bytes;
 
 /// The id of the only version of a key without versions.
@@ -10,17 +11,8 @@ pub(super) const NULL: &str = "null";
 /// A retention that outlasts every run but its closing: 1 January 2099.
 pub(super) const FOREVER_MS: u64 = 4_070_908_800_000;
 
-const STAYS: &str = "a version stays until it is deleted or expires";
-const UNCHANGED: &str = "a version reads back as it was written";
-const STAYS_REMOVED: &str = "a removed version stays removed";
-const LOCKS_HOLD: &str = "a locked version stays";
-const NOT_EARLY: &str = "no version expires early";
-const NOT_INVENTED: &str = "every version was written by somebody";
-const LABELS_STAY: &str = "tags and locks stay as they were set";
-const IN_ORDER: &str = "versions are listed newest first";
-
 /// A broken promise, and what shows it.
-pub(super) type Broken = (&'static str, String);
+pub(super) type Broken = (Promise, String);
 
 /// What may happen to a key without its writer.
 #[derive(Clone, Copy, Debug)]
@@ -107,7 +99,7 @@ impl Entry {
         !self.hold.may_be(false) || self.retained_until_ms.0 > latest_ms
     }
 
-    fn breaks(&self, promise: &'static str, how: impl std::fmt::Debug) -> Broken {
+    fn breaks(&self, promise: Promise, how: impl std::fmt::Debug) -> Broken {
         (promise, format!("{how:?}, but the model has {self:?}"))
     }
 }
@@ -218,7 +210,7 @@ impl Key {
         let entry = &mut self.entries[write];
         match outcome {
             Outcome::Ok if entry.is_surely_locked(now_ms, self.rules) => {
-                return Err(entry.breaks(LOCKS_HOLD, "a DELETE succeeded"));
+                return Err(entry.breaks(Promise::LocksHold, "a DELETE succeeded"));
             }
             Outcome::Ok => entry.presence = Presence::Gone,
             Outcome::Unknown => entry.presence = Presence::MaybeRemoved,
@@ -245,19 +237,22 @@ impl Key {
             return Ok(());
         };
         if entry.is_surely_locked(now_ms, self.rules) {
-            return Err(entry.breaks(LOCKS_HOLD, "it is gone"));
+            return Err(entry.breaks(Promise::LocksHold, "it is gone"));
         }
         let write = entry.write;
         if entry.presence == Presence::There && !self.has_deletion_in_doubt {
             let Some(age_ms) = self.rules.expires_after_ms else {
-                return Err(entry.breaks(STAYS, "it is gone"));
+                return Err(entry.breaks(Promise::VersionsStay, "it is gone"));
             };
             // A rule removes a lone marker at any age. An older write in doubt may have replaced the object, and expired.
             let has_any_age =
                 entry.body.is_none() || !self.rules.is_versioned && self.has_writes_in_doubt();
             let is_young = |slack_ms| now_ms + slack_ms < entry.sent_ms + age_ms;
             if !has_any_age && self.rules.slack_ms.is_some_and(is_young) {
-                return Err(entry.breaks(NOT_EARLY, format_args!("it is gone at {now_ms}")));
+                return Err(entry.breaks(
+                    Promise::NoEarlyExpiry,
+                    format_args!("it is gone at {now_ms}"),
+                ));
             }
             self.has_expired = true;
         }
@@ -268,26 +263,26 @@ impl Key {
     /// Judges what a GET has shown.
     pub(super) fn seen(&mut self, seen: &Seen) -> Result<(), Broken> {
         let Some(entry) = seen.write.and_then(|write| self.entries.get(write)) else {
-            return Err((NOT_INVENTED, format!("{seen:?}")));
+            return Err((Promise::NoPhantoms, format!("{seen:?}")));
         };
         let differs = |known: &Option<String>, shown| known.as_ref().is_some_and(|it| it != shown);
         let rest = entry.body.as_ref().and_then(|it| it.0.get(seen.offset..));
         if entry.presence == Presence::Gone {
-            return Err(entry.breaks(STAYS_REMOVED, seen));
+            return Err(entry.breaks(Promise::NoPhantoms, seen));
         }
         if differs(&entry.id, &seen.id)
             || differs(&entry.etag, &seen.etag)
             || rest != Some(&seen.body.0[..])
             || entry.is_encrypted && !seen.is_encrypted
         {
-            return Err(entry.breaks(UNCHANGED, seen));
+            return Err(entry.breaks(Promise::ReadsBack, seen));
         }
         let (shortest_ms, longest_ms) = entry.retained_until_ms;
         if !entry.tags.may_be(seen.tags)
             || !entry.hold.may_be(seen.is_held)
             || !(shortest_ms..=longest_ms).contains(&seen.retained_until_ms)
         {
-            return Err(entry.breaks(LABELS_STAY, seen));
+            return Err(entry.breaks(Promise::LabelsStay, seen));
         }
         let write = entry.write;
         if entry.presence == Presence::InDoubt {
@@ -320,13 +315,13 @@ impl Key {
                 continue;
             };
             if entry.presence == Presence::Gone {
-                return Err(entry.breaks(STAYS_REMOVED, row));
+                return Err(entry.breaks(Promise::NoPhantoms, row));
             }
             if entry.etag != row.etag {
-                return Err(entry.breaks(UNCHANGED, row));
+                return Err(entry.breaks(Promise::ReadsBack, row));
             }
             if entry.is_acknowledged && std::mem::replace(&mut newer, entry.write) <= entry.write {
-                return Err(entry.breaks(IN_ORDER, listed));
+                return Err(entry.breaks(Promise::NewestFirst, listed));
             }
         }
         let ids = self.known().filter_map(|it| it.id.clone());
@@ -349,7 +344,7 @@ impl Key {
                 write
             }
             Some(write) => write,
-            None => return Err((NOT_INVENTED, format!("{row:?}"))),
+            None => return Err((Promise::NoPhantoms, format!("{row:?}"))),
         };
         let entry = &mut self.entries[write];
         (entry.id, entry.presence) = (Some(row.id.clone()), Presence::There);
@@ -400,14 +395,20 @@ mod tests {
         }
     }
 
-    fn broken(outcome: Result<(), Broken>) -> Option<&'static str> {
+    fn broken(outcome: Result<(), Broken>) -> Option<Promise> {
         outcome.err().map(|(promise, _)| promise)
     }
 
     #[test]
     fn a_version_may_go_only_by_a_deletion_or_in_its_time() {
-        assert_eq!(broken(key(None).listed(&[], 9_000)), Some(STAYS));
-        assert_eq!(broken(key(Some(2_000)).missed("v", 1_000)), Some(NOT_EARLY));
+        assert_eq!(
+            broken(key(None).listed(&[], 9_000)),
+            Some(Promise::VersionsStay)
+        );
+        assert_eq!(
+            broken(key(Some(2_000)).missed("v", 1_000)),
+            Some(Promise::NoEarlyExpiry)
+        );
         assert_eq!(broken(key(Some(2_000)).missed("v", 1_950)), None);
     }
 
@@ -416,18 +417,21 @@ mod tests {
         let mut key = key(None);
         assert_eq!(broken(key.removed(0, Outcome::Unknown, 0)), None);
         assert_eq!(broken(key.seen(&seen("bytes"))), None);
-        assert_eq!(broken(key.seen(&seen("other"))), Some(UNCHANGED));
+        assert_eq!(broken(key.seen(&seen("other"))), Some(Promise::ReadsBack));
         assert_eq!(broken(key.missed("v", 0)), None);
-        assert_eq!(broken(key.seen(&seen("bytes"))), Some(STAYS_REMOVED));
+        assert_eq!(broken(key.seen(&seen("bytes"))), Some(Promise::NoPhantoms));
     }
 
     #[test]
     fn a_hold_protects_until_its_release_may_have_arrived() {
         let mut key = key(Some(0));
         key.entries[0].hold.set(true, Outcome::Ok);
-        assert_eq!(broken(key.seen(&seen("bytes"))), Some(LABELS_STAY));
-        assert_eq!(broken(key.removed(0, Outcome::Ok, 0)), Some(LOCKS_HOLD));
-        assert_eq!(broken(key.missed("v", 9_000)), Some(LOCKS_HOLD));
+        assert_eq!(broken(key.seen(&seen("bytes"))), Some(Promise::LabelsStay));
+        assert_eq!(
+            broken(key.removed(0, Outcome::Ok, 0)),
+            Some(Promise::LocksHold)
+        );
+        assert_eq!(broken(key.missed("v", 9_000)), Some(Promise::LocksHold));
         key.entries[0].hold.set(false, Outcome::Unknown);
         assert_eq!(broken(key.missed("v", 9_000)), None);
     }

@@ -26,6 +26,7 @@ use super::settings::Settings;
 use super::{pieces, rewrites};
 use crate::random::mix;
 use crate::recorded::line::Outcome;
+use crate::whole::promise::Promise;
 use futures_util::future::{OptionFuture, join_all};
 use key::Listed;
 use model::{BRIEF, COLD, WRITERS};
@@ -89,10 +90,7 @@ impl Objects {
             let is_far = |it: &Fault| matches!(it, Fault::ClocksFar | Fault::ClockSpike);
             if !report.faults.keys().any(is_far) {
                 reader.audit_all().await?;
-                report.check(
-                    "lifecycle rules do their work",
-                    await_rules(run, &mut reader).await,
-                );
+                report.check(Promise::RulesWork, await_rules(run, &mut reader).await);
             }
             for bucket in model.buckets() {
                 configure(run, bucket.name, "lifecycle", None).await?;
@@ -106,10 +104,7 @@ impl Objects {
             );
             model.with(&place, key::Key::settle);
         }
-        report.check(
-            "every version can be read",
-            read.and(reader.read_all().await),
-        );
+        report.check(Promise::ReadsBack, read.and(reader.read_all().await));
         model.report_broken(report);
         for (bucket, sent) in &done.sent {
             if let Some(sink) = self.sinks.get(bucket) {

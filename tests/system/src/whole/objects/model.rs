@@ -5,6 +5,7 @@ use super::reader::Reader;
 use crate::clients::cluster::Cluster as Clients;
 use crate::whole::fault::Fault;
 use crate::whole::feature::{Feature, Features};
+use crate::whole::promise::Promise;
 use crate::whole::run::Report;
 use crate::whole::settings::{LIFECYCLE_DAY, MAX_CLOCK_SKEW_MS, Settings};
 use bytes::Bytes;
@@ -63,7 +64,7 @@ pub struct Model {
     buckets: Vec<Bucket>,
     keys: Mutex<BTreeMap<Place, Key>>,
     /// The first of each promise: later ones often follow from it.
-    broken: Mutex<BTreeMap<&'static str, String>>,
+    broken: Mutex<BTreeMap<Promise, String>>,
     worked: Mutex<Features>,
 }
 
@@ -184,7 +185,7 @@ impl Model {
         }
     }
 
-    fn take_broken(&self) -> BTreeMap<&'static str, String> {
+    fn take_broken(&self) -> BTreeMap<Promise, String> {
         std::mem::take(&mut self.broken.lock())
     }
 

@@ -15,6 +15,7 @@ use super::feature::Feature;
 use super::objects::{self, MAIN};
 use super::part::{Part, Run, Step};
 use super::run::Report;
+use crate::whole::promise::Promise;
 use bytes::Bytes;
 use chain::{Link, check_cut};
 use futures_util::future::join_all;
@@ -78,24 +79,21 @@ impl Part for Snapshots {
             let (chains, records) = std::mem::take(&mut *self.done.lock());
             let mut operator = Operator::new(run, records);
             let inspected = operator.inspect_all().await;
-            report.check("every snapshot becomes final and can be read", inspected);
+            report.check(Promise::SnapshotStays, inspected);
             let (records, admins) = (operator.records, Admins::of(run.cluster));
-            report.check(
-                "a snapshot is one consistent cut",
-                check_cuts(&chains, &records),
-            );
+            report.check(Promise::SnapshotConsistent, check_cuts(&chains, &records));
             for (promise, why) in records.broken {
                 report.check(promise, Err(why));
             }
             let mut finals = records.snapshots.iter().filter(|it| it.contents.is_some());
             if let Some(snapshot) = finals.clone().next_back() {
                 let cloned = check_clone(run, &admins, snapshot).await;
-                report.check("a clone has what its snapshot shows", cloned);
+                report.check(Promise::CloneMatches, cloned);
                 report.features.insert(Feature::Snapshots);
             }
             if let Some(snapshot) = finals.find(|it| it.bucket == BUCKET) {
                 let rewound = check_rewind(run, &admins, snapshot).await;
-                report.check("a bucket returns to its snapshot", rewound);
+                report.check(Promise::RewindMatches, rewound);
             }
             report.operations += chains.iter().map(|it| it.len() as u64).sum::<u64>();
             report.asked.insert("snapshot".to_owned(), records.taken);

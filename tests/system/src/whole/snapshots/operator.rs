@@ -8,6 +8,7 @@ use crate::random::{Random, mix};
 use crate::whole::admin::Admins;
 use crate::whole::objects::MAIN;
 use crate::whole::part::Run;
+use crate::whole::promise::Promise;
 use ringfort_admin_api::snapshot::{CreateSnapshot, DeleteSnapshot, GetSnapshots, PostSnapshot};
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +17,6 @@ use tokio::time::sleep;
 
 /// Sets the draws apart from the others of a seed.
 const OPERATOR: u64 = 0x736e_6170;
-
-const STAYS: &str = "a snapshot stays until it is deleted, and stays final";
-const NEVER_CHANGES: &str = "a final snapshot never changes";
-const AGREES: &str = "reads and listings of a snapshot agree";
 
 /// A snapshot that was acknowledged, and whose deletion nobody has asked for.
 pub(super) struct Snapshot {
@@ -38,7 +35,7 @@ pub(super) struct Records {
     /// Every listing of a snapshot of the chains, final or not.
     pub(super) cuts: Vec<(Taken, Contents)>,
     /// The first breach of each promise.
-    pub(super) broken: BTreeMap<&'static str, String>,
+    pub(super) broken: BTreeMap<Promise, String>,
     pub(super) taken: u64,
     /// Names that are surely free again.
     freed: Vec<String>,
@@ -136,7 +133,7 @@ impl<'a> Operator<'a> {
         let info = listed.iter().find(|it| it.name == snapshot.name);
         let Some(info) = info.filter(|it| it.is_final || snapshot.contents.is_none()) else {
             let why = format!("{} in {listed:?}", snapshot.alias);
-            broken.entry(STAYS).or_insert(why);
+            broken.entry(Promise::SnapshotStays).or_insert(why);
             return Ok(true);
         };
         let contents = self.reader.contents(&snapshot.alias).await?;
@@ -149,7 +146,7 @@ impl<'a> Operator<'a> {
         let first = snapshot.contents.get_or_insert_with(|| contents.clone());
         if *first != contents {
             let why = format!("{} showed {first:?}, and now {contents:?}", snapshot.alias);
-            broken.entry(NEVER_CHANGES).or_insert(why);
+            broken.entry(Promise::SnapshotStays).or_insert(why);
         }
         let (bucket, alias) = (snapshot.bucket, snapshot.alias.clone());
         if let Some(why) = self
@@ -157,7 +154,10 @@ impl<'a> Operator<'a> {
             .await?
         {
             let why = format!("{alias}: {why}, but it lists {contents:?}");
-            self.records.broken.entry(AGREES).or_insert(why);
+            self.records
+                .broken
+                .entry(Promise::SnapshotStays)
+                .or_insert(why);
         }
         Ok(true)
     }

@@ -18,10 +18,6 @@ use serde::de::DeserializeOwned;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
-pub(super) const GREEN: &str = "what another store lacks or hides is never confirmed";
-pub(super) const CLEARS: &str = "the report on another store clears";
-pub(super) const FOREIGN: &str = "what others wrote to a store stays";
-
 /// Longer than the faults of a run last, and than the jobs take to recover.
 pub(super) const PATIENCE: Duration = Duration::from_secs(120);
 pub(super) const POLL_EVERY: Duration = Duration::from_millis(500);

@@ -4,7 +4,7 @@ use super::contents::{Contents, Entry, Object};
 
 /// What a link promises.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Promise {
+pub(super) struct CopyTerms {
     /// Only keys that begin with this are sent.
     pub(super) prefix: &'static str,
     /// Whether the destination is known to be a Ringfort, which keeps ids and dates.
@@ -16,7 +16,7 @@ pub(super) struct Promise {
     pub(super) has_history: bool,
 }
 
-impl Promise {
+impl CopyTerms {
     /// Checks every key of the bucket here, and that the destination has no key that the rule leaves out. `now` is a date.
     pub(super) fn check(self, here: &Contents, there: &Contents, now: &str) -> Result<(), String> {
         let keys = here.keys().chain(there.keys());
@@ -109,7 +109,7 @@ mod tests {
             ("a1", "a", false, false),
             ("a", "", false, false),
         ] {
-            let promise = Promise {
+            let promise = CopyTerms {
                 prefix: "",
                 is_exact,
                 sends_markers: true,

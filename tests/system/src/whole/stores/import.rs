@@ -17,6 +17,7 @@ use crate::whole::feature::Feature;
 use crate::whole::health::Checker;
 use crate::whole::objects;
 use crate::whole::part::{Part, Run, Step};
+use crate::whole::promise::Promise;
 use crate::whole::run::Report;
 use crate::whole::settings::{LIFECYCLE_DAY, Settings};
 use http::Method;
@@ -43,9 +44,6 @@ const DRAWS: u64 = 0x696d_706f;
 /// More than the faults of any run can spoil.
 const PASSES_MAX: usize = 30;
 
-const EQUALS: &str = "an import equals its source";
-const KEEPS: &str = "an emptied source never empties the copy";
-
 /// One step.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Task {
@@ -68,7 +66,7 @@ pub(super) struct Import {
     early: usize,
     done: Cell<usize>,
     random: RefCell<Random>,
-    violations: RefCell<Vec<(&'static str, String)>>,
+    violations: RefCell<Vec<(Promise, String)>>,
 }
 
 impl Import {
@@ -155,7 +153,10 @@ impl Import {
             if info.state == ImportState::Done || (is_complete(&info) && !is_last) {
                 if !is_complete(&info) {
                     let items = report_of(run.cluster).await?;
-                    self.note(EQUALS, Err(format!("it has left out {items:?}")));
+                    self.note(
+                        Promise::ImportMatches,
+                        Err(format!("it has left out {items:?}")),
+                    );
                 }
                 return self.compare(run, is_last).await;
             }
@@ -171,7 +172,7 @@ impl Import {
             // They are applied last.
             [&mut source, &mut copy].into_iter().for_each(forget_locks);
         }
-        self.note(EQUALS, check_equal(&source, &copy));
+        self.note(Promise::ImportMatches, check_equal(&source, &copy));
         Ok(())
     }
 
@@ -188,7 +189,10 @@ impl Import {
         };
         source.serve_from(EMPTY, after_requests);
         let info = pass(run.cluster, action, &ImportConsent::default()).await?;
-        self.note(KEEPS, check_equal(&before, &here(run).listing().await?));
+        self.note(
+            Promise::ImportMatches,
+            check_equal(&before, &here(run).listing().await?),
+        );
         if after_requests == 0 {
             let report = Admins::of(run.cluster).insist(|| GetDiagnosis {}).await?;
             let mut claims = report.claims.iter();
@@ -196,7 +200,7 @@ impl Import {
                 claims.find(|it| it.kind == ClaimKind::Import && it.state == ClaimState::Confirmed);
             if is_complete(&info) || claim.is_some() {
                 let why = format!("the source is empty, but: {info:?}, {claim:?}");
-                self.note(commands::GREEN, Err(why));
+                self.note(Promise::StoreLossReported, Err(why));
             }
         }
         source.serve_from(FULL, 0);
@@ -240,7 +244,8 @@ impl Import {
         }
     }
 
-    fn note(&self, promise: &'static str, outcome: Result<(), String>) {
+    fn note(&self, promise: Promise, outcome: Result<(), String>) {
+        promise.checked();
         let mut violations = self.violations.borrow_mut();
         violations.extend(outcome.err().map(|why| (promise, why)));
     }
@@ -276,7 +281,7 @@ impl Part for Import {
             let mut claims = health.claims.iter();
             let claim = claims.find(|it| it.kind == ClaimKind::Import && it.needs_action());
             let cleared = claim.map_or(Ok(()), |it| Err(format!("{it:?}")));
-            report.check(commands::CLEARS, cleared);
+            report.check(Promise::StoreReportClears, cleared);
             Ok(())
         })
     }

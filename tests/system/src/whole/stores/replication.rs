@@ -2,9 +2,9 @@
 //!
 //! Left out: failovers, and steady writes at both sites. Those are the subject of `pair`.
 
-use super::commands::{self, CLEARS, GREEN, Mishap};
+use super::commands::{self, Mishap};
 use super::contents::{BucketClient, Contents};
-use super::copy::Promise;
+use super::copy::CopyTerms;
 use super::outside::{LATE_MAX_MS, Trouble};
 use super::site::Site;
 use super::wire::Wire;
@@ -16,6 +16,7 @@ use crate::whole::feature::Feature;
 use crate::whole::health::Checker;
 use crate::whole::objects::MAIN;
 use crate::whole::part::{Part, Run, Step};
+use crate::whole::promise::Promise;
 use crate::whole::run::Report;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::figures::moment;
@@ -166,7 +167,7 @@ impl Replication {
         let here = here(run, bucket).contents().await?;
         let mut there = self.there(bucket)?.contents().await?;
         there.retain(|key, _| !key.starts_with(FOREIGN));
-        let promise = Promise {
+        let promise = CopyTerms {
             prefix: self.rule.prefix,
             is_exact: self.rule.is_exact,
             sends_markers: self.rule.sends_markers,
@@ -262,17 +263,17 @@ impl Replication {
             };
             let waited = commands::repeat(attempt).await;
             if waited.is_err() {
-                report.check(CLEARS, waited);
+                report.check(Promise::StoreReportClears, waited);
                 return Ok(());
             }
             let compared = self.compare(run, &link.bucket).await;
-            report.check("a copy is complete when `--wait` says so", compared);
+            report.check(Promise::ReplicaComplete, compared);
             let subject = subject_of(link);
             let confirmed =
                 checker.await_confirmed(ClaimKind::RemoteCopy, &subject, commands::PATIENCE);
-            report.check(CLEARS, confirmed.await.map(drop));
+            report.check(Promise::StoreReportClears, confirmed.await.map(drop));
         }
-        report.check(commands::FOREIGN, self.check_foreign().await);
+        report.check(Promise::ForeignStays, self.check_foreign().await);
         Ok(())
     }
 
@@ -305,7 +306,7 @@ impl Replication {
                 false => Err("the destination could not be checked".to_owned()),
             };
             let truth = truth.map_err(|why| format!("green after {mishap:?}, but {why}"));
-            report.check(GREEN, truth);
+            report.check(Promise::StoreLossReported, truth);
         }
         cluster.outside.set_trouble(HOST, None);
         self.check_clear(run, report).await
@@ -403,7 +404,7 @@ impl Part for Replication {
         Box::pin(async move {
             self.mislead(run, report).await?;
             if report.violations.is_empty() && run.settings.faults.contains(&Fault::StoreWrites) {
-                report.check(commands::FOREIGN, self.take_over(run).await?);
+                report.check(Promise::ForeignStays, self.take_over(run).await?);
             }
             self.end(run).await
         })

@@ -1,6 +1,6 @@
 //! A tier: it holds what versions need, in the end nothing else, and the report tells the truth about it.
 
-use super::commands::{self, CLEARS, GREEN};
+use super::commands;
 use super::contents::BucketClient;
 use super::outside::LATE_MAX_MS;
 use super::tier_store::{Behaviour, TierStore, with_wrong_bit};
@@ -12,6 +12,7 @@ use crate::whole::feature::Feature;
 use crate::whole::health::{Checker, VersionName};
 use crate::whole::objects::{self, TIER};
 use crate::whole::part::{Part, Run, Step};
+use crate::whole::promise::Promise;
 use crate::whole::run::Report;
 use bytes::Bytes;
 use ringfort_admin_api::claim::ClaimKind;
@@ -87,7 +88,7 @@ impl Tiering {
         let (objects, foreign) = (self.store.objects.lock(), self.foreign.borrow());
         let gone = foreign.iter().find(|it| objects.get(it.0) != Some(it.1));
         let kept = gone.map_or(Ok(()), |it| Err(format!("the tier has lost {}", it.0)));
-        report.check(commands::FOREIGN, kept);
+        report.check(Promise::ForeignStays, kept);
     }
 
     /// The keys of the objects that hold a version's body. `None`: it is not in the tier.
@@ -165,21 +166,21 @@ impl Tiering {
         cluster.outside.set_trouble(HOST, mishap.trouble);
         if mishap.is_asked && Admins::of(cluster).sweep_and_wait().await.is_ok() {
             report.check(
-                GREEN,
+                Promise::StoreLossReported,
                 Err(format!("`tier sweep --wait` succeeds after {what}")),
             );
         }
         let checker = Checker::new(cluster);
         let shown = checker.await_action(ClaimKind::Tier, TIER, SHOWS_WITHIN);
         let shown = shown.await.map_err(|why| format!("after {what}: {why}"));
-        report.check(GREEN, shown.map(drop));
+        report.check(Promise::StoreLossReported, shown.map(drop));
 
         cluster.outside.set_trouble(HOST, None);
         if lost.len() != 1 || !report.violations.is_empty() || random.chance(400) {
             self.store.objects.lock().extend(lost);
         } else {
             if random.chance(500) {
-                report.check(CLEARS, accept_loss(cluster).await);
+                report.check(Promise::StoreReportClears, accept_loss(cluster).await);
             }
             own_bucket(run).delete_version(KEY, "null").await?;
         }
@@ -194,9 +195,9 @@ impl Tiering {
             let confirmed = checker.await_confirmed(ClaimKind::Tier, TIER, SHOWS_WITHIN);
             confirmed.await.map(drop)
         };
-        report.check(CLEARS, cleared.await);
+        report.check(Promise::StoreReportClears, cleared.await);
         let held = self.check_bodies(run).await;
-        report.check("a tier holds what versions need", held);
+        report.check(Promise::TierMatches, held);
         self.check_foreign(report);
     }
 
@@ -267,7 +268,7 @@ impl Part for Tiering {
     fn check_emptied<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
         Box::pin(async move {
             let emptied = self.await_no_garbage(run).await;
-            report.check("a tier keeps no garbage", emptied);
+            report.check(Promise::TierMatches, emptied);
             self.check_foreign(report);
             Ok(())
         })

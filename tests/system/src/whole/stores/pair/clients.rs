@@ -2,7 +2,7 @@
 
 use super::ends::End;
 use super::history::{Ack, DATES_DECIDE_AFTER, Read, Register, Write};
-use super::{BUCKET, KEYS, LABELLED, ONE_WRITER, Pair};
+use super::{BUCKET, KEYS, LABELLED, Pair};
 use crate::clients::body;
 use crate::clients::client::{Answer, Client, Conditional, Request};
 use crate::clients::document::Element;
@@ -11,6 +11,7 @@ use crate::random::{Random, mix};
 use crate::recorded::line::Outcome;
 use crate::whole::feature::Feature;
 use crate::whole::part::Run;
+use crate::whole::promise::Promise;
 use http::{Method, StatusCode};
 use std::time::Duration;
 use tokio::time::sleep;
@@ -140,7 +141,7 @@ impl Pair {
         Self::note(run, &format!("{write:?}"));
         if refuses_since.is_some() && refuses_since == self.refuses_since[end.side].get() {
             self.check(
-                ONE_WRITER,
+                Promise::OneWriter,
                 Err(format!("the secondary has accepted {write:?}")),
             );
         }

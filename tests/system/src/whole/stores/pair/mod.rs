@@ -9,7 +9,7 @@ mod history;
 mod revocations;
 mod switches;
 
-use super::commands::{CLEARS, repeat};
+use super::commands::repeat;
 use super::contents::check_equal;
 use super::outside::Trouble;
 use super::site::Site;
@@ -20,6 +20,7 @@ use crate::whole::fault::Fault;
 use crate::whole::feature::Feature;
 use crate::whole::objects::equip;
 use crate::whole::part::{Part, Run, Step};
+use crate::whole::promise::Promise;
 use crate::whole::run::Report;
 use crate::whole::settings::Settings;
 use crate::whole::theme::Theme;
@@ -34,13 +35,6 @@ use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
-
-const ORDER: &str = "no write is covered by an older one";
-const EQUAL: &str = "two sites end with the same versions and labels";
-const COMPLETE: &str = "a switch keeps what it promises";
-const ONE_WRITER: &str = "a secondary takes no writes, and a primary no replicas";
-const UNSENT: &str = "a deposed site reports what it never sent";
-const REVOKED: &str = "a revocation comes first, and lasts";
 
 const BUCKET: &str = "2-sites";
 /// Both sites overwrite and delete these.
@@ -80,7 +74,7 @@ pub(super) struct Pair {
     revocations: RefCell<Vec<Revocation>>,
     /// The faults that the operator's rounds have brought about.
     faults: RefCell<Vec<Fault>>,
-    broken: RefCell<Option<(&'static str, String)>>,
+    broken: RefCell<Option<(Promise, String)>>,
 }
 
 impl Pair {
@@ -112,7 +106,8 @@ impl Pair {
     }
 
     /// Keeps the first broken promise.
-    fn check(&self, promise: &'static str, outcome: Result<(), String>) {
+    fn check(&self, promise: Promise, outcome: Result<(), String>) {
+        promise.checked();
         if let Err(why) = outcome {
             self.broken.borrow_mut().get_or_insert((promise, why));
         }
@@ -230,7 +225,10 @@ impl Pair {
         let mut random = Random::new(self.seed);
         for (from, to) in [(first, second), (second, first)] {
             self.read_all(run, from, &mut random).await;
-            self.check(EQUAL, self.lacking(from, to, |_, _| true).await?);
+            self.check(
+                Promise::SitesEqual,
+                self.lacking(from, to, |_, _| true).await?,
+            );
         }
         let mut here = first.bucket().contents().await?;
         let mut there = second.bucket().contents().await?;
@@ -238,7 +236,7 @@ impl Pair {
         let undone = here.remove(UNDONE).unwrap_or_default();
         if undone.len() != 1 {
             self.check(
-                ORDER,
+                Promise::SiteOrder,
                 Err(format!(
                     "a version that was deleted for good is back: {undone:?}"
                 )),
@@ -250,12 +248,18 @@ impl Pair {
                 older.sort_by_key(|it| it.id.clone());
             }
         }
-        self.check(EQUAL, check_equal(&here, &there));
+        self.check(Promise::SitesEqual, check_equal(&here, &there));
         let mut labelled = here.get(LABELLED).into_iter().flatten();
         let is_held = labelled.any(|it| it.object.as_ref().is_some_and(|it| it.has_hold));
         let history = self.history.borrow();
-        self.check(ORDER, history.check_order(self.has_steady_clocks));
-        self.check(ORDER, history.check_hold(is_held, [first.id, second.id]));
+        self.check(
+            Promise::SiteOrder,
+            history.check_order(self.has_steady_clocks),
+        );
+        self.check(
+            Promise::SiteOrder,
+            history.check_hold(is_held, [first.id, second.id]),
+        );
         Ok(())
     }
 }
@@ -331,7 +335,7 @@ impl Part for Pair {
                 report.check(promise, Err(format!("{:?}: {why}", self.mode)));
             }
             report.check(
-                CLEARS,
+                Promise::StoreReportClears,
                 converged.map_err(|why| format!("{:?}: {why}", self.mode)),
             );
             self.unlink(run).await?;

@@ -1,9 +1,10 @@
 //! Access keys that a leading site revokes. They go before later objects arrive, and never come back.
 
+use super::Pair;
 use super::ends::End;
 use super::history::SiteId;
-use super::{Pair, REVOKED};
 use crate::whole::part::Run;
+use crate::whole::promise::Promise;
 use crate::whole::stores::commands::repeat;
 use ringfort_admin_api::message::{CreateKey, DeleteKey, GetKeys, KeyList, KeyRole, PostKey};
 
@@ -64,7 +65,7 @@ impl Pair {
             && let Some(alive) = due.iter().find(|it| has(&keys, &it.key))
         {
             self.check(
-                REVOKED,
+                Promise::RevocationLasts,
                 Err(format!("site {} has the key of {alive:?}", end.id)),
             );
         }

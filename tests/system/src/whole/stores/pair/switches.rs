@@ -2,8 +2,9 @@
 
 use super::ends::End;
 use super::history::Ack;
-use super::{BUCKET, COMPLETE, ONE_WRITER, Pair, UNSENT};
+use super::{BUCKET, Pair};
 use crate::whole::part::Run;
+use crate::whole::promise::Promise;
 use crate::whole::stores::commands::repeat;
 use ringfort_admin_api::failover::{
     BucketRoleInfo, BucketRoleKind, GetBucketRoles, HandoverOutcome, PostHandover, PostPromotion,
@@ -35,7 +36,7 @@ impl Pair {
         self.refuses_since[old.side].set(Some(run.clients.stamp()));
         let lacking = self.lacking(old, new, |_, _| true).await?;
         self.check(
-            COMPLETE,
+            Promise::SwitchComplete,
             lacking.map_err(|why| format!("after a planned switch, {why}")),
         );
         Ok(())
@@ -62,7 +63,7 @@ impl Pair {
             let is_promised = |_: &str, ack: &Ack| ack.at_ms + CLOCK_MARGIN_MS < promised_ms;
             let lacking = self.lacking(old, new, is_promised).await?;
             self.check(
-                COMPLETE,
+                Promise::SwitchComplete,
                 lacking.map_err(|why| format!("it promises {promised_ms}, but {why}")),
             );
         }
@@ -86,7 +87,7 @@ impl Pair {
         let refused = late.map_or(Ok(()), |it| {
             Err(format!("the promoted site has taken {it:?}"))
         });
-        self.check(ONE_WRITER, refused);
+        self.check(Promise::OneWriter, refused);
         Ok(())
     }
 
@@ -117,7 +118,7 @@ impl Pair {
         let lacking = self
             .lacking(&ends[1 - primary], &ends[primary], is_unreported)
             .await?;
-        self.check(UNSENT, lacking);
+        self.check(Promise::UnsentReported, lacking);
         Ok(primary)
     }
 

@@ -1,0 +1,121 @@
+//! What the product promises its users. Every check belongs to one promise, and every promise has a mutation that breaks it.
+
+use super::tally;
+use serde::{Deserialize, Serialize};
+use std::fmt;
+
+macro_rules! promises {
+    ($($name:ident: $sentence:literal,)*) => {
+        /// Something that users can rely on.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+        pub enum Promise {
+            $(#[doc = $sentence] $name,)*
+        }
+
+        impl Promise {
+            /// All of them.
+            pub const ALL: &[Self] = &[$(Self::$name,)*];
+
+            /// What is promised.
+            #[must_use]
+            pub fn sentence(self) -> &'static str {
+                match self {
+                    $(Self::$name => $sentence,)*
+                }
+            }
+        }
+    };
+}
+
+// `tests/mutate.py` reads the names from this table.
+promises! {
+    // The cluster
+    Ends: "nothing panics or hangs",
+    Heals: "the cluster heals after the last fault",
+    DisksReopen: "a disk serves again after a power cut or a flipped bit",
+    Linearizable: "reads, writes and listings take effect in one order",
+    ValidAnswers: "clients get only the answers that S3 allows",
+    JoinsOnce: "a join token admits once",
+    SurvivesClocks: "writes and expiry go on after a wrong clock",
+    SpaceReturns: "deleted data frees its space",
+
+    // Incidents
+    NarrowLinkServes: "a narrow link fails no request",
+    NoStarvation: "a busy key starves nobody",
+    HungDiskIsolated: "a hung disk costs only itself",
+    OutageStaysPartial: "a partial outage stays partial",
+    Recovers: "a recovery restores service, and keeps what is left",
+
+    // Health and administration
+    ReportConsistent: "a report agrees with itself",
+    NoFalseAlarm: "a healthy store shows no problem and no loss",
+    ReportClears: "the report clears after the last fault",
+    MarginHolds: "as many nodes can fail as the report says",
+    LossReported: "a lost chunk or key stays in the report",
+    DrainEmpties: "a drain succeeds only if the node is empty",
+    ExportMatches: "an export plans no change",
+    SearchMatches: "a search finds what is listed",
+
+    // Objects
+    VersionsStay: "a version stays until it is deleted or expires",
+    ReadsBack: "a version reads back as it was written",
+    NoPhantoms: "no version appears that was removed or never written",
+    LocksHold: "a locked version stays",
+    NoEarlyExpiry: "no version expires early",
+    RulesWork: "lifecycle rules do their work",
+    LabelsStay: "tags and locks stay as they were set",
+    NewestFirst: "versions are listed newest first",
+    CopiesSurvive: "a copy equals its source, and survives it",
+
+    // Change feeds
+    FeedComplete: "every change has its event, before the watermark passes it",
+    FeedFaithful: "events tell what happened to a key, in order",
+
+    // Snapshots
+    SnapshotStays: "a snapshot becomes final, and then never changes",
+    SnapshotConsistent: "a snapshot is one consistent cut",
+    CloneMatches: "a clone has what its snapshot shows",
+    RewindMatches: "a bucket returns to its snapshot",
+
+    // Other stores
+    StoreLossReported: "what another store lacks or hides is never confirmed",
+    StoreReportClears: "the report on another store clears",
+    ForeignStays: "what others wrote to a store stays",
+    ReplicaComplete: "a copy is complete when `--wait` says so",
+    TierMatches: "a tier holds what versions need, and no garbage",
+    ImportMatches: "an import equals its source, and outlives it",
+
+    // Two sites
+    SiteOrder: "no write is covered by an older one",
+    SitesEqual: "two sites end with the same versions and labels",
+    SwitchComplete: "a switch keeps what it promises",
+    OneWriter: "a secondary takes no writes, and a primary no replicas",
+    UnsentReported: "a deposed site reports what it never sent",
+    RevocationLasts: "a revocation comes first, and lasts",
+}
+
+impl Promise {
+    /// The promise of that name.
+    #[must_use]
+    pub fn parse(name: &str) -> Option<Self> {
+        let mut all = Self::ALL.iter().copied();
+        all.find(|one| format!("{one:?}") == name)
+    }
+
+    /// Notes that this seed has checked the promise. Call it only where the check could have failed.
+    pub fn checked(self) {
+        tally::note_check(self);
+    }
+
+    /// Whether a lie can break it without being seen for what it is.
+    #[must_use]
+    pub fn is_liveness(self) -> bool {
+        matches!(self, Self::Heals | Self::Ends)
+    }
+}
+
+impl fmt::Display for Promise {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "{self:?}: {}", self.sentence())
+    }
+}
