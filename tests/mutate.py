@@ -4,7 +4,14 @@
     tests/mutate.py            every mutation of tests/mutations/
     tests/mutate.py NAME...    some of them
     tests/mutate.py --shard=2/4   the second of every four
-    tests/mutate.py --check    only whether each still finds its place and its test; builds nothing
+    tests/mutate.py --check    only whether each still finds its place and its test, and each promise has one; builds nothing
+
+`caught_by` names one check, or a list of checks that must all see the mutation:
+
+    "gateway/s3 route::tests::NAME"                       a test of a crate's library, or of one of its test programs
+    "rows 2000", "clusters 3000"                          one of so many seeds of a protocol simulation
+    "whole 12 LocksHold --features Versions,Locks"        one of so many seeds of `simulate --whole`, with these flags,
+                                                          must break this promise of whole/promise.rs
 
 All of them are made at once in a copy of the sources under target/, each behind a switch that an environment variable
 turns on: one build is enough. A check has seen a mutation if it fails with the switch on and passes with it off.
@@ -22,6 +29,7 @@ import tomllib
 from concurrent.futures import ThreadPoolExecutor, as_completed
 from functools import cache
 from pathlib import Path
+from typing import Any
 
 ROOT = Path(__file__).resolve().parent.parent
 TARGET = Path(os.environ.get("CARGO_TARGET_DIR", ROOT / "target")).resolve()
@@ -50,16 +58,11 @@ TEST_SETTINGS = {
 PINNING = {"the_bytes_are_pinned": "pin!", "the_json_is_pinned": "pin_json!"}
 
 SIMULATOR = "tests/system/simulate"
-# Of the whole-system simulation. A mutation names the one that stages its fault: the seeds of the others would only cost time.
-THEMES = ("Mixed", "OlderVersions", "BusyKeys", "Clocks", "WrongDate", "NarrowLinks")
+WHOLE = "whole"
+PROMISES = ROOT / "tests/system/src/whole/promise.rs"
 # By the first word of `caught_by`: arguments of the simulator, and how many seeds it runs at a time.
-SIMULATIONS = {
-    "rows": ([], 100),
-    "clusters": (["--cluster"], 20),
-    **{theme: (["--whole", "--theme", theme], 1) for theme in THEMES},
-}
-# What a simulation says of a seed that a slow machine alone may have kept from its end: no proof.
-SLOW = "a run comes to its end"
+PROTOCOLS = {"rows": ([], 100), "clusters": (["--cluster"], 20)}
+SIMULATIONS = {WHOLE, *PROTOCOLS}
 # The exit code of a program of Rust that panicked.
 PANICKED = 101
 # A mutated test gets this much more time than it takes without the mutation.
@@ -103,6 +106,21 @@ def has_test(program: str, test: str) -> bool:
     return f"fn {function}(" in text or (function in PINNING and PINNING[function] in text)
 
 
+def checks_of(mutation: dict[str, Any]) -> list[list[str]]:
+    """The words of each check that must see a mutation."""
+    named = mutation["caught_by"]
+    return [check.split() for check in ([named] if isinstance(named, str) else named)]
+
+
+def promises() -> list[str]:
+    return re.findall(r'^    (\w+):\s+"', text_of(PROMISES), re.MULTILINE)
+
+
+def promises_of(mutation: dict[str, Any]) -> set[str]:
+    """The promises that it must break in the whole-system simulation."""
+    return {check[2] for check in checks_of(mutation) if check[0] == WHOLE}
+
+
 def edit(mutations):
     """The files that change, as they will be; and what is wrong with the table, in words."""
     texts, wrong = {}, []
@@ -118,9 +136,10 @@ def edit(mutations):
         else:
             broken = one["replace"].replace("MUTATED", f'crate::mutation_switch::is_on("{name}")')
             texts[path] = texts.get(path, text).replace(find, broken)
-        program, test = one["caught_by"].split()
-        if program not in SIMULATIONS and not has_test(program, test):
-            wrong.append(f"{name}: {program} has no test {test}")
+        for program, test, *_ in checks_of(one):
+            if program not in SIMULATIONS and not has_test(program, test):
+                wrong.append(f"{name}: {program} has no test {test}")
+        wrong += [f"{name}: no promise is called {promise}" for promise in sorted(promises_of(one)) if promise not in promises()]
     names = [one["name"] for one in mutations]
     wrong += [f"{name}: two mutations have this name" for name in sorted(set(names)) if names.count(name) > 1]
     return texts, wrong
@@ -155,7 +174,7 @@ def copy(texts):
 
 def build(mutations):
     """Builds the programs that these mutations name. Returns their paths, by their crate's folder and their own name."""
-    named = {one["caught_by"].split()[0] for one in mutations}
+    named = {check[0] for one in mutations for check in checks_of(one)}
     # Cargo builds the simulator along with its crate's test program.
     named = {"tests/system/simulated" if name in SIMULATIONS else name for name in named}
     crates = {name: crate_of(ROOT / name) for name in sorted(named)}
@@ -211,29 +230,41 @@ def try_test(program, test, mutation):
 @cache
 def broken_seed(simulator, simulation, first, count, mutation):
     """The first of some seeds that breaks a promise, and which; `None`: none does."""
-    options = SIMULATIONS[simulation][0]
-    if "--whole" in options:
-        # As the simulator runs a seed itself, but without a second run, and without shrinking it.
-        code, said = run(mutation, [simulator, *options, "--whole-seed", str(first)], HANGS_AFTER_SECONDS if mutation else None)
-        if code != 0:
-            # No proof of a mutation, and no clean run without one.
-            return None if mutation else (first, SLOW)
-        broken = [(first, promise) for promise, _ in json.loads(said.splitlines()[-1])["violations"]]
-    else:
-        code, said = run(mutation, [simulator, *options, "--first", str(first), "--seeds", str(count)])
-        if code == PANICKED:
-            return first, "no panic"
-        broken = re.findall(r"^seed (\d+): ([^:\n]+)", said, re.MULTILINE)
-    return min(((int(seed), promise) for seed, promise in broken if promise != SLOW), default=None)
+    code, said = run(mutation, [simulator, *PROTOCOLS[simulation][0], "--first", str(first), "--seeds", str(count)])
+    if code == PANICKED:
+        return first, "no panic"
+    broken = re.findall(r"^seed (\d+): ([^:\n]+)", said, re.MULTILINE)
+    return min(((int(seed), promise) for seed, promise in broken), default=None)
 
 
-def look(programs, one):
+@cache
+def broken_promises(simulator: str, flags: tuple[str, ...], seed: int, mutation: str | None) -> set[str] | None:
+    """What one seed of the whole system breaks. `None`: it did not end, which a slow machine alone can cause."""
+    code, said = run(mutation, [simulator, "--whole", *flags, "--whole-seed", str(seed)], 5 * HANGS_AFTER_SECONDS if mutation else None)
+    return {promise for promise, _ in json.loads(said.splitlines()[-1])["violations"]} if code == 0 else None
+
+
+def look_at_whole(simulator: str, mutation: str, seeds: str, promise: str, *flags: str) -> str:
+    others: set[str] = set()
+    for seed in range(int(seeds)):
+        broken = broken_promises(simulator, flags, seed, mutation) or set()
+        if promise in broken:
+            if broken_promises(simulator, flags, seed, None) != set():
+                return f"NOT CAUGHT: seed {seed} is broken without it too"
+            return f"{promise}, after {seed + 1} seeds"
+        others |= broken
+    return f"NOT CAUGHT: {seeds} seeds keep {promise}, and break {', '.join(sorted(others)) or 'nothing'}"
+
+
+def look(programs, name, check):
     """By what a mutation is seen, in words."""
-    name, (program, bound) = one["name"], one["caught_by"].split()
-    if program not in SIMULATIONS:
+    if check[0] == WHOLE:
+        return look_at_whole(programs[SIMULATOR], name, *check[1:])
+    program, bound = check
+    if program not in PROTOCOLS:
         missed = try_test(programs[program], bound, name)
         return f"NOT CAUGHT: {missed}" if missed else f"a test of {program}"
-    block = SIMULATIONS[program][1]
+    block = PROTOCOLS[program][1]
     for first in range(0, int(bound), block):
         count = min(block, int(bound) - first)
         if found := broken_seed(programs[SIMULATOR], program, first, count, name):
@@ -248,27 +279,28 @@ def look(programs, one):
 def look_at_all(programs, mutations):
     """Prints a line for each, and returns the names of those that are not caught."""
 
-    def timed(one):
+    def timed(one, check):
         began = time.monotonic()
-        return one, look(programs, one), time.monotonic() - began
+        return one, look(programs, one["name"], check), time.monotonic() - began
 
-    simulated = [one for one in mutations if one["caught_by"].split()[0] in SIMULATIONS]
-    tested = [one for one in mutations if one not in simulated]
-    missed = []
+    checks = [(one, check) for one in mutations for check in checks_of(one)]
+    simulated = [(one, check) for one, check in checks if check[0] in SIMULATIONS]
+    tested = [(one, check) for one, check in checks if check[0] not in SIMULATIONS]
+    missed = set()
     print(f"{'mutation':<40} {'promise':<78} seen by")
     # One more than there are cores, because some tests wait for real timers.
     pool = ThreadPoolExecutor(len(os.sched_getaffinity(0)) + 1)
     try:
         # The simulations take longest, so they begin.
-        looking = [pool.submit(timed, one) for one in simulated]
-        for program, test in sorted({tuple(one["caught_by"].split()) for one in tested}):
+        looking = [pool.submit(timed, *pair) for pair in simulated]
+        for program, test in sorted({tuple(check) for _, check in tested}):
             pool.submit(without_mutation, programs[program], test)
-        looking += [pool.submit(timed, one) for one in tested]
+        looking += [pool.submit(timed, *pair) for pair in tested]
         for done in as_completed(looking):
             one, what, seconds = done.result()
             print(f"{one['name']:<40} {one['breaks']:<78} {what} [{seconds:.0f} s]", flush=True)
             if what.startswith("NOT CAUGHT"):
-                missed.append(one["name"])
+                missed.add(one["name"])
     finally:
         pool.shutdown(cancel_futures=True)
     return sorted(missed)
@@ -289,7 +321,7 @@ def main(words):
         if not index <= count <= len(mutations):
             sys.exit(f"there is no shard {index} of {count}")
         # In the order of their checks, so that each shard gets its share of the slow ones.
-        words = [one["name"] for one in sorted(mutations, key=lambda one: one["caught_by"])][index - 1 :: count]
+        words = [one["name"] for one in sorted(mutations, key=checks_of)][index - 1 :: count]
     if unknown := set(words) - names:
         sys.exit(f"no mutation is called {', '.join(sorted(unknown))}")
     chosen = [one for one in mutations if not words or one["name"] in words]
