@@ -12,56 +12,28 @@
 //!
 //! Nothing is removed at a destination because it is absent here.
 
-mod backlog;
-mod body;
-mod capability;
 mod check;
-mod check_record;
-mod compare;
 mod configure;
 mod error;
-mod exact;
 mod failover;
-mod faults;
-mod gate;
-mod key;
-mod line;
 mod link;
-mod merge;
 pub mod metrics;
-mod pieces;
-mod placement;
 mod plain;
-mod plain_labels;
-mod plain_top;
-mod plain_write;
-mod plan;
 mod protocol;
-mod record;
-mod remotes;
-mod retry_queue;
-mod run;
-mod settle;
+mod ringfort;
+mod send;
 mod status;
-mod survey;
-mod transfer_queue;
-mod transfers;
-mod upload;
-mod upload_record;
-mod window;
-mod worker;
-mod writers;
 
-pub use capability::{Capability, capabilities};
 pub use error::ReplicationError;
-pub use gate::{Gate, SITE_REMOTE, site_destination};
-pub use protocol::receive;
-pub use remotes::StoredRemote;
+pub use link::gate::{Gate, SITE_REMOTE, site_destination};
+pub use link::remotes::StoredRemote;
+pub use protocol::capability::{Capability, capabilities};
+pub use protocol::message::receive;
 pub use ringfort_objects::history::incarnation;
 
-use check_record::CheckRecord;
+use link::check_record::CheckRecord;
+use link::record::LinkName;
 use parking_lot::Mutex;
-use record::LinkName;
 use ringfort_catalog::{Catalog, ClientCache};
 use ringfort_import::SourceClient;
 use ringfort_objects::Objects;
@@ -81,14 +53,14 @@ pub struct Replicator {
     objects: Objects,
     client: SourceClient,
     /// All links to a remote share its connections and its limits.
-    remotes: Arc<ClientCache<remotes::Remote>>,
+    remotes: Arc<ClientCache<link::remotes::Remote>>,
     check_every: Duration,
     gate: Option<Arc<dyn Gate>>,
     /// What checks have found while the feature level allows no register for it, and when that last changed.
     unrecorded: Arc<Mutex<BTreeMap<LinkName, (Instant, CheckRecord)>>>,
-    wakeups: Arc<worker::Wakeups>,
+    wakeups: Arc<send::worker::Wakeups>,
     /// What this process has read of the events that each link has yet to send.
-    tallies: Arc<Mutex<BTreeMap<LinkName, backlog::LogTally>>>,
+    tallies: Arc<Mutex<BTreeMap<LinkName, send::backlog::LogTally>>>,
 }
 
 impl Replicator {

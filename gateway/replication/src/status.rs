@@ -1,10 +1,10 @@
 //! What replication says about links and queued keys.
 
-use crate::check_record::CheckRecord;
 use crate::configure::deletes_versions;
-use crate::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest};
-use crate::run::PAUSED;
-use crate::transfer_queue::Tickets;
+use crate::link::check_record::CheckRecord;
+use crate::link::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest};
+use crate::send::run::PAUSED;
+use crate::send::transfer_queue::Tickets;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};

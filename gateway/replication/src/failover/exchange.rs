@@ -6,10 +6,10 @@
 use super::commands::{has_rule, peer_of};
 use super::record::Coverage;
 use super::run_all;
-use crate::capability::Capability;
 use crate::link::Link;
-use crate::protocol::read_message;
-use crate::record::LinkName;
+use crate::link::record::LinkName;
+use crate::protocol::capability::Capability;
+use crate::protocol::message::read_message;
 use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator, incarnation};
 use futures_util::FutureExt as _;

@@ -6,7 +6,7 @@
 use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
 use super::run_all;
-use crate::record::LinkName;
+use crate::link::record::LinkName;
 use crate::status::{SurveyedLink, to_position};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;

@@ -2,7 +2,7 @@
 
 use super::record::ROLES;
 use super::run_all;
-use crate::record::{LINKS, LinkName};
+use crate::link::record::{LINKS, LinkName};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use ringfort_catalog::{Bucket, RoleState};

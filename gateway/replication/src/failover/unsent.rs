@@ -4,12 +4,12 @@
 
 use super::commands::{peer_of, rules_with};
 use super::record::UnsentScan;
-use crate::compare::{summary, to_entry};
-use crate::key::{KeyTask, KeyWork};
+use crate::check::compare::{summary, to_entry};
 use crate::link::Link;
-use crate::plan::{SyncReason, rename_null};
-use crate::protocol::VersionEntry;
-use crate::run::shorten;
+use crate::link::key::{KeyTask, KeyWork};
+use crate::protocol::message::VersionEntry;
+use crate::ringfort::plan::{SyncReason, rename_null};
+use crate::send::run::shorten;
 use crate::{ReplicationError, Replicator};
 use futures_util::TryStreamExt as _;
 use ringfort_admin_api::failover::{

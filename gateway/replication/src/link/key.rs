@@ -1,0 +1,315 @@
+//! The work on one key, whichever store is the destination: its versions, and what they record.
+
+use crate::ReplicationError;
+use crate::link::Link;
+use crate::link::body::Mode;
+use crate::protocol::message::VERSIONS_MAX;
+use crate::ringfort::plan::SyncReason;
+use ringfort_catalog::failure::OperationError;
+use ringfort_objects::history::{
+    Candidate, CopyCursor, HistoryEntry, ReplicaDelivery, ReplicationState, destination_id,
+};
+use ringfort_objects::{ObjectHandle, ObjectVersion, System};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::register::stamp::Stamp;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::replication::ReplicationRule;
+use ringfort_s3::versioning::{id_text, stored_id};
+use ringfort_types::event::{Cause, Event, EventKind};
+use ringfort_types::id::ObjectKey;
+use ringfort_types::manifest::{KeyState, ObjectHead};
+use serde::{Deserialize, Serialize};
+use std::collections::{BTreeMap, BTreeSet};
+
+/// How many versions are listed at first, besides those that events name.
+const WINDOW_MIN: usize = 16;
+const PURGED_MAX: usize = 64;
+
+/// What is known to be left to do for a key.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct KeyWork {
+    pub(crate) key: ObjectKey,
+    pub(crate) reason: SyncReason,
+    /// The versions that have changed; `None`: any may have.
+    pub(crate) changed: Option<BTreeSet<Ballot>>,
+    /// The first version that is known to be no existing object.
+    pub(crate) first_new: Option<Ballot>,
+    /// The ids of versions to remove, each with the ETag that it must have, if any. Nothing is removed from a store that is no
+    /// Ringfort: there, the ETags only help to recognise copies.
+    pub(crate) removed: BTreeMap<String, Option<String>>,
+    /// The position and date of the last new version, if that is a delete marker.
+    pub(crate) marker: Option<(Ballot, u64)>,
+    /// The newest version that a client has deleted for good.
+    pub(crate) purged: Option<Ballot>,
+}
+
+impl KeyWork {
+    pub(crate) fn new(key: ObjectKey, reason: SyncReason) -> Self {
+        Self {
+            key,
+            reason,
+            changed: (reason == SyncReason::Change).then(BTreeSet::new),
+            first_new: None,
+            removed: BTreeMap::new(),
+            marker: None,
+            purged: None,
+        }
+    }
+
+    pub(crate) fn add_event(&mut self, event: &Event, link: &Link) {
+        let is_purge = event.kind == EventKind::Delete && event.source.cause != Cause::Lifecycle;
+        // Once such a marker is gone, nothing tells whether the destination is where it came from, or what it has expired.
+        let may_return = link.is_exact()
+            && link.bucket.has_replicas
+            && matches!(event.source.cause, Cause::Lifecycle | Cause::Replication);
+        if let Some(changed) = &mut self.changed {
+            changed.insert(event.version);
+        }
+        if is_purge {
+            self.purged = self.purged.max(Some(event.version));
+        }
+        match event.kind {
+            EventKind::Put
+            | EventKind::Post
+            | EventKind::Copy
+            | EventKind::CompleteMultipartUpload
+            | EventKind::DeleteMarkerCreated => {
+                self.note_new(Some(event.version));
+                let is_marker = event.kind == EventKind::DeleteMarkerCreated && !may_return;
+                self.marker = is_marker.then_some((event.version, event.time_ms));
+            }
+            _ if is_purge && !link.is_exact() => self.note_purged(event),
+            _ if is_purge && link.replicates_deletes(self.key.as_str()) => self.note_removed(event),
+            _ => {}
+        }
+    }
+
+    fn note_new(&mut self, version: Option<Ballot>) {
+        self.first_new = self.first_new.into_iter().chain(version).min();
+    }
+
+    fn note_removed(&mut self, event: &Event) {
+        let id = event.version_id.clone().filter(|id| id != "null");
+        if let (None, Some(object)) = (&id, &event.object) {
+            // The destination's null version may be another than ours, which then has an id there.
+            let etag = Some(object.etag.clone());
+            self.removed.insert("null".to_owned(), etag);
+        }
+        let id = id.unwrap_or_else(|| id_text(event.version));
+        self.removed.insert(id, None);
+    }
+
+    fn note_purged(&mut self, event: &Event) {
+        if let Some(object) = event
+            .object
+            .as_ref()
+            .filter(|_| self.removed.len() < PURGED_MAX)
+        {
+            self.removed
+                .insert(id_text(event.version), Some(object.etag.clone()));
+        }
+    }
+
+    /// Whether a client has just deleted an object with this ETag for good. Only versions above `after` count.
+    pub(crate) fn has_purged(&self, etag: &str, after: Option<Ballot>) -> bool {
+        let mut removed = self.removed.iter();
+        removed.any(|(id, it)| it.as_deref() == Some(etag) && stored_id(id) > after)
+    }
+
+    /// Adds the work that a queued key has left.
+    pub(crate) fn add_queued(&mut self, queued: Self) {
+        (self.reason, self.changed) = (self.reason.max(queued.reason), None);
+        if self.first_new.is_none() {
+            self.marker = queued.marker;
+        }
+        self.purged = self.purged.max(queued.purged);
+        self.note_new(queued.first_new);
+        self.removed.extend(queued.removed);
+    }
+}
+
+/// One attempt at a key.
+pub(crate) struct KeyTask<'a> {
+    pub(crate) link: &'a Link,
+    pub(crate) work: &'a KeyWork,
+    /// The object that is being sent.
+    pub(crate) sending: Option<Ballot>,
+    pub(crate) mode: Mode<'a>,
+}
+
+impl<'a> KeyTask<'a> {
+    pub(crate) const fn new(link: &'a Link, work: &'a KeyWork) -> Self {
+        Self {
+            link,
+            work,
+            sending: None,
+            mode: Mode::Blocking,
+        }
+    }
+
+    pub(crate) fn key(&self) -> &'a str {
+        self.work.key.as_str()
+    }
+
+    pub(crate) fn object(&self) -> ObjectHandle<'a> {
+        let link = self.link;
+        link.objects.object(&System, &link.bucket, &self.work.key)
+    }
+
+    /// The key's newest versions, from before the first that has changed, and how many were asked for. So an event costs the same,
+    /// however long the history is.
+    pub(crate) async fn window(
+        &self,
+        is_whole: bool,
+    ) -> Result<(Vec<HistoryEntry>, usize), ReplicationError> {
+        let history = self.link.objects.history(&self.link.bucket, &self.work.key);
+        let changed = self.work.changed.as_ref().filter(|_| !is_whole);
+        let mut limit = changed.map_or(VERSIONS_MAX, |it| WINDOW_MIN + it.len());
+        loop {
+            let versions = history.newest_versions(limit).await?;
+            if versions.is_empty() {
+                return Ok((Vec::from_iter(self.lost_marker()), limit));
+            }
+            let oldest = versions.first().map(|it| &it.position);
+            if versions.len() < limit || oldest < changed.and_then(BTreeSet::first) {
+                return Ok((versions, limit));
+            }
+            if limit == VERSIONS_MAX {
+                let why = format!("it has {VERSIONS_MAX} versions or more: delete some");
+                return Err(ReplicationError::Invalid(why));
+            }
+            limit = (limit * 8).min(VERSIONS_MAX);
+        }
+    }
+
+    /// The delete marker of a key that has no versions left. A marker does not record its delivery, so lifecycle rules do not wait
+    /// for it. Without it, the destination would show the deleted object for good.
+    fn lost_marker(&self) -> Option<HistoryEntry> {
+        let marker = self.work.marker.filter(|it| Some(it.0) > self.work.purged);
+        let (position, modified_ms) = marker?;
+        Some(HistoryEntry {
+            id: VersionId::Id(id_text(position)),
+            position,
+            modified_ms,
+            has_original_id: false,
+            object: None,
+            stamp: Stamp::default(),
+        })
+    }
+
+    /// Whether a version is so recent that earlier work on the key may not have covered it. A write from before the link has no
+    /// event, so if the copy has missed it, the key's next change is its last chance: a gap is never filled.
+    pub(crate) fn is_due(&self, position: Ballot) -> bool {
+        let changed = self.work.changed.as_ref();
+        let changed = changed.filter(|_| !self.link.is_settling);
+        changed.is_none_or(|it| it.first().is_some_and(|first| position >= *first))
+    }
+
+    /// Whether what the destination has had, and no longer has, is sent again.
+    pub(crate) fn refills(&self) -> bool {
+        self.link.refills && self.work.reason == SyncReason::Copy
+    }
+
+    pub(crate) fn has_changed(&self, position: Ballot) -> bool {
+        let changed = self.work.changed.as_ref();
+        changed.is_none_or(|it| it.contains(&position))
+    }
+
+    /// The rule that selects a version.
+    pub(crate) fn rule(
+        &self,
+        position: Ballot,
+        head: Option<&ObjectHead>,
+    ) -> Option<&'a ReplicationRule> {
+        let candidate = Candidate {
+            key: self.key(),
+            position,
+            head,
+            is_new: self.work.first_new.is_some_and(|first| position >= first),
+        };
+        candidate.rule(&self.link.rules, &self.link.destination)
+    }
+
+    /// `None` for a delete marker, and for a version that has been removed since it was listed.
+    pub(crate) async fn head(
+        &self,
+        entry: &HistoryEntry,
+    ) -> Result<Option<Box<ObjectHead>>, ReplicationError> {
+        if entry.object.is_none() {
+            return Ok(None);
+        }
+        let history = self.link.objects.history(&self.link.bucket, &self.work.key);
+        Ok(history.head(entry.position).await?)
+    }
+
+    /// A state that holds a version; empty if that has been removed since it was listed.
+    pub(crate) async fn version_state(&self, position: Ballot) -> Result<KeyState, OperationError> {
+        let (coordinator, bucket) = (self.link.objects.coordinator(), self.link.bucket.reference);
+        let read = coordinator.read_version(bucket, &self.work.key, position);
+        Ok(read.await?.unwrap_or_default())
+    }
+
+    /// An object with its body, unless it has been removed since it was listed.
+    pub(crate) async fn find(
+        &self,
+        entry: &HistoryEntry,
+    ) -> Result<Option<ObjectVersion>, ReplicationError> {
+        match self.object().find(Some(&entry.id), true).await {
+            Err(OperationError::Refused(error)) if error.status() == 404 => Ok(None),
+            found => Ok(Some(found?)),
+        }
+    }
+
+    /// Changes what an object records about this destination. It forgets the destinations that no rule names any more.
+    pub(crate) async fn record(
+        &self,
+        position: Ballot,
+        change: impl Fn(&mut ReplicaDelivery) + Send + Sync,
+    ) -> Result<(), ReplicationError> {
+        self.record_with(position, change, None).await
+    }
+
+    /// Also stores the key's cursor, if the feature level allows that.
+    pub(crate) async fn record_with(
+        &self,
+        position: Ballot,
+        change: impl Fn(&mut ReplicaDelivery) + Send + Sync,
+        cursor: Option<&CopyCursor>,
+    ) -> Result<(), ReplicationError> {
+        let cursor = cursor.filter(|_| self.link.has_cursors());
+        let (destination, object) = (self.link.id(), self.object());
+        let rules = self.link.rules.rules.iter();
+        let known: BTreeSet<u64> = rules.map(|it| destination_id(&it.destination)).collect();
+        let note = |state: &mut ReplicationState| {
+            let mut delivery = state.delivery(destination).cloned().unwrap_or_default();
+            (
+                delivery.destination,
+                delivery.has_failed,
+                delivery.is_skipped,
+            ) = (destination, false, false);
+            change(&mut delivery);
+            let deliveries = &mut state.deliveries;
+            deliveries
+                .retain(|it| it.destination != destination && known.contains(&it.destination));
+            deliveries.push(delivery);
+        };
+        Ok(object
+            .record_replication(Some(position), note, cursor)
+            .await?)
+    }
+
+    /// Notes that an object which the destination lacks stays behind. Sending it would make it current.
+    pub(crate) async fn skip(&self, head: &ObjectHead) -> Result<(), ReplicationError> {
+        if self.rule(head.version, Some(head)).is_none() || self.is_skipped(head) {
+            return Ok(());
+        }
+        self.record(head.version, |it| it.is_skipped = true).await
+    }
+
+    pub(crate) fn is_skipped(&self, head: &ObjectHead) -> bool {
+        let state = ReplicationState::of(&head.extensions);
+        state
+            .delivery(self.link.id())
+            .is_some_and(|it| it.is_skipped)
+    }
+}

@@ -1,0 +1,273 @@
+//! Finds out who has written a key's current version in a store that is no Ringfort. A link covers only its own writes there.
+
+use crate::ReplicationError;
+use crate::check::faults::stored;
+use crate::link::key::KeyTask;
+use crate::plain::sync::is_copy;
+use http::header::{IF_MATCH, IF_NONE_MATCH, LAST_MODIFIED};
+use http::{HeaderMap, HeaderValue};
+use ringfort_objects::history::{
+    CopyCursor, CopyTop, Dated, DoubtfulWrite, HistoryEntry, ReplicaDelivery,
+};
+use ringfort_remote::{ObjectHead as RemoteHead, StoredObject};
+use ringfort_ring::ballot::Ballot;
+use ringfort_s3::encryption::SSE_HEADER;
+use ringfort_s3::time::parse_http_date;
+use ringfort_wire::task::boxed;
+
+/// For how long after it was sent a write may land. Stores refuse an older signature.
+const LANDING_MS: u64 = 16 * 60 * 1_000;
+/// How many of a key's newest versions are searched for the record of a copy.
+const RECORDS_MAX: usize = 64;
+
+/// The destination's current version.
+pub(crate) enum Top {
+    /// It has no version of the key.
+    Nothing,
+    Marker {
+        version_id: Option<String>,
+        modified_ms: u64,
+        /// The newest object below it.
+        beneath: Option<StoredObject>,
+    },
+    Object(Box<RemoteHead>),
+}
+
+impl Top {
+    pub(crate) fn object(&self) -> Option<StoredObject> {
+        match self {
+            Self::Object(head) => Some(StoredObject::of(&head.headers)),
+            Self::Nothing | Self::Marker { .. } => None,
+        }
+    }
+
+    /// Records it as the copy of everything up to a position.
+    pub(crate) fn standing_for(&self, through: Ballot) -> CopyTop {
+        let (version_id, etag) = match (self, self.object()) {
+            (_, Some(object)) => (object.version_id, Some(object.etag)),
+            (Self::Marker { version_id, .. }, None) => (version_id.clone(), None),
+            (Self::Nothing | Self::Object(_), None) => (None, None),
+        };
+        CopyTop {
+            through,
+            version_id,
+            etag,
+            is_accepted: false,
+        }
+    }
+
+    /// Whether it is what the link has left there. Lifecycle rules may have removed a marker, and not every store tells its id.
+    pub(crate) fn is(&self, left: &CopyTop) -> bool {
+        let found = self.standing_for(left.through);
+        match (&left.version_id, &found.version_id) {
+            (Some(left), Some(found)) => left == found,
+            (None, Some(_)) if found.etag.is_some() => false,
+            (Some(_), None) if left.etag.is_some() => false,
+            _ => left.etag == found.etag,
+        }
+    }
+
+    fn modified_ms(&self) -> Option<u64> {
+        match self {
+            Self::Nothing => None,
+            Self::Marker { modified_ms, .. } => Some(*modified_ms),
+            Self::Object(head) => parse_http_date(head.headers.get(LAST_MODIFIED)?.to_str().ok()?),
+        }
+    }
+
+    /// Whether it may be this write.
+    pub(crate) fn may_be(&self, write: &DoubtfulWrite) -> bool {
+        let is_alike = match (self, &write.object) {
+            (Self::Marker { .. }, None) => true,
+            (Self::Object(head), Some((size, etag))) => {
+                let is_encrypted = head.headers.contains_key(SSE_HEADER);
+                head.length == *size && etag.as_ref().map_or(is_encrypted, |it| *it == head.etag)
+            }
+            _ => false,
+        };
+        is_alike
+            && self
+                .modified_ms()
+                .is_none_or(|it| it.abs_diff(write.sent_ms) <= LANDING_MS)
+    }
+}
+
+/// Makes a write fail unless the current object has this ETag, or without one, unless there is none.
+pub(crate) fn condition(etag: Option<&str>) -> HeaderMap {
+    let (name, value) = match etag {
+        Some(etag) => (IF_MATCH, format!("\"{etag}\"")),
+        None => (IF_NONE_MATCH, "*".to_owned()),
+    };
+    HeaderValue::from_str(&value)
+        .into_iter()
+        .map(|it| (name.clone(), it))
+        .collect()
+}
+
+/// Who has put a version on top that the link did not leave there.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Writer {
+    /// The link, in a write that it has no record of.
+    Link,
+    /// The link, earlier. Somebody there has deleted the later versions for good.
+    Earlier,
+    /// The destination's lifecycle rules, or somebody before the key was written here.
+    Superseded,
+    Client,
+}
+
+/// What the key remembers of its copy.
+pub(crate) struct Memory<'v> {
+    pub(crate) cursor: CopyCursor,
+    /// The newest object that has been sent.
+    pub(crate) last_sent: Option<(&'v HistoryEntry, ReplicaDelivery)>,
+}
+
+impl Memory<'_> {
+    pub(crate) const fn is_empty(&self) -> bool {
+        self.cursor.top.is_none() && self.last_sent.is_none()
+    }
+
+    /// Whether the link has left this version there. Copies from before feature level 4 have no cursor.
+    pub(crate) fn expects(&self, top: &Top) -> bool {
+        match (&self.cursor.top, &self.last_sent) {
+            (Some(left), _) => top.is(left),
+            (None, Some((_, delivery))) => top.object().is_some_and(|it| is_copy(delivery, &it)),
+            (None, None) => matches!(top, Top::Nothing),
+        }
+    }
+}
+
+impl KeyTask<'_> {
+    /// Only a listing describes a delete marker. It can be slow, so a key that has never been there does without it.
+    #[boxed]
+    pub(crate) async fn top(&self, was_there: bool) -> Result<Top, ReplicationError> {
+        let there = self.link.at(self.key(), None);
+        let may_be_marked = match self.link.store().head_object(there, None).await {
+            Ok(head) => return Ok(Top::Object(Box::new(head))),
+            Err(error) if error.is_not_found() => was_there || error.is_delete_marker(),
+            Err(error) => return Err(error.into()),
+        };
+        if !may_be_marked || !self.link.versioning.is_enabled {
+            return Ok(Top::Nothing);
+        }
+        let listed = self.listed_there().await?;
+        Ok(match listed.last() {
+            None => Top::Nothing,
+            Some(marker) if marker.is_delete_marker => Top::Marker {
+                version_id: stored(marker).version_id,
+                modified_ms: marker.modified_ms,
+                beneath: listed.iter().rfind(|it| !it.is_delete_marker).map(stored),
+            },
+            // It was written between the two requests.
+            Some(_) => Top::Object(Box::new(self.link.store().head_object(there, None).await?)),
+        })
+    }
+
+    /// Judges a version that the link did not leave on top. `pending` would cover it.
+    #[boxed]
+    pub(crate) async fn writer_of(
+        &self,
+        top: &Top,
+        (versions, memory): (&[HistoryEntry], &Memory<'_>),
+        pending: &[&HistoryEntry],
+    ) -> Result<Writer, ReplicationError> {
+        if memory.cursor.doubtful.iter().any(|it| top.may_be(it)) {
+            return Ok(Writer::Link);
+        }
+        if let Some(there) = top.object() {
+            for version in versions.iter().rev().take(RECORDS_MAX) {
+                let delivery = self.head(version).await?.and_then(|it| self.delivery(&it));
+                if delivery.is_some_and(|it| is_copy(&it, &there)) {
+                    return Ok(Writer::Earlier);
+                }
+            }
+            // A crash or a full disk has kept the copy from being recorded, and its version is gone before a retry could adopt it.
+            let recorded = memory.cursor.top.as_ref().map(|it| it.through);
+            if self.work.has_purged(&there.etag, recorded) {
+                return Ok(Writer::Link);
+            }
+        }
+        if memory.cursor.top.is_none()
+            && self.resembles_own(top, versions, memory, pending.first().copied())
+        {
+            return Ok(Writer::Link);
+        }
+        if let (Some((sent, _)), None) = (&memory.last_sent, top.object())
+            && self
+                .link
+                .has_expired(self.key(), sent, top.modified_ms())
+                .await?
+            && covers_copy(top, memory)
+        {
+            return Ok(Writer::Superseded);
+        }
+        // A key that is deleted here for good forgets its copy. So only dates can tell that from the work of a client.
+        let next = pending
+            .iter()
+            .find(|it| it.object.is_some() || top.object().is_some());
+        let is_older = top.modified_ms().zip(next).is_some_and(|(top_ms, next)| {
+            let dated = |at_ms| Dated {
+                at_ms,
+                name: &[],
+                is_own: true,
+            };
+            !self
+                .link
+                .clocks()
+                .keeps(dated(top_ms), dated(next.modified_ms), true)
+        });
+        let has_no_record =
+            memory.is_empty() || (memory.cursor.top.is_none() && self.is_accepted(memory));
+        Ok(if has_no_record && is_older {
+            Writer::Superseded
+        } else {
+            Writer::Client
+        })
+    }
+
+    fn is_accepted(&self, memory: &Memory<'_>) -> bool {
+        !self.link.has_cursors() && memory.last_sent.as_ref().is_some_and(|it| it.1.is_skipped)
+    }
+
+    /// Without a cursor, a write that was not recorded can only be told by its looks.
+    fn resembles_own(
+        &self,
+        top: &Top,
+        versions: &[HistoryEntry],
+        memory: &Memory<'_>,
+        next: Option<&HistoryEntry>,
+    ) -> bool {
+        let Top::Object(there) = top else {
+            let has_deleted =
+                self.work.purged.is_some() || next.is_some_and(|it| it.object.is_none());
+            return has_deleted && covers_copy(top, memory);
+        };
+        let mut objects = versions.iter().filter_map(|it| it.object.as_ref());
+        let next = next.and_then(|it| it.object.as_ref());
+        let is_encrypted_next = there.headers.contains_key(SSE_HEADER)
+            && next.is_some_and(|it| it.size == there.length);
+        !self.link.has_cursors() && (is_encrypted_next || objects.any(|it| it.etag == there.etag))
+    }
+}
+
+/// Whether no other object lies between a deletion and the last copy.
+fn covers_copy(top: &Top, memory: &Memory<'_>) -> bool {
+    match (top, &memory.last_sent) {
+        (
+            Top::Marker {
+                beneath: Some(beneath),
+                ..
+            },
+            Some((_, delivery)),
+        ) => is_copy(delivery, beneath),
+        (
+            Top::Marker {
+                beneath: Some(_), ..
+            },
+            None,
+        )
+        | (Top::Object(_), _) => false,
+        (Top::Marker { beneath: None, .. } | Top::Nothing, _) => true,
+    }
+}

@@ -1,0 +1,4 @@
+//! What both ends of a link between two Ringforts agree on.
+
+pub(crate) mod capability;
+pub(crate) mod message;
