@@ -74,3 +74,9 @@ impl From<ReplicationError> for OperationError {
         S3Error::with_message(code, error.to_string()).into()
     }
 }
+
+const ERROR_CHARS_MAX: usize = 500;
+
+pub(crate) fn shorten(error: &ReplicationError) -> String {
+    error.to_string().chars().take(ERROR_CHARS_MAX).collect()
+}

@@ -1,12 +1,10 @@
 //! Keeps copies of buckets in other S3 stores (DESIGN 4.26).
 //!
-//! A *link* is a bucket together with one destination of its rules. Its events (`worker`), its passes over all keys and its retry
-//! queue only say which keys to look at. One gateway at a time does that, in a `run`. What it sends follows from the key's history in
-//! both stores, so every step is safe to repeat: `merge` speaks to another Ringfort, `exact` to one below feature level 4, and
-//! `plain` to any other store.
+//! A `link` is a bucket together with one destination of its rules. Its events, its passes over all keys and its retry queue only
+//! say which keys to look at. One gateway at a time does that, in `send`, and leaves large and slow keys to the background.
 //!
-//! A run leaves large and slow keys to `transfers`, which sends them in the background. Their bodies resume after a break: `pieces`
-//! to a Ringfort, and `upload` to any other store.
+//! What it sends follows from the key's history in both stores, so every step is safe to repeat. `ringfort` speaks the `protocol` to
+//! another Ringfort, where `receive` answers. `plain` speaks S3 to any other store. Both resume a body after a break.
 //!
 //! A `check` confirms on a schedule that the destination still has what was sent.
 //!
@@ -20,6 +18,7 @@ mod link;
 pub mod metrics;
 mod plain;
 mod protocol;
+mod receive;
 mod ringfort;
 mod send;
 mod status;
@@ -28,7 +27,7 @@ pub use error::ReplicationError;
 pub use link::gate::{Gate, SITE_REMOTE, site_destination};
 pub use link::remotes::StoredRemote;
 pub use protocol::capability::{Capability, capabilities};
-pub use protocol::message::receive;
+pub use receive::answer::receive;
 pub use ringfort_objects::history::incarnation;
 
 use link::check_record::CheckRecord;
@@ -58,7 +57,7 @@ pub struct Replicator {
     gate: Option<Arc<dyn Gate>>,
     /// What checks have found while the feature level allows no register for it, and when that last changed.
     unrecorded: Arc<Mutex<BTreeMap<LinkName, (Instant, CheckRecord)>>>,
-    wakeups: Arc<send::worker::Wakeups>,
+    wakeups: Arc<send::wakeups::Wakeups>,
     /// What this process has read of the events that each link has yet to send.
     tallies: Arc<Mutex<BTreeMap<LinkName, send::backlog::LogTally>>>,
 }

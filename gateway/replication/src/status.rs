@@ -2,17 +2,18 @@
 
 use crate::configure::deletes_versions;
 use crate::link::check_record::CheckRecord;
-use crate::link::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest};
+use crate::link::record::{
+    LINKS, LinkIncarnation, LinkName, LinkRecord, rules_digest, to_position,
+};
 use crate::send::run::PAUSED;
 use crate::send::transfer_queue::Tickets;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
-use ringfort_admin_api::feed::FeedPosition;
 use ringfort_admin_api::replication::{
     CopyEvidence, LinkInfo, LinkState, ParkedKeyInfo, ParkedPage,
 };
-use ringfort_catalog::{Bucket, DefinitionError, DefinitionKind as _, LogPosition};
+use ringfort_catalog::{Bucket, DefinitionError, DefinitionKind as _};
 use ringfort_feed::SubscriptionStatus;
 use ringfort_s3::replication::ReplicationDestination;
 use ringfort_wire::task::boxed;
@@ -39,13 +40,6 @@ pub(crate) struct SurveyedLink {
 impl SurveyedLink {
     pub(crate) fn is_check_due(&self) -> bool {
         self.is_copied && self.check.is_due(self.clock_ms)
-    }
-}
-
-pub(crate) const fn to_position(position: LogPosition) -> FeedPosition {
-    FeedPosition {
-        era: position.era.0,
-        batch: position.batch,
     }
 }
 

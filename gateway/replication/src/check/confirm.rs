@@ -4,13 +4,13 @@
 
 use crate::check::compare::PairedPage;
 use crate::check::faults::{Fault, FaultKind};
+use crate::error::shorten;
 use crate::link::Link;
-use crate::link::check_record::{CheckRecord, Findings};
+use crate::link::check_record::{CheckRecord, Findings, REPLACED};
 use crate::link::key::{KeyTask, KeyWork};
-use crate::link::record::{LinkIncarnation, LinkName};
-use crate::ringfort::plan::SyncReason;
-use crate::send::run::shorten;
-use crate::status::{SurveyedLink, to_position};
+use crate::link::reason::SyncReason;
+use crate::link::record::{LinkIncarnation, LinkName, to_position};
+use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_admin_api::replication::{
@@ -30,14 +30,6 @@ const SAMPLED_VERSIONS: usize = 1_000;
 /// How long a check waits for the events that may explain a difference, and how often it asks.
 const DRAIN_MAX: Duration = Duration::from_secs(20);
 const DRAIN_POLL: Duration = Duration::from_millis(200);
-
-pub(crate) const REPLACED: CopyFaults = CopyFaults {
-    is_replaced: true,
-    missing_keys: 0,
-    unforwarded_keys: 0,
-    different_keys: 0,
-    overwritten_keys: 0,
-};
 
 /// The faults of a page that a second look has confirmed.
 #[derive(Default)]

@@ -6,13 +6,14 @@ use crate::ReplicationError;
 use crate::check::compare::{PairedPage, summary, to_entry};
 use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
-use crate::plain::sync::is_copy;
+use crate::link::reason::SyncReason;
+use crate::plain::copy::{is_copy, stored};
 use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VersionEntry};
-use crate::ringfort::plan::{SyncReason, rename_null};
+use crate::ringfort::plan::rename_null;
 use ringfort_admin_api::replication::DifferenceKind;
 use ringfort_objects::history::{HistoryEntry, KeyHistory, ReplicationState};
-use ringfort_remote::{ListedVersion, StoredObject};
+use ringfort_remote::ListedVersion;
 use ringfort_ring::ballot::Ballot;
 use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
@@ -307,13 +308,5 @@ impl KeyTask<'_> {
             return Ok(None);
         }
         Ok(head)
-    }
-}
-
-pub(crate) fn stored(listed: &ListedVersion) -> StoredObject {
-    StoredObject {
-        version_id: listed.version_id.clone().filter(|id| id != "null"),
-        generation: None,
-        etag: listed.etag.clone(),
     }
 }

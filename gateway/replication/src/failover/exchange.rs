@@ -9,7 +9,7 @@ use super::run_all;
 use crate::link::Link;
 use crate::link::record::LinkName;
 use crate::protocol::capability::Capability;
-use crate::protocol::message::read_message;
+use crate::receive::request::read_message;
 use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator, incarnation};
 use futures_util::FutureExt as _;

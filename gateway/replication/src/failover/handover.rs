@@ -6,8 +6,8 @@
 use super::commands::{NO_ROLES, all_of, is_meant, peer_of};
 use super::exchange::sends_everything;
 use super::run_all;
-use crate::link::record::LinkName;
-use crate::status::{SurveyedLink, to_position};
+use crate::link::record::{LinkName, to_position};
+use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
 use ringfort_admin_api::failover::{Handover, HandoverOutcome, RoleChange};

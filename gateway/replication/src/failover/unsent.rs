@@ -5,11 +5,12 @@
 use super::commands::{peer_of, rules_with};
 use super::record::UnsentScan;
 use crate::check::compare::{summary, to_entry};
+use crate::error::shorten;
 use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
+use crate::link::reason::SyncReason;
 use crate::protocol::message::VersionEntry;
-use crate::ringfort::plan::{SyncReason, rename_null};
-use crate::send::run::shorten;
+use crate::ringfort::plan::rename_null;
 use crate::{ReplicationError, Replicator};
 use futures_util::TryStreamExt as _;
 use ringfort_admin_api::failover::{

@@ -224,6 +224,14 @@ impl CheckRecord {
     }
 }
 
+pub(crate) const REPLACED: CopyFaults = CopyFaults {
+    is_replaced: true,
+    missing_keys: 0,
+    unforwarded_keys: 0,
+    different_keys: 0,
+    overwritten_keys: 0,
+};
+
 #[cfg(test)]
 mod tests {
     use super::*;

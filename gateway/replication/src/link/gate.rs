@@ -1,7 +1,6 @@
 //! Holds a link to the paired site back until that site has every revocation. `ringfort-site` decides when it has.
 
-use crate::link::Link;
-use crate::{ReplicationError, Replicator};
+use crate::Replicator;
 use futures_util::future::BoxFuture;
 use ringfort_catalog::Bucket;
 use ringfort_s3::replication::ReplicationDestination;
@@ -30,18 +29,5 @@ impl Replicator {
     pub fn with_gate(self, gate: Arc<dyn Gate>) -> Self {
         let gate = Some(gate);
         Self { gate, ..self }
-    }
-}
-
-impl Link {
-    /// Call it after reading a version, and before the request that makes it visible at the destination.
-    pub(crate) async fn pass_gate(&self) -> Result<(), ReplicationError> {
-        match &self.gate {
-            Some(gate) => gate
-                .pass(&self.bucket)
-                .await
-                .map_err(ReplicationError::Invalid),
-            None => Ok(()),
-        }
     }
 }

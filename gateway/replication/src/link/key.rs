@@ -2,9 +2,9 @@
 
 use crate::ReplicationError;
 use crate::link::Link;
-use crate::link::body::Mode;
+use crate::link::mode::Mode;
+use crate::link::reason::SyncReason;
 use crate::protocol::message::VERSIONS_MAX;
-use crate::ringfort::plan::SyncReason;
 use ringfort_catalog::failure::OperationError;
 use ringfort_objects::history::{
     Candidate, CopyCursor, HistoryEntry, ReplicaDelivery, ReplicationState, destination_id,

@@ -2,6 +2,7 @@
 
 use crate::link::line::promptly;
 use crate::link::remotes::Remote;
+use crate::protocol::capability::{Capability, LEVEL};
 use crate::{Gate, ReplicationError, Replicator, SITE_REMOTE};
 use http::header::DATE;
 use ringfort_catalog::Bucket;
@@ -10,7 +11,7 @@ use ringfort_objects::history::{Clocks, HistoryEntry, destination_id, incarnatio
 use ringfort_remote::{BucketVersioning, ObjectRef, RemoteError, RemoteStore};
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay, RuleSubject};
 use ringfort_s3::replication::{
-    INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
+    CAPABILITIES_HEADER, INCARNATION_HEADER, Replication, ReplicationDestination, ReplicationRule,
 };
 use ringfort_s3::time::parse_http_date;
 use ringfort_s3::xml::lifecycle::read_lifecycle;
@@ -250,5 +251,26 @@ impl Link {
         let rule = self.rules.rule_for(&self.destination, key, &Vec::new());
         self.remote.definition.allows_version_deletes
             && rule.is_some_and(|it| it.version_deletes == Some(true))
+    }
+
+    /// Whether the destination and this cluster both have a capability.
+    pub(crate) fn can(&self, capability: Capability) -> bool {
+        let header = self.versioning.headers.get(CAPABILITIES_HEADER);
+        let header = header.and_then(|it| it.to_str().ok());
+        let layout = self.objects.coordinator().layout();
+        self.is_exact()
+            && layout.is_some_and(|it| it.level >= LEVEL)
+            && header.is_some_and(|it| capability.is_in(it))
+    }
+
+    /// Call it after reading a version, and before the request that makes it visible at the destination.
+    pub(crate) async fn pass_gate(&self) -> Result<(), ReplicationError> {
+        match &self.gate {
+            Some(gate) => gate
+                .pass(&self.bucket)
+                .await
+                .map_err(ReplicationError::Invalid),
+            None => Ok(()),
+        }
     }
 }

@@ -1,6 +1,7 @@
 //! What the catalog keeps about a link. Pure.
 
-use ringfort_catalog::{Bucket, ReplicationRecord};
+use ringfort_admin_api::feed::FeedPosition;
+use ringfort_catalog::{Bucket, LogPosition, ReplicationRecord};
 use ringfort_jobs::Lease;
 use ringfort_objects::history::short_digest;
 use ringfort_ring::id::{Era, Generation};
@@ -8,7 +9,7 @@ use ringfort_s3::names::BucketName;
 use ringfort_s3::replication::ReplicationDestination;
 use ringfort_types::catalog::first_generation;
 use ringfort_types::extensions::encode;
-use ringfort_types::id::BucketId;
+use ringfort_types::id::{BucketId, ObjectKey};
 use serde::{Deserialize, Serialize};
 use std::fmt;
 
@@ -240,4 +241,15 @@ pub(crate) fn rules_digest(bucket: &Bucket, destination: &ReplicationDestination
     let all = bucket.settings.replication.iter();
     let rules: Vec<_> = all.flat_map(|it| it.rules_to(destination)).collect();
     short_digest(&encode(&rules))
+}
+
+pub(crate) const fn to_position(position: LogPosition) -> FeedPosition {
+    FeedPosition {
+        era: position.era.0,
+        batch: position.batch,
+    }
+}
+
+pub(crate) fn hash_of(key: &ObjectKey) -> String {
+    blake3::hash(key.as_bytes()).to_hex()[..32].to_owned()
 }

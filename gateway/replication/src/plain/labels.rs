@@ -2,7 +2,7 @@
 
 use crate::ReplicationError;
 use crate::link::key::KeyTask;
-use crate::plain::sync::is_copy;
+use crate::plain::copy::is_copy;
 use ringfort_objects::history::{HistoryEntry, ReplicaLabels, TagsThere};
 use ringfort_remote::{Feature, ObjectHead as RemoteHead, StoredObject};
 use ringfort_ring::register::lock::Lock;

@@ -1,7 +1,8 @@
 //! Sends a key to a store that is no Ringfort.
 
+pub(crate) mod copy;
 mod labels;
-pub(crate) mod sync;
+mod sync;
 mod top;
 mod upload;
 pub(crate) mod upload_record;

@@ -6,9 +6,9 @@
 use crate::ReplicationError;
 use crate::link::Link;
 use crate::link::key::{KeyTask, KeyWork};
+use crate::link::reason::SyncReason;
 use crate::plain::top::{Memory, Top, Writer};
 use crate::plain::write::{RENAMED, sent_metadata};
-use crate::ringfort::plan::SyncReason;
 use ringfort_objects::history::{
     CopyCursor, CopyTop, HistoryEntry, KeyHistory, ReplicaDelivery, ReplicaLabels, ReplicationState,
 };
@@ -20,15 +20,6 @@ use ringfort_types::manifest::ObjectHead;
 use ringfort_wire::task::boxed;
 
 const PAUSED: &str = "a client has written or deleted it at the destination, so it is paused: delete that version there to send these changes, or keep it with `ringfort replication compare --accept`";
-
-/// Whether an object at the destination is the copy that was recorded.
-pub(crate) fn is_copy(delivery: &ReplicaDelivery, there: &StoredObject) -> bool {
-    delivery.labels.is_some()
-        && match &delivery.version_id {
-            Some(_) => delivery.version_id == there.version_id,
-            None => delivery.etag == there.etag,
-        }
-}
 
 /// What is left to send of a key.
 struct Backlog<'v> {

@@ -1,9 +1,8 @@
 //! Finds out who has written a key's current version in a store that is no Ringfort. A link covers only its own writes there.
 
 use crate::ReplicationError;
-use crate::check::faults::stored;
 use crate::link::key::KeyTask;
-use crate::plain::sync::is_copy;
+use crate::plain::copy::{is_copy, stored};
 use http::header::{IF_MATCH, IF_NONE_MATCH, LAST_MODIFIED};
 use http::{HeaderMap, HeaderValue};
 use ringfort_objects::history::{

@@ -2,10 +2,9 @@
 //!
 //! Only transfers in the background have a record. Any other upload is aborted when it fails.
 
-use crate::link::body::Mode;
 use crate::link::key::KeyTask;
-use crate::link::record::LinkName;
-use crate::send::retry_queue::hash_of;
+use crate::link::mode::Mode;
+use crate::link::record::{LinkName, hash_of};
 use crate::{ReplicationError, Replicator};
 use http::HeaderMap;
 use ringfort_catalog::{Catalog, CatalogError, ReplicationRecord};

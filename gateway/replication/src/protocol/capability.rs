@@ -3,14 +3,12 @@
 //! The destination lists its capabilities in a header of GetBucketVersioning, which every run at a link asks first. A release
 //! without that header, or a cluster below the feature level, has none. Unknown names are ignored.
 
-use crate::link::Link;
 use ringfort_catalog::Catalog;
 use ringfort_ring::level::Level;
 use ringfort_s3::error::{ErrorCode, S3Error};
-use ringfort_s3::replication::CAPABILITIES_HEADER;
 
 /// From this level on, no gateway of a cluster is too old for the requests that a capability stands for.
-const LEVEL: Level = Level(4);
+pub(crate) const LEVEL: Level = Level(4);
 
 /// A group of requests. Its name is sent between clusters, and never changes its meaning.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,16 +60,4 @@ pub fn capabilities(catalog: &Catalog) -> Option<String> {
     let offered = Capability::ALL.iter().filter(|it| it.is_offered(catalog));
     let names: Vec<_> = offered.map(|it| it.name()).collect();
     (!names.is_empty()).then(|| names.join(","))
-}
-
-impl Link {
-    /// Whether the destination and this cluster both have a capability.
-    pub(crate) fn can(&self, capability: Capability) -> bool {
-        let header = self.versioning.headers.get(CAPABILITIES_HEADER);
-        let header = header.and_then(|it| it.to_str().ok());
-        let layout = self.objects.coordinator().layout();
-        self.is_exact()
-            && layout.is_some_and(|it| it.level >= LEVEL)
-            && header.is_some_and(|it| capability.is_in(it))
-    }
 }

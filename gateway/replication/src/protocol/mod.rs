@@ -2,3 +2,5 @@
 
 pub(crate) mod capability;
 pub(crate) mod message;
+pub(crate) mod piece;
+pub(crate) mod survey;

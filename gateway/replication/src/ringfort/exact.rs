@@ -3,8 +3,9 @@
 //! Every append names the version that it follows. So a request that is repeated or delayed cannot double or reorder versions.
 
 use crate::link::key::KeyTask;
+use crate::link::reason::SyncReason;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry, VersionPosition};
-use crate::ringfort::plan::{self, SyncReason};
+use crate::ringfort::plan;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{HistoryEntry, ReplicaBody, ReplicaLabels, ReplicationState};

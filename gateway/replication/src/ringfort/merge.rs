@@ -4,11 +4,12 @@
 //! stamps. So a request that is repeated or delayed changes nothing.
 
 use crate::link::key::KeyTask;
+use crate::link::reason::SyncReason;
 use crate::protocol::capability::Capability;
 use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry, VersionPosition};
+use crate::protocol::survey::KeySurvey;
 use crate::ringfort::placement::{self, Contest, Ranks};
-use crate::ringfort::plan::{SyncReason, rename_null};
-use crate::ringfort::survey::KeySurvey;
+use crate::ringfort::plan::rename_null;
 use crate::{ReplicationError, metrics};
 use ::metrics::counter;
 use ringfort_objects::history::{

@@ -1,8 +1,9 @@
 //! Sends a key to another Ringfort.
 
+mod client;
 mod exact;
 mod merge;
-pub(crate) mod pieces;
+mod pieces;
 mod placement;
 pub(crate) mod plan;
-pub(crate) mod survey;
+mod survey;

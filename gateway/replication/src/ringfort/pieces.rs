@@ -4,23 +4,21 @@
 //! it. The append then carries no bytes. Only the receiver knows how far a transfer has come, so any gateway can go on with it.
 
 use crate::ReplicationError;
-use crate::link::body::BodyRange;
+use crate::link::body::{BodyRange, IDLE_ROUNDS_MAX, PIECES_AT_ONCE};
 use crate::link::key::KeyTask;
 use crate::link::line::{Cargo, Room, unavailable};
 use crate::protocol::capability::Capability;
-use crate::protocol::message::{PartlyReadBody, VersionPosition, read_message};
+use crate::protocol::message::VersionPosition;
+use crate::protocol::piece::PieceMessage;
 use futures_util::stream::{self, StreamExt as _};
-use ringfort_catalog::Catalog;
 use ringfort_catalog::failure::OperationError;
+use ringfort_objects::ObjectVersion;
 use ringfort_objects::history::{PieceStatus, ReplicaBody, ReplicaObject, UNITS_MAX, WHOLE_BYTES};
-use ringfort_objects::{BodySource, ObjectHandle, ObjectVersion};
 use ringfort_remote::{Payload, RemoteError};
-use ringfort_s3::query::Query;
 use ringfort_s3::replication::ReplicaOperation;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::UploadId;
 use ringfort_wire::task::boxed;
-use serde::{Deserialize, Serialize};
 use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
@@ -28,25 +26,10 @@ use std::time::Duration;
 use tokio::time::{Instant, sleep};
 
 const UNIT_BYTES_MIN: u64 = 256 << 10;
-pub(crate) const PIECES_AT_ONCE: usize = 16;
 /// How long a failed piece keeps its room, so that a dead line is not hammered.
 const PAUSE: Duration = Duration::from_millis(100);
 /// For how long pieces may fail without one arriving.
 const FAILING_MAX: Duration = Duration::from_secs(30);
-/// How many rounds in a row may end without fewer units missing than ever before.
-pub(crate) const IDLE_ROUNDS_MAX: usize = 6;
-
-/// A request with the operation `Piece`.
-#[derive(Serialize, Deserialize)]
-enum PieceMessage {
-    /// An object of so many units. Answered with a [`PieceStatus`].
-    Offer(VersionPosition, Box<ReplicaObject>, u16),
-    /// Followed by these units, which hold so many bytes of the object. Answered with `true`.
-    Piece(UploadId, Range<u16>, u64),
-}
-
-#[cfg(test)]
-ringfort_pins::pin!("replication-pieces", types: [PieceMessage, PieceStatus]);
 
 /// How a body is cut. It follows from the body alone, so every gateway cuts it alike.
 struct Units {
@@ -304,30 +287,6 @@ impl KeyTask<'_> {
             Err(_) => sleep(PAUSE).await,
         }
         outcome.map(drop)
-    }
-}
-
-/// Answers a request with the operation `Piece`.
-pub(crate) async fn receive_piece(
-    catalog: &Catalog,
-    object: ObjectHandle<'_>,
-    query: &Query,
-    body: &mut impl BodySource,
-) -> Result<Vec<u8>, OperationError> {
-    let (message, rest) = read_message::<PieceMessage>(query, body).await?;
-    Capability::Pieces.require(catalog)?;
-    match message {
-        PieceMessage::Offer(place, replica, units) => {
-            let status = object
-                .offer_pieces(&place.parse()?, &replica, units)
-                .await?;
-            Ok(encode(&status))
-        }
-        PieceMessage::Piece(upload, units, size) => {
-            let mut body = PartlyReadBody(Some(rest), body);
-            object.receive_piece(upload, units, size, &mut body).await?;
-            Ok(encode(&true))
-        }
     }
 }
 

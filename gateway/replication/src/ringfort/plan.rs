@@ -1,22 +1,11 @@
 //! Decides what to do about one key, from its histories in two Ringforts that do not merge. Pure. Histories are oldest first.
 
+use crate::link::reason::SyncReason;
 use crate::protocol::message::VersionEntry;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::names::VersionId;
 use ringfort_s3::versioning::id_text;
-use serde::{Deserialize, Serialize};
 use std::collections::HashSet;
-
-/// Why a key is looked at. Each reason includes the work of those before it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub(crate) enum SyncReason {
-    /// A periodic comparison has found the destination behind.
-    Check,
-    /// It has changed.
-    Change,
-    /// The destination may have nothing of it, not even the versions that are replicas here.
-    Copy,
-}
 
 /// Gives the source's null version an id if the destination has another null version, which it must not replace.
 pub(crate) fn rename_null(source: &mut [VersionEntry], destination: &[VersionEntry]) {

@@ -3,8 +3,7 @@
 //! They wait in two places: in the events after the feed's cursor, and in the transfer queue. Each process reads a batch of events
 //! once, and remembers its bytes.
 
-use crate::link::record::LinkName;
-use crate::send::retry_queue::hash_of;
+use crate::link::record::{LinkName, hash_of};
 use crate::send::transfer_queue::{Tickets, bytes_of};
 use crate::send::transfers::TransferRecord;
 use crate::{ReplicationError, Replicator};

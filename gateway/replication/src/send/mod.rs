@@ -1,9 +1,10 @@
 //! Decides which keys a link looks at, and when.
 
 pub(crate) mod backlog;
-pub(crate) mod retry_queue;
+mod retry_queue;
 pub(crate) mod run;
 mod settle;
 pub(crate) mod transfer_queue;
 mod transfers;
-pub(crate) mod worker;
+pub(crate) mod wakeups;
+mod worker;

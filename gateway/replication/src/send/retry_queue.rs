@@ -4,7 +4,7 @@
 //! that a run needs. Deletions that do not fit into a key's register go into further ones, its *overflow*.
 
 use crate::link::key::KeyWork;
-use crate::link::record::{LinkIncarnation, LinkName};
+use crate::link::record::{LinkIncarnation, LinkName, hash_of};
 use crate::{ReplicationError, Replicator};
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, CatalogError, ReplicationRecord};
@@ -53,10 +53,6 @@ impl Replicator {
             index: Mutex::default(),
         }
     }
-}
-
-pub(crate) fn hash_of(key: &ObjectKey) -> String {
-    blake3::hash(key.as_bytes()).to_hex()[..32].to_owned()
 }
 
 /// Cuts work into pieces that each fit a register. All but the first hold only deletions, and all but the last are more than half full.
@@ -235,7 +231,7 @@ impl RetryQueue<'_> {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
-    use crate::ringfort::plan::SyncReason;
+    use crate::link::reason::SyncReason;
     use ringfort_catalog::testing::OneNode;
     use ringfort_ring::id::Generation;
     use ringfort_types::id::BucketId;

@@ -3,16 +3,16 @@
 //! A run ends well only if each of its keys is up to date or queued, and the link's record says so. Only then does
 //! the feed's cursor move, which is why the time in the status is never too late.
 
-use crate::check::confirm::REPLACED;
+use crate::error::shorten;
 use crate::link::Link;
-use crate::link::check_record::CheckRecord;
+use crate::link::check_record::{CheckRecord, REPLACED};
 use crate::link::key::KeyWork;
+use crate::link::reason::SyncReason;
 use crate::link::record::{
     LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, Progress, rules_digest,
 };
 use crate::link::remotes::KEYS_AT_ONCE;
 use crate::protocol::capability::Capability;
-use crate::ringfort::plan::SyncReason;
 use crate::send::retry_queue::RetryQueue;
 use crate::send::settle::{LinkRun, Origin};
 use crate::send::transfer_queue::TransferQueue;
@@ -43,7 +43,6 @@ const STEP_MS: u64 = 2_000;
 pub(crate) const ANSWER_AGE_MAX: Duration = Duration::from_secs(1);
 /// The pauses between rounds over the retry queue.
 const RETRY_BACKOFF: Backoff = Backoff::seconds(5, 600);
-const ERROR_CHARS_MAX: usize = 500;
 
 pub(crate) const PAUSED: &str = "it is paused, because a recovery may have lost versions that the destination still has: see `ringfort replication compare`, then run `ringfort replication resume`";
 
@@ -472,8 +471,4 @@ async fn step(
         *count += 1;
     }
     Ok(names.len() == 0)
-}
-
-pub(crate) fn shorten(error: &ReplicationError) -> String {
-    error.to_string().chars().take(ERROR_CHARS_MAX).collect()
 }

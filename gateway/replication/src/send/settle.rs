@@ -2,17 +2,16 @@
 //!
 //! The feed's cursor waits for the run, so the run waits for no key that is large or slow.
 
+use crate::error::shorten;
 use crate::link::Link;
-use crate::link::body::Mode;
 use crate::link::key::{KeyTask, KeyWork};
 use crate::link::line::promptly;
-use crate::link::record::{LinkIncarnation, LinkName};
+use crate::link::mode::Mode;
+use crate::link::record::{LinkIncarnation, LinkName, hash_of, to_position};
 use crate::protocol::capability::Capability;
-use crate::send::retry_queue::{RetryEntry, RetryQueue, hash_of};
-use crate::send::run::shorten;
+use crate::send::retry_queue::{RetryEntry, RetryQueue};
 use crate::send::transfer_queue::{Ticket, TransferQueue};
-use crate::send::worker::Task;
-use crate::status::to_position;
+use crate::send::wakeups::Task;
 use crate::{ReplicationError, Replicator, metrics};
 use ::metrics::counter;
 use parking_lot::Mutex;

@@ -6,8 +6,8 @@
 
 use crate::Replicator;
 use crate::link::key::KeyWork;
-use crate::link::record::LinkName;
-use crate::send::retry_queue::{RECORD_BYTES_MAX, RetryEntry, hash_of, split};
+use crate::link::record::{LinkName, hash_of};
+use crate::send::retry_queue::{RECORD_BYTES_MAX, RetryEntry, split};
 use parking_lot::Mutex;
 use ringfort_admin_api::feed::FeedPosition;
 use ringfort_catalog::{Catalog, CatalogError};
@@ -436,8 +436,8 @@ fn merge(mut one: KeyWork, other: KeyWork) -> KeyWork {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use crate::link::reason::SyncReason;
     use crate::link::record::LinkIncarnation;
-    use crate::ringfort::plan::SyncReason;
     use ringfort_catalog::testing::OneNode;
     use ringfort_ring::id::Generation;
 

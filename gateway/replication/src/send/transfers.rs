@@ -3,15 +3,16 @@
 //! This has a lease of its own, so the link's runs go on beside it, on any gateway. It is safe to cancel at any time, and cheap
 //! too, because bodies resume.
 
+use crate::error::shorten;
 use crate::link::Link;
-use crate::link::body::{Meter, Mode};
 use crate::link::key::KeyTask;
+use crate::link::mode::{Meter, Mode};
+use crate::link::reason::SyncReason;
 use crate::link::record::{LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, rules_digest};
 use crate::plain::upload_record::uploads_folder;
-use crate::ringfort::plan::SyncReason;
-use crate::send::run::{ANSWER_AGE_MAX, shorten};
+use crate::send::run::ANSWER_AGE_MAX;
 use crate::send::transfer_queue::{Ticket, Tickets, TransferQueue, bytes_of, has_failed};
-use crate::send::worker::Task;
+use crate::send::wakeups::Task;
 use crate::{ReplicationError, Replicator, metrics};
 use ::metrics::counter;
 use futures_util::stream::{self, FuturesUnordered, StreamExt as _};
@@ -23,7 +24,8 @@ use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
 

@@ -4,9 +4,9 @@ use crate::configure::deletes_versions;
 use crate::link::check_record::CheckRecord;
 use crate::link::record::{LINKS, LinkIncarnation, LinkName, LinkRecord, MINUTE_MS, rules_digest};
 use crate::send::run::{LEASE, PAUSED};
+use crate::send::wakeups::Task;
 use crate::{ReplicationError, Replicator, metrics};
 use futures_util::future::BoxFuture;
-use parking_lot::Mutex;
 use ringfort_admin_api::replication::LinkInfo;
 use ringfort_catalog::Bucket;
 use ringfort_feed::{Consumer, Delivery, Gap};
@@ -16,10 +16,9 @@ use ringfort_jobs::{
 use ringfort_s3::replication::ReplicationDestination;
 use ringfort_types::event::KeyEvent;
 use ringfort_wire::task::boxed;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 /// How many known links a round surveys. So idle links cost the same, however many there are.
@@ -111,28 +110,6 @@ struct Survey {
     offset: usize,
     /// When the last round began.
     began: Option<Instant>,
-}
-
-/// A check is an item of its own, so that a long transfer does not delay it.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Task {
-    Send,
-    Transfer,
-    Check,
-}
-
-/// Work that this process has just made, and that need not wait for the next survey.
-#[derive(Default)]
-pub(crate) struct Wakeups {
-    items: Mutex<BTreeSet<(LinkName, Task)>>,
-    added: Notify,
-}
-
-impl Wakeups {
-    pub(crate) fn add(&self, name: &LinkName, task: Task) {
-        self.items.lock().insert((name.clone(), task));
-        self.added.notify_one();
-    }
 }
 
 struct LinkJob {

@@ -1,0 +1,26 @@
+//! What a Ringfort that merges tells a sender about a key.
+
+use crate::protocol::message::VersionEntry;
+use ringfort_types::merge::{Merges, SiteId};
+use serde::{Deserialize, Serialize};
+
+/// For how many versions a request may ask. Each costs a read.
+pub(crate) const ORIGINS_MAX: usize = 256;
+
+/// A key at the receiver.
+#[derive(Serialize, Deserialize)]
+pub(crate) struct KeySurvey {
+    pub(crate) site: SiteId,
+    pub(crate) now_ms: u64,
+    /// Whether the receiver replicates the key too.
+    pub(crate) is_two_way: bool,
+    /// Whether its cluster has ever been recovered.
+    pub(crate) was_recovered: bool,
+    /// Read before the versions, so that an insertion which they lack fails the next one.
+    pub(crate) merges: Merges,
+    /// The newest versions, oldest first.
+    pub(crate) versions: Vec<VersionEntry>,
+}
+
+#[cfg(test)]
+ringfort_pins::pin!("replication-survey", types: [KeySurvey]);

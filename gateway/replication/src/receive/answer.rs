@@ -1,0 +1,109 @@
+//! Carries out a message, and encodes the answer.
+
+use crate::protocol::capability::Capability;
+use crate::protocol::message::{Message, VERSIONS_MAX, VersionEntry};
+use crate::protocol::piece::PieceMessage;
+use crate::receive::request::{MALFORMED, PartlyReadBody, read_encoded, read_message, refuse};
+use crate::receive::survey::{read_origins, survey_key};
+use ringfort_catalog::Catalog;
+use ringfort_catalog::failure::OperationError;
+use ringfort_objects::{BodySource, ObjectHandle, Objects};
+use ringfort_s3::condition::WriteCondition;
+use ringfort_s3::names::VersionId;
+use ringfort_s3::query::Query;
+use ringfort_s3::replication::ReplicaOperation;
+use ringfort_s3::versioning::Versioning;
+use ringfort_types::extensions::encode;
+
+/// Carries out another Ringfort's request, which the caller has authorized as `operation`, and returns the answer.
+///
+/// # Errors
+/// `BucketChanged` before any of the body is read, if the bucket has to be looked up again.
+pub async fn receive(
+    (catalog, objects): (&Catalog, &Objects),
+    object: ObjectHandle<'_>,
+    (operation, query): (ReplicaOperation, &Query),
+    body: &mut impl BodySource,
+) -> Result<Vec<u8>, OperationError> {
+    if object.bucket.versioning != Versioning::Enabled {
+        return Err(refuse("Destination bucket must have versioning enabled."));
+    }
+    if !object.bucket.has_replicas {
+        catalog.admit_replicas(object.bucket).await?;
+        return Err(OperationError::BucketChanged);
+    }
+    if operation == ReplicaOperation::Piece {
+        return receive_piece(catalog, object, query, body).await;
+    }
+    let (encoded, rest) = read_encoded(query, body).await?;
+    let (message, merges) = Message::from_bytes(&encoded).ok_or_else(|| refuse(MALFORMED))?;
+    if merges {
+        Capability::Merge.require(catalog)?;
+    }
+    if message.operation() != operation {
+        return Err(refuse("The message is not that of the operation."));
+    }
+    Ok(match message {
+        Message::List(limit) => {
+            let history = objects.history(object.bucket, object.key);
+            let versions = history.newest_versions(limit.min(VERSIONS_MAX));
+            let versions = versions.await?;
+            encode(&versions.iter().map(VersionEntry::from).collect::<Vec<_>>())
+        }
+        Message::Object(place, replica) => {
+            let (version, mut body) = (place.parse()?, PartlyReadBody(Some(rest), body));
+            let received = object.receive_object(&version, &replica, &mut body);
+            encode(&received.await?)
+        }
+        Message::Marker(place) => encode(&object.receive_marker(&place.parse()?).await?),
+        Message::Labels {
+            id,
+            revision,
+            labels,
+            may_release,
+        } => {
+            let id = VersionId::parse(&id)?;
+            let received = object.receive_labels((&id, revision), &labels, may_release);
+            encode(&received.await?)
+        }
+        Message::Remove(id, etag) => {
+            let id = VersionId::parse(&id)?;
+            let condition = etag.map_or(WriteCondition::None, |it| WriteCondition::if_match(&it));
+            match object.delete(Some(&id), &condition, false).await {
+                Err(OperationError::Refused(error)) if matches!(error.status(), 404 | 412) => {}
+                outcome => drop(outcome?),
+            }
+            encode(&true)
+        }
+        Message::Reinstate { hidden, after } => encode(&object.reinstate(hidden, after).await?),
+        Message::Survey(limit) => encode(&survey_key((catalog, objects), &object, limit).await?),
+        Message::Origins(positions) => encode(&read_origins(&object, positions).await?),
+        Message::MergeLabels(id, merge) => {
+            encode(&object.merge_labels(&VersionId::parse(&id)?, &merge).await?)
+        }
+    })
+}
+
+/// Answers a request with the operation `Piece`.
+async fn receive_piece(
+    catalog: &Catalog,
+    object: ObjectHandle<'_>,
+    query: &Query,
+    body: &mut impl BodySource,
+) -> Result<Vec<u8>, OperationError> {
+    let (message, rest) = read_message::<PieceMessage>(query, body).await?;
+    Capability::Pieces.require(catalog)?;
+    match message {
+        PieceMessage::Offer(place, replica, units) => {
+            let status = object
+                .offer_pieces(&place.parse()?, &replica, units)
+                .await?;
+            Ok(encode(&status))
+        }
+        PieceMessage::Piece(upload, units, size) => {
+            let mut body = PartlyReadBody(Some(rest), body);
+            object.receive_piece(upload, units, size, &mut body).await?;
+            Ok(encode(&true))
+        }
+    }
+}
