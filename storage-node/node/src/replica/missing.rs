@@ -2,9 +2,8 @@
 //! before any other repair (DESIGN 4.4).
 
 use super::DiskReplica;
-use super::backlog::{QueueBacklog, owed_from};
 use super::chunks::verify;
-use parking_lot::Mutex;
+use super::fetch_queue::{AGAIN, WantedChunk, WantedList};
 use ringfort_engine::Mutation;
 use ringfort_jobs::{RateLimiter, report};
 use ringfort_ring::id::PartitionId;
@@ -16,58 +15,13 @@ use ringfort_types::manifest::{BodyList, BodyOwner, ChunkOwner, ChunkRef, KeySta
 use ringfort_wire::error::{CallError, NodeErrorCode};
 use ringfort_wire::message::{FetchChunkReply, FetchChunkRequest, LeafSet, ScanChunksRequest};
 use ringfort_wire::transport::{Lane, Transport, call};
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::time::Duration;
 use tokio::time::Instant;
 
 /// How long to wait for a chunk that arrives after its manifest. That is normal: the writer waited only for a majority.
 const PATIENCE: Duration = Duration::from_secs(3);
-/// How long until a chunk that could not be fetched is tried again.
-const AGAIN: Duration = Duration::from_secs(10);
-/// The maximum number of chunks to remember; sweeps find the rest.
-const REMEMBERED_MAX: usize = 500_000;
-/// The maximum number of chunk lists waiting to be read.
-const LISTS_MAX: usize = 10_000;
 /// The minimum size of a chunk reference in a state: its id, its length and its digest.
 const CHUNK_BYTES_MIN: usize = 16 + 1 + 32;
-
-#[derive(Default)]
-pub(super) struct MissingChunks {
-    inner: Mutex<FetchQueue>,
-}
-
-#[derive(Default)]
-struct FetchQueue {
-    wanted: BTreeMap<ChunkId, WantedChunk>,
-    /// The same chunks ordered by due time, so that the next ones are found quickly even among very many.
-    order: BTreeSet<(Instant, ChunkId)>,
-    /// Chunks that are damaged here, and that every other replica has reported missing.
-    nowhere: BTreeSet<ChunkId>,
-    /// Lists that are stored as chunks, ordered by due time. The chunks that a list names are noted when it is read.
-    lists: VecDeque<WantedList>,
-    /// Chunks that no replica could deliver. They are lost if an object needs them.
-    unfetchable: Vec<(ChunkId, ChunkOwner)>,
-    /// When an owed chunk was last found.
-    advanced: Option<Instant>,
-}
-
-/// The chunks that store a chunk list. This disk need not hold any of them itself.
-#[derive(Clone, PartialEq, Eq, Debug)]
-struct WantedList {
-    due: Instant,
-    chunks: Vec<ChunkRef>,
-    owner: ChunkOwner,
-}
-
-#[derive(Clone)]
-struct WantedChunk {
-    due: Instant,
-    /// Length, digest and owner from a manifest; unknown for a chunk that was found damaged.
-    named: Option<(ChunkRef, ChunkOwner)>,
-    owed_from: Instant,
-    /// Whether an object needs it and no replica can deliver it. It stays wanted, because a disk may return.
-    is_lost: bool,
-}
 
 enum NotFetched {
     /// Every other member has answered, and none has an intact copy.
@@ -80,126 +34,6 @@ enum FetchOutcome {
     /// With the chunk's owner, if this disk should hold the chunk and any record of it is readable.
     NobodyHas(Option<ChunkOwner>),
     NotYet,
-}
-
-impl MissingChunks {
-    pub(super) fn count(&self) -> u64 {
-        u64::try_from(self.inner.lock().wanted.len()).unwrap_or(u64::MAX)
-    }
-
-    pub(super) fn found(&self, chunk: ChunkId) {
-        let mut missing = self.inner.lock();
-        missing.nowhere.remove(&chunk);
-        if let Some(wanted) = missing.wanted.remove(&chunk) {
-            missing.order.remove(&(wanted.due, chunk));
-            let now = Instant::now();
-            if wanted.owed_from <= now {
-                missing.advanced = Some(now);
-            }
-        }
-    }
-
-    pub(super) fn backlog(&self) -> QueueBacklog {
-        let missing = self.inner.lock();
-        let waiting = missing.wanted.iter().filter(|(_, it)| !it.is_lost);
-        let waiting: Vec<_> = waiting.map(|(chunk, it)| (*chunk, it.owed_from)).collect();
-        QueueBacklog {
-            lost: missing.wanted.len() - waiting.len(),
-            waiting,
-            advanced: missing.advanced,
-        }
-    }
-
-    fn is_lost(&self, chunk: ChunkId) -> bool {
-        let missing = self.inner.lock();
-        missing.wanted.get(&chunk).is_some_and(|it| it.is_lost)
-    }
-
-    /// Notes that a chunk on this disk is damaged. The other replicas are asked for it, whatever they answered before.
-    pub(super) fn note_lost(&self, chunk: ChunkId) {
-        // A lost chunk is asked for regularly. Its holders would otherwise make each other forget the verdict.
-        if self.is_lost(chunk) {
-            return;
-        }
-        self.inner.lock().nowhere.remove(&chunk);
-        self.note(chunk, None, Duration::ZERO);
-    }
-
-    /// Notes that the damaged copy on this disk is the only one.
-    pub(super) fn note_nowhere(&self, chunk: ChunkId) {
-        self.found(chunk);
-        let mut missing = self.inner.lock();
-        if missing.nowhere.len() < REMEMBERED_MAX {
-            missing.nowhere.insert(chunk);
-        }
-    }
-
-    fn note(&self, chunk: ChunkId, named: Option<(ChunkRef, ChunkOwner)>, patience: Duration) {
-        let mut missing = self.inner.lock();
-        if let Some(wanted) = missing.wanted.get_mut(&chunk) {
-            if wanted.named.is_none() {
-                wanted.named = named;
-            }
-            return;
-        }
-        if missing.wanted.len() >= REMEMBERED_MAX {
-            return;
-        }
-        let due = Instant::now() + patience;
-        let wanted = WantedChunk {
-            due,
-            named,
-            owed_from: owed_from(due),
-            is_lost: false,
-        };
-        missing.wanted.insert(chunk, wanted);
-        missing.order.insert((due, chunk));
-    }
-
-    fn note_list(&self, chunks: Vec<ChunkRef>, owner: ChunkOwner, patience: Duration) {
-        let mut missing = self.inner.lock();
-        if missing.lists.len() < LISTS_MAX {
-            missing.lists.push_back(WantedList {
-                due: Instant::now() + patience,
-                chunks,
-                owner,
-            });
-        }
-    }
-
-    #[cfg(test)]
-    pub(super) fn lists_waiting(&self) -> usize {
-        self.inner.lock().lists.len()
-    }
-
-    fn take_due_list(&self) -> Option<WantedList> {
-        let now = Instant::now();
-        let mut missing = self.inner.lock();
-        let at = missing.lists.iter().position(|list| list.due <= now)?;
-        missing.lists.remove(at)
-    }
-
-    fn due(&self, limit: usize) -> Vec<(ChunkId, WantedChunk)> {
-        let now = Instant::now();
-        let missing = self.inner.lock();
-        missing
-            .order
-            .iter()
-            .take_while(|(due, _)| *due <= now)
-            .take(limit)
-            .filter_map(|(_, chunk)| Some((*chunk, missing.wanted.get(chunk)?.clone())))
-            .collect()
-    }
-
-    fn later(&self, chunk: ChunkId) {
-        let mut missing = self.inner.lock();
-        let missing = &mut *missing;
-        if let Some(wanted) = missing.wanted.get_mut(&chunk) {
-            missing.order.remove(&(wanted.due, chunk));
-            wanted.due = Instant::now() + AGAIN;
-            missing.order.insert((wanted.due, chunk));
-        }
-    }
 }
 
 impl DiskReplica {
@@ -284,7 +118,7 @@ impl DiskReplica {
     /// Reads every waiting list, due or not, and returns how many there were.
     #[cfg(test)]
     pub(super) async fn expand_all(&self, transport: &dyn Transport, layout: &Layout) -> usize {
-        let lists = std::mem::take(&mut self.inner.missing.inner.lock().lists);
+        let lists = self.inner.missing.take_lists();
         let count = lists.len();
         for list in lists {
             self.expand(transport, layout, list).await;
@@ -322,9 +156,7 @@ impl DiskReplica {
                 FetchOutcome::Here => self.inner.missing.found(*chunk),
                 FetchOutcome::NobodyHas(None) => self.write_off(*chunk),
                 FetchOutcome::NobodyHas(Some(owner)) => {
-                    self.inner.missing.later(*chunk);
-                    let mut queue = self.inner.missing.inner.lock();
-                    queue.unfetchable.push((*chunk, owner));
+                    self.inner.missing.note_unfetchable(*chunk, owner);
                 }
                 FetchOutcome::NotYet => {
                     report::error(format_args!("cannot fetch chunk {chunk} yet"));
@@ -342,18 +174,12 @@ impl DiskReplica {
 
     /// The chunks that no member could deliver since the last call. They stay wanted until [`Self::write_off`].
     pub(crate) fn take_unfetchable(&self) -> Vec<(ChunkId, ChunkOwner)> {
-        std::mem::take(&mut self.inner.missing.inner.lock().unfetchable)
+        self.inner.missing.take_unfetchable()
     }
 
     /// Notes that an object needs a chunk that no member can deliver, and returns whether that is news.
     pub(crate) fn mark_lost(&self, chunk: ChunkId) -> bool {
-        let mut missing = self.inner.missing.inner.lock();
-        let Some(wanted) = missing.wanted.get_mut(&chunk) else {
-            return false;
-        };
-        let was_lost = std::mem::replace(&mut wanted.is_lost, true);
-        missing.nowhere.insert(chunk);
-        !was_lost
+        self.inner.missing.mark_lost(chunk)
     }
 
     /// Stops waiting for a chunk that no member has.
@@ -547,7 +373,7 @@ impl DiskReplica {
 
     /// Whether a chunk is damaged here and every other replica has reported it missing.
     pub(crate) fn is_nowhere_else(&self, chunk: ChunkId) -> bool {
-        self.inner.missing.inner.lock().nowhere.contains(&chunk)
+        self.inner.missing.is_nowhere_else(chunk)
     }
 
     /// Whether a chunk is here. A failed lookup counts as no.
@@ -636,50 +462,4 @@ fn named_chunks(partition: PartitionId, key: &RowKey, state: &[u8]) -> Option<Na
         },
         are_a_list,
     })
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_list_is_read_in_its_time_and_only_so_many_wait() {
-        let missing = MissingChunks::default();
-        let owner = |n: usize| ChunkOwner {
-            bucket: ringfort_types::id::BucketId([1; 16]),
-            partition: PartitionId(0),
-            key: ringfort_types::id::ObjectKey::parse(format!("k{n}")).expect("a legal key"),
-            owner: BodyOwner::Upload(ringfort_types::id::UploadId([2; 16])),
-        };
-        missing.note_list(Vec::new(), owner(0), AGAIN);
-        for n in 1..=LISTS_MAX {
-            missing.note_list(Vec::new(), owner(n), Duration::ZERO);
-        }
-        assert_eq!(missing.inner.lock().lists.len(), LISTS_MAX);
-        let next = missing.take_due_list().map(|list| list.owner);
-        assert_eq!(next, Some(owner(1)));
-        let late = MissingChunks::default();
-        late.note_list(Vec::new(), owner(0), AGAIN);
-        assert_eq!(late.take_due_list(), None);
-    }
-
-    #[test]
-    fn a_chunk_is_due_in_its_time_and_forgotten_whole() {
-        let missing = MissingChunks::default();
-        let due = |missing: &MissingChunks| -> Vec<ChunkId> {
-            let due = missing.due(16);
-            due.into_iter().map(|(chunk, _)| chunk).collect()
-        };
-        let (one, two) = (ChunkId([1; 16]), ChunkId([2; 16]));
-        missing.note_lost(two);
-        missing.note(one, None, AGAIN);
-        missing.note_lost(one);
-        assert_eq!(due(&missing), [two]);
-        missing.later(two);
-        assert_eq!(due(&missing), []);
-        assert_eq!((missing.count(), missing.inner.lock().order.len()), (2, 2));
-        missing.found(one);
-        missing.found(two);
-        assert_eq!((missing.count(), missing.inner.lock().order.len()), (0, 0));
-    }
 }

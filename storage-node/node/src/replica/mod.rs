@@ -11,6 +11,7 @@ mod compare;
 pub(crate) mod compare_list;
 mod deletions;
 mod feeds;
+mod fetch_queue;
 mod garbage;
 mod generations;
 mod horizon;
@@ -30,11 +31,11 @@ pub(crate) mod start;
 #[cfg(test)]
 pub(crate) mod tests;
 
+use fetch_queue::MissingChunks;
 use generations::Generations;
 use horizon::{HorizonKeeper, cover_bad_slot};
 use lines::PrepareQueues;
 use members::Members;
-use missing::MissingChunks;
 use rebuild_queue::RebuildQueue;
 use ringfort_engine::{
     CompactReport, CorruptContent, Engine, EngineError, Mutation, RecoveryReport,

@@ -1,0 +1,72 @@
+//! Why a read or a write fails.
+
+use ringfort_wire::error::{DISKS_FULL, NO_QUORUM};
+
+/// Why a write failed, or has no known outcome.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WriteError {
+    /// Nothing was written: too few replicas answer.
+    #[error("{NO_QUORUM}: {0}")]
+    NotEnoughReplicas(String),
+    /// Nothing was written: concurrent writes kept winning.
+    #[error("nothing was written: concurrent writes kept winning")]
+    Conflict,
+    /// Nothing was written, and nothing will be under this identity: the operation began so long ago that its chunks count as
+    /// abandoned. Start over, with a new identity and new chunks.
+    #[error("the operation took too long")]
+    TooOld,
+    /// It may have happened, once.
+    #[error("the outcome is unknown: {0}")]
+    OutcomeUnknown(String),
+    /// Nothing was written: the bucket has changed since the request was checked. Look it up again.
+    #[error("the bucket has changed")]
+    BucketChanged,
+    /// Nothing was written: the replicas' disks are full.
+    #[error("{DISKS_FULL}")]
+    Full,
+    /// Nothing was written: the write would remove a locked version.
+    #[error("the version is locked")]
+    Locked,
+    /// Nothing was written: this release cannot read the stored data.
+    #[error("cannot read stored data: {0}")]
+    Corrupt(String),
+}
+
+/// Why a read failed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReadError {
+    /// Too few replicas answer.
+    #[error("{NO_QUORUM}: {0}")]
+    NotEnoughReplicas(String),
+    /// The bucket has changed since the request was checked. Look it up again.
+    #[error("the bucket has changed")]
+    BucketChanged,
+    /// No replica has an intact copy.
+    #[error("no intact copy: {0}")]
+    Corrupt(String),
+    /// The tier that holds the body cannot be reached.
+    #[error("{0}")]
+    TierUnavailable(String),
+}
+
+impl From<WriteError> for ReadError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::BucketChanged => Self::BucketChanged,
+            WriteError::Corrupt(why) => Self::Corrupt(why),
+            other => Self::NotEnoughReplicas(other.to_string()),
+        }
+    }
+}
+
+impl From<ReadError> for WriteError {
+    fn from(error: ReadError) -> Self {
+        match error {
+            ReadError::BucketChanged => Self::BucketChanged,
+            ReadError::Corrupt(why) => Self::Corrupt(why),
+            ReadError::NotEnoughReplicas(why) | ReadError::TierUnavailable(why) => {
+                Self::NotEnoughReplicas(why)
+            }
+        }
+    }
+}
