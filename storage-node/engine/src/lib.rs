@@ -21,6 +21,7 @@ mod queue;
 mod read;
 mod reclaim;
 mod recovery;
+pub mod salvage;
 pub mod scrub;
 pub mod segment;
 mod segments;

@@ -13,7 +13,7 @@
 //! After a crash at any point, the same steps still work. A rebuild does the same from the first segment on, and at its end
 //! corrects for removals that compaction has reordered (`removals.rs`).
 
-mod missing;
+pub(crate) mod missing;
 mod removals;
 mod rot;
 mod survey;

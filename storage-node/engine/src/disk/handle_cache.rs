@@ -117,7 +117,7 @@ impl CachedFile {
     }
 }
 
-fn is_read_only<T>() -> io::Result<T> {
+pub(super) fn is_read_only<T>() -> io::Result<T> {
     let why = "the file is open for reading only";
     Err(io::Error::new(io::ErrorKind::Unsupported, why))
 }

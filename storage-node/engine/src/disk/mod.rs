@@ -11,6 +11,7 @@ use std::sync::Arc;
 mod direct;
 pub(crate) mod handle_cache;
 pub mod os;
+pub mod read_only;
 pub mod simulated;
 pub mod watchdog;
 pub(crate) mod watched;

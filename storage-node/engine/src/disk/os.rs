@@ -5,10 +5,7 @@
 //! Listings omit folders and hidden files, which never belong to a disk: file systems and desktops put `lost+found` and the like
 //! in the root of a mount.
 
-#![allow(
-    clippy::disallowed_methods,
-    reason = "the one module that touches the file system"
-)]
+#![allow(clippy::disallowed_methods, reason = "a disk on the file system")]
 
 use crate::disk::direct::DirectFile;
 use crate::disk::{Disk, DiskFile};
@@ -23,7 +20,7 @@ use std::os::unix::fs::{FileExt, MetadataExt, OpenOptionsExt};
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, LazyLock};
 
-const LOCK_FILE: &str = "lock";
+pub(super) const LOCK_FILE: &str = "lock";
 /// The file that an operator creates to mark an empty folder as a new disk.
 pub const NEW_DISK: &str = "new-disk";
 /// The file that is written to see whether an idle disk responds.
@@ -171,19 +168,7 @@ impl Disk for OsDisk {
     }
 
     fn list(&self) -> io::Result<Vec<String>> {
-        let mut names = Vec::new();
-        for entry in std::fs::read_dir(&self.folder)? {
-            let entry = entry?;
-            if let Ok(name) = entry.file_name().into_string()
-                && !NOT_OF_A_DISK.contains(&name.as_str())
-                && !name.starts_with('.')
-                && !entry.file_type()?.is_dir()
-            {
-                names.push(name);
-            }
-        }
-        names.sort();
-        Ok(names)
+        list_files(&self.folder)
     }
 
     fn remove(&self, name: &str) -> io::Result<()> {
@@ -207,6 +192,22 @@ impl Disk for OsDisk {
         let facts = fstatvfs(&self.directory)?;
         Ok(facts.f_blocks.saturating_mul(facts.f_frsize))
     }
+}
+
+pub(super) fn list_files(folder: &Path) -> io::Result<Vec<String>> {
+    let mut names = Vec::new();
+    for entry in std::fs::read_dir(folder)? {
+        let entry = entry?;
+        if let Ok(name) = entry.file_name().into_string()
+            && !NOT_OF_A_DISK.contains(&name.as_str())
+            && !name.starts_with('.')
+            && !entry.file_type()?.is_dir()
+        {
+            names.push(name);
+        }
+    }
+    names.sort();
+    Ok(names)
 }
 
 #[derive(Debug)]

@@ -22,6 +22,7 @@ mod tables;
 mod model;
 
 use super::segment::record_format::{FactKey, get_location, put_location};
+use crate::disk::Disk;
 use chunks::ChunkEntry;
 use digest::Digest;
 use facts::{CheckpointFacts, FactEntry, SegmentEntry};
@@ -34,6 +35,7 @@ use rows::{RowEntry, RowTable};
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 use std::ops::Bound;
+use std::sync::Arc;
 
 /// Why the index cannot be used.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -150,6 +152,19 @@ pub trait Index: Send + Sync + Debug {
     fn renew_on(&self) -> Result<bool, IndexError>;
     /// Abandons an unfinished copy.
     fn stop_renewal(&self);
+}
+
+/// The index of a disk that no engine has open. Writes nothing.
+pub(crate) fn inspect(disk: &dyn Disk) -> Result<Box<dyn Snapshot>, IndexError> {
+    const CACHE_BYTES: usize = 4 << 20;
+    let file = disk
+        .open(redb_index::INDEX_NAME)
+        .map_err(|error| doubt(&error.to_string()))?;
+    let handle = Arc::new(redb_handle::DatabaseHandle::open_in_overlay(
+        &file,
+        CACHE_BYTES,
+    )?);
+    Ok(Box::new(handle.begin_read()?))
 }
 
 const LOCATION_LEN: usize = 24;

@@ -83,23 +83,31 @@ impl DatabaseHandle {
 
     /// Opens the same file again with an empty cache. There must be no concurrent writes.
     pub(super) fn reread(&self, cache_bytes: usize) -> Result<Self, IndexError> {
+        Self::open_in_overlay(&self.file, cache_bytes)
+    }
+
+    /// Opens a file without changing it: redb's writes stay in memory.
+    pub(super) fn open_in_overlay(
+        file: &Arc<dyn DiskFile>,
+        cache_bytes: usize,
+    ) -> Result<Self, IndexError> {
         let hold = Arc::<FileLease>::default();
-        let is_whole = is_header_whole(&*self.file).map_err(failed("read its header"))?;
+        let is_whole = is_header_whole(&**file).map_err(failed("read its header"))?;
         if !is_whole {
             return Err(doubt("the header of its file does not match its checksum"));
         }
-        let file = RedbFile {
-            file: Arc::clone(&self.file),
+        let below = RedbFile {
+            file: Arc::clone(file),
             hold: Arc::clone(&hold),
         };
-        let backend = RedbFileReread::new(file).map_err(failed("measure its file"))?;
+        let backend = RedbFileReread::new(below).map_err(failed("measure its file"))?;
         let database = fenced("open", || {
             open(backend, cache_bytes).map_err(failed("open"))
         })?;
         Ok(Self {
             open_tables: RwLock::new(None),
             database,
-            file: Arc::clone(&self.file),
+            file: Arc::clone(file),
             hold,
             leaves_no_trace: true,
         })

@@ -59,6 +59,15 @@ fn find(disk: &Arc<dyn Disk>, options: &EngineOptions, names: &[String]) -> Vec<
         .iter()
         .filter_map(|name| segment_number(name))
         .collect();
+    missing_segments(listed, &checkpoint, &there)
+}
+
+/// The segments that a checkpoint needs, and that are not `there`.
+pub(crate) fn missing_segments(
+    listed: BTreeMap<u64, SegmentEntry>,
+    checkpoint: &CheckpointFacts,
+    there: &BTreeSet<u64>,
+) -> Vec<u64> {
     // Compaction had finished with any segment that has no live records.
     let listed = listed.into_iter().filter(|(_, entry)| entry.live_bytes > 0);
     // Compaction removes no segment above the checkpoint, so the numbers there have no gaps. That does not hold for the
@@ -66,7 +75,7 @@ fn find(disk: &Arc<dyn Disk>, options: &EngineOptions, names: &[String]) -> Vec<
     let newest = there.last().copied().unwrap_or(0);
     let above = (checkpoint.position.segment..=newest).filter(|_| !checkpoint.is_rebuilding);
     let expected: BTreeSet<u64> = listed.map(|(number, _)| number).chain(above).collect();
-    expected.difference(&there).copied().collect()
+    expected.difference(there).copied().collect()
 }
 
 type IndexedRecord = (BTreeMap<u64, SegmentEntry>, Option<CheckpointFacts>);

@@ -165,6 +165,16 @@ impl SegmentFile {
     }
 }
 
+/// The disk and the cluster that an intact header names.
+pub(crate) fn ids_in_header(file: &dyn DiskFile, number: u64) -> Option<(DiskId, ClusterId)> {
+    const IDS_AT: u64 = (MAGIC.len() + size_of::<u32>()) as u64;
+    let mut ids = [0; 32];
+    file.read_exact_at(IDS_AT, &mut ids).ok()?;
+    let mut from = FieldReader(&ids);
+    let (disk_id, cluster) = (DiskId(from.array()?), ClusterId(from.array()?));
+    read_header(file, disk_id, cluster, number).map(|_| (disk_id, cluster))
+}
+
 fn read_header(
     file: &dyn DiskFile,
     disk_id: DiskId,

@@ -37,7 +37,7 @@
 //! `owner := 1, bucket 16, partition 4, key length 2, key, operation 16, born 8`, or `2, …, upload 16`; the partition is the
 //! key's. `location := segment 8, offset 8, meta length 4, payload length 4`.
 
-mod entry;
+pub(crate) mod entry;
 #[cfg(test)]
 mod pin_tests;
 

@@ -54,6 +54,8 @@ pub struct Scanner<'a> {
     offset: u64,
     verifies: bool,
     hashes_chunks: bool,
+    /// Whether a whole window of unreadable sectors is only a bad range.
+    is_salvaging: bool,
     window: Vec<u8>,
     window_at: u64,
     pending: Option<ScanItem>,
@@ -80,6 +82,7 @@ impl<'a> Scanner<'a> {
             offset: offset.max(HEADER_LEN),
             verifies,
             hashes_chunks: false,
+            is_salvaging: false,
             window: Vec::new(),
             window_at: 0,
             pending: None,
@@ -92,6 +95,13 @@ impl<'a> Scanner<'a> {
         let mut scanner = Self::new(segment, offset, true)?;
         scanner.file_len = scanner.file_len.min(end);
         scanner.hashes_chunks = true;
+        Ok(scanner)
+    }
+
+    /// Scans a whole segment without its payloads, however much of it is unreadable.
+    pub(crate) fn to_salvage(segment: &'a SegmentFile) -> io::Result<Self> {
+        let mut scanner = Self::new(segment, 0, false)?;
+        scanner.is_salvaging = true;
         Ok(scanner)
     }
 
@@ -310,7 +320,7 @@ impl<'a> Scanner<'a> {
         }
         match last {
             // Nothing is readable, so the device is gone rather than corrupt.
-            Some(error) if good == 0 => Err(error),
+            Some(error) if good == 0 && !self.is_salvaging => Err(error),
             _ => Ok(()),
         }
     }

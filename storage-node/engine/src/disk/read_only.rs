@@ -1,0 +1,104 @@
+//! A [`Disk`] that cannot change its folder: it creates nothing, not even a lock, and opens files only for reading.
+
+#![allow(clippy::disallowed_methods, reason = "a disk on the file system")]
+
+use super::handle_cache::is_read_only;
+use super::os::{LOCK_FILE, list_files};
+use super::{Disk, DiskFile};
+use rustix::fs::{FlockOperation, flock};
+use std::fs::File;
+use std::io::{self, IoSlice};
+use std::os::unix::fs::FileExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+/// A data folder. No node can start on it while this value lives, if it has a lock file.
+#[derive(Debug)]
+pub struct ReadOnlyDisk {
+    folder: PathBuf,
+    _lock: Option<File>,
+}
+
+impl ReadOnlyDisk {
+    /// Opens a folder, beside any other readers.
+    ///
+    /// # Errors
+    /// `WouldBlock` if a node is using the folder, or any other system error.
+    pub fn open(folder: &Path) -> io::Result<Self> {
+        let lock = match File::open(folder.join(LOCK_FILE)) {
+            Err(error) if error.kind() == io::ErrorKind::NotFound => None,
+            opened => Some(opened?),
+        };
+        // A mounted backup may not support locks. No node runs on such a file system either.
+        let locked = lock
+            .as_ref()
+            .map(|it| flock(it, FlockOperation::NonBlockingLockShared));
+        if locked == Some(Err(rustix::io::Errno::WOULDBLOCK)) {
+            let why = "a running process is using it: stop that first";
+            return Err(io::Error::new(io::ErrorKind::WouldBlock, why));
+        }
+        Ok(Self {
+            folder: folder.to_owned(),
+            _lock: lock,
+        })
+    }
+}
+
+impl Disk for ReadOnlyDisk {
+    fn create(&self, _: &str, _: u64) -> io::Result<Arc<dyn DiskFile>> {
+        is_read_only()
+    }
+
+    fn open(&self, name: &str) -> io::Result<Arc<dyn DiskFile>> {
+        Ok(Arc::new(ReadOnlyFile(File::open(self.folder.join(name))?)))
+    }
+
+    fn list(&self) -> io::Result<Vec<String>> {
+        list_files(&self.folder)
+    }
+
+    fn remove(&self, _: &str) -> io::Result<()> {
+        is_read_only()
+    }
+
+    fn rename(&self, _: &str, _: &str) -> io::Result<()> {
+        is_read_only()
+    }
+
+    fn sync_directory(&self) -> io::Result<()> {
+        is_read_only()
+    }
+
+    fn free_bytes(&self) -> io::Result<u64> {
+        Ok(0)
+    }
+
+    fn total_bytes(&self) -> io::Result<u64> {
+        is_read_only()
+    }
+}
+
+#[derive(Debug)]
+struct ReadOnlyFile(File);
+
+impl DiskFile for ReadOnlyFile {
+    fn read_exact_at(&self, offset: u64, into: &mut [u8]) -> io::Result<()> {
+        self.0.read_exact_at(into, offset)
+    }
+
+    fn write_all_at(&self, _: u64, _: &[IoSlice<'_>]) -> io::Result<()> {
+        is_read_only()
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        is_read_only()
+    }
+
+    fn len(&self) -> io::Result<u64> {
+        Ok(self.0.metadata()?.len())
+    }
+
+    fn set_len(&self, _: u64) -> io::Result<()> {
+        is_read_only()
+    }
+}

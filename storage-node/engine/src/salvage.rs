@@ -1,0 +1,261 @@
+//! Reads whatever a disk's log still holds, without an engine and without writing.
+//!
+//! Recovery refuses a disk with a hole, because that disk must not vote. This reader reports the hole and goes on. It also shows
+//! superseded and removed records: its caller decides which ones count.
+
+use crate::anchor::Anchor;
+use crate::disk::Disk;
+use crate::disk::handle_cache::FileHandleCache;
+use crate::index::rows::{RowTable, row_key};
+use crate::index::{self, IndexError, Snapshot};
+use crate::recovery::missing::missing_segments;
+use crate::segment::file::{SegmentFile, ids_in_header, segment_name, segment_number};
+use crate::segment::location::{Location, Position};
+use crate::segment::reader::{corrupt, read_meta, read_payload};
+use crate::segment::record_format::COMMIT_ALIGN;
+pub use crate::segment::record_format::entry::{Entry, FactKey};
+use crate::segment::scan::{ScanItem, Scanner};
+use crate::types::EngineError;
+use bytes::Bytes;
+use ringfort_ring::id::{ClusterId, DiskId};
+use std::collections::BTreeMap;
+use std::io;
+use std::ops::{Bound, Range};
+use std::sync::Arc;
+
+const SEGMENTS_OPEN: usize = 16;
+const ROWS_AT_ONCE: usize = 1_000;
+
+/// The log of one disk.
+#[derive(Debug)]
+pub struct LogReader {
+    disk: Arc<dyn Disk>,
+    ids: (DiskId, ClusterId),
+    segments: BTreeMap<u64, SegmentFile>,
+    has_anchor: bool,
+    /// Bad bytes before this are rot. Later ones are a write that a crash has torn, and that nobody acknowledged.
+    synced: Position,
+}
+
+/// What a scan finds.
+#[derive(Debug)]
+pub enum LogItem {
+    /// A record. Its payload may still be damaged.
+    Record(LogRecord),
+    /// Bytes of the segment that may have held acknowledged records. The range is empty where its end is cut off.
+    Hole(Range<u64>),
+}
+
+/// A record without its payload.
+#[derive(Debug)]
+pub struct LogRecord {
+    /// What it says.
+    pub entry: Box<Entry>,
+    /// The order of changes on its disk. A removal applies to the records with a lower one.
+    pub sequence: u64,
+    /// Where it is.
+    pub location: Location,
+}
+
+impl LogReader {
+    /// `None` if neither an anchor nor a segment says which disk this is. Blocks, like all methods.
+    ///
+    /// # Errors
+    /// If the folder cannot be listed, or permissions hide its files.
+    pub fn open(disk: Arc<dyn Disk>) -> io::Result<Option<Self>> {
+        let names = disk.list()?;
+        let numbers = || names.iter().filter_map(|name| segment_number(name));
+        let files = FileHandleCache::new(Arc::clone(&disk), SEGMENTS_OPEN);
+        let anchor = match Anchor::open(&*disk) {
+            Err(error) if error.kind() == io::ErrorKind::PermissionDenied => return Err(error),
+            opened => opened.ok().flatten().map(|it| it.facts),
+        };
+        let in_a_header =
+            || numbers().find_map(|it| ids_in_header(&*files.file(segment_name(it)), it));
+        let Some(ids) = anchor
+            .map(|it| (it.disk_id, it.cluster))
+            .or_else(in_a_header)
+        else {
+            return Ok(None);
+        };
+        let segments: BTreeMap<u64, SegmentFile> = numbers()
+            .map(|it| (it, SegmentFile::listed(&files, ids, it, 0)))
+            .collect();
+        let proven = segments.values().rev().find_map(last_synced);
+        Ok(Some(Self {
+            disk,
+            ids,
+            segments,
+            has_anchor: anchor.is_some(),
+            synced: proven.max(anchor.map(|it| it.synced)).unwrap_or_default(),
+        }))
+    }
+
+    /// The disk and its cluster.
+    #[must_use]
+    pub fn ids(&self) -> (DiskId, ClusterId) {
+        self.ids
+    }
+
+    /// How far the log is known to be synced. `None` without an anchor: the log may then have been longer.
+    #[must_use]
+    pub fn synced(&self) -> Option<Position> {
+        self.has_anchor.then_some(self.synced)
+    }
+
+    /// The numbers of its segments, in order.
+    #[must_use]
+    pub fn segments(&self) -> Vec<u64> {
+        self.segments.keys().copied().collect()
+    }
+
+    /// The name of a segment's file.
+    #[must_use]
+    pub fn file_name(segment: u64) -> String {
+        segment_name(segment)
+    }
+
+    /// The length of a segment's file, if it can be opened.
+    #[must_use]
+    pub fn file_len(&self, segment: u64) -> Option<u64> {
+        self.segments.get(&segment)?.file.len().ok()
+    }
+
+    /// Shows a segment's records and holes to `visit`, until that returns false.
+    ///
+    /// # Errors
+    /// `Unsupported` if a newer release wrote it. Any other error means that the rest of the file cannot be read.
+    pub fn scan(&self, segment: u64, visit: &mut dyn FnMut(LogItem) -> bool) -> io::Result<()> {
+        let file = self.segments.get(&segment).ok_or(io::ErrorKind::NotFound)?;
+        let is_synced = |offset: u64| Position { segment, offset } < self.synced;
+        let mut scanner = Scanner::to_salvage(file)?;
+        while let Some(found) = scanner.next()? {
+            let item = match found {
+                ScanItem::Record(record) => {
+                    let location = record.location;
+                    if !is_synced(location.position.offset) && self.read(&location).is_err() {
+                        continue;
+                    }
+                    let sequence = record.head.sequence;
+                    LogItem::Record(LogRecord {
+                        entry: Box::new(record.entry),
+                        sequence,
+                        location,
+                    })
+                }
+                ScanItem::Bad { from, to } if is_synced(from) => LogItem::Hole(from..to),
+                ScanItem::End {
+                    at,
+                    is_closed: false,
+                } if is_synced(at.next_multiple_of(COMMIT_ALIGN)) => LogItem::Hole(at..at),
+                ScanItem::Bad { .. } | ScanItem::End { .. } => continue,
+            };
+            if !visit(item) {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    /// A record and its payload, checked against their checksums.
+    ///
+    /// # Errors
+    /// `Corrupt`, `Io`.
+    pub fn read(&self, at: &Location) -> Result<(Entry, Bytes), EngineError> {
+        let what = "a record";
+        let segment = self
+            .segments
+            .get(&at.position.segment)
+            .ok_or_else(|| corrupt(what, at))?;
+        let entry = read_meta(&*segment.file, &segment.salt, at, what)?;
+        let payload = read_payload(&*segment.file, &segment.salt, at, 0..at.payload_len, what)?;
+        Ok((entry, payload))
+    }
+
+    /// The segments that are gone although compaction has not deleted them. Only the disk's index knows.
+    ///
+    /// # Errors
+    /// Why the index cannot be read.
+    pub fn missing_segments(&self) -> Result<Vec<u64>, String> {
+        let index = self.index()?;
+        let there = self.segments.keys().copied().collect();
+        let listed = index.segments().map_err(describe)?;
+        let newest = self.segments.keys().next_back().copied().unwrap_or(0);
+        let mut missing = match index.checkpoint().map_err(describe)? {
+            Some(checkpoint) => missing_segments(listed, &checkpoint, &there),
+            // Compaction deletes nothing before the first checkpoint.
+            None => (1..newest)
+                .filter(|it| !self.segments.contains_key(it))
+                .collect(),
+        };
+        missing.extend(newest.saturating_add(1)..=self.synced.segment);
+        missing.sort_unstable();
+        missing.dedup();
+        Ok(missing)
+    }
+
+    /// Shows the rows of the last checkpoint to `visit`, until that returns false. They say what the holes before it have held.
+    ///
+    /// # Errors
+    /// Why the index cannot be read.
+    pub fn indexed_rows(&self, visit: &mut dyn FnMut(LogItem) -> bool) -> Result<(), String> {
+        let index = self.index()?;
+        let mut after = Vec::new();
+        loop {
+            let range = (Bound::Excluded(&after[..]), Bound::Unbounded);
+            let page = index
+                .rows(RowTable::Objects, range, ROWS_AT_ONCE)
+                .map_err(describe)?;
+            let Some((last, _)) = page.last() else {
+                return Ok(());
+            };
+            after.clone_from(last);
+            for (key, row) in page {
+                let entry = Box::new(Entry::Row {
+                    partition: row.partition,
+                    epoch: row.epoch,
+                    ballot: row.ballot,
+                    state_len: u32::try_from(row.state.len()).unwrap_or(u32::MAX),
+                    key: row_key(RowTable::Objects, &key).ok_or("a key is not valid")?,
+                });
+                let (sequence, location) = (row.sequence, row.location);
+                if !visit(LogItem::Record(LogRecord {
+                    entry,
+                    sequence,
+                    location,
+                })) {
+                    return Ok(());
+                }
+            }
+        }
+    }
+
+    fn index(&self) -> Result<Box<dyn Snapshot>, String> {
+        let index = index::inspect(&*self.disk).map_err(describe)?;
+        match index.checkpoint().map_err(describe)? {
+            Some(checkpoint) if checkpoint.disk_id != self.ids.0 => {
+                Err("it belongs to another disk".to_owned())
+            }
+            _ => Ok(index),
+        }
+    }
+}
+
+/// The position that a segment's records prove to be synced. The scan of the segment reports its errors.
+fn last_synced(segment: &SegmentFile) -> Option<Position> {
+    let mut scanner = Scanner::to_salvage(segment).ok()?;
+    let mut synced = None;
+    while let Ok(Some(found)) = scanner.next() {
+        if let ScanItem::Record(record) = found {
+            synced = synced.max(Some(record.head.synced));
+        }
+    }
+    synced
+}
+
+fn describe(error: IndexError) -> String {
+    match error {
+        IndexError::Doubt(why) | IndexError::Sync(why) | IndexError::Transient(why) => why,
+        IndexError::Full => EngineError::Full.to_string(),
+    }
+}
