@@ -9,6 +9,7 @@ mod copy;
 use crate::layout_store::LayoutStore;
 use crate::mirror::{MirrorFolder, is_majority};
 use copy::KeyringFile;
+pub use copy::{FILE_NAME, read_entries};
 use futures_util::stream::{FuturesUnordered, StreamExt as _};
 use parking_lot::Mutex;
 use ringfort_jobs::report;

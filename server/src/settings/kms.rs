@@ -85,7 +85,8 @@ fn reread(
     }))
 }
 
-fn vault(flags: &GatewayFlags) -> Result<Option<VaultConfig>, Failure> {
+/// Validates the settings for Vault, if there are any.
+pub fn vault(flags: &GatewayFlags) -> Result<Option<VaultConfig>, Failure> {
     let Some(address) = &flags.vault_address else {
         let others = [
             ("--vault-token-file", flags.vault_token_file.is_some()),

@@ -11,7 +11,8 @@ use std::path::Path;
 use std::sync::Arc;
 use tokio::sync::Mutex;
 
-const FILE_NAME: &str = "keyring";
+/// The name of a keyring's file.
+pub const FILE_NAME: &str = "keyring";
 const FORMAT_VERSION: u8 = 1;
 
 type Content = (ClusterId, Vec<KeyringEntry>);
@@ -83,6 +84,18 @@ fn merge(
     file::create_folder(&mirror_folder.folder)
         .and_then(|()| checksummed::write(&path, &bytes, Secrecy::Secret))
         .map_err(|error| error.to_string())
+}
+
+/// The keys in a keyring's file, or else in its second copy. `None` if there is neither. Repairs nothing. Blocks.
+///
+/// # Errors
+/// If no copy is intact.
+pub fn read_entries(path: &Path) -> Result<Option<Vec<KeyringEntry>>, FileError> {
+    match (read(path), read(&file::beside(path, checksummed::SECOND))) {
+        (Ok(Some((_, entries))), _) | (_, Ok(Some((_, entries)))) => Ok(Some(entries)),
+        (Err(error), _) | (_, Err(error)) => Err(error),
+        (Ok(None), Ok(None)) => Ok(None),
+    }
 }
 
 fn read(path: &Path) -> Result<Option<Content>, FileError> {
