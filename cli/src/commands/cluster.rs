@@ -17,10 +17,13 @@ use ringfort_admin_server::hash_token;
 use ringfort_catalog::LeadingSlash;
 use ringfort_control::authority::{Authority, ClusterPlan, Member, check_code, check_sizes};
 use ringfort_control::token::JoinToken;
+use ringfort_engine::Engine;
+use ringfort_engine::disk::read_only::ReadOnlyDisk;
 use ringfort_ring::code::Code;
 use ringfort_server::folder::{admin_token, leading_slash};
 use ringfort_server::member;
 use ringfort_server::node::{NodeArgs, NodeSettings};
+use ringfort_wire::authority::Authority as CertificateAuthority;
 use ringfort_wire::environment::Environment;
 use ringfort_wire::message::Role;
 use serde::Serialize;
@@ -211,6 +214,7 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
         ..NodeArgs::default()
     };
     let settings = NodeSettings::new(&node, data, id)?;
+    check_unused(&settings)?;
     let (key, admin_token) = if args.no_secret_files {
         let is_shown = args.json || std::io::stdout().is_terminal();
         (None, unstored_token(data, is_shown, &environment)?)
@@ -262,6 +266,36 @@ Failure::usage(format!("with --nodes {}, and {own} --disk on this one, {why}, gi
         print_made(&answer, data);
     }
     Ok(ExitCode::SUCCESS)
+}
+
+/// A new layout over an earlier cluster's disks would drop their rows.
+fn check_unused(settings: &NodeSettings) -> Result<(), Failure> {
+    for path in settings.disks.iter().filter(|it| it.is_dir()) {
+        let shown = path.display();
+        let failed =
+            |why: &dyn std::fmt::Display| Failure::failed(format!("--disk {shown}: {why}"));
+        let disk = ReadOnlyDisk::open(path).map_err(|error| failed(&error))?;
+        if Engine::exists(&disk).map_err(|error| failed(&error))? {
+            return Err(Failure::usage(format!(
+                "{shown} holds a disk of an earlier cluster, whose objects a new cluster would lose: give an empty --disk folder. \
+                 To get the objects back, run `ringfort extract --disk {shown} --to FOLDER`, with a --disk for each old disk"
+            )));
+        }
+    }
+    // The authority holds the cluster's id, so the other nodes could join with their old disks. An interrupted `init` has saved
+    // its settings first.
+    let data = &settings.data;
+    let has_authority = CertificateAuthority::load(data)
+        .map_err(Failure::start)?
+        .is_some();
+    if has_authority && !folder::remembered_path(data).exists() {
+        return Err(Failure::usage(format!(
+            "{} holds the authority.key and authority.crt of an earlier cluster, which `cluster init` cannot bring back: move \
+             them away to create a new one. `ringfort extract` reads the objects from the old disks",
+            data.display()
+        )));
+    }
+    Ok(())
 }
 
 fn first_access_key(data: &Path, environment: &Environment) -> Result<RootKey, Failure> {
