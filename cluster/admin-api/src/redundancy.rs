@@ -3,7 +3,7 @@
 use crate::capacity::{CapacityState, FaultTolerance};
 use crate::damage::{DamageCause, DamageState};
 use crate::message::{ClusterStatus, DiskState, NodeState};
-use ringfort_ring::capacity::MemberState;
+use ringfort_ring::capacity::{MemberState, with_members};
 use ringfort_ring::id::{Epoch, PartitionId};
 use ringfort_ring::layout::{DiskEntry, Layout, Member};
 use serde::{Deserialize, Serialize};
@@ -53,6 +53,10 @@ impl RepairProgress {
 }
 
 impl DiskState {
+    fn is_full(&self) -> bool {
+        self.health.as_ref().is_some_and(|it| it.is_full)
+    }
+
     /// Whether the last scrub has left rows or chunks damaged.
     pub(crate) fn has_rot(&self) -> bool {
         let last = self.scrub.as_ref().and_then(|scrub| scrub.last.as_ref());
@@ -181,6 +185,19 @@ impl ClusterStatus {
             )
         };
         let mut capacity = CapacityState::measured(layout, state_of, room_of);
+        // A full disk refuses writes, and at last also the repairs that reads make. So no quorum can rely on it.
+        let with_room = with_members(layout, |partition, member| {
+            match by_index.get(usize::from(member.disk)) {
+                Some(Some((_, disk))) if disk.is_full() => MemberState::Down,
+                _ => state_of(partition, member),
+            }
+        });
+        capacity.rows = FaultTolerance {
+            partitions_unavailable: capacity.rows.partitions_unavailable,
+            ..with_room
+                .first()
+                .map_or(capacity.rows, FaultTolerance::from)
+        };
         let is_lost = self.replication.lost_chunks > 0
             || self.has_open(&[DamageCause::BodyLost, DamageCause::WrongParity]);
         let unless_lost = |can_fail: FaultTolerance| match is_lost {
@@ -201,7 +218,7 @@ impl ClusterStatus {
     /// What a disk that serves contributes to each of its partitions, at best.
     fn state_of(&self, node: &NodeState, disk: &DiskState) -> MemberState {
         let replication = &self.replication;
-        let is_full = disk.health.as_ref().is_some_and(|it| it.is_full);
+        let is_full = disk.is_full();
         // Writes in progress make chunks missing for a moment. That matters only if the write rule has no margin left for them.
         let is_missing = disk.missing_chunks > 0;
         // Without a backlog, it is unknown in which partitions, and for how long.

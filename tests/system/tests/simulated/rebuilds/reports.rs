@@ -170,6 +170,8 @@ fn a_full_disk_counts_as_failed_and_others_get_whole_copies_once_a_member_is_los
             (can_fail(&store.status().await), store.count(Piece::Whole)),
             (1, 0)
         );
+        let rows = store.status().await.capacity.rows;
+        assert_eq!((rows.nodes, rows.partitions_unavailable), (0, 0));
         cluster.machines[5].lock().crash(true);
         store
             .until("whole copies are added", |it| {
