@@ -317,3 +317,11 @@ pub async fn create_bucket(cluster: &Cluster, bucket: &str) -> Result<(), String
     let made = client.insist(Request::new(Method::PUT, &path)).await;
     made.map(drop)
 }
+
+/// Whether an error of [`Client::demand`] tells of the status 503.
+#[must_use]
+pub fn is_unavailable(why: &str) -> bool {
+    [ErrorCode::SlowDown, ErrorCode::ServiceUnavailable]
+        .iter()
+        .any(|code| why.contains(code.as_str()))
+}

@@ -3,6 +3,7 @@
 use super::promise::Promise;
 use super::tally;
 use serde::{Deserialize, Serialize};
+use std::fmt;
 
 /// Why an exemption exists.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -34,11 +35,22 @@ macro_rules! exemptions {
 exemptions! {
     // The cluster
     DamagedDiskNotRestarted: DisksReopen, Design, "a disk that has lost synced bytes may refuse to open";
+    NoRoomToStart: DisksReopen, Design, "a node on a full file system may ask for room before it starts";
     SingleReplica: SurvivesClocks, Design, "with fewer than three replicas, writes need every node";
+    FirstWriteAfterJump: SurvivesClocks, Design, "after clocks were ahead, a gateway's first write to a partition may get SlowDown";
     SkewedRequests: ValidAnswers, Design, "a gateway whose clock is far off refuses signatures";
     FutureGarbage: Heals, Design, "replicas differ in garbage that is dated far ahead, so their chunks are not compared";
 
+    // Incidents
+    CatalogWithoutQuorum: OutageStaysPartial, Design, "every request needs the catalog, and the stopped nodes are its majority";
+    KeyWithoutQuorum: OutageStaysPartial, Design, "the stopped nodes may be the majority of a key";
+
     // Health and administration
+    NoReportAmidFaults: ReportConsistent, Design, "a gateway that is down or cut off gives no report";
+    LossAtAnotherStore: NoFalseAlarm, Design, "a loss that is reported while a tier loses bodies may be real";
+    UnknownAtOldLevel: ReportClears, Design, "below level 4, some checks keep no record, and their claims stay unknown";
+    NowhereToMove: DrainEmpties, Design, "a move waits or is refused if no other node can take the data";
+    ChangedDuringSearch: SearchMatches, Design, "a replica or an expiry has changed the bucket during the search";
 
     // Objects
     FutureVersions: RulesWork, Design, "a version that is dated far ahead expires only after that date";
@@ -85,5 +97,12 @@ impl Exemption {
     #[must_use]
     pub fn reason(self) -> &'static str {
         Self::ROWS[self as usize].2
+    }
+}
+
+impl fmt::Display for Exemption {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (promise, ground, reason) = (self.promise(), self.ground(), self.reason());
+        write!(formatter, "{self:?} ({ground:?}, of {promise:?}): {reason}")
     }
 }

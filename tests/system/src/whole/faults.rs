@@ -5,9 +5,11 @@
 
 use super::cluster::Cluster;
 use super::damage::{Damage, Written};
+use super::exemption::Exemption;
 use super::fault::Fault;
 use super::mutation::Mutation;
 use super::network::{Weather, short};
+use super::promise::Promise;
 use super::settings::{CLASS, DISK_BYTES, REPLICAS, Settings};
 use super::stores::Strike;
 use crate::random::Random;
@@ -468,10 +470,11 @@ impl<'a> Faults<'a> {
         if machine.running.is_some() {
             return Ok(());
         }
+        Promise::DisksReopen.checked();
         let Err(why) = machine.start() else {
             return Ok(());
         };
-        if why.contains(NO_ROOM) {
+        if why.contains(NO_ROOM) && Exemption::NoRoomToStart.excuses() {
             // Whoever looks after it makes room, and starts it again.
             machine.crash(false);
             drop(machine);
@@ -489,7 +492,7 @@ impl<'a> Faults<'a> {
         let Err(why) = machine.start() else {
             return Ok(());
         };
-        if !may_be_lost {
+        if !(may_be_lost && Exemption::DamagedDiskNotRestarted.excuses()) {
             return Err(in_words(why));
         }
         machine.crash(false);

@@ -81,13 +81,28 @@ impl Feature {
         matches!(self, Self::Locks | Self::Replication | Self::Snapshots).then_some(Self::Versions)
     }
 
+    /// The lowest feature level that has it.
+    #[must_use]
+    pub fn level(self) -> Level {
+        Level(match self {
+            Self::Multipart | Self::FullDisks | Self::Copies => 0,
+            Self::Versions | Self::Locks | Self::Lifecycle => 1,
+            Self::Codes
+            | Self::Encryption
+            | Self::Tiers
+            | Self::Feed
+            | Self::Replication
+            | Self::Import
+            | Self::Rewrites => 3,
+            Self::TwoSites | Self::Snapshots => 4,
+        })
+    }
+
     /// Why a seed with these settings cannot have the feature. This is the only table of exclusions.
     #[must_use]
     pub fn exclusion(self, settings: &Settings) -> Option<&'static str> {
-        use Feature::{Codes, FullDisks, Lifecycle, Locks, Multipart, TwoSites, Versions};
+        use Feature::{Codes, TwoSites};
         match self {
-            Versions | Locks | Multipart | Lifecycle | FullDisks => None,
-            _ if settings.level < Level::NEWEST => Some("the feature level is too low"),
             Codes if settings.theme == Theme::Recovery => {
                 Some("too few nodes remain for a code; the theme Codes recovers wider clusters")
             }

@@ -1,6 +1,7 @@
 //! What some themes do to a cluster at rest. As nothing else is wrong, they can demand progress, which random faults cannot.
 
 use super::cluster::Cluster;
+use super::exemption::Exemption;
 use super::network::{Weather, short};
 use super::promise::Promise;
 use super::rest::await_rest;
@@ -8,7 +9,7 @@ use super::run::{Report, STEPS_MAX};
 use super::settings::Settings;
 use super::theme::Theme;
 use super::workload::workload;
-use crate::clients::client::{Client, Request, create_bucket};
+use crate::clients::client::{Client, Request, create_bucket, is_unavailable};
 use crate::clients::cluster::Cluster as Clients;
 use crate::clients::register::{Register, Workload};
 use crate::clients::{body, versioned};
@@ -17,7 +18,9 @@ use crate::recorded;
 use futures_util::future::{join_all, try_join_all};
 use http::Method;
 use ringfort_control::recover::RecoveryOptions;
-use ringfort_ring::id::{NodeId, PartitionId};
+use ringfort_ring::id::{NodeId, PartitionId, Shard};
+use ringfort_ring::placement::partition_of_shard;
+use ringfort_types::id::BucketId;
 use std::sync::Arc;
 use std::time::Duration;
 use tokio::sync::watch;
@@ -160,25 +163,30 @@ impl<'a> Incident<'a> {
 
     async fn stop_two(&mut self) -> Result<(), String> {
         create_bucket(self.clients, BUCKET).await?;
-        self.crash_majority();
+        let down = self.crash_majority();
         sleep(Duration::from_secs(3)).await;
-        let served = self.use_remaining_partitions().await;
+        let served = self.use_remaining_partitions(&down).await;
         self.cluster.start_nodes()?;
         served
     }
 
     /// While the catalog has its majority, gateways are ready, and a key that takes a small object also takes a large one.
-    async fn use_remaining_partitions(&self) -> Result<(), String> {
+    async fn use_remaining_partitions(&self, down: &[NodeId]) -> Result<(), String> {
         let mut client = Client::new(self.clients, CLIENT_TIMEOUT);
-        let buckets = client.demand(0, Request::new(Method::GET, "/")).await;
-        if buckets.is_err() {
-            return Ok(());
+        if let Err(why) = client.demand(0, Request::new(Method::GET, "/")).await {
+            let catalog =
+                partition_of_shard(BucketId::SYSTEM.0, Shard(0), self.settings.partitions);
+            let holders = self.holders(catalog.0);
+            let is_excused = down.iter().all(|it| holders.contains(it))
+                && Exemption::CatalogWithoutQuorum.excuses();
+            return is_excused.then_some(()).ok_or(why);
         }
         let transfers = (0..4).map(|key| async move {
-            if self.transfer(key, body::BYTES_MIN).await.is_ok() {
-                self.transfer(key, self.chunks(12)).await?;
+            match self.transfer(key, body::BYTES_MIN).await {
+                Ok(()) => self.transfer(key, self.chunks(12)).await,
+                Err(why) if is_unavailable(&why) && Exemption::KeyWithoutQuorum.excuses() => Ok(()),
+                Err(why) => Err(why),
             }
-            Ok::<(), String>(())
         });
         try_join_all(transfers).await?;
         self.cluster.gateways.check_ready(0).await

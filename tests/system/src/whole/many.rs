@@ -45,6 +45,10 @@ pub fn flags_of(bias: &Bias) -> Vec<String> {
             .iter()
             .map(|it| ("--only-faults", list(it))),
     );
+    flags.extend(bias.level.map(|it| ("--level", it.to_string())));
+    if !bias.without.is_empty() {
+        flags.push(("--without", list(&bias.without)));
+    }
     if bias.least_pause_ms > 0 {
         flags.push(("--pause-ms", bias.least_pause_ms.to_string()));
     }

@@ -8,7 +8,6 @@ use super::settings::Settings;
 use crate::clients::cluster::Cluster as Clients;
 use futures_util::future::{LocalBoxFuture, join_all};
 use ringfort_gateway::config::GatewayConfig;
-use ringfort_ring::level::Level;
 use tokio::sync::watch;
 
 /// What the parts of a run share.
@@ -66,7 +65,7 @@ fn nothing<'a>() -> Step<'a> {
 pub(super) struct Parts(Vec<Box<dyn Part>>);
 
 impl Parts {
-    /// Lets them configure the gateways, which do not run yet. A seed without features has no parts.
+    /// Lets them configure the gateways, which do not run yet.
     pub(super) fn of(cluster: &Cluster, settings: &Settings) -> Self {
         let mut parts: Vec<Box<dyn Part>> = Vec::new();
         if !settings.features.is_empty() {
@@ -79,15 +78,16 @@ impl Parts {
             if settings.has(super::feature::Feature::Copies) {
                 parts.push(Box::<super::copies::Copies>::default());
             }
-            if settings.level == Level::NEWEST {
-                parts.push(Box::new(super::views::Views));
-            }
+            parts.push(Box::new(super::views::Views));
         }
         if !parts.is_empty() || settings.faults.iter().any(|it| it.is_staged()) {
             parts.push(Box::new(super::health::Health::new(
                 settings,
                 cluster.world.seed,
             )));
+        }
+        if settings.raised_to.is_some() {
+            parts.insert(0, Box::<super::upgrade::Upgrade>::default());
         }
         for gateway in &cluster.gateways.0 {
             for part in &parts {

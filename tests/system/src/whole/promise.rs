@@ -35,6 +35,7 @@ promises! {
     DisksReopen: "a disk serves again after a power cut or a flipped bit",
     Linearizable: "reads, writes and listings take effect in one order",
     ValidAnswers: "clients get only the answers that S3 allows",
+    LevelRises: "the feature level can be raised while clients work",
     JoinsOnce: "a join token admits once",
     SurvivesClocks: "writes and expiry go on after a wrong clock",
     SpaceReturns: "deleted data frees its space",

@@ -7,6 +7,7 @@ use super::health;
 use super::limits::Limits;
 use super::mutation::Mutation;
 use super::theme::Theme;
+use super::upgrade::draw_levels;
 use super::workload::{draw_beside, draw_mix};
 use crate::clients::beside::Beside;
 use crate::clients::register::Mix;
@@ -70,6 +71,8 @@ pub struct Bias {
     pub features: Option<Features>,
     /// Clients pause at least this long on average, in milliseconds. A seed then has the same faults and takes less CPU time.
     pub least_pause_ms: u64,
+    /// The feature level at the start, unless the theme or a feature needs more.
+    pub level: Option<Level>,
     /// The exemptions that are turned off.
     pub without: BTreeSet<Exemption>,
 }
@@ -105,8 +108,10 @@ pub struct Settings {
     pub features: Features,
     /// The sizes of pages and batches.
     pub limits: Limits,
-    /// The feature level.
+    /// The feature level at the start.
     pub level: Level,
+    /// The level to which an operator raises it while clients work.
+    pub raised_to: Option<Level>,
     /// The erasure code with which the cluster starts.
     pub code: Option<Code>,
     /// Partitions.
@@ -166,6 +171,7 @@ impl Settings {
             limits: Limits::usual(),
             partitions: PARTITIONS,
             level: Level::NEWEST,
+            raised_to: None,
             code: None,
             nodes: 3,
             gateways: 2,
@@ -192,6 +198,7 @@ impl Settings {
     pub fn of(seed: u64, bias: &Bias) -> Self {
         let mut settings = Self::draw(seed, bias.theme_of(seed)).biased(bias);
         settings.features = feature::allowed(&bias.features_of(seed), &settings);
+        draw_levels(&mut settings, seed, bias);
         settings.limits.is_yielding = Random::new(mix(seed ^ YIELDS)).chance(300);
         let may_add = !settings.features.is_empty() && bias.faults.is_empty();
         health::draw_staged(&mut settings, seed, may_add);
@@ -202,6 +209,12 @@ impl Settings {
             settings.faults.retain(|fault| only.contains(fault));
         }
         settings
+    }
+
+    /// The feature level once the clients have stopped.
+    #[must_use]
+    pub fn final_level(&self) -> Level {
+        self.raised_to.unwrap_or(self.level)
     }
 
     /// Whether the seed has a feature.

@@ -1,6 +1,7 @@
 //! Checks that `ringfort export` and `ringfort find` show a cluster at rest as it is.
 
 use super::admin::Admins;
+use super::exemption::Exemption;
 use super::objects::MAIN;
 use super::part::{Part, Run, Step};
 use super::promise::Promise;
@@ -10,6 +11,7 @@ use crate::clients::document::Element;
 use http::Method;
 use ringfort_admin_api::search::{PostSearch, SearchRequest};
 use ringfort_admin_api::setup::{ApplySetup, ExportQuery, GetSetup, PostSetup};
+use ringfort_ring::level::Level;
 use std::time::Duration;
 
 pub(super) struct Views;
@@ -18,7 +20,10 @@ impl Part for Views {
     fn check<'a>(&'a self, run: Run<'a>, report: &'a mut Report) -> Step<'a> {
         Box::pin(async move {
             let admins = Admins::of(run.cluster);
-            report.check(Promise::ExportMatches, check_export(&admins).await);
+            // Set-up files need this level.
+            if run.settings.final_level() >= Level(3) {
+                report.check(Promise::ExportMatches, check_export(&admins).await);
+            }
             report.check(Promise::SearchMatches, check_search(run, &admins).await);
             Ok(())
         })
@@ -56,8 +61,7 @@ async fn check_search(run: Run<'_>, admins: &Admins) -> Result<(), String> {
             break;
         }
     }
-    // A late replica or expiry may have changed the bucket meanwhile.
-    if found == listed || list(run).await? != listed {
+    if found == listed || list(run).await? != listed && Exemption::ChangedDuringSearch.excuses() {
         return Ok(());
     }
     Err(format!("found {found:?}, but listed {listed:?}"))

@@ -1,6 +1,9 @@
 //! `simulate --whole`: runs many seeds of the real code, on all cores. [`USAGE`] explains the flags.
 
 use parking_lot::Mutex;
+use ringfort_ring::level::Level;
+use ringfort_tests::whole::coverage::PromiseCoverage;
+use ringfort_tests::whole::exemption::{Exemption, Ground};
 use ringfort_tests::whole::fault::Fault;
 use ringfort_tests::whole::faults::Happened;
 use ringfort_tests::whole::feature::Feature;
@@ -9,7 +12,7 @@ use ringfort_tests::whole::mutation::Mutation;
 use ringfort_tests::whole::pairs::PairCoverage;
 use ringfort_tests::whole::promise::Promise;
 use ringfort_tests::whole::run::Report;
-use ringfort_tests::whole::settings::Bias;
+use ringfort_tests::whole::settings::{Bias, Settings};
 use ringfort_tests::whole::shrink::shrink;
 use ringfort_tests::whole::theme::Theme;
 use ringfort_tests::whole::workload::Asked;
@@ -31,15 +34,21 @@ simulate --whole [FLAGS]
   --only-faults A,B    keep only these of the faults that seeds draw
   --fault NAME         replace the faults that seeds draw; can be repeated
   --theme NAME         give every seed this theme
+  --level N            start at this feature level, unless the theme or a feature needs more
+  --no-exemptions      fail on the product's known faults too
+  --without A,B        turn these exemptions off
   --pause-ms N         make clients pause at least this long, which saves CPU time
   --mutation NAME      tell one lie that the checks must notice; --mutations tries each
-With --fault, --theme or --mutation, seeds have only the features that --features names.";
+With --fault, --theme or --mutation, seeds have only the features that --features names.
+A run of 5 minutes or more that no flag narrows also fails if it has never checked some promise.";
 
 /// The first of every so many seeds runs twice: its trace must be the same. Later in a run, fewer do.
 const TWICE_EVERY: usize = 8;
 const TWICE_EVERY_LATER: usize = 64;
 /// A long run reports its progress after this many seeds.
 const PROGRESS_EVERY: u64 = 500;
+/// A run of this length must check every promise.
+const CHECKS_ALL_WITHIN: Duration = Duration::from_secs(300);
 /// A disk with at least this number of segments has many.
 const MANY_SEGMENTS: u64 = 200;
 
@@ -74,6 +83,9 @@ struct Sums {
     faults: Happened,
     asked: Asked,
     themes: BTreeMap<Theme, u64>,
+    /// Seeds by their first and last feature level.
+    levels: BTreeMap<(u8, u8), u64>,
+    promises: PromiseCoverage,
     pairs: PairCoverage,
 }
 
@@ -133,6 +145,13 @@ fn parse(words: &[String]) -> Result<Wish, String> {
             "--features" => bias.features = Some(parse_list(value()?, Feature::parse)?),
             "--only-faults" => bias.only_faults = Some(parse_list(value()?, Fault::parse)?),
             "--pause-ms" => bias.least_pause_ms = number(value()?)?,
+            "--level" => bias.level = Some(parse_level(value()?)?),
+            "--without" => bias.without.extend(parse_list(value()?, Exemption::parse)?),
+            "--no-exemptions" => {
+                let all = Exemption::ALL.iter();
+                bias.without
+                    .extend(all.filter(|it| it.ground() == Ground::KnownFault));
+            }
             "--mutations" => runs_mutations = true,
             "--mutation" => {
                 let name = value()?;
@@ -176,6 +195,12 @@ fn parse_minutes(text: &str) -> Result<Duration, String> {
     duration.ok_or(format!("{text} is no number of minutes"))
 }
 
+fn parse_level(text: &str) -> Result<Level, String> {
+    let level = text.parse().ok().map(Level);
+    let level = level.filter(|it| (Level(2)..=Level::NEWEST).contains(it));
+    level.ok_or(format!("{text} is no level from 2 to {}", Level::NEWEST))
+}
+
 fn parse_list<T: Ord>(text: &str, parse: fn(&str) -> Option<T>) -> Result<BTreeSet<T>, String> {
     let names = text.split(',').filter(|name| *name != NONE);
     let parsed = names.map(|name| parse(name).ok_or(format!("nothing is called {name}")));
@@ -208,7 +233,11 @@ fn run_many(arguments: &Arguments) -> ExitCode {
             let (report, is_broken) = judge(&binary, (seed, bias), is_twice);
             let mut all = all.lock();
             all.count(&report, is_twice);
-            *all.themes.entry(bias.theme_of(seed)).or_default() += 1;
+            all.promises.add(place + 1, &report);
+            let settings = Settings::of(seed, bias);
+            *all.themes.entry(settings.theme).or_default() += 1;
+            let levels = (settings.level.0, settings.final_level().0);
+            *all.levels.entry(levels).or_default() += 1;
             if is_broken {
                 let promise = report.violations.first().map(|(it, _)| *it);
                 all.broken.push((place + 1, seed, promise));
@@ -237,6 +266,23 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         all.broken.len(),
         super::count(all.seeds) / seconds,
     );
+    print_totals(arguments, &all);
+    let is_long = arguments.duration >= Some(CHECKS_ALL_WITHIN);
+    let must_check_all = is_long
+        && *bias
+            == Bias {
+                without: bias.without.clone(),
+                ..Bias::default()
+            };
+    let unchecked = all.promises.never_checked();
+    println!("{} promises never checked: {unchecked:?}", unchecked.len());
+    match all.broken.is_empty() && (unchecked.is_empty() || !must_check_all) {
+        true => ExitCode::SUCCESS,
+        false => ExitCode::FAILURE,
+    }
+}
+
+fn print_totals(arguments: &Arguments, all: &Sums) {
     println!(
         "{} operations ({} writes acknowledged, {} of unknown outcome), {} messages ({} lost), {} layouts, {} events, \
          {} s by their clocks",
@@ -261,10 +307,11 @@ fn run_many(arguments: &Arguments) -> ExitCode {
         println!("number of seeds with each pair:\n{}", all.pairs);
         println!("{} pairs never met: {}", never.len(), never.join(" "));
     }
-    match all.broken.is_empty() {
-        true => ExitCode::SUCCESS,
-        false => ExitCode::FAILURE,
-    }
+    println!(
+        "number of seeds with each first and last level: {:?}",
+        all.levels
+    );
+    println!("{}", all.promises);
 }
 
 /// Prints how to replay each failing seed. The first few are shrunk, each for another promise.
@@ -309,6 +356,9 @@ fn judge(binary: &Path, (seed, bias): (u64, &Bias), is_twice: bool) -> (Report, 
         for line in excerpt {
             println!("    {line}");
         }
+    }
+    for exemption in report.tally.refused.iter().filter(|_| is_broken) {
+        println!("    needs the exemption {exemption}");
     }
     (report, is_broken)
 }

@@ -1,6 +1,7 @@
 //! What holds of every report, whatever is wrong with the cluster.
 
 use super::checker::summary;
+use crate::whole::promise::Promise;
 use ringfort_admin_api::claim::{Claim, ClaimState};
 use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_admin_api::health::{Diagnosis, Finding, HealthState};
@@ -8,6 +9,7 @@ use std::collections::BTreeSet;
 
 /// Says how a report contradicts itself.
 pub(super) fn check(report: &Diagnosis) -> Result<(), String> {
+    Promise::ReportConsistent.checked();
     contradiction(report).map_or(Ok(()), |it| Err(format!("{it}: {}", summary(report))))
 }
 

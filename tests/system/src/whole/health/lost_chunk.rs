@@ -158,7 +158,7 @@ impl Stage<'_> {
         saved: &[Saved],
     ) -> Result<(), String> {
         let way = self.random.index(3);
-        if way == 0 && self.delete(lost).await {
+        if way == 0 && self.delete(lost).await? {
             return Ok(());
         }
         if way != 1 {
@@ -181,18 +181,19 @@ impl Stage<'_> {
     }
 
     /// Returns whether all are gone: a lock may protect one.
-    async fn delete(&mut self, lost: &BTreeSet<VersionName>) -> bool {
+    async fn delete(&mut self, lost: &BTreeSet<VersionName>) -> Result<bool, String> {
         self.note("deletes the lost versions");
         for name in lost {
-            if self.ask(Method::DELETE, name).await.is_err() {
-                return false;
+            match self.ask(Method::DELETE, name).await {
+                Err(why) if why.contains("AccessDenied") => return Ok(false),
+                deleted => deleted?,
             }
             let mut known = self.run.model.versions().into_iter();
             let known =
                 known.find(|it| it.bucket == name.bucket && it.key == name.key && it.id == name.id);
             known.inspect(|it| self.run.model.forget(it));
         }
-        true
+        Ok(true)
     }
 }
 

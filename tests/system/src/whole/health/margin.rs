@@ -5,6 +5,7 @@ use super::checker::POLL_EVERY;
 use super::holdings::{self, fatal_set};
 use super::periods::MISSED_WRITE_SHOWS_WITHIN;
 use super::stage::Stage;
+use crate::clients::client::is_unavailable;
 use crate::whole::network::short;
 use ringfort_admin_api::capacity::CapacityState;
 use ringfort_admin_api::health::Diagnosis;
@@ -57,7 +58,11 @@ impl Stage<'_> {
         sleep(POLL_EVERY).await;
         for _ in 0..4 {
             // Writes that need the full disk are refused, which breaks no promise.
-            self.write(&[]).await.ok();
+            if let Err(why) = self.write(&[]).await
+                && !is_unavailable(&why)
+            {
+                return Err(why);
+            }
         }
         for _ in 0..MISSED_WRITE_SHOWS_WITHIN.as_secs() {
             // Compaction makes room.
@@ -65,8 +70,9 @@ impl Stage<'_> {
             sleep(Duration::from_secs(1)).await;
         }
         let versions = census::versions(self.run).await?;
-        let can_fail = self.check_margin(&versions).await?;
-        if can_fail > 0 && self.random.chance(600) {
+        self.check_margin(&versions).await?;
+        let bodies = self.checker.call(GetStatus {}).await?.capacity.bodies;
+        if bodies.iter().all(|it| it.can_fail.nodes > 0) && self.random.chance(600) {
             let other = self.another_machine(full);
             self.stop(other);
             for _ in 0..self.random.between(1, 12) {
@@ -74,9 +80,14 @@ impl Stage<'_> {
                 self.check_margin(&versions).await?;
             }
         }
-        // The figures count data. A read may also have to repair a row, and that needs room.
-        self.fill_disk(full, 76);
-        self.spend_margin(&versions).await.map(drop)
+        self.fill_disk(full, 47);
+        if self.spend_margin(&versions).await?.is_empty() {
+            // The figure may rise once there is room, but not before the disk has what it missed.
+            self.fill_disk(full, 10_000);
+            sleep(POLL_EVERY * self.random.pick(&[1, 3, 8])).await;
+            self.spend_margin(&versions).await?;
+        }
+        Ok(())
     }
 
     /// Compares each figure with what the disks hold, and returns how many nodes the report allows to fail.

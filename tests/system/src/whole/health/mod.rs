@@ -24,6 +24,7 @@ use super::part::{Part, Run, Step};
 use super::run::Report;
 use super::settings::Settings;
 use crate::random::{Random, mix};
+use crate::whole::exemption::Exemption;
 use crate::whole::promise::Promise;
 use checker::{has_false_alarm, summary};
 use lost_key::KeyFile;
@@ -41,6 +42,9 @@ use tokio::time::sleep;
 /// Sets the draw of a staged fault apart from the others of a seed.
 const STAGED: u64 = 0x73_7461_6765;
 
+/// Below this level, each process has a damage log of its own.
+const SHARED_DAMAGE_LOG: Level = Level(4);
+
 /// Gives some seeds a staged fault, and every staged fault the nodes that it needs.
 pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
     let mut random = Random::new(mix(seed ^ STAGED));
@@ -48,9 +52,8 @@ pub(super) fn draw_staged(settings: &mut Settings, seed: u64, may_add: bool) {
         let index = random.weighted(&Fault::STAGED.map(|(_, weight)| weight));
         settings.faults.push(Fault::STAGED[index].0);
     }
-    // Below that, each process has a damage log of its own, and there are no codes.
-    let is_newest = settings.level == Level::NEWEST;
-    settings.faults.retain(|it| is_newest || !it.is_staged());
+    let can_stage = settings.final_level() >= SHARED_DAMAGE_LOG;
+    settings.faults.retain(|it| can_stage || !it.is_staged());
     let needs_spare = |it: &Fault| matches!(it, Fault::ThinMargin | Fault::Drain | Fault::Reshaped);
     if settings.faults.iter().any(needs_spare) {
         settings.nodes = settings.nodes.max(4);
@@ -83,11 +86,14 @@ impl Health {
         let mut random = Random::new(mix(run.cluster.world.seed ^ STAGED ^ 1));
         while self.broken.borrow().is_none() {
             sleep(Duration::from_millis(random.between(0, 3_000))).await;
-            // Faults keep many reports from coming.
-            if let Ok(report) = checker.unchecked_report().await {
-                let judged = judge(&checker, &report, run.settings).await;
-                self.broken.replace(judged.err());
-            }
+            let judged = match checker.unchecked_report().await {
+                Ok(report) => judge(&checker, &report, run.settings).await,
+                Err(_) if has_faults(run.settings) && Exemption::NoReportAmidFaults.excuses() => {
+                    Ok(())
+                }
+                Err(why) => Err((Promise::ReportConsistent, why)),
+            };
+            self.broken.replace(judged.err());
         }
     }
 
@@ -148,6 +154,11 @@ impl Part for Health {
     }
 }
 
+/// Whether anything goes wrong while clients work.
+fn has_faults(settings: &Settings) -> bool {
+    settings.faults.iter().any(|it| !it.is_staged())
+}
+
 /// Judges a report from the time in which clients work. Only another store loses anything then.
 async fn judge(
     checker: &Checker<'_>,
@@ -157,10 +168,13 @@ async fn judge(
     consistency::check(report).map_err(|why| (Promise::ReportConsistent, why))?;
     let mut broken = (report.claims.iter()).filter(|it| it.state == ClaimState::Broken);
     let is_lost = broken.any(|it| matches!(it.kind, ClaimKind::Readable | ClaimKind::Keys));
-    if is_lost && !settings.faults.contains(&Fault::StoreLoses) {
+    if is_lost
+        && !(settings.faults.contains(&Fault::StoreLoses)
+            && Exemption::LossAtAnotherStore.excuses())
+    {
         return Err((Promise::NoFalseAlarm, summary(report)));
     }
-    if settings.faults.iter().all(|it| it.is_staged()) {
+    if !has_faults(settings) {
         let checked = checker.check_twice(report, has_false_alarm).await;
         checked.map_err(|said| (Promise::NoFalseAlarm, said))?;
     }

@@ -4,6 +4,8 @@ use super::checker::{POLL_EVERY, has_false_alarm};
 use super::holdings::engine;
 use super::periods::CLEARS_WITHIN;
 use super::stage::Stage;
+use crate::whole::exemption::Exemption;
+use crate::whole::fault::Fault;
 use crate::whole::network::short;
 use crate::whole::settings::DISK_BYTES;
 use ringfort_admin_api::change::{ChangeRequest, PostLayoutChange, PostLayoutPlan, WantedChange};
@@ -37,7 +39,7 @@ impl Stage<'_> {
         }
         let node = self.run.cluster.machines[drained].lock().id;
         let changes = [WantedChange::Drain { what: short(node) }];
-        let Some(goal) = self.change(&changes).await else {
+        let Some(goal) = self.change(&changes).await? else {
             return Ok(());
         };
         let began = Instant::now();
@@ -53,7 +55,11 @@ impl Stage<'_> {
                     false => Ok(()),
                 };
             }
-            if (is_member || way != 0) && began.elapsed() > DRAIN_WATCHED_FOR {
+            let is_hindered = way != 0 || is_member && self.may_need_every_node();
+            if is_hindered
+                && began.elapsed() > DRAIN_WATCHED_FOR
+                && Exemption::NowhereToMove.excuses()
+            {
                 return Ok(());
             }
             if began.elapsed() > CLEARS_WITHIN {
@@ -70,7 +76,7 @@ impl Stage<'_> {
             let disk = engine(self.run.cluster, self.any_machine());
             let disk = disk.ok_or("a node does not run")?.disk_id().to_string();
             let bytes = DISK_BYTES / 4 * self.random.pick(&[1, 12]);
-            self.change(&[WantedChange::Weight { disk, bytes }]).await;
+            self.change(&[WantedChange::Weight { disk, bytes }]).await?;
         }
         let code = self.random.pick(&["none", "2+1", "2+2", "3+1"]);
         let converts = way != 1 && self.set_code(code).await;
@@ -88,9 +94,7 @@ impl Stage<'_> {
             let report = self.checker.report().await?;
             self.checker.check_twice(&report, has_false_alarm).await?;
             let rewrites = self.checker.call(GetRewrites {}).await?.rewrites;
-            // A conversion replaces every record. Otherwise they are of earlier rewrites, which a busy key may have made fail.
-            let is_converted =
-                !converts || rewrites.iter().all(|it| it.state == RewriteState::Done);
+            let is_converted = rewrites.iter().all(|it| it.state == RewriteState::Done);
             let left = self.judge(MoveGoal::ALL_MOVED).await?;
             if is_converted && left == MoveVerdict::Done {
                 return Ok(());
@@ -102,20 +106,34 @@ impl Stage<'_> {
         }
     }
 
+    /// Whether a code spans all nodes, or a storage class may be bound to some.
+    fn may_need_every_node(&self) -> bool {
+        let layout = self.run.cluster.layout();
+        layout.is_some_and(|it| {
+            it.live_pools()
+                .any(|pool| pool.code.width() >= self.machines())
+        }) || self.run.settings.faults.contains(&Fault::Reclassed)
+    }
+
     /// `None` if the change is refused, as one is that would weaken a code.
-    async fn change<'a>(&self, changes: &'a [WantedChange]) -> Option<MoveGoal<'a>> {
+    async fn change<'a>(
+        &self,
+        changes: &'a [WantedChange],
+    ) -> Result<Option<MoveGoal<'a>>, String> {
         self.note(&format!("{changes:?}"));
         let body = ChangeRequest {
             changes: changes.to_vec(),
             node_bytes_per_s: None,
         };
-        let changed = self.checker.call(PostLayoutChange { body }).await;
-        let version = changed.inspect_err(|why| self.note(why)).ok()?.version;
-        Some(MoveGoal {
-            changes,
-            version,
-            nodes_out: &[],
-        })
+        match self.checker.call(PostLayoutChange { body }).await {
+            Ok(changed) => Ok(Some(MoveGoal {
+                changes,
+                version: changed.version,
+                nodes_out: &[],
+            })),
+            Err(_) if self.may_need_every_node() && Exemption::NowhereToMove.excuses() => Ok(None),
+            Err(why) => Err(why),
+        }
     }
 
     /// One look of `layout apply --wait`.

@@ -1,12 +1,13 @@
 //! Strikes a green cluster with one fault, mends it, and waits until it is green again.
 
-use super::Health;
 use super::census::{self, VersionName};
 use super::checker::{Checker, POLL_EVERY, summary};
 use super::periods::{CLEARS_WITHIN, RESTARTS_WITHIN};
+use super::{Health, SHARED_DAMAGE_LOG};
 use crate::clients::body;
 use crate::clients::client::{Client, Request, create_bucket};
 use crate::random::{Random, mix};
+use crate::whole::exemption::Exemption;
 use crate::whole::fault::Fault;
 use crate::whole::objects::equip;
 use crate::whole::part::Run;
@@ -18,7 +19,6 @@ use http::Method;
 use ringfort_admin_api::claim::{ClaimKind, ClaimState};
 use ringfort_admin_api::health::Diagnosis;
 use ringfort_ring::change::LayoutChange;
-use ringfort_ring::level::Level;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 use tokio::time::{Instant, sleep};
@@ -81,7 +81,7 @@ impl<'a> Stage<'a> {
             if machine.running.is_none()
                 && let Err(why) = machine.start()
             {
-                if !self.is_damaged {
+                if !self.may_not_reopen() {
                     return Err(why);
                 }
                 machine.crash(false);
@@ -92,11 +92,15 @@ impl<'a> Stage<'a> {
         await_rest(cluster, true).await
     }
 
-    /// Below the newest feature level, some checks do not exist, and their claims stay unknown.
+    fn may_not_reopen(&self) -> bool {
+        self.is_damaged && Exemption::DamagedDiskNotRestarted.excuses()
+    }
+
     pub(super) async fn await_green(&self) -> Result<(), String> {
-        match self.run.settings.level == Level::NEWEST {
-            true => self.checker.await_green(CLEARS_WITHIN).await,
-            false => self.checker.await_clear(CLEARS_WITHIN).await,
+        let is_old = self.run.settings.final_level() < SHARED_DAMAGE_LOG;
+        match is_old && Exemption::UnknownAtOldLevel.excuses() {
+            true => self.checker.await_clear(CLEARS_WITHIN).await,
+            false => self.checker.await_green(CLEARS_WITHIN).await,
         }
     }
 
@@ -111,7 +115,7 @@ impl<'a> Stage<'a> {
         };
         let before = records(&self.checker).await?;
         self.note("restarts everything");
-        self.checker.restart_everything(!self.is_damaged)?;
+        self.checker.restart_everything(!self.may_not_reopen())?;
         let deadline = Instant::now() + RESTARTS_WITHIN;
         loop {
             let report = self.checker.report().await?;
@@ -166,11 +170,13 @@ impl<'a> Stage<'a> {
         self.demand(gateway, request).await
     }
 
-    /// After clocks were ahead, a birth bound refuses a gateway's first write to a partition (DESIGN 4.16).
     async fn demand(&mut self, gateway: usize, request: Request<'_>) -> Result<(), String> {
         let may_meet_bound = self.run.cluster.has_late_garbage.load(Ordering::Relaxed);
         let mut answer = self.client.demand(gateway, request.clone()).await;
-        if may_meet_bound && answer.as_ref().is_err_and(|why| why.contains("SlowDown")) {
+        if may_meet_bound
+            && answer.as_ref().is_err_and(|why| why.contains("SlowDown"))
+            && Exemption::FirstWriteAfterJump.excuses()
+        {
             answer = self.client.demand(gateway, request).await;
         }
         answer.map(drop)

@@ -1,0 +1,101 @@
+//! Counts the seeds of a run that have checked each promise, and those that have needed each exemption.
+
+use super::exemption::Exemption;
+use super::promise::Promise;
+use super::run::Report;
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+
+/// The counts. A seed that is excused in one case may still check the promise in others.
+#[derive(Default)]
+pub struct PromiseCoverage {
+    checked: BTreeMap<Promise, u64>,
+    excused: BTreeMap<Promise, u64>,
+    needed: BTreeMap<Exemption, Uses>,
+}
+
+struct Uses {
+    seeds: u64,
+    /// The first one's place in the run, and its seed.
+    first: (usize, u64),
+}
+
+impl PromiseCoverage {
+    /// Counts the seed at this place of the run. Seeds may end in any order.
+    pub fn add(&mut self, place: usize, report: &Report) {
+        let tally = &report.tally;
+        for promise in &tally.checked {
+            *self.checked.entry(*promise).or_default() += 1;
+        }
+        let excused: BTreeSet<_> = tally.excused.iter().map(|it| it.promise()).collect();
+        for promise in excused {
+            *self.excused.entry(promise).or_default() += 1;
+        }
+        let first = (place, report.seed);
+        for exemption in tally.excused.union(&tally.refused) {
+            let uses = self
+                .needed
+                .entry(*exemption)
+                .or_insert(Uses { seeds: 0, first });
+            uses.seeds += 1;
+            uses.first = uses.first.min(first);
+        }
+    }
+
+    /// The promises that no seed has checked.
+    #[must_use]
+    pub fn never_checked(&self) -> Vec<Promise> {
+        let all = Promise::ALL.iter().copied();
+        all.filter(|it| !self.checked.contains_key(it)).collect()
+    }
+}
+
+/// A table of the promises, and one of the exemptions.
+impl fmt::Display for PromiseCoverage {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(f, "checked excused  promise")?;
+        for promise in Promise::ALL {
+            let [checked, excused] =
+                [&self.checked, &self.excused].map(|it| it.get(promise).copied().unwrap_or(0));
+            writeln!(f, "{checked:>7} {excused:>7}  {promise}")?;
+        }
+        write!(f, " needed   first {:>16}  exemption", "its seed")?;
+        for exemption in Exemption::ALL {
+            match self.needed.get(exemption) {
+                Some(Uses { seeds, first }) => {
+                    write!(f, "\n{seeds:>7} {:>7} {:>16}", first.0, first.1)?
+                }
+                None => write!(f, "\n{:>7} {:24}", 0, "")?,
+            }
+            write!(f, "  {exemption}")?;
+        }
+        Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::whole::tally;
+
+    #[test]
+    fn an_excuse_is_no_check_and_one_that_is_off_excuses_nothing() {
+        let (exemption, mut coverage) = (Exemption::SkewedRequests, PromiseCoverage::default());
+        for (place, without) in [(5, BTreeSet::new()), (2, BTreeSet::from([exemption]))] {
+            tally::begin(&without);
+            Promise::Heals.checked();
+            assert_eq!(exemption.excuses(), without.is_empty());
+            let report = Report {
+                tally: tally::take(),
+                ..Report::default()
+            };
+            coverage.add(place, &report);
+        }
+        assert_eq!(coverage.checked, BTreeMap::from([(Promise::Heals, 2)]));
+        assert_eq!(coverage.excused, BTreeMap::from([(exemption.promise(), 1)]));
+        let uses = &coverage.needed[&exemption];
+        assert_eq!((uses.seeds, uses.first.0), (2, 2));
+        let never = coverage.never_checked();
+        assert!(never.contains(&exemption.promise()) && !never.contains(&Promise::Heals));
+    }
+}
