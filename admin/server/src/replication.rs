@@ -171,7 +171,9 @@ impl From<ReplicationError> for ApiError {
     fn from(error: ReplicationError) -> Self {
         let (status, code) = match error {
             ReplicationError::Local(OperationError::Catalog(error)) => return error.into(),
-            ReplicationError::Invalid(_) | ReplicationError::Local(OperationError::Refused(_)) => {
+            ReplicationError::Invalid(_)
+            | ReplicationError::Unversioned
+            | ReplicationError::Local(OperationError::Refused(_)) => {
                 (StatusCode::BAD_REQUEST, "Invalid")
             }
             ReplicationError::NotFound(_) => (StatusCode::NOT_FOUND, "NotFound"),

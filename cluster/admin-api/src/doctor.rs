@@ -32,32 +32,32 @@ pub(crate) use nodes::COMES_BACK_IN;
 pub use verdict::{SECOND_LOOK, conclude, confirmed};
 
 use crate::claim::{Claim, ClaimKind};
+use crate::failure::FailureCause;
+use crate::finding::FindingCode;
 use crate::health::{Cause, Diagnosis, Finding};
 use crate::message::ClusterStatus;
 
-type Look = fn(&ClusterStatus, &mut Vec<Finding>);
-
-/// Who looks for findings, and the kind of claim that they speak against unless they name another.
-const LOOKS: &[(Look, ClaimKind)] = &[
-    (foreign::look, ClaimKind::Cluster),
-    (cluster::look, ClaimKind::Cluster),
-    (damage::look, ClaimKind::Readable),
-    (codes::look, ClaimKind::Redundant),
-    (nodes::look, ClaimKind::Cluster),
-    (disks::look, ClaimKind::Redundant),
-    (redundancy::look, ClaimKind::Redundant),
-    (feeds::look, ClaimKind::Events),
-    (site::look, ClaimKind::RemoteCopy),
-    (replication::look, ClaimKind::RemoteCopy),
-    (roles::look, ClaimKind::RemoteCopy),
-    (imports::look, ClaimKind::Import),
-    (kms::look, ClaimKind::Keys),
-    (kms_risks::look, ClaimKind::Cluster),
-    (tiers::look, ClaimKind::Tier),
-    (snapshots::look, ClaimKind::Snapshots),
-    (clones::look, ClaimKind::Jobs),
-    (jobs::look, ClaimKind::Jobs),
-    (log::look, ClaimKind::Cluster),
+/// Who looks for findings.
+const LOOKS: &[fn(&ClusterStatus, &mut Vec<Finding>)] = &[
+    foreign::look,
+    cluster::look,
+    damage::look,
+    codes::look,
+    nodes::look,
+    disks::look,
+    redundancy::look,
+    feeds::look,
+    site::look,
+    replication::look,
+    roles::look,
+    imports::look,
+    kms::look,
+    kms_risks::look,
+    tiers::look,
+    snapshots::look,
+    clones::look,
+    jobs::look,
+    log::look,
 ];
 
 /// Who states claims.
@@ -95,19 +95,17 @@ pub fn report(status: &ClusterStatus) -> Diagnosis {
 #[must_use]
 pub fn diagnose(status: &ClusterStatus) -> Vec<Finding> {
     let mut findings = Vec::new();
-    for (look, kind) in LOOKS {
+    for look in LOOKS {
         look(status, &mut findings);
-        for finding in &mut findings {
-            finding.claim.get_or_insert(*kind);
-        }
     }
     findings.sort_by_key(|finding| (!finding.is_problem, finding.claim));
     findings
 }
 
-fn problem(code: &str, about: &str, what: String, remedy: impl Into<String>) -> Finding {
+fn problem(code: FindingCode, about: &str, what: String, remedy: impl Into<String>) -> Finding {
     Finding {
-        code: code.to_owned(),
+        code: code.name().to_owned(),
+        claim: Some(code.definition().claim),
         about: about.to_owned(),
         is_problem: true,
         what,
@@ -116,7 +114,7 @@ fn problem(code: &str, about: &str, what: String, remedy: impl Into<String>) -> 
     }
 }
 
-fn note(code: &str, about: &str, what: String, remedy: impl Into<String>) -> Finding {
+fn note(code: FindingCode, about: &str, what: String, remedy: impl Into<String>) -> Finding {
     Finding {
         is_problem: false,
         ..problem(code, about, what, remedy)
@@ -128,6 +126,15 @@ impl Finding {
     fn passing(mut self) -> Self {
         self.may_pass = true;
         self
+    }
+
+    /// Makes it a consequence of a lost quorum or a full disk, if that is why its job has failed.
+    fn failing_with(self, cause: FailureCause) -> Self {
+        match cause {
+            FailureCause::NoQuorum => self.caused_by(FindingCode::PartitionsWithoutQuorum, ""),
+            FailureCause::DisksFull => self.caused_by(FindingCode::DiskFull, ""),
+            _ => self,
+        }
     }
 
     /// Names the kind of claim that it speaks against.
@@ -146,8 +153,8 @@ impl Finding {
 
     /// Makes it a consequence of the problem with this code, if the report has one. An empty `about` matches any subject.
     #[must_use]
-    pub fn caused_by(mut self, code: &str, about: &str) -> Self {
-        let (code, about) = (code.to_owned(), about.to_owned());
+    pub fn caused_by(mut self, code: FindingCode, about: &str) -> Self {
+        let (code, about) = (code.name().to_owned(), about.to_owned());
         self.caused_by = Some(Cause { code, about });
         self
     }

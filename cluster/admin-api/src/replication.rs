@@ -6,7 +6,7 @@ mod check;
 pub use backlog::Backlog;
 pub use check::{
     Arrival, CheckCopies, CheckedCopies, CopyEvidence, CopyFaults, LAG_MAX_MS, LinkProblem,
-    PostCopyCheck, UNVERSIONED, needs_repair,
+    PostCopyCheck, UNVERSIONED,
 };
 
 use crate::client::REMOTE_TIMEOUT;
@@ -248,13 +248,12 @@ impl LinkInfo {
             LinkState::Copying | LinkState::Following => {}
         }
         let evidence = self.evidence.clone().unwrap_or_default();
-        let is_gone = self.last_error().is_some_and(needs_repair);
         if !evidence.faults.is_empty() {
             parts.push(format!("INCOMPLETE: {}", evidence.faults.sentence()));
         } else if self.state == LinkState::Following && evidence.error.is_some() {
             parts.push("NOT CONFIRMED".to_owned());
         }
-        let is_in_doubt = is_gone
+        let is_in_doubt = self.needs_repair()
             || evidence.error.is_some()
             || evidence.gap_ms.is_some()
             || !evidence.faults.is_empty();

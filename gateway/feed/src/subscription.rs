@@ -10,7 +10,10 @@ use futures_util::FutureExt as _;
 use futures_util::future::BoxFuture;
 use parking_lot::Mutex;
 use ringfort_catalog::{Batch, FeedOwner, LogPosition, Progress, StoredProgress, StuckEvent};
-use ringfort_jobs::{Backoff, Interrupted, Lease, LeaseHolder, Renew, Schedule, SharedJob, Step};
+use ringfort_jobs::{
+    Backoff, Interrupted, ItemName, Lease, LeaseHolder, Renew, Schedule, SharedJob, Step,
+    UNDELIVERED,
+};
 use ringfort_ring::id::Era;
 use ringfort_types::event::KeyEvent;
 use std::panic::AssertUnwindSafe;
@@ -55,7 +58,8 @@ impl SharedJob for SubscriptionJob {
     }
 
     fn describe(&self, (log, name): &SubscriptionKey) -> String {
-        format!("subscription {name} of log {log}")
+        let log = &log.to_string();
+        ItemName::Subscription { name, log }.to_string()
     }
 
     async fn changed(&self) {
@@ -350,7 +354,7 @@ impl HeldSubscription<'_> {
         let _is_paused = acquire(self.holder, &self.progress);
         let bucket = self.owner.bucket.name.as_str();
         Err(Interrupted::Failed(format!(
-            "cannot deliver events of {bucket}: {why}"
+            "{UNDELIVERED} {bucket}: {why}"
         )))
     }
 

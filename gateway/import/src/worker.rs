@@ -14,8 +14,8 @@ use metrics::counter;
 use parking_lot::Mutex;
 use ringfort_catalog::{Catalog, CatalogError, ImportRecord, JobClaim, StoredImport as _};
 use ringfort_jobs::{
-    Backoff, Heartbeat, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob,
-    Step, report, schedule,
+    Backoff, Heartbeat, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Renew, Schedule,
+    SharedJob, Step, report, schedule,
 };
 use ringfort_objects::Objects;
 use ringfort_wire::task::boxed;
@@ -73,7 +73,7 @@ impl SharedJob for ImportJob {
     }
 
     fn describe(&self, name: &String) -> String {
-        format!("import {name}")
+        ItemName::Import(name).to_string()
     }
 
     async fn changed(&self) {

@@ -1,5 +1,6 @@
 //! Why replication, or a request about it, has failed.
 
+use ringfort_admin_api::replication::UNVERSIONED;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{CatalogError, DefinitionError};
 use ringfort_jobs::Interrupted;
@@ -15,6 +16,9 @@ pub enum ReplicationError {
     /// There is no such link.
     #[error("{0}")]
     NotFound(String),
+    /// The destination has lost its versioning.
+    #[error("{UNVERSIONED}")]
+    Unversioned,
     /// The remote has failed or refused.
     #[error(transparent)]
     Remote(#[from] RemoteError),
@@ -29,6 +33,14 @@ pub enum ReplicationError {
 impl ReplicationError {
     pub(crate) fn invalid(why: impl Into<String>) -> Self {
         Self::Invalid(why.into())
+    }
+
+    /// Whether the destination is gone or unversioned.
+    pub(crate) fn needs_repair(&self) -> bool {
+        match self {
+            Self::Remote(RemoteError::Refused { code, .. }) => code == "NoSuchBucket",
+            other => matches!(other, Self::Unversioned),
+        }
     }
 
     /// Whether the remote has not answered, or has failed in a way that may pass.

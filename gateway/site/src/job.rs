@@ -10,8 +10,8 @@ use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ringfort_admin_api::replication::AddReplication;
 use ringfort_jobs::{
-    Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob, Step,
-    schedule,
+    Backoff, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob,
+    Step, schedule,
 };
 use ringfort_kms::Fingerprint;
 use ringfort_replication::SITE_REMOTE;
@@ -59,7 +59,7 @@ impl SharedJob for SiteJob {
     }
 
     fn describe(&self, (): &()) -> String {
-        "the other site".to_owned()
+        ItemName::Site.to_string()
     }
 
     async fn list(&self) -> Result<Vec<()>, Interrupted> {

@@ -14,8 +14,8 @@ use ringfort_catalog::{
     CatalogError, DefinitionError, DefinitionKind as _, LedgerRecord, LedgerRegister,
 };
 use ringfort_jobs::{
-    Backoff, Checkpoint, Interrupted, Lease, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
-    SteppedJob, report, run_steps,
+    Backoff, Checkpoint, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Schedule,
+    SharedJob, Step, SteppedJob, report, run_steps,
 };
 use ringfort_objects::ATTEMPTS_MAX;
 use ringfort_rewrite::scan::Position;
@@ -178,7 +178,7 @@ impl SharedJob for TierScan {
     }
 
     fn describe(&self, (): &()) -> String {
-        format!("tier {}", self.tier)
+        ItemName::Tier(self.tier).to_string()
     }
 
     async fn list(&self) -> Result<Vec<()>, Interrupted> {

@@ -1,22 +1,11 @@
 //! Groups findings by cause, so that one fault is one problem.
 //!
-//! A finding is a consequence only if it names its cause, or if a rule here says that it ends with that cause. Damage has no
-//! rule: it outlasts every other fault, so nothing may hide it.
+//! A finding is a consequence only if it names its cause, or if its row of the table says that it ends with that cause. Damage has
+//! no such rule: it outlasts every other fault, so nothing may hide it.
 
+use crate::failure::FailureCause;
+use crate::finding::{CauseRule, FindingCode, OUTAGES};
 use crate::health::{Cause, Finding};
-use ringfort_wire::error;
-
-/// The codes that say that a node does not take part.
-const NODE_AWAY: &[&str] = &[
-    "node-silent",
-    "node-out",
-    "node-missed",
-    "node-in-maintenance",
-];
-/// The codes that say that a disk does not take part.
-const DISK_DEAD: &[&str] = &["disk-closed", "disk-out", "class-lost"];
-const DISK_FULL: &[&str] = &["disk-full"];
-const NO_QUORUM: &[&str] = &["partitions-without-quorum"];
 
 /// Gives each consequence its root cause, and puts it behind that. `findings` come worst first, and a cause takes the place of
 /// its worst consequence.
@@ -50,58 +39,67 @@ pub(super) fn group(findings: &[Finding]) -> Vec<Finding> {
 /// The position of the problem that the finding at `at` follows from.
 fn direct_cause(findings: &[Finding], at: usize) -> Option<usize> {
     let finding = &findings[at];
-    let find = |codes: &[&str], about: &str| {
+    let find = |is_cause: &dyn Fn(&Finding) -> bool, about: &str| {
         findings.iter().enumerate().position(|(other, it)| {
-            other != at
-                && it.is_problem
-                && codes.contains(&it.code.as_str())
-                && (about.is_empty() || it.about == about)
+            other != at && it.is_problem && is_cause(it) && (about.is_empty() || it.about == about)
         })
     };
-    let any = |kinds: &[&[&str]]| kinds.iter().find_map(|codes| find(codes, ""));
-    let named = finding.caused_by.as_ref();
-    let named = named.and_then(|cause| find(&[cause.code.as_str()], &cause.about));
-    named.or_else(|| match finding.code.as_str() {
-        "node-silent" | "node-out" => find(&["address-of-another-cluster"], &finding.about),
-        "disk-slow" | "scrub-overdue" => find(DISK_DEAD, &finding.about),
-        "chunks-missing" => find(DISK_FULL, &finding.about),
-        "writes-refused" => any(&[DISK_FULL]),
-        "code-does-not-fit" => any(&[&["node-out", "disk-out"]]),
-        "control-without-majority" => any(&[&["recovery-pending", "control-lost"]]),
-        "replication-unknown" => any(&[&["control-without-majority"]]),
-        "not-ready" | "kms-key-not-copied" => any(&[NODE_AWAY]),
-        "partitions-short" | "views-differ" | "replicas-differ" | "garbage-waits"
-        | "moves-stalled" | "repair-stalled" | "sweep-overdue" | "snapshot-not-final" => {
-            any(&[NO_QUORUM, NODE_AWAY, DISK_DEAD, DISK_FULL])
-        }
-        "job-stalled"
-        | "tier-failing"
-        | "replication-failing"
-        | "replication-stalled"
-        | "feed-failing"
-        | "import-failing" => {
-            let says = |words| finding.what.contains(words);
-            let no_quorum = any(&[NO_QUORUM]).filter(|_| says(error::NO_QUORUM));
-            no_quorum.or(any(&[DISK_FULL]).filter(|_| says(error::DISKS_FULL)))
-        }
-        "verification-overdue"
-        | "replication-check-overdue"
-        | "replication-behind"
-        | "feed-behind"
-        | "snapshot-schedule-late"
-        | "tier-behind" => any(&[NO_QUORUM]),
-        code if code.ends_with("-unchecked") => any(&[NO_QUORUM]),
-        _ => None,
+    let one_of = |codes: &[FindingCode], about: &str| {
+        find(
+            &|it: &Finding| codes.iter().any(|code| it.code == *code),
+            about,
+        )
+    };
+    let named_by = |finding: &Finding| {
+        let cause = finding.caused_by.as_ref()?;
+        find(&|it: &Finding| it.code == cause.code, &cause.about)
+    };
+    named_by(finding).or_else(|| {
+        let rules = FindingCode::from_name(&finding.code)?.definition().causes;
+        rules.iter().find_map(|rule| match rule {
+            CauseRule::Any(codes) => one_of(codes, ""),
+            CauseRule::SameSubject(codes) => one_of(codes, &finding.about),
+            CauseRule::Outage => OUTAGES.iter().find_map(|codes| one_of(codes, "")),
+            // A finding of release 0.3.0 names no claim and no cause, but quotes its error.
+            CauseRule::Failure if finding.claim.is_none() => named_by(
+                &finding
+                    .clone()
+                    .failing_with(FailureCause::of(&finding.what)),
+            ),
+            CauseRule::Named(_) | CauseRule::Failure | CauseRule::Feature => None,
+        })
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::doctor::{note, problem};
 
     fn of(code: &str, about: &str) -> Finding {
-        problem(code, about, String::new(), "")
+        Finding {
+            code: code.to_owned(),
+            about: about.to_owned(),
+            is_problem: true,
+            ..Finding::default()
+        }
+    }
+
+    fn note(code: &str) -> Finding {
+        Finding {
+            is_problem: false,
+            ..of(code, "")
+        }
+    }
+
+    fn follows(code: &str, cause: &str, about: &str) -> Finding {
+        let cause = Cause {
+            code: cause.to_owned(),
+            about: about.to_owned(),
+        };
+        Finding {
+            caused_by: Some(cause),
+            ..of(code, "")
+        }
     }
 
     /// `wanted` has `code` for a cause, and `code<cause` for a consequence.
@@ -135,7 +133,10 @@ mod tests {
 
     #[test]
     fn damage_and_the_faults_of_other_stores_are_never_consequences() {
-        let failing = |what: &str| problem("tier-failing", "", what.to_owned(), "");
+        let failing = |what: &str| Finding {
+            what: what.to_owned(),
+            ..of("tier-failing", "")
+        };
         check(
             &[
                 of("partitions-without-quorum", ""),
@@ -146,7 +147,7 @@ mod tests {
                 of("disk-closed", "d1"),
                 of("disk-full", "d3"),
                 failing("the disks are full"),
-                note("kms-unchecked", "", String::new(), ""),
+                note("kms-unchecked"),
             ],
             &[
                 "partitions-without-quorum",
@@ -164,19 +165,10 @@ mod tests {
 
     #[test]
     fn a_cause_that_is_absent_a_note_or_circular_hides_nothing() {
-        let only_a_note = note("b", "", String::new(), "");
-        check(&[of("a", "").caused_by("b", ""), only_a_note], &["a", "b"]);
-        check(
-            &[of("a", "").caused_by("b", "x"), of("b", "y")],
-            &["a", "b"],
-        );
-        check(&[of("a", "").caused_by("a", "")], &["a"]);
-        check(
-            &[
-                of("a", "").caused_by("b", ""),
-                of("b", "").caused_by("a", ""),
-            ],
-            &["a", "b"],
-        );
+        let only_a_note = note("b");
+        check(&[follows("a", "b", ""), only_a_note], &["a", "b"]);
+        check(&[follows("a", "b", "x"), of("b", "y")], &["a", "b"]);
+        check(&[follows("a", "a", "")], &["a"]);
+        check(&[follows("a", "b", ""), follows("b", "a", "")], &["a", "b"]);
     }
 }

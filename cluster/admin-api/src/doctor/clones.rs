@@ -3,6 +3,7 @@
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::clone::{CloneInfo, CloneState};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 
@@ -24,14 +25,14 @@ fn judge(clone: &CloneInfo) -> Finding {
     let name = &clone.bucket;
     match (clone.state, &clone.error) {
         (CloneState::Incomplete, Some(why)) => problem(
-            "clone-incomplete",
+            FindingCode::CloneIncomplete,
             name,
             format!("The clone {name} is incomplete: {why}."),
             clone.remedy(),
         )
         .risking("The bucket lacks objects, and stays read-only."),
         (_, Some(why)) => problem(
-            "clone-waiting",
+            FindingCode::CloneWaiting,
             name,
             format!("The clone {name} cannot go on: {}.", why.trim_end_matches('.')),
             format!("Remove that cause; it then goes on by itself. `ringfort bucket clones cancel {name} --delete` gives it up."),
@@ -39,7 +40,7 @@ fn judge(clone: &CloneInfo) -> Finding {
         .risking("The bucket lacks objects, and stays read-only.")
         .passing(),
         (_, None) => note(
-            "clone-running",
+            FindingCode::CloneRunning,
             name,
             format!("The clone {name} is being filled, and is read-only until then: {}.", clone.progress()),
             format!("Wait for it: `ringfort bucket clones show {name} --wait`."),

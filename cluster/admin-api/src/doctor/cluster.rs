@@ -3,6 +3,7 @@
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::figures::quoted;
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use std::collections::{BTreeMap, BTreeSet};
@@ -13,23 +14,19 @@ const FIRST_LOOK_S: u64 = 30;
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if status.cluster_id.is_none() {
         let finding = problem(
-            "not-formed",
+            FindingCode::NotFormed,
             "",
             "The cluster has not formed yet: not all of the nodes that `ringfort cluster init` was told to expect have \
              joined."
                 .to_owned(),
             "Start the missing nodes with their join tokens; `ringfort cluster token --role node` creates more.",
         );
-        findings.push(
-            finding
-                .of(ClaimKind::Serving)
-                .risking("Every request gets 503."),
-        );
+        findings.push(finding.risking("Every request gets 503."));
         return;
     }
     findings.extend(quorum(status));
     findings.extend(room(status));
-    findings.extend(replicas(status).map(|finding| finding.of(ClaimKind::Redundant)));
+    findings.extend(replicas(status));
     places(status, findings);
     moves(status, findings);
     super::control::look(status, findings);
@@ -116,25 +113,24 @@ fn quorum(status: &ClusterStatus) -> Option<Finding> {
         ),
     };
     let finding = problem(
-        "partitions-without-quorum",
+        FindingCode::PartitionsWithoutQuorum,
         "",
         format!("{because}{count} of {total} partitions have no quorum."),
         remedy,
     );
-    let finding = finding
-        .of(ClaimKind::Serving)
-        .passing()
-        .risking(match count >= total {
-            true => "Every request gets 503.",
-            false => "Requests for the keys of these partitions get 503.",
-        });
+    let finding = finding.passing().risking(match count >= total {
+        true => "Every request gets 503.",
+        false => "Requests for the keys of these partitions get 503.",
+    });
     let mut disks = status.nodes.iter().flat_map(|node| &node.disks);
     let is_dead = |disk: &&DiskState| {
         disk.partitions > 0 && (disk.writes_closed.is_some() || disk.lost_class.is_some())
     };
     Some(match disks.find(is_dead).filter(|_| down.is_empty()) {
-        Some(disk) if disk.lost_class.is_some() => finding.caused_by("class-lost", &disk.id),
-        Some(disk) => finding.caused_by("disk-closed", &disk.id),
+        Some(disk) if disk.lost_class.is_some() => {
+            finding.caused_by(FindingCode::ClassLost, &disk.id)
+        }
+        Some(disk) => finding.caused_by(FindingCode::DiskClosed, &disk.id),
         None => finding,
     })
 }
@@ -143,12 +139,11 @@ fn room(status: &ClusterStatus) -> Option<Finding> {
     let (count, total) = (status.partitions.without_room, status.partitions.total);
     (count > 0).then(|| {
         problem(
-            "writes-refused",
+            FindingCode::WritesRefused,
             "",
             format!("{count} of {total} partitions take no new objects: too many of their disks are full."),
             "Delete objects, or add a disk or a node.",
         )
-        .of(ClaimKind::Serving)
         .risking("Writes get 503. Reads and deletes still work.")
     })
 }
@@ -170,7 +165,7 @@ fn replicas(status: &ClusterStatus) -> Option<Finding> {
                  room for it."
             }
         };
-        problem("partitions-short", "", what, remedy)
+        problem(FindingCode::PartitionsShort, "", what, remedy)
             .risking(match status.capacity.weakest().nodes {
                 0 => "One more failure can make objects unavailable, or lose them.",
                 _ => "Fewer failures are survived than the layout is made for.",
@@ -182,10 +177,10 @@ fn replicas(status: &ClusterStatus) -> Option<Finding> {
             "{} of {} partitions have a replica that this process cannot use.",
             status.partitions.degraded, status.partitions.total
         );
-        problem("views-differ", "", what, remedy).passing()
+        problem(FindingCode::ViewsDiffer, "", what, remedy).passing()
     } else if is_repairing && replication.damage().is_none() {
         note(
-            "replicas-differ",
+            FindingCode::ReplicasDiffer,
             "",
             what,
             "Nothing: the next sweep repairs it, usually within a minute. `ringfort repair` does it now.",
@@ -197,7 +192,7 @@ fn replicas(status: &ClusterStatus) -> Option<Finding> {
 
 /// No conductor has reported. That is normal just after a start.
 fn unseen_replicas(status: &ClusterStatus) -> Finding {
-    let code = "replication-unknown";
+    let code = FindingCode::ReplicationUnknown;
     let what = "No node of the control set reports the state of the replicas.".to_owned();
     let is_starting = |node: &NodeState| {
         status.control.answering.contains(&node.name)
@@ -249,7 +244,7 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         };
         if let Some(name) = to_use.first() {
             findings.push(problem(
-                "too-few-disks-used",
+                FindingCode::TooFewDisksUsed,
                 "",
                 format!(
                     "Only {} disks have a weight, but {needed} replicas need as many: nothing can be rebuilt or moved. \
@@ -258,11 +253,11 @@ fn places(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                     to_use.join(", ")
                 ),
                 format!("Run `ringfort layout apply --use {}`.", quoted(name)),
-            ).of(ClaimKind::Redundant));
+            ));
         }
     } else if let Some(name) = empty.first().map(|name| quoted(name)) {
         findings.push(note(
-            "disks-unused",
+            FindingCode::DisksUnused,
             "",
             format!(
                 "These are empty and get no data, because they have no weight: {}.",
@@ -280,7 +275,7 @@ fn moves(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     }
     match replication.paused_moves {
         Some(0) => findings.push(note(
-            "moves-paused",
+            FindingCode::MovesPaused,
             "",
             "Moves that only balance or empty nodes are paused; none is waiting.".to_owned(),
             "Run `ringfort layout resume`, so that the next change of the layout is carried out.",
@@ -296,7 +291,7 @@ fn moves(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                 nodes => format!(" Disks of {nodes} are to be emptied."),
             };
             findings.push(problem(
-                "moves-paused",
+                FindingCode::MovesPaused,
                 "",
                 format!("Moves that only balance or empty nodes are paused. Waiting to be copied: {waiting}.{draining}"),
                 match replication.can_abort {
@@ -317,7 +312,7 @@ fn zones(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     let are_named = zones.iter().any(|zone| !zone.is_empty());
     if are_named && zones.len() < usize::from(status.replicas) {
         let finding = problem(
-            "too-few-zones",
+            FindingCode::TooFewZones,
             "",
             format!(
                 "There are {} zones for {} replicas.",
@@ -347,7 +342,7 @@ fn releases(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             .iter()
             .map(|(release, who)| format!("{release} ({})", who.join(", ")));
         findings.push(problem(
-            "releases-mixed",
+            FindingCode::ReleasesMixed,
             "",
             format!(
                 "Processes run different releases: {}.",
@@ -363,7 +358,7 @@ fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if !status.is_ready && status.partitions.without_quorum == 0 {
         findings.push(
             problem(
-                "not-ready",
+                FindingCode::NotReady,
                 "",
                 format!("The process that answers is not ready: {}.", status.reason),
                 "Check its network and its log. Load balancers should not send it requests meanwhile.",
@@ -384,7 +379,7 @@ fn views(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if !behind.is_empty() && status.partitions.moving == 0 {
         findings.push(
             problem(
-                "layout-behind",
+                FindingCode::LayoutBehind,
                 "",
                 format!("Some processes use a layout older than version {newest}: {}.", behind.join(", ")),
                 "Wait a few seconds. If this persists, check the logs of these processes and their connection to the control set.",

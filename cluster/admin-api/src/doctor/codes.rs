@@ -3,6 +3,7 @@
 use super::{note, problem};
 use crate::capacity::{BodyStorage, CONVERT_COMMAND};
 use crate::figures::quoted;
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::moves::unused_disk;
@@ -32,18 +33,18 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
                     "Bring back or replace what is out, or convert the remaining objects with {convert}."
                 ),
             };
-            let finding = problem("code-does-not-fit", class, what, remedy);
+            let finding = problem(FindingCode::CodeDoesNotFit, class, what, remedy);
             findings.push(finding.risking("Lost fragments have nowhere to be rebuilt."));
         } else if !storage.is_current {
             findings.push(note(
-                "code-retired",
+                FindingCode::CodeRetired,
                 class,
                 format!("Earlier objects of {class} may still have the code {code}, which needs {} disks.", storage.members),
                 format!("Convert them with {convert}. The code disappears once its last chunk is collected."),
             ));
         } else if storage.is_outgrown {
             findings.push(note(
-                "code-outgrown",
+                FindingCode::CodeOutgrown,
                 class,
                 format!("The code {code} of {class} has too few partitions to fill this many disks evenly."),
                 format!("Run {} to get more, then move the objects with {convert}.", set_code(storage, code)),

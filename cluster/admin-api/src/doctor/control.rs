@@ -2,6 +2,7 @@
 
 use super::{note, problem};
 use crate::figures::quoted;
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, NodeState};
 use std::collections::BTreeSet;
@@ -28,7 +29,7 @@ fn control_margin(status: &ClusterStatus) -> Option<Finding> {
         .collect();
     let finding = if answering < most {
         problem(
-            "control-without-majority",
+            FindingCode::ControlWithoutMajority,
             "",
             format!(
                 "Only {answering} of the {members} nodes of the control set answer and can decide."
@@ -49,7 +50,7 @@ fn control_margin(status: &ClusterStatus) -> Option<Finding> {
                 format!(", or replace the nodes that do not answer: {command}")
             });
         problem(
-            "control-without-margin",
+            FindingCode::ControlWithoutMargin,
             "",
             format!("Only {answering} of the {members} nodes of the control set answer."),
             format!("Start {} again{others}.", silent.join(", ")),
@@ -79,7 +80,7 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if members > 0 && members.is_multiple_of(2) {
         let choose = |count| choose_control(status, count, Prefer::Members);
         findings.push(problem(
-            "control-even",
+            FindingCode::ControlEven,
             "",
             format!("The control set has {members} nodes. One node fewer would survive just as many failures."),
             run(choose((members + 1).min(5)).or_else(|| choose(members - 1))),
@@ -88,7 +89,7 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         && let Some(command) = choose_control(status, 3, Prefer::Members)
     {
         findings.push(note(
-            "control-alone",
+            FindingCode::ControlAlone,
             "",
             format!(
                 "{} alone decides the layout: without it, {NO_DECISIONS}.",
@@ -110,7 +111,7 @@ fn control_shape(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if members >= 3 && zones.len() == 1 && all.len() > 1 {
         let zone = zones.first().copied().unwrap_or("");
         let finding = problem(
-            "control-in-one-zone",
+            FindingCode::ControlInOneZone,
             "",
             format!("All nodes of the control set are in zone {zone}."),
             run(choose_control(status, members, Prefer::Zones)),
@@ -180,12 +181,12 @@ fn aside(status: &ClusterStatus, findings: &mut Vec<Finding>) {
             "Node {name} has lost its `control` file: it can no longer take part in decisions about the layout."
         );
         let risk = format!("Without a majority of the control set, {NO_DECISIONS}.");
-        findings.push(problem("control-lost", name, what, remedy).risking(risk));
+        findings.push(problem(FindingCode::ControlLost, name, what, remedy).risking(risk));
     }
     if !control.recovering.is_empty() {
         findings.push(
             problem(
-                "recovery-pending",
+                FindingCode::RecoveryPending,
                 "",
                 format!(
                     "A recovery was started but is not in effect. Until it is finished, these nodes decide nothing: {}.",

@@ -4,6 +4,7 @@ use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::damage::{CLOCK_TOLERANCE_MS, DamageCause, DamageGroup, DamageState};
 use crate::figures::{moment, quoted, span};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 
@@ -63,22 +64,22 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
     let unreadable = "Reads of them fail. Other objects are not affected.";
     let (code, what, risk) = match group.cause {
         DamageCause::BodyLost | DamageCause::Suspected => (
-            "versions-lost",
+            FindingCode::VersionsLost,
             format!("{versions} cannot be read: too few replicas or fragments are intact."),
             unreadable,
         ),
         DamageCause::TieredBodyLost => (
-            "tiered-bodies-lost",
+            FindingCode::TieredBodiesLost,
             format!("The tier {subject} has lost the data of {versions}: {reason}."),
             "The tier held the only copies, so reads of them fail.",
         ),
         DamageCause::KeyMissing => (
-            "versions-lack-key",
+            FindingCode::VersionsLackKey,
             format!("{versions} cannot be decrypted: {reason}."),
             "Reads of them fail until the key is back.",
         ),
         DamageCause::WrongParity => (
-            "parity-wrong",
+            FindingCode::ParityWrong,
             format!("The parity of {versions} is wrong."),
             "They can be read, but would not survive the loss of a disk.",
         ),
@@ -101,7 +102,7 @@ fn loss(status: &ClusterStatus, group: &DamageGroup) -> Finding {
     let finding = problem(code, subject, what, remedy).risking(risk);
     match subject.rsplit_once(':') {
         Some((key, _)) if group.cause == DamageCause::KeyMissing => {
-            finding.caused_by("kms-key-unavailable", key)
+            finding.caused_by(FindingCode::KmsKeyUnavailable, key)
         }
         _ => finding,
     }
@@ -115,7 +116,7 @@ fn doubt(status: &ClusterStatus, damage: &DamageState) -> Option<(String, Option
     if let Some(why) = &damage.error {
         let what = format!("The damage log cannot be read: {why}.");
         let remedy = "Run `ringfort damage list`.";
-        let finding = note("damage-unchecked", "", what.clone(), remedy).passing();
+        let finding = note(FindingCode::DamageUnchecked, "", what.clone(), remedy).passing();
         return Some((what, is_whole.then_some(finding)));
     }
     let mut groups = damage.groups.iter();
@@ -125,7 +126,7 @@ fn doubt(status: &ClusterStatus, damage: &DamageState) -> Option<(String, Option
     if !damage.is_durable {
         let what = "Below feature level 4, no schedule verifies the objects, and only the process that meets damage remembers it, until it restarts.";
         let remedy = "Once all processes are upgraded, run `ringfort layout apply --level 4`. Until then, run `ringfort verify --objects`.";
-        let finding = note("damage-unchecked", "", what.to_owned(), remedy);
+        let finding = note(FindingCode::DamageUnchecked, "", what.to_owned(), remedy);
         return Some((what.to_owned(), Some(finding)));
     }
     verification(status, damage, is_whole)
@@ -145,10 +146,10 @@ fn suspicion(
     let age_ms = status.at_ms.saturating_sub(group.since_ms);
     let finding = (group.since_ms > 0 && age_ms >= SUSPICION_NOTE_MS).then(|| {
         let remedy = "Bring back what the check waits for, and run `ringfort damage check`.";
-        let mut finding = note("damage-suspected", "", what.clone(), remedy);
+        let mut finding = note(FindingCode::DamageSuspected, "", what.clone(), remedy);
         finding.is_problem = is_whole && waited_ms(status, age_ms) >= SUSPICION_OVERDUE_MS;
         let finding = finding.risking("Reads of them may fail.");
-        finding.caused_by("tier-failing", "")
+        finding.caused_by(FindingCode::TierFailing, "")
     });
     (what, finding)
 }
@@ -183,9 +184,9 @@ fn verification(
     let what = format!("The verification of all versions has stood still for {still}: {why}.");
     let remedy =
         "Check that a gateway runs, and what `ringfort jobs --errors` says about the job `verify`.";
-    let finding = problem("verification-overdue", "", what.clone(), remedy)
+    let finding = problem(FindingCode::VerificationOverdue, "", what.clone(), remedy)
         .risking("A lost object would go unnoticed until a client reads it.")
-        .caused_by("job-stalled", "");
+        .caused_by(FindingCode::JobStalled, "");
     Some((what, Some(finding)))
 }
 

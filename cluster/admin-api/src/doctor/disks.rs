@@ -1,9 +1,9 @@
 //! Findings about a disk: gone, closed, slow, full or nearly full, damaged.
 
 use super::{note, problem};
-use crate::claim::ClaimKind;
 use crate::damage::DamageState;
 use crate::figures::{bytes, moment, quoted};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use crate::moves::unused_disk;
@@ -33,19 +33,23 @@ fn writes(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<
             "{name} is out. It held the only replicas of objects of the class {class}, which cannot be rebuilt."
         );
         let remedy = "Run `ringfort unsafe-recover` to accept the loss of these objects. Everything else is rebuilt without that.";
-        let finding = problem("class-lost", &disk.id, what, remedy);
+        let finding = problem(FindingCode::ClassLost, &disk.id, what, remedy);
         return Some(finding.risking("These objects cannot be read."));
     }
     if disk.is_replaced() {
         return Some(gone(status, node, disk));
     }
     let (code, what) = match &disk.writes_closed {
-        Some(why) => ("disk-closed", format!("{name} takes no writes: {why}.")),
+        Some(why) => (
+            FindingCode::DiskClosed,
+            format!("{name} takes no writes: {why}."),
+        ),
         // A node that does not answer cannot say that it has replaced this disk.
         None if !node.is_reachable && disk.partitions == 0 => return None,
-        None if disk.standing == "out" => {
-            ("disk-out", format!("{name} is out: it takes no new data."))
-        }
+        None if disk.standing == "out" => (
+            FindingCode::DiskOut,
+            format!("{name} is out: it takes no new data."),
+        ),
         None => return None,
     };
     let finding = problem(code, &disk.id, what, remedy_for_dead(status, node, disk));
@@ -66,7 +70,8 @@ fn gone(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Finding {
              (--data for a server): it hands over what is missing.",
             node.name
         );
-        return problem("disk-gone", &disk.id, what, remedy).caused_by("versions-lost", "");
+        return problem(FindingCode::DiskGone, &disk.id, what, remedy)
+            .caused_by(FindingCode::VersionsLost, "");
     }
     if disk.partitions > 0 {
         let successor = node.disks.iter().find(|it| {
@@ -79,7 +84,7 @@ fn gone(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Finding {
                 "{name} is gone, and the new disk {new} gets none of its data: it has no weight."
             );
             let remedy = format!("Run `ringfort layout apply --use {new} --wait`.");
-            return problem("disk-gone", &disk.id, what, remedy).risking(FEWER_COPIES);
+            return problem(FindingCode::DiskGone, &disk.id, what, remedy).risking(FEWER_COPIES);
         }
         let what = match status.partitions.moving {
             0 => format!(
@@ -90,21 +95,21 @@ fn gone(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Finding {
         };
         let remedy =
             "Keep it, and replace no other disk, until `ringfort layout apply --wait` succeeds.";
-        return note("disk-gone", &disk.id, what, remedy);
+        return note(FindingCode::DiskGone, &disk.id, what, remedy);
     }
     if !is_rebuild_confirmed(status) {
         let what = format!(
             "{name} is gone. Its partitions have moved, but are not confirmed to be complete yet."
         );
         let remedy = "Keep it until `ringfort status` says `replicated YES`. `ringfort repair` compares the replicas now.";
-        return note("disk-gone", &disk.id, what, remedy);
+        return note(FindingCode::DiskGone, &disk.id, what, remedy);
     }
     let what = format!("{name} is gone, and no partition needs it any more.");
     let remedy = format!(
         "`ringfort layout apply --remove {}` removes it from the list.",
         disk.short_id()
     );
-    note("disk-gone", &disk.id, what, remedy)
+    note(FindingCode::DiskGone, &disk.id, what, remedy)
 }
 
 fn is_rebuild_confirmed(status: &ClusterStatus) -> bool {
@@ -188,13 +193,13 @@ fn room(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fi
         let what = format!(
             "{name} is full: {free} are free, but {reserve} are reserved for repairs and deletes."
         );
-        problem("disk-full", &disk.id, what, remedy)
+        problem(FindingCode::DiskFull, &disk.id, what, remedy)
             .risking("New objects lack its replica or fragment. Writes continue while enough other disks have space.")
     } else {
         let what = format!(
             "{name} is nearly full: {free} are free. Below {reserve}, it takes no new bodies."
         );
-        problem("disk-nearly-full", &disk.id, what, remedy).of(ClaimKind::Cluster)
+        problem(FindingCode::DiskNearlyFull, &disk.id, what, remedy)
     })
 }
 
@@ -215,7 +220,7 @@ fn speed(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<F
             disk.short_id()
         );
     }
-    let finding = problem("disk-slow", &disk.id, what, remedy).of(ClaimKind::Cluster);
+    let finding = problem(FindingCode::DiskSlow, &disk.id, what, remedy);
     Some(finding.risking(
         "Requests wait for it if another disk fails. It is never taken out for being slow.",
     ))
@@ -238,7 +243,7 @@ fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fin
     );
     if status.is_rot_accepted(disk) {
         let remedy = "Nothing: the damage of accepted losses goes when their versions are deleted.";
-        return Some(note("rot-unmended", &disk.id, what, remedy));
+        return Some(note(FindingCode::RotUnmended, &disk.id, what, remedy));
     }
     let scrub = format!("`ringfort scrub --node {} --wait`", quoted(&node.name));
     let remedy = match last.is_mending {
@@ -248,11 +253,11 @@ fn rot(status: &ClusterStatus, node: &NodeState, disk: &DiskState) -> Option<Fin
         ),
         false => format!("Run {scrub}: `ringfort verify` only checks and repairs nothing."),
     };
-    let finding = problem("rot-unmended", &disk.id, what, remedy)
+    let finding = problem(FindingCode::RotUnmended, &disk.id, what, remedy)
         .risking("The damaged data has fewer good copies.");
     // While the loss lasts, another scrub would only find it again.
     Some(match last.is_mending && disk.has_rot() {
-        true => finding.caused_by("versions-lost", ""),
+        true => finding.caused_by(FindingCode::VersionsLost, ""),
         false => finding,
     })
 }

@@ -2,8 +2,10 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
+use crate::failure::FailureCause;
 use crate::feed::{LAG_SHOWN_MS, SubscriptionInfo};
 use crate::figures::{moment, quoted, span};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::LAG_MAX_MS;
@@ -54,7 +56,7 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
         let remedy = format!(
             "Let the receiver catch up from a listing of the bucket. Then run `ringfort bucket feed accept-gaps {argument}`."
         );
-        problem("feed-gap", &about, what, remedy).risking("The receiver does not know of those changes.")
+        problem(FindingCode::FeedGap, &about, what, remedy).risking("The receiver does not know of those changes.")
     });
     let what = format!(
         "The events of bucket {bucket} for {name} are {} behind",
@@ -78,15 +80,21 @@ fn judge(subscription: &SubscriptionInfo) -> Vec<Finding> {
             }));
             Some(Finding {
                 may_pass: *lag_ms < LAG_SHOWN_MS,
-                ..problem("feed-failing", &about, format!("{what}: {why}."), remedy)
+                ..problem(
+                    FindingCode::FeedFailing,
+                    &about,
+                    format!("{what}: {why}."),
+                    remedy,
+                )
+                .failing_with(FailureCause::of(why))
             })
         }
         None if *lag_ms > LAG_MAX_MS => {
             let remedy = "Check that a gateway runs, and that the receiver keeps up with what clients write.";
-            Some(problem("feed-behind", &about, format!("{what}."), remedy).passing())
+            Some(problem(FindingCode::FeedBehind, &about, format!("{what}."), remedy).passing())
         }
         None if *lag_ms >= LAG_SHOWN_MS => Some(note(
-            "feed-behind",
+            FindingCode::FeedBehind,
             &about,
             format!("{what}."),
             "Delivery goes on by itself.",

@@ -1,24 +1,21 @@
 //! Findings about an address that two clusters claim, as each of them sees it.
 
 use super::problem;
+use crate::failure::FailureCause;
 use crate::figures::quoted;
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
-use ringfort_wire::foreign::ANOTHER_CLUSTER;
 use std::net::IpAddr;
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     findings.extend(status.foreign_caller.map(foreign_caller));
     for node in &status.nodes {
-        if node
-            .error
-            .as_ref()
-            .is_some_and(|why| why.contains(ANOTHER_CLUSTER))
-        {
+        if node.error.as_deref().map(FailureCause::of) == Some(FailureCause::AnotherCluster) {
             let (name, address) = (&node.name, &node.address);
             let (word, listen) = (quoted(name), quoted(address));
             findings.push(problem(
-                "address-of-another-cluster",
+                FindingCode::AddressOfAnotherCluster,
                 name,
                 format!("Another cluster answers at {address}, the address of node {name}: clients of that machine see other data."),
                 format!(
@@ -35,7 +32,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
 /// The finding of a process that members of another cluster keep calling.
 fn foreign_caller(from: IpAddr) -> Finding {
     problem(
-        "called-by-another-cluster",
+        FindingCode::CalledByAnotherCluster,
         "",
         format!(
             "Another cluster keeps calling from {from}: it expects one of its nodes at this address, and has other data."

@@ -2,7 +2,9 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
+use crate::failure::FailureCause;
 use crate::figures::quoted;
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::import::{ImportInfo, ImportOutcome, ImportState};
 use crate::message::ClusterStatus;
@@ -38,29 +40,30 @@ fn judge(import: &ImportInfo) -> Option<Finding> {
     let option = format!("--name {}", quoted(name));
     let finding = match (import.state, &import.error) {
         (ImportState::Ready, _) if import.outcome() != ImportOutcome::Failed => note(
-            "import-waiting",
+            FindingCode::ImportWaiting,
             name,
             format!("The import {name} waits for its last pass, and its buckets are read-only."),
             format!("Stop the source's writers, and run `ringfort import finish {option}`."),
         ),
         (ImportState::Ready, Some(why)) if *failed == 0 => problem(
-            "import-blocked",
+            FindingCode::ImportBlocked,
             name,
             format!("The import {name} has stopped: {why}."),
             format!("Do that, and give the command `{option}`. `ringfort import cancel {option}` gives it up."),
         ),
         (ImportState::Ready, _) => problem(
-            "import-items-failed",
+            FindingCode::ImportItemsFailed,
             name,
             format!("The import {name} is incomplete: {failed} of its items failed, and its buckets are read-only."),
             format!("`ringfort import show {option}` groups them by cause. Remove the causes, then run `ringfort import sync {option}`."),
         ),
         (_, Some(why)) => problem(
-            "import-failing",
+            FindingCode::ImportFailing,
             name,
             format!("The import {name} cannot go on: {why}."),
             format!("Remove that cause; it then goes on by itself. To change the source's key, repeat `ringfort import start` with `{option}`."),
         )
+        .failing_with(FailureCause::of(why))
         .passing(),
         (_, None) => return None,
     };

@@ -1,12 +1,14 @@
 //! Whether the shared jobs of all processes make progress.
 
-use super::{LOG_JOB, problem};
+use super::{LOG_JOB, problem, site};
 use crate::claim::{Claim, ClaimKind};
+use crate::failure::{FailureCause, unavailable_tier, undelivered_bucket};
 use crate::figures::span;
-use crate::health::Finding;
+use crate::finding::FindingCode;
+use crate::health::{Cause, Finding};
 use crate::jobs::{JobInfo, JobList};
 use crate::message::ClusterStatus;
-use ringfort_jobs::HANGS;
+use ringfort_jobs::ItemName;
 use ringfort_jobs::report::STALLED_UNIT;
 
 /// An item without progress.
@@ -41,20 +43,30 @@ impl<'a> Stall<'a> {
         )
     }
 
-    /// Whether a feature's problem is about the same link, subscription, tier or import.
-    fn is_explained_by(&self, finding: &Finding) -> bool {
-        use ClaimKind::{Events, Import, RemoteCopy, Tier};
-        let is_feature = matches!(finding.claim, Some(Events | Import | RemoteCopy | Tier));
-        let is_named = !finding.about.is_empty() && self.names(&finding.about);
-        finding.is_problem && is_feature && is_named
-    }
-
-    /// Items and subjects name their parts in different orders, as in `link photos/dr` and `photos to dr`.
-    fn names(&self, subject: &str) -> bool {
-        let words = |text: &'a str| text.split([' ', '/', ':']);
-        let known: Vec<&str> = words(self.item).chain(words(self.cause)).collect();
-        let mut wanted = subject.split([' ', '/', ':']);
-        wanted.all(|word| word == "to" || known.contains(&word))
+    /// The subjects of the problems that would explain it: its link, site, subscription, tier or import.
+    fn features(&self) -> Vec<(ClaimKind, String)> {
+        let link = |bucket: &str, to: &str| {
+            let subjects = [format!("{bucket} to {to}"), bucket.to_owned()];
+            subjects.map(|it| (ClaimKind::RemoteCopy, it)).to_vec()
+        };
+        let of_item = ItemName::parse(self.item).and_then(|item| match item {
+            ItemName::Link(name) | ItemName::Transfers(name) | ItemName::Check(name) => {
+                name.split_once('/').map(|(bucket, to)| link(bucket, to))
+            }
+            ItemName::Subscription { name, .. } => {
+                let bucket = undelivered_bucket(self.cause)?;
+                // Only the target of a link has two parts.
+                Some(match name.split_once('/').filter(|it| it.1.contains('/')) {
+                    Some((_, to)) => link(bucket, to),
+                    None => vec![(ClaimKind::Events, format!("{bucket} {name}"))],
+                })
+            }
+            ItemName::Site => Some(vec![(ClaimKind::RemoteCopy, site::ABOUT.to_owned())]),
+            ItemName::Tier(name) => Some(vec![(ClaimKind::Tier, name.to_owned())]),
+            ItemName::Import(name) => Some(vec![(ClaimKind::Import, name.to_owned())]),
+        });
+        let tier = unavailable_tier(self.cause).map(|it| (ClaimKind::Tier, it.to_owned()));
+        of_item.into_iter().flatten().chain(tier).collect()
     }
 }
 
@@ -72,15 +84,23 @@ fn stalls(list: &JobList) -> Vec<Stall<'_>> {
 
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for stall in status.jobs.iter().flat_map(stalls) {
-        let remedy = match stall.cause {
-            HANGS => format!("Restart {}: the job resumes where it stopped.", stall.process),
+        let (failure, features) = (FailureCause::of(stall.cause), stall.features());
+        let remedy = match failure {
+            FailureCause::Hang => format!("Restart {}: the job resumes where it stopped.", stall.process),
             _ => "Remove that cause; the job then goes on by itself. `ringfort jobs --errors` shows its attempts on each gateway.".to_owned(),
         };
         let about = format!("{} {}", stall.job, stall.item);
-        let mut finding = problem("job-stalled", &about, stall.sentence(), remedy)
-            .risking("Its work stays undone.");
-        if let Some(cause) = findings.iter().find(|it| stall.is_explained_by(it)) {
-            finding = finding.caused_by(&cause.code, &cause.about);
+        let mut finding = problem(FindingCode::JobStalled, &about, stall.sentence(), remedy)
+            .risking("Its work stays undone.")
+            .failing_with(failure);
+        let is_feature = |it: &Finding| {
+            features
+                .iter()
+                .any(|(kind, about)| it.claim == Some(*kind) && it.about == *about)
+        };
+        if let Some(cause) = findings.iter().find(|it| it.is_problem && is_feature(it)) {
+            let (code, about) = (cause.code.clone(), cause.about.clone());
+            finding.caused_by = Some(Cause { code, about });
         }
         findings.push(finding);
     }
@@ -162,8 +182,8 @@ mod tests {
             }),
             ..ClusterStatus::default()
         };
-        let failing = problem("tier-failing", "GLACIER", String::new(), "");
-        let mut findings = vec![failing.of(ClaimKind::Tier)];
+        let failing = problem(FindingCode::TierFailing, "GLACIER", String::new(), "");
+        let mut findings = vec![failing];
         look(&status, &mut findings);
         let [_, rewrite, other_tier, same_tier] = &findings[..] else {
             panic!("{findings:?}");
@@ -173,8 +193,8 @@ mod tests {
             rewrite.what.ends_with(": the disks are full."),
             "{rewrite:?}"
         );
-        assert!(rewrite.caused_by.is_none() && other_tier.caused_by.is_none());
-        assert!(same_tier.caused_by.is_some());
+        let causes = [rewrite, other_tier, same_tier].map(|it| it.caused_by.clone().unwrap().code);
+        assert_eq!(causes, ["disk-full", "disk-full", "tier-failing"]);
         assert!(claims(&status)[0].needs_action());
     }
 }

@@ -2,12 +2,12 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::kms::{KeyEvidence, KmsKeyStatus, KmsSource, MASTER_KEY};
 use crate::message::ClusterStatus;
 use std::collections::BTreeMap;
 
-const UNAVAILABLE: &str = "kms-key-unavailable";
 const RISK: &str = "Requests that need it get 503 once it has left a gateway's cache.";
 /// A gateway's check is this many cache times old at most.
 const CACHE_TIMES_VALID: u64 = 3;
@@ -82,8 +82,10 @@ fn of_this_process(keys: &KeyEvidence) -> Vec<Trouble> {
     for (name, status) in unreachable {
         let finding = source_fails(status);
         troubles.push(unproven(match first {
-            Some(first) => finding.caused_by(UNAVAILABLE, first),
-            None if status.key.source == KmsSource::Vault => finding.caused_by("vault-token", ""),
+            Some(first) => finding.caused_by(FindingCode::KmsKeyUnavailable, first),
+            None if status.key.source == KmsSource::Vault => {
+                finding.caused_by(FindingCode::VaultToken, "")
+            }
             None => finding,
         }));
         first = first.or(Some(name));
@@ -92,7 +94,7 @@ fn of_this_process(keys: &KeyEvidence) -> Vec<Trouble> {
     if let Some(why) = keys.master_key_error.as_ref().filter(|_| !lacks_master) {
         let what = format!("This process has no master key: {why}.");
         let remedy = "Remove the cause; no restart is needed.";
-        let finding = problem(UNAVAILABLE, MASTER_KEY, what, remedy);
+        let finding = problem(FindingCode::KmsKeyUnavailable, MASTER_KEY, what, remedy);
         let finding = finding.risking("Until then, the process is not ready.");
         troubles.push(unproven(finding.passing()));
     }
@@ -121,7 +123,7 @@ fn generations_missing(keys: &KeyEvidence, name: &str, missing: &[&KmsKeyStatus]
     };
     let give_up = give_up_command(keys, name, missing);
     let remedy = format!("{bring_back}. If it is gone for good, run {give_up}.");
-    let finding = problem(UNAVAILABLE, name, what, remedy);
+    let finding = problem(FindingCode::KmsKeyUnavailable, name, what, remedy);
     finding.risking(RISK).passing()
 }
 
@@ -155,7 +157,7 @@ fn source_fails(status: &KmsKeyStatus) -> Finding {
         KmsSource::File | KmsSource::BuiltIn => "Make the --kms-key-file readable and valid again.",
     };
     let remedy = format!("{remedy} No restart is needed.");
-    let finding = problem(UNAVAILABLE, name, what, remedy);
+    let finding = problem(FindingCode::KmsKeyUnavailable, name, what, remedy);
     finding.risking(RISK).passing()
 }
 
@@ -178,18 +180,18 @@ fn of_other_processes(keys: &KeyEvidence) -> Vec<Trouble> {
             let what = format!("{name} has not yet confirmed that it has all KMS keys again.");
             let remedy = "It does so within seconds.";
             troubles.push(unproven(
-                note("kms-unchecked", name, what, remedy).passing(),
+                note(FindingCode::KmsUnchecked, name, what, remedy).passing(),
             ));
             continue;
         }
         let remedy = "Give it the same keys and settings as the other gateways; a corrected key file needs no restart. If the \
                       generation is gone for good, run `ringfort kms retire KEY --generation NUMBER`.";
-        let finding = problem(UNAVAILABLE, name, what, remedy)
+        let finding = problem(FindingCode::KmsKeyUnavailable, name, what, remedy)
             .risking(RISK)
             .passing();
         troubles.push(Trouble {
             finding: match first {
-                Some(first) => finding.caused_by(UNAVAILABLE, first),
+                Some(first) => finding.caused_by(FindingCode::KmsKeyUnavailable, first),
                 None => finding,
             },
             is_proven: true,
@@ -213,10 +215,9 @@ fn unchecked(keys: &KeyEvidence) -> Option<Finding> {
     let what = format!("The KMS keys were not checked: {why}.");
     let remedy = "Run `ringfort kms list` against a gateway.";
     let finding = match keys.error.is_some() && keys.is_overdue {
-        true => {
-            problem("kms-unchecked", "", what, remedy).risking("A lost key would go unnoticed.")
-        }
-        false => note("kms-unchecked", "", what, remedy),
+        true => problem(FindingCode::KmsUnchecked, "", what, remedy)
+            .risking("A lost key would go unnoticed."),
+        false => note(FindingCode::KmsUnchecked, "", what, remedy),
     };
     Some(finding.passing())
 }

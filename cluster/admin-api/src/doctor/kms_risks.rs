@@ -1,6 +1,7 @@
 //! Findings about keys that are there, but in danger or less protected than they seem.
 
 use super::{note, problem};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::kms::{KmsKeyList, KmsKeyStatus, KmsSource, MASTER_KEY, ProcessKeys};
 use crate::message::ClusterStatus;
@@ -22,7 +23,7 @@ fn look_at_list(list: &KmsKeyList, findings: &mut Vec<Finding>) {
     };
     if let Some(keys) = names(|it| !it.is_exported && !it.on_nodes.is_empty()) {
         findings.push(problem(
-            "kms-key-not-exported",
+            FindingCode::KmsKeyNotExported,
             "",
             format!("Objects are encrypted with generations of KMS keys that were never exported ({keys})."),
             "Run `ringfort kms export --output ringfort.keys`, with a name that is not taken. Keep the file away from the cluster.",
@@ -30,7 +31,7 @@ fn look_at_list(list: &KmsKeyList, findings: &mut Vec<Finding>) {
     }
     if let Some(keys) = names(|it| it.shares_device) {
         findings.push(note(
-            "kms-key-beside-data",
+            FindingCode::KmsKeyBesideData,
             "",
             format!("KMS keys ({keys}) share a device with data: whoever takes that disk can decrypt its objects."),
             "If that matters, keep the keys in a file or in Vault (--kms-key-file, --vault-address).",
@@ -39,7 +40,7 @@ fn look_at_list(list: &KmsKeyList, findings: &mut Vec<Finding>) {
     let used = list.keys.iter().filter(|it| it.is_used);
     if let Some(nodes) = joined(used.flat_map(|it| &it.missing_on)) {
         let finding = note(
-            "kms-key-not-copied",
+            FindingCode::KmsKeyNotCopied,
             "",
             format!("Some nodes lack built-in KMS keys ({nodes})."),
             "They copy them within seconds. If this stays, check that their --data folders can be written.",
@@ -55,7 +56,7 @@ fn look_at_list(list: &KmsKeyList, findings: &mut Vec<Finding>) {
     if list.preferred_source != KmsSource::BuiltIn && list.keys.iter().any(is_built_in_master) {
         let source = list.preferred_source.as_str();
         findings.push(problem(
-            "master-key-built-in",
+            FindingCode::MasterKeyBuiltIn,
             MASTER_KEY,
             format!("This process has an external source of keys ({source}), but the master key is still on the nodes."),
             format!("Give every gateway the same settings, then run `ringfort kms rotate master --source {source}`."),
@@ -71,7 +72,7 @@ fn look_at_processes(processes: &[ProcessKeys], findings: &mut Vec<Finding>) {
         if let Some(why) = &process.token_error {
             let finding = vault_token_fails(name, why);
             findings.push(match first_token {
-                Some(first) => finding.caused_by("vault-token", first),
+                Some(first) => finding.caused_by(FindingCode::VaultToken, first),
                 None => finding,
             });
             first_token = first_token.or(Some(name));
@@ -89,7 +90,7 @@ fn look_at_processes(processes: &[ProcessKeys], findings: &mut Vec<Finding>) {
 /// The finding for a file of the answering process that holds a secret which the external master key does not seal.
 fn secret_on_disk(path: &str) -> Finding {
     note(
-        "secret-on-disk",
+        FindingCode::SecretOnDisk,
         "",
         format!(
             "{path} holds a secret that the master key does not seal: whoever takes that disk can use it."
@@ -102,7 +103,7 @@ fn secret_on_disk(path: &str) -> Finding {
 /// The finding for key files whose newest lines differ. Each group names processes that agree.
 fn key_files_differ(groups: &[String]) -> Finding {
     note(
-        "kms-files-differ",
+        FindingCode::KmsFilesDiffer,
         "",
         format!(
             "The key files differ between {}: a gateway that lacks a line answers 503 for its objects.",
@@ -116,7 +117,7 @@ fn key_files_differ(groups: &[String]) -> Finding {
 /// The finding for a Vault token that is about to expire, or cannot be renewed.
 fn vault_token_fails(process: &str, why: &str) -> Finding {
     problem(
-        "vault-token",
+        FindingCode::VaultToken,
         process,
         format!("On {process}, {why}."),
         "Check that Vault answers, and put a periodic token into --vault-token-file; no restart is needed.",

@@ -2,6 +2,7 @@
 
 use super::{note, problem};
 use crate::figures::span;
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::jobs::JobInfo;
 use crate::message::ClusterStatus;
@@ -28,13 +29,13 @@ fn judge(name: &str, job: &JobInfo) -> Option<Finding> {
             "Free space where the standard error of {name} goes, or repair the program that reads it. If that program has ended, \
              restart {name}."
         );
-        let finding = problem("log-failing", name, what, remedy);
+        let finding = problem(FindingCode::LogFailing, name, what, remedy);
         return Some(finding.risking("Requests are served, but may leave no audit record."));
     }
     (progress.done > 0 && error.s_ago < GAP_AGE_MAX_S).then(|| {
         let age = span(error.s_ago);
         let what = format!("The log of {name} works again, but failed until {age} ago: {cause}.");
         let remedy = "If this recurs, give the log more room or a faster reader, or log less with --log-level.";
-        note("log-lines-dropped", name, what, remedy)
+        note(FindingCode::LogLinesDropped, name, what, remedy)
     })
 }

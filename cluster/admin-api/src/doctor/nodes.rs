@@ -3,6 +3,7 @@
 use super::cluster::is_missed_for_quorum;
 use super::{note, problem};
 use crate::figures::{moment, quoted, span};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::{ClusterStatus, DiskState, NodeState};
 
@@ -16,7 +17,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     for node in &status.nodes {
         let finding = presence(status, node);
         findings.extend(finding.map(|it| match is_missed_for_quorum(status, node) {
-            true => it.caused_by("partitions-without-quorum", ""),
+            true => it.caused_by(FindingCode::PartitionsWithoutQuorum, ""),
             false => it,
         }));
     }
@@ -40,11 +41,11 @@ fn can_spare(status: &ClusterStatus, node: &NodeState) -> bool {
 }
 
 /// The code of the finding about a node that does not answer.
-pub(super) fn absence_code(node: &NodeState) -> &'static str {
+pub(super) fn absence_code(node: &NodeState) -> FindingCode {
     match node.watch.standing.as_str() {
-        "out" => "node-out",
-        "maintenance" => "node-in-maintenance",
-        _ => "node-silent",
+        "out" => FindingCode::NodeOut,
+        "maintenance" => FindingCode::NodeInMaintenance,
+        _ => FindingCode::NodeSilent,
     }
 }
 
@@ -96,7 +97,7 @@ fn out(node: &NodeState, can_spare: bool, may_be_needed: bool) -> Finding {
         false => "too few other nodes are left to take its data",
     };
     problem(
-        "node-out",
+        FindingCode::NodeOut,
         name,
         format!("Node {name} is {state}: {follows}."),
         remedy,
@@ -110,7 +111,7 @@ fn in_maintenance(node: &NodeState) -> Finding {
         false => ("is down for", "start it, and "),
     };
     problem(
-        "node-in-maintenance",
+        FindingCode::NodeInMaintenance,
         name,
         format!(
             "Node {name} {state} maintenance: its data is not rebuilt elsewhere, however long it is down."
@@ -150,7 +151,7 @@ fn silent(node: &NodeState, can_spare: bool) -> Finding {
         false => format!(", and {}", add_a_node(node)),
     };
     problem(
-        "node-silent",
+        FindingCode::NodeSilent,
         name,
         format!("Node {name} {state}: {} has not answered{since}{why}.{follows}", node.address),
         format!(
@@ -167,7 +168,7 @@ fn heard(node: &NodeState) -> Option<Finding> {
     match watch.condition.as_deref()? {
         "down" | "suspect" => Some(
             problem(
-                "node-missed",
+                FindingCode::NodeMissed,
                 name,
                 format!("Node {name} answers this process, but not other nodes."),
                 "Check the network between the nodes. If the node was paused or has just started, wait a few seconds.",
@@ -181,13 +182,13 @@ fn heard(node: &NodeState) -> Option<Finding> {
             let flaps = watch.flaps;
             Some(match flaps < FLAPS_MIN {
                 true => note(
-                    "node-returning",
+                    FindingCode::NodeReturning,
                     name,
                     format!("Node {name} is back and is being watched{until}."),
                     "Nothing.",
                 ),
                 false => problem(
-                    "node-flaps",
+                    FindingCode::NodeFlaps,
                     name,
                     format!(
                         "Node {name} went down {flaps} times recently. It is back and is being watched{until}, each time for \
@@ -239,7 +240,7 @@ fn clocks(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     };
     findings.push(
         problem(
-            "clocks-astray",
+            FindingCode::ClocksAstray,
             "",
             format!(
                 "Clocks differ by {apart_ms} ms: {} is ahead of {}. Up to {borne_ms} ms are allowed.",
@@ -262,7 +263,7 @@ fn horizons(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     };
     let names: Vec<_> = nodes().map(|node| node.name.as_str()).collect();
     findings.push(note(
-        "horizon-ahead",
+        FindingCode::HorizonAhead,
         "",
         format!(
             "The promise horizon of {} is {} ahead of the clock: a clock was that far ahead, or is that far behind now. Until \
@@ -298,14 +299,14 @@ fn garbage(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     );
     findings.push(if away.is_empty() {
         note(
-            "garbage-waits",
+            FindingCode::GarbageWaits,
             "",
             what,
             "Nothing: a replica was away or behind during the last collection, and the next one tries again.",
         )
     } else {
         problem(
-            "garbage-waits",
+            FindingCode::GarbageWaits,
             "",
             what,
             format!(

@@ -5,6 +5,7 @@
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::figures::{moment, quoted, span};
+use crate::finding::FindingCode;
 use crate::health::{Finding, pieces};
 use crate::message::{ClusterStatus, DiskState, NodeState};
 use crate::moves::{obstacle, unused_disk};
@@ -51,13 +52,13 @@ fn lost_chunks(status: &ClusterStatus) -> Option<Finding> {
     let count = status.replication.lost_chunks;
     (count > 0).then(|| {
         problem(
-            "chunks-lost",
+            FindingCode::ChunksLost,
             "",
             format!("{} cannot be rebuilt: too few others are intact.", pieces(count)),
             "Run `ringfort verify --objects` to find their objects. Until then, keep every disk that was replaced.",
         )
         .risking("Their objects cannot be read.")
-        .caused_by("versions-lost", "")
+        .caused_by(FindingCode::VersionsLost, "")
         .passing()
     })
 }
@@ -85,7 +86,7 @@ fn stalled_moves(status: &ClusterStatus) -> Option<Finding> {
                          --errors` shows why the copies fail."
             .to_owned(),
     };
-    let finding = problem("moves-stalled", "", what, remedy);
+    let finding = problem(FindingCode::MovesStalled, "", what, remedy);
     Some(finding.risking("Lost replicas are not rebuilt, and drained disks do not become empty."))
 }
 
@@ -103,8 +104,9 @@ fn owed_chunks(node: &NodeState, disk: &DiskState) -> Option<Finding> {
             "Run `ringfort jobs --errors` to see why, and check the connections of {} to the other nodes.",
             node.name
         );
-        let finding = problem("repair-stalled", &disk.id, what, remedy).risking(LESS_MARGIN);
-        return Some(finding.caused_by("disk-full", &disk.id));
+        let finding =
+            problem(FindingCode::RepairStalled, &disk.id, what, remedy).risking(LESS_MARGIN);
+        return Some(finding.caused_by(FindingCode::DiskFull, &disk.id));
     }
     let (count, remedy) = match &disk.backlog {
         Some(backlog) => (
@@ -118,7 +120,7 @@ fn owed_chunks(node: &NodeState, disk: &DiskState) -> Option<Finding> {
         ),
     };
     let what = format!("{name} lacks {count} chunks and is fetching them.");
-    (count > 0).then(|| note("chunks-missing", &disk.id, what, remedy))
+    (count > 0).then(|| note(FindingCode::ChunksMissing, &disk.id, what, remedy))
 }
 
 /// Sweeps and scrubs that should have run: a note at first, and a problem once they are overdue.
@@ -155,7 +157,7 @@ fn late_sweep(status: &ClusterStatus, node: &NodeState) -> Option<Finding> {
         "Run `ringfort repair`. If that fails, check the disks of {} and its connections to the other nodes.",
         node.name
     );
-    let finding = note("sweep-overdue", &node.name, what, remedy);
+    let finding = note(FindingCode::SweepOverdue, &node.name, what, remedy);
     Some(Finding {
         is_problem: is_overdue,
         ..finding.risking(UNNOTICED)
@@ -186,7 +188,7 @@ fn late_scrubs(at_ms: u64, node: &NodeState) -> Vec<Finding> {
             "Run `ringfort scrub --node {} --wait`, and check the log of this node.",
             quoted(&node.name)
         );
-        let finding = note("scrub-overdue", &disk.id, what, remedy);
+        let finding = note(FindingCode::ScrubOverdue, &disk.id, what, remedy);
         Some(Finding {
             is_problem: late_ms > SCRUB_OVERDUE_MS,
             ..finding.risking(UNNOTICED)

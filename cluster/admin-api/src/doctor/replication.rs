@@ -2,7 +2,9 @@
 
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
+use crate::failure::FailureCause;
 use crate::figures::{moment, quoted, span};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::{CopyEvidence, LAG_MAX_MS, LinkInfo, LinkProblem, LinkState};
@@ -21,7 +23,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     {
         let what = format!("The replication to other stores was not checked: {why}.");
         let remedy = "Run `ringfort replication show`.";
-        findings.push(note("replication-unchecked", "", what, remedy).passing());
+        findings.push(note(FindingCode::ReplicationUnchecked, "", what, remedy).passing());
     }
     for link in &status.bucket_replication {
         findings.extend(
@@ -34,7 +36,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if evidence.any(|it| !it.is_recorded) {
         let what = format!("The copies in other stores are not confirmed: {UNRECORDED}.");
         let remedy = "Once all processes are upgraded, run `ringfort layout apply --level 4`. Until then, `ringfort replication show --wait` checks them.";
-        findings.push(note("replication-unconfirmed", "", what, remedy));
+        findings.push(note(FindingCode::ReplicationUnconfirmed, "", what, remedy));
     }
 }
 
@@ -104,70 +106,72 @@ fn describe(link: &LinkInfo, found: LinkProblem) -> Finding {
         |code, what, risk: &str, remedy: String| problem(code, &about, what, remedy).risking(risk);
     match found {
         LinkProblem::Paused => finding(
-            "replication-paused",
+            FindingCode::ReplicationPaused,
             format!("The replication of {about} is paused, because this cluster was recovered. The destination may have versions that were lost here."),
             LATE,
             format!("Run `ringfort replication compare {bucket}`, copy back what you need, then run `ringfort replication resume {bucket}`."),
         ),
         LinkProblem::NoDestination => finding(
-            "replication-failing",
+            FindingCode::ReplicationFailing,
             format!("The replication of {about} has lost its destination: {error}."),
             INCOMPLETE,
             format!("Run `ringfort replication repair {names}`. It creates the bucket, enables versioning and copies what is missing; `ringfort replication show {bucket} --wait` waits for that."),
         ),
         LinkProblem::Failing if link.remote == SITE_REMOTE => finding(
-            "replication-failing",
+            FindingCode::ReplicationFailing,
             format!("The replication of {about} is failing: {error}."),
             LATE,
             format!("Run `ringfort site sync`, and remove the cause that it names. Then run `ringfort replication show {bucket} --wait`."),
         )
+        .failing_with(FailureCause::of(error))
         .passing(),
         LinkProblem::Failing => finding(
-            "replication-failing",
+            FindingCode::ReplicationFailing,
             format!("The replication of {about} is failing: {error}."),
             LATE,
             format!("Repair the remote, until `ringfort remote test {remote}` passes. If its address or key has changed, repeat what `ringfort remote list` shows: `ringfort remote create {remote} URL --remote-access-key KEY --remote-secret-key-file FILE --replace`. Then run `ringfort replication show {bucket} --wait`."),
         )
+        .failing_with(FailureCause::of(error))
         .passing(),
         LinkProblem::Stalled => finding(
-            "replication-stalled",
+            FindingCode::ReplicationStalled,
             format!("The copy of {about} has stood still for {}.", span(evidence.idle_ms / 1_000)),
             INCOMPLETE,
             "Start a gateway. If one runs, `ringfort jobs --errors` shows what holds it up.".to_owned(),
         )
         .passing(),
         LinkProblem::Behind => finding(
-            "replication-behind",
+            FindingCode::ReplicationBehind,
             format!("The replication of {about} is {} behind.", span(link.lag_ms.unwrap_or(0) / 1_000)),
             LATE,
             "Check that a gateway runs, and that the remote's bandwidth is enough for what clients write.".to_owned(),
         ),
         LinkProblem::FailingKeys => finding(
-            "replication-keys-failing",
+            FindingCode::ReplicationKeysFailing,
             format!("Some keys of {} cannot be replicated to {}: {}.", link.bucket, link.destination(), link.parked_keys),
             LATE,
             format!("`ringfort replication show {bucket}` names them and the reasons. Then run `ringfort replication retry {bucket}`."),
         ),
         LinkProblem::Faults => finding(
-            "replication-incomplete",
+            FindingCode::ReplicationIncomplete,
             format!("The copy of {about} is incomplete: {}.", evidence.faults.sentence()),
             INCOMPLETE,
             remedy_for_faults(link, &evidence, &names),
         ),
         LinkProblem::Gap => finding(
-            "replication-gap",
+            FindingCode::ReplicationGap,
             format!("Deletions of {about} may be missing: their events had expired by {}.", moment(evidence.gap_ms.unwrap_or(0))),
             "The destination may show objects that were deleted here.",
             format!("`ringfort replication compare {names}` notes the keys that have more versions there: delete those that you do not want. Then repeat it with `--accept`."),
         ),
         LinkProblem::WithheldDeletes => finding(
-            "replication-deletes-withheld",
+            FindingCode::ReplicationDeletesWithheld,
             format!("The replication of {about} leaves out deletions: a rule asks for them, but the remote does not allow them."),
             "Versions that are deleted here for good stay at the destination.",
             format!("Repeat `ringfort remote create {remote} URL --replace` with `--allow-version-deletes`. Or repeat `ringfort replication create {names}` with its filter, and without `--version-deletes`."),
         ),
         LinkProblem::Unchecked => finding(
-            "replication-check-overdue",
+            FindingCode::ReplicationCheckOverdue,
             format!("The copy of {about} has been unchecked for {}: {error}.", span(evidence.unchecked_ms / 1_000)),
             "A loss at the destination would go unnoticed.",
             format!("See that a gateway runs, that `ringfort remote test {remote}` passes, and that the key may list the bucket's versions. Then run `ringfort replication show {bucket} --wait`."),

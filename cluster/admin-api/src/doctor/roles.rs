@@ -3,6 +3,7 @@
 use super::{note, problem};
 use crate::failover::{BucketRoleInfo, BucketRoleKind};
 use crate::figures::{quoted, span};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::LAG_MAX_MS;
@@ -24,7 +25,7 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
             let unsent = role.unsent.clone().unwrap_or_default();
             let stuck = unsent.error.as_ref().map(|why| format!(": {why}"));
             problem(
-                "replication-unsent",
+                FindingCode::ReplicationUnsent,
                 name,
                 format!("{peer} has taken over from {name}, which is now read-only; {}{}.", unsent.sentence(), stuck.unwrap_or_default()),
                 format!("`ringfort replication unsent {bucket}` lists them, and `--fetch FOLDER` saves them. Then repeat it with `--keep` or `--discard`."),
@@ -32,13 +33,13 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
             .risking("Only this site has those changes. Until you decide, its lifecycle rules wait, and it cannot take over again.")
         }
         BucketRoleKind::HandingOver => note(
-            "replication-handing-over",
+            FindingCode::ReplicationHandingOver,
             name,
             format!("{name} is read-only while it hands over to {peer}."),
             "Wait. If `ringfort replication failover` has died, writes resume within two minutes.",
         ),
         BucketRoleKind::Primary if role.is_contested => problem(
-            "replication-two-primaries",
+            FindingCode::ReplicationTwoPrimaries,
             name,
             format!("{name} is the primary here, but another site claims a later term."),
             format!("Define that site with `ringfort remote create`. If it should keep the bucket, run `ringfort replication standby {bucket} --of REMOTE` here. Otherwise, run `ringfort replication promote {bucket} --to REMOTE`."),
@@ -46,7 +47,7 @@ fn judge(role: &BucketRoleInfo, has_listened: bool) -> Option<Finding> {
         .risking("Both sites may accept writes, and neither gets those of the other.")
         .passing(),
         BucketRoleKind::Secondary if has_listened && silent_ms > LAG_MAX_MS => problem(
-            "replication-primary-silent",
+            FindingCode::ReplicationPrimarySilent,
             name,
             format!("{name} is a secondary, and no primary has reported for {}.", span(silent_ms / 1_000)),
             format!("Run `ringfort replication show` at the site of {peer}. If that site is lost, run `ringfort replication promote {bucket}` here."),

@@ -3,15 +3,15 @@
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::figures::span;
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::replication::{LinkInfo, LinkProblem};
 use crate::site::{SITE_REMOTE, SiteDifferenceKind, SiteInfo, SiteRole};
 
 const KIND: ClaimKind = ClaimKind::RemoteCopy;
-const ABOUT: &str = "the site";
+pub(super) const ABOUT: &str = "the site";
 const RISK: &str = "After a switch, clients would meet other keys, rights or settings.";
-const OVERDUE: &str = "site-check-overdue";
 /// How late a comparison may be, beyond twice its period.
 const GRACE_MS: u64 = 60_000;
 const NAMES_MAX: usize = 3;
@@ -40,9 +40,9 @@ pub(super) fn with_cause(
     let waits = link.remote == SITE_REMOTE
         && matches!(problem, LinkProblem::Failing | LinkProblem::Unchecked);
     match status.site.as_ref().filter(|_| waits) {
-        Some(site) if site.is_rolled_back => finding.caused_by("site-rolled-back", ABOUT),
-        Some(_) => finding.caused_by("site-failing", ABOUT),
-        None => finding,
+        Some(site) if site.is_rolled_back => finding.caused_by(FindingCode::SiteRolledBack, ABOUT),
+        Some(site) if site.error.is_some() => finding.caused_by(FindingCode::SiteFailing, ABOUT),
+        _ => finding,
     }
 }
 
@@ -51,7 +51,7 @@ fn judge(status: &ClusterStatus, site: &SiteInfo) -> Vec<Finding> {
     let uptime_s = status.longest_uptime_s();
     let has_run = uptime_s.is_none_or(|it| it > site.grace_ms() / 1_000);
     let mut findings = site.findings();
-    findings.retain(|it| has_run || it.code != OVERDUE);
+    findings.retain(|it| has_run || it.code != FindingCode::SiteCheckOverdue);
     findings
 }
 
@@ -59,7 +59,7 @@ fn claim(site: &SiteInfo, findings: Vec<Finding>) -> Claim {
     let unknown = |why, is_overdue| Claim::unknown(KIND, ABOUT, why, site.compared_ms, is_overdue);
     let problem = findings.into_iter().find(|it| it.is_problem);
     match (problem, site.compared_ms) {
-        (Some(late), _) if late.code == OVERDUE => unknown(late.what, true),
+        (Some(late), _) if late.code == FindingCode::SiteCheckOverdue => unknown(late.what, true),
         (Some(worst), _) => Claim::broken(KIND, ABOUT, worst.what, None),
         (None, Some(at_ms)) if site.is_confirmed() => {
             let found = format!(
@@ -91,18 +91,25 @@ impl SiteInfo {
         if self.role == SiteRole::Invited {
             let what = "This site has consented to follow another, which has not called yet.";
             let remedy = "Run `ringfort site create` there, or withdraw the invitation with `ringfort site delete`.";
-            return vec![note("site-invited", ABOUT, what.to_owned(), remedy)];
+            return vec![note(
+                FindingCode::SiteInvited,
+                ABOUT,
+                what.to_owned(),
+                remedy,
+            )];
         }
         if self.is_rolled_back {
             let what = "This site was recovered or rolled back, so it may have lost revocations. It sends and accepts no identities or settings.";
             let remedy = "Promote the other site, run `ringfort site delete` here, and pair them again from there with `ringfort site create --existing remove`.";
-            return vec![problem("site-rolled-back", ABOUT, what.to_owned(), remedy).risking(RISK)];
+            return vec![
+                problem(FindingCode::SiteRolledBack, ABOUT, what.to_owned(), remedy).risking(RISK),
+            ];
         }
         let late = self.age_ms.filter(|it| *it > self.grace_ms());
         let stuck = match (&self.error, late) {
             (Some(why), _) => Some(
                 problem(
-                    "site-failing",
+                    FindingCode::SiteFailing,
                     ABOUT,
                     format!("Identities and settings do not arrive: {}.", why.trim_end_matches('.')),
                     "Remove that cause, then run `ringfort site sync`. If the other site was rebuilt, repeat `ringfort site create` with its consent.",
@@ -112,7 +119,7 @@ impl SiteInfo {
             ),
             (None, Some(age_ms)) => Some(
                 problem(
-                    OVERDUE,
+                    FindingCode::SiteCheckOverdue,
                     ABOUT,
                     format!("The sites have not been compared for {}.", span(age_ms / 1_000)),
                     "Run `ringfort site sync` at the leading site. If that is lost, or none leads, run `ringfort replication promote --all` here.",
@@ -124,8 +131,8 @@ impl SiteInfo {
         let differences = DIFFERENCES.iter().filter_map(|(kind, code, what, remedy)| {
             let what = format!("{what}: {}.", self.names_of(*kind)?);
             Some(match kind.is_problem() {
-                true => problem(code, ABOUT, what, *remedy).risking(RISK),
-                false => note(code, ABOUT, what, *remedy),
+                true => problem(*code, ABOUT, what, *remedy).risking(RISK),
+                false => note(*code, ABOUT, what, *remedy),
             })
         });
         let findings = stuck.into_iter().chain(differences);
@@ -144,7 +151,7 @@ impl SiteInfo {
         );
         let remedy = "They follow after a switch back. Otherwise, save their objects and delete them there, or repeat `ringfort site create` with `--exclude`.";
         let risk = "Clients of the leading site lack their objects, which have no copy.";
-        Some(problem("site-buckets-unsent", ABOUT, what, remedy).risking(risk))
+        Some(problem(FindingCode::SiteBucketsUnsent, ABOUT, what, remedy).risking(risk))
     }
 
     fn grace_ms(&self) -> u64 {
@@ -166,28 +173,28 @@ fn some_of(mut names: Vec<&str>) -> Option<String> {
 }
 
 /// The kind, its code, what has happened, and the remedy.
-const DIFFERENCES: [(SiteDifferenceKind, &str, &str, &str); 4] = [
+const DIFFERENCES: [(SiteDifferenceKind, FindingCode, &str, &str); 4] = [
     (
         SiteDifferenceKind::Conflict,
-        "site-conflict",
+        FindingCode::SiteConflict,
         "These do not follow, because the follower has something else under their names",
         "Save what you need from the follower's, and delete it there. Then run `ringfort site sync` at the leading site.",
     ),
     (
         SiteDifferenceKind::Changed,
-        "site-changed",
+        FindingCode::SiteChanged,
         "These were changed at the follower, and the leading site lacks the change",
         "Repeat the change at the leading site, or undo it from there with `ringfort site sync --overwrite`.",
     ),
     (
         SiteDifferenceKind::Refused,
-        "site-refused",
+        FindingCode::SiteRefused,
         "The follower lacks all or part of these",
         "`ringfort site show` gives the reasons. Define the missing targets, tiers or KMS keys at the follower, then run `ringfort site sync` at the leading site.",
     ),
     (
         SiteDifferenceKind::Closed,
-        "site-buckets-closed",
+        FindingCode::SiteBucketsClosed,
         "The follower keeps these buckets closed, because they no longer follow but still hold objects",
         "At the follower, delete each one's bucket policy with an admin key. Then save or delete its objects, and delete it.",
     ),

@@ -3,6 +3,7 @@
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::figures::{moment, span};
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::snapshot::SnapshotList;
@@ -66,7 +67,7 @@ fn recovery_hold(bucket: &str, list: &SnapshotList) -> Option<Finding> {
     list.has_recovery_hold.then(|| {
         // The recovery may have lost a bucket's only snapshot, but most such buckets never had one.
         let finding = problem(
-            "snapshot-recovery-hold",
+            FindingCode::SnapshotRecoveryHold,
             bucket,
             format!("A recovery may have lost snapshots of the bucket {bucket}, so the versions that they could show are held."),
             format!(
@@ -88,7 +89,7 @@ fn stopped_schedule(bucket: &str, list: &SnapshotList, now_ms: u64) -> Option<Fi
         .map_or(0, |due_ms| now_ms.saturating_sub(due_ms));
     let finding = if let Some(why) = &list.obstacle {
         problem(
-            "snapshot-schedule-blocked",
+            FindingCode::SnapshotScheduleBlocked,
             bucket,
             format!("The schedule of the bucket {bucket} cannot take its next snapshot: {why}."),
             format!(
@@ -97,7 +98,7 @@ fn stopped_schedule(bucket: &str, list: &SnapshotList, now_ms: u64) -> Option<Fi
         )
     } else if late_ms > LATE_MS_MAX {
         problem(
-            "snapshot-schedule-late",
+            FindingCode::SnapshotScheduleLate,
             bucket,
             format!(
                 "The scheduled snapshot of the bucket {bucket} is {} late.",
@@ -120,7 +121,7 @@ fn not_final(bucket: &str, list: &SnapshotList, now_ms: u64) -> Option<Finding> 
     let age_ms = now_ms.saturating_sub(oldest.created_ms);
     (age_ms > FINAL_WITHIN_MS).then(|| {
         problem(
-            "snapshot-not-final",
+            FindingCode::SnapshotNotFinal,
             bucket,
             format!(
                 "The snapshot {} of the bucket {bucket} is not final after {}.",
@@ -137,7 +138,7 @@ fn not_final(bucket: &str, list: &SnapshotList, now_ms: u64) -> Option<Finding> 
 fn piling_up(bucket: &str, list: &SnapshotList) -> Option<Finding> {
     (list.schedule.is_some() && !list.expires_older_versions).then(|| {
         note(
-            "snapshot-versions-pile-up",
+            FindingCode::SnapshotVersionsPileUp,
             bucket,
             format!("No rule expires all older versions of the bucket {bucket}, so deleting a snapshot may free no space."),
             format!("Unless you want every version, run `ringfort snapshot expire {bucket} --days DAYS`."),

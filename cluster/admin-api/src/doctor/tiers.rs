@@ -3,6 +3,8 @@
 use super::{note, problem};
 use crate::claim::{Claim, ClaimKind};
 use crate::damage::DamageCause;
+use crate::failure::FailureCause;
+use crate::finding::FindingCode;
 use crate::health::Finding;
 use crate::message::ClusterStatus;
 use crate::tier::{ScanVerdict, TierInfo, WAITING_MAX};
@@ -10,7 +12,15 @@ use crate::tier::{ScanVerdict, TierInfo, WAITING_MAX};
 pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
     if let Some(why) = status.tiers_error.as_ref().filter(|_| status.is_ready) {
         let what = format!("The tiers were not checked: {why}.");
-        findings.push(note("tiers-unchecked", "", what, "Run `ringfort tier list`.").passing());
+        findings.push(
+            note(
+                FindingCode::TiersUnchecked,
+                "",
+                what,
+                "Run `ringfort tier list`.",
+            )
+            .passing(),
+        );
     }
     for tier in &status.tiers {
         findings.extend(judge(status, tier).1);
@@ -20,12 +30,12 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         if let Some(why) = &tier.definition_error {
             let what = format!("The definition of the tier {name} was not checked: {why}.");
             let remedy = "Run `ringfort tier list` against a process that has the master key.";
-            findings.push(note("tiers-unchecked", name, what, remedy).passing());
+            findings.push(note(FindingCode::TiersUnchecked, name, what, remedy).passing());
         }
         if !tier.unsaved_buckets.is_empty() {
             let buckets = tier.unsaved_buckets.join(", ");
             findings.push(note(
-                "tier-backup-outdated",
+                FindingCode::TierBackupOutdated,
                 name,
                 format!("Earlier metadata backups cannot restore the objects that were encrypted in the tier {name}, or came from another tier. Buckets: {buckets}."),
                 format!("Run `ringfort tier sweep {name} --wait`, and then `ringfort backup create`."),
@@ -33,7 +43,7 @@ pub(super) fn look(status: &ClusterStatus, findings: &mut Vec<Finding>) {
         }
         if tier.stranded > 0 {
             findings.push(note(
-                "tier-stranded",
+                FindingCode::TierStranded,
                 name,
                 format!("The tier {name} holds bodies that no version of this cluster names: {}.", tier.stranded),
                 "They are kept. After a recovery or a rollback, `ringfort backup restore --tiered-objects` can bring their versions back. Otherwise, look for a copy of this cluster that is running.",
@@ -83,7 +93,7 @@ fn loss(status: &ClusterStatus, tier: &TierInfo) -> Option<(Finding, Option<u64>
         (_, None) => return None,
     };
     let finding = problem(
-        "tier-bodies-missing",
+        FindingCode::TierBodiesMissing,
         name,
         format!(
             "The tier {name} has lost bodies: {count}. `ringfort damage list` names their objects."
@@ -96,7 +106,10 @@ fn loss(status: &ClusterStatus, tier: &TierInfo) -> Option<(Finding, Option<u64>
     );
     let finding =
         finding.risking("Those objects cannot be read, unless they have a restored copy.");
-    Some((finding.caused_by("tiered-bodies-lost", name), since_ms))
+    Some((
+        finding.caused_by(FindingCode::TieredBodiesLost, name),
+        since_ms,
+    ))
 }
 
 /// Why the tier cannot be confirmed.
@@ -104,7 +117,7 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
     let name = &tier.name;
     if let Some(error) = &tier.last_error {
         let finding = problem(
-            "tier-failing",
+            FindingCode::TierFailing,
             name,
             format!("The tier {name} is failing: {error}."),
             format!(
@@ -112,11 +125,12 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
             ),
         );
         let risk = format!("Objects of the class {name} may be unreadable, or unable to move.");
+        let finding = finding.failing_with(FailureCause::of(error));
         return Some(finding.risking(risk).passing());
     }
     if tier.is_sweep_overdue {
         let finding = problem(
-            "tier-behind",
+            FindingCode::TierBehind,
             name,
             format!("The tier {name} has not been scanned for three days."),
             format!("Check that a gateway runs, and run `ringfort tier sweep {name} --wait`."),
@@ -127,7 +141,7 @@ fn trouble(tier: &TierInfo) -> Option<Finding> {
     let refusal = tier.check.as_ref()?.hidden_rules.as_ref()?;
     // Only a note: some stores have no such rules, and no way to say so.
     let finding = note(
-        "tier-rules-unchecked",
+        FindingCode::TierRulesUnchecked,
         name,
         format!(
             "The lifecycle rules in the store of the tier {name} cannot be checked ({refusal})."
@@ -145,7 +159,7 @@ fn backlog(tier: &TierInfo) -> Option<Finding> {
     let is_busy = tier.moves_waiting.max(tier.restores_waiting) >= WAITING_MAX;
     (is_busy && tier.last_error.is_none()).then(|| {
         note(
-            "tier-busy",
+            FindingCode::TierBusy,
             name,
             format!("At least {WAITING_MAX} versions wait to move to or from the tier {name}."),
             format!("`ringfort tier show {name}` shows the progress."),

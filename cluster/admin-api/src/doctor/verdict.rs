@@ -2,6 +2,7 @@
 
 use super::{causes, problem};
 use crate::claim::{Claim, ClaimKind, ClaimState};
+use crate::finding::FindingCode;
 use crate::health::{Diagnosis, Finding, HealthState};
 use std::time::Duration;
 
@@ -40,7 +41,7 @@ pub fn confirmed(first: &Diagnosis, mut second: Diagnosis) -> Diagnosis {
         // While the layout changes, some process is always a version behind. It is stuck only if it still lacks the same one.
         let is_same = |other: &Finding| {
             (&other.code, &other.about) == (&finding.code, &finding.about)
-                && (finding.code != "layout-behind" || other.what == finding.what)
+                && (finding.code != FindingCode::LayoutBehind || other.what == finding.what)
         };
         // A cause that was seen twice confirms its consequences.
         let is_cause = |other: &Finding| {
@@ -87,7 +88,7 @@ fn break_claims(findings: &[Finding], claims: &mut Vec<Claim>) {
 fn unexplained(claim: &Claim) -> Finding {
     let remedy = "Run `ringfort status --verbose` and `ringfort jobs --errors` to find the cause.";
     let finding = problem(
-        "claim-unmet",
+        FindingCode::ClaimUnmet,
         &claim.subject,
         claim.evidence.clone(),
         remedy,

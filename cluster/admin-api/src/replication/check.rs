@@ -3,6 +3,7 @@
 use super::{LinkInfo, LinkState};
 use crate::client::REMOTE_TIMEOUT;
 use crate::endpoints;
+use crate::failure::FailureCause;
 use crate::feed::FeedPosition;
 use serde::{Deserialize, Serialize};
 use utoipa::ToSchema;
@@ -19,12 +20,6 @@ pub const UNVERSIONED: &str = "versioning is no longer enabled at the destinatio
 pub const LAG_MAX_MS: u64 = 15 * 60 * 1_000;
 /// Gateways look for due checks only every few seconds, however short the period is.
 const GRACE_MIN_MS: u64 = 60_000;
-
-/// Whether this error says that the destination is gone or unversioned. Links store their errors as text.
-#[must_use]
-pub fn needs_repair(error: &str) -> bool {
-    error.contains("NoSuchBucket") || error == UNVERSIONED
-}
 
 /// What is wrong with a copy. Each key counts once. Its layout is on disk.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, ToSchema)]
@@ -173,10 +168,7 @@ impl LinkInfo {
         let is_following = self.state == LinkState::Following;
         let candidates = [
             (self.state == LinkState::Paused, LinkProblem::Paused),
-            (
-                self.last_error().is_some_and(needs_repair),
-                LinkProblem::NoDestination,
-            ),
+            (self.needs_repair(), LinkProblem::NoDestination),
             (self.state == LinkState::Failing, LinkProblem::Failing),
             (evidence.idle_ms > LAG_MAX_MS, LinkProblem::Stalled),
             (self.lag_ms > Some(LAG_MAX_MS), LinkProblem::Behind),
@@ -208,6 +200,11 @@ impl LinkInfo {
         self.error
             .as_deref()
             .or(evidence.and_then(|it| it.error.as_deref()))
+    }
+
+    /// Whether its destination is gone or unversioned.
+    pub(super) fn needs_repair(&self) -> bool {
+        self.last_error().map(FailureCause::of) == Some(FailureCause::NoDestination)
     }
 
     /// Whether a copy, or the comparison after it, may yet end its faults.

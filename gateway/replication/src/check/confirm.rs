@@ -13,9 +13,7 @@ use crate::link::record::{LinkIncarnation, LinkName, to_position};
 use crate::status::SurveyedLink;
 use crate::{ReplicationError, Replicator};
 use ringfort_admin_api::feed::FeedPosition;
-use ringfort_admin_api::replication::{
-    CheckedCopies, CopyFaults, LinkState, UNVERSIONED, needs_repair,
-};
+use ringfort_admin_api::replication::{CheckedCopies, CopyFaults, LinkState};
 use ringfort_jobs::Step;
 use ringfort_objects::history::KeyHistory;
 use ringfort_ring::level::Level;
@@ -152,7 +150,7 @@ impl Replicator {
         let (name, why) = (&surveyed.name, shorten(&error));
         let note = |record: &mut CheckRecord| record.note_failure(&why, surveyed.clock_ms);
         self.update_check(name, surveyed.incarnation, note).await?;
-        if needs_repair(&why) {
+        if error.needs_repair() {
             // A run fails for the same reason, and then the link's own state and the metrics show it.
             self.update(name, |record| record.wants_retry = true)
                 .await?;
@@ -379,7 +377,7 @@ impl Link {
     pub(crate) fn check_versioning(&self, was_versioned: bool) -> Result<(), ReplicationError> {
         let is_needed = was_versioned || self.is_exact() || self.versioning.is_suspended;
         if is_needed && !self.versioning.is_enabled {
-            return Err(ReplicationError::invalid(UNVERSIONED));
+            return Err(ReplicationError::Unversioned);
         }
         Ok(())
     }

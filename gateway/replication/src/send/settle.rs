@@ -294,7 +294,9 @@ impl KeyTask<'_> {
                     }
                     has_doubt.store(true, Ordering::Relaxed);
                 }
-                ReplicationError::Invalid(_) | ReplicationError::NotFound(_) => break error,
+                ReplicationError::Invalid(_)
+                | ReplicationError::Unversioned
+                | ReplicationError::NotFound(_) => break error,
             }
             attempts += 1;
             if attempts == ATTEMPTS_MAX {

@@ -11,7 +11,7 @@ use ringfort_admin_api::replication::LinkInfo;
 use ringfort_catalog::Bucket;
 use ringfort_feed::{Consumer, Delivery, Gap};
 use ringfort_jobs::{
-    Backoff, Interrupted, LeaseHolder, Schedule, SharedJob, Step, report, schedule,
+    Backoff, Interrupted, ItemName, LeaseHolder, Schedule, SharedJob, Step, report, schedule,
 };
 use ringfort_s3::replication::ReplicationDestination;
 use ringfort_types::event::KeyEvent;
@@ -132,9 +132,9 @@ impl SharedJob for LinkJob {
 
     fn describe(&self, (name, task): &Self::Item) -> String {
         match task {
-            Task::Send => format!("link {name}"),
-            Task::Transfer => format!("transfers of {name}"),
-            Task::Check => format!("check of {name}"),
+            Task::Send => ItemName::Link(&name.to_string()).to_string(),
+            Task::Transfer => ItemName::Transfers(&name.to_string()).to_string(),
+            Task::Check => ItemName::Check(&name.to_string()).to_string(),
         }
     }
 
