@@ -6,6 +6,7 @@
 mod body;
 mod body_reader;
 mod body_writer;
+mod catalog_digest;
 mod chunk_builder;
 mod chunks;
 mod clocks;
@@ -57,6 +58,7 @@ mod window;
 pub use body::{Body, PlacedBody};
 pub use body_reader::BodyStream;
 pub use body_writer::BodyWriter;
+pub use catalog_digest::CatalogDigest;
 pub use clocks::ClockBounds;
 pub use copy::{CopyDestination, CopyError, MoveReason};
 pub use destination::CODED_MIN_BYTES;

@@ -17,6 +17,7 @@ use super::snapshots::{KEEPS_BUCKET, Snapshots};
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, BoxStream, StreamExt as _, TryStreamExt as _};
 use ringfort_coordinator::BucketRef;
+use ringfort_ring::ballot::Ballot;
 use ringfort_ring::id::Generation;
 use ringfort_ring::level::{self, Level, LevelTooLow};
 use ringfort_s3::lifecycle::Lifecycle;
@@ -329,6 +330,18 @@ impl Catalog {
             Ok(Some((stream::iter(names), next)))
         });
         pages.try_flatten().boxed()
+    }
+
+    /// The names of all buckets, each with a value that changes whenever its record does.
+    ///
+    /// # Errors
+    /// If they could not be listed.
+    pub async fn bucket_revisions(&self) -> Result<Vec<(BucketName, Ballot)>, CatalogError> {
+        let listed = self.registers.all_versions(bucket_register::PREFIX).await?;
+        let named = listed.into_iter().filter_map(|(register, version)| {
+            Some((bucket_register::bucket_name(&register)?, version))
+        });
+        Ok(named.collect())
     }
 
     pub(super) fn new_bucket(&self, name: &BucketName, owner: &str) -> BucketRecord {

@@ -5,15 +5,19 @@
 //! machine must not wake up with old rights. Missing keys are not cached.
 
 use super::access_keys::AccessKey;
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use ringfort_ring::ballot::Ballot;
 use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
+use tokio::sync::{Notify, watch};
 use tokio::time::Instant;
 
 /// How long a successful check of the epoch stays valid.
 pub(super) const HOLDS_FOR: Duration = Duration::from_secs(1);
+
+/// A cache that nobody has asked for this long is idle, and may expire.
+const IDLE_AFTER: Duration = Duration::from_secs(5);
 
 /// The cache is cleared when it reaches this many keys.
 const KEYS_MAX: usize = 50_000;
@@ -40,6 +44,8 @@ pub struct CacheGeneration(u64);
 #[derive(Default)]
 pub(super) struct KeyCache {
     inner: Mutex<Inner>,
+    /// Notified when an idle cache is asked.
+    pub(super) wanted: Notify,
 }
 
 #[derive(Default)]
@@ -50,12 +56,16 @@ struct Inner {
     /// When the last successful check began, and the epoch that it saw.
     looked: Option<(ClockReading, Option<Ballot>)>,
     turn: u64,
+    cleared: watch::Sender<()>,
+    asked: Option<Instant>,
+    /// Whether it has been left to expire since the last check.
+    is_idle: bool,
 }
 
 impl KeyCache {
     /// The key, if it is cached and the last successful check is still valid.
     pub(super) fn get(&self, id: &str, now: ClockReading) -> Option<Arc<AccessKey>> {
-        let inner = self.inner.lock();
+        let inner = self.ask(now);
         let (looked, _) = inner.looked?;
         if now.elapsed_since(looked) >= HOLDS_FOR {
             return None;
@@ -65,9 +75,36 @@ impl KeyCache {
 
     /// Whether other data that changes with the epoch, read after `turn` was taken, is still valid.
     pub(super) fn holds(&self, turn: CacheGeneration, now: ClockReading) -> bool {
-        let inner = self.inner.lock();
+        let inner = self.ask(now);
         let is_looked_after = |(looked, _)| now.elapsed_since(looked) < HOLDS_FOR;
         CacheGeneration(inner.turn) == turn && inner.looked.is_some_and(is_looked_after)
+    }
+
+    fn ask(&self, now: ClockReading) -> MutexGuard<'_, Inner> {
+        let mut inner = self.inner.lock();
+        inner.asked = Some(now.steady);
+        if inner.is_idle {
+            self.wanted.notify_one();
+        }
+        inner
+    }
+
+    /// Leaves the cache to expire if nobody uses it, and returns whether that is so.
+    pub(super) fn rest_if_unused(&self, now: Instant) -> bool {
+        let mut inner = self.inner.lock();
+        inner.is_idle = inner.asked.is_none_or(|at| now >= at + IDLE_AFTER);
+        inner.is_idle
+    }
+
+    /// Whether the key is in an idle cache, so that a check of the epoch may make it valid again.
+    pub(super) fn is_dormant(&self, id: &str) -> bool {
+        let inner = self.inner.lock();
+        inner.is_idle && inner.keys.contains_key(id)
+    }
+
+    /// Changes whenever the cache starts over.
+    pub(super) fn subscribe(&self) -> watch::Receiver<()> {
+        self.inner.lock().cleared.subscribe()
     }
 
     /// Records that a successful check, started at `began`, saw the epoch register in this state.
@@ -77,6 +114,7 @@ impl KeyCache {
             inner.start_over();
         }
         inner.looked = Some((began, epoch));
+        inner.is_idle = false;
     }
 
     /// Take this before reading a key that will be cached.
@@ -121,6 +159,7 @@ impl Inner {
     fn start_over(&mut self) {
         self.keys.clear();
         self.turn += 1;
+        self.cleared.send_replace(());
     }
 }
 
@@ -168,6 +207,22 @@ mod tests {
         cache.looked(moment(start, 0, 0), epoch(1));
         cache.keep(cache.turn(), &key());
         cache
+    }
+
+    #[test]
+    fn an_idle_cache_expires_and_its_next_use_asks_for_a_check() {
+        use futures_util::FutureExt as _;
+        let start = Instant::now();
+        let cache = filled(start);
+        let is_wanted = || cache.wanted.notified().now_or_never().is_some();
+        assert!(cache.get("AK", moment(start, 0, 0)).is_some());
+        assert!(!cache.rest_if_unused(start + IDLE_AFTER / 2));
+        assert!(cache.rest_if_unused(start + IDLE_AFTER) && !is_wanted());
+        let later = moment(start, 9_000, 9_000);
+        assert!(cache.get("AK", later).is_none());
+        assert!(is_wanted() && cache.is_dormant("AK"));
+        cache.looked(later, epoch(1));
+        assert!(cache.get("AK", later).is_some() && !is_wanted());
     }
 
     #[test]

@@ -19,6 +19,8 @@ const EPOCH: &str = "epoch/access-keys";
 
 /// How often a gateway checks the keys' epoch.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
+/// The same while no request needs a key.
+const LOOK_IDLE_EVERY: Duration = Duration::from_secs(15);
 
 /// How long a revocation waits beyond [`HOLDS_FOR`], to allow for clock drift.
 const REVOKE_MARGIN: Duration = Duration::from_millis(100);
@@ -56,6 +58,9 @@ impl Catalog {
             true => None,
             false => Some(self.strangers.turn().await?),
         };
+        if self.keys.is_dormant(id) {
+            self.look_at_keys().await?;
+        }
         // An earlier request may have cached the same key meanwhile.
         if let Some(key) = self.keys.get(id, self.moment()) {
             return Ok(Some(key));
@@ -89,22 +94,31 @@ impl Catalog {
         Ok(self.registers.read::<EpochRecord>(EPOCH).await?.version())
     }
 
-    /// Checks the keys' epoch every half second, until shutdown.
+    /// Checks the keys' epoch every half second while keys are in use, until shutdown.
     pub async fn watch_keys(&self, mut shutdown: watch::Receiver<bool>) {
         let pulse = Pulse::new(self.coordinator.environment().now_ms());
         while !*shutdown.borrow() {
-            let next = pulse.wait(LOOK_EVERY);
+            let (mut next, mut is_idle) = (pulse.wait(LOOK_EVERY), false);
             // A failed check proves nothing; cached keys expire on their own.
             if let Err(error) = self.look_at_keys().await {
                 tracing::debug!(%error, "cannot read the epoch of the access keys");
                 report::error(error);
+            } else if self.keys.rest_if_unused(Instant::now()) {
+                (next, is_idle) = (pulse.wait(LOOK_IDLE_EVERY), true);
             }
             report::pass_finished();
             tokio::select! {
                 _ = shutdown.wait_for(|is_over| *is_over) => return,
                 () = next => {}
+                () = self.keys.wanted.notified(), if is_idle => {}
             }
         }
+    }
+
+    /// Changes when this process has changed a key, or has noticed that another did.
+    #[must_use]
+    pub fn key_changes(&self) -> watch::Receiver<()> {
+        self.keys.subscribe()
     }
 
     async fn look_at_keys(&self) -> Result<(), CatalogError> {

@@ -39,6 +39,7 @@ mod mirror;
 mod object_lock;
 #[cfg(test)]
 mod pin_tests;
+mod poll;
 mod quota;
 mod rate_limit;
 mod record;
@@ -95,6 +96,7 @@ pub use key_rules::{check_owner as check_account, check_shown};
 pub use leading_slash::LeadingSlash;
 pub use lifecycle_jobs::{LifecycleJob, Removed};
 pub use mirror::{BucketAccess, IdentityRecord, MirrorWrite};
+pub use poll::CachedPoll;
 pub use quota::Quota;
 pub use rate_limit::RateLimit;
 pub use replication::ReplicationRecord;
@@ -157,6 +159,7 @@ pub struct Catalog {
     looked_up_to: Arc<Cache<(BucketId, Generation), After>>,
     unfinal: Arc<snapshot_finality::FinalityQueue>,
     keys: Arc<KeyCache>,
+    last_digest: Arc<poll::LastDigest>,
     accounts: Arc<Cache<String, ()>>,
     documents: Arc<Cache<String, Arc<Policy>>>,
     strangers: Arc<UnknownKeyLimiter>,
@@ -195,6 +198,7 @@ impl Catalog {
             looked_up_to: Arc::new(Cache::new(REMOVALS_REMEMBERED)),
             unfinal: Arc::default(),
             keys: Arc::default(),
+            last_digest: Arc::default(),
             accounts: Arc::new(Cache::new(ACCOUNTS_CACHED)),
             documents: Arc::new(Cache::new(DOCUMENTS_CACHED)),
             strangers: Arc::default(),

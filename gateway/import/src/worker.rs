@@ -12,6 +12,7 @@ use crate::{SourceClient, buckets, source};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
 use metrics::counter;
 use parking_lot::Mutex;
+use ringfort_catalog::CachedPoll;
 use ringfort_catalog::{Catalog, CatalogError, ImportRecord, JobClaim, StoredImport as _};
 use ringfort_jobs::{
     Backoff, Heartbeat, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Renew, Schedule,
@@ -42,6 +43,7 @@ pub async fn run_imports(catalog: Catalog, objects: Objects, client: SourceClien
         catalog: catalog.clone(),
         objects,
         client,
+        listing: CachedPoll::default(),
         unfinished: Mutex::default(),
     };
     schedule(job, catalog.coordinator().environment()).await;
@@ -52,6 +54,7 @@ struct ImportJob {
     objects: Objects,
     client: SourceClient,
     updates: tokio::sync::Mutex<watch::Receiver<()>>,
+    listing: CachedPoll<Vec<String>>,
     /// The imports of the last listing, each with the report that was current when it was last pruned.
     unfinished: Mutex<BTreeMap<String, Option<u64>>>,
 }
@@ -87,7 +90,8 @@ impl SharedJob for ImportJob {
     }
 
     async fn list(&self) -> Result<Vec<String>, Interrupted> {
-        let names = self.catalog.unfinished_imports().await?;
+        let query = self.catalog.unfinished_imports();
+        let names = self.listing.get(&self.catalog, query).await?;
         let mut unfinished = self.unfinished.lock();
         let pruned = |name: &String| (name.clone(), unfinished.get(name).copied().flatten());
         *unfinished = names.iter().map(pruned).collect();

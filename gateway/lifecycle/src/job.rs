@@ -8,7 +8,8 @@ use super::Expiry;
 use super::{ExpiryCandidate, ExpiryKind, ExpiryScan, ScanCursor};
 use crate::metrics;
 use futures_util::FutureExt as _;
-use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
+use futures_util::stream::{self, StreamExt as _};
+use parking_lot::Mutex;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{Bucket, CatalogError, JobClaim, LifecycleJob, Removed};
 use ringfort_coordinator::{ReadError, WriteError};
@@ -17,6 +18,7 @@ use ringfort_jobs::{
     SteppedJob, report, run_steps, schedule,
 };
 use ringfort_objects::Objects;
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::lifecycle::{Lifecycle, LifecycleDay};
 use ringfort_s3::names::{BucketName, VersionId};
@@ -44,6 +46,7 @@ pub async fn apply_rules(objects: Objects, tiers: Tiers, day: Duration) {
         tiers,
         day: LifecycleDay::lasting(day),
         poll_every: (day / POLLS_PER_DAY).max(SHORTEST),
+        known: Mutex::default(),
     };
     schedule(worker, objects.coordinator().environment()).await;
 }
@@ -53,6 +56,24 @@ struct Worker {
     tiers: Tiers,
     day: LifecycleDay,
     poll_every: Duration,
+    known: Mutex<KnownBuckets>,
+}
+
+/// What the last listing has found. It holds until a bucket changes.
+#[derive(Default)]
+struct KnownBuckets {
+    /// `None` unless every bucket could be read.
+    revisions: Option<Vec<(BucketName, Ballot)>>,
+    /// The buckets with rules, each with the last day on which no work was left.
+    done_on: BTreeMap<BucketName, Option<u64>>,
+}
+
+impl KnownBuckets {
+    /// The buckets that may have work on this day. `None` if the buckets must be read again.
+    fn due(&self, revisions: &[(BucketName, Ballot)], day: u64) -> Option<Vec<BucketName>> {
+        let due = self.done_on.iter().filter(|it| *it.1 != Some(day));
+        (self.revisions.as_deref()? == revisions).then(|| due.map(|it| it.0.clone()).collect())
+    }
 }
 
 /// A day's work on one bucket.
@@ -127,14 +148,19 @@ impl SharedJob for Worker {
         format!("bucket {}", name.as_str())
     }
 
-    /// A listing reads every bucket, so gateways do not list in step with each other.
+    /// A listing may read every bucket, so gateways do not list in step with each other.
     async fn changed(&self) {
         sleep(self.poll_every).await;
     }
 
     async fn list(&self) -> Result<Vec<BucketName>, Interrupted> {
         let catalog = self.objects.catalog();
-        let names: Vec<_> = catalog.bucket_names("", None).try_collect().await?;
+        let revisions = catalog.bucket_revisions().await?;
+        let due = self.known.lock().due(&revisions, self.today());
+        if let Some(names) = due {
+            return Ok(names);
+        }
+        let names: Vec<_> = revisions.iter().map(|it| it.0.clone()).collect();
         let found: Vec<BucketLookup> = stream::iter(names)
             .map(|name| async move { (catalog.bucket_fresh(&name).await, name) }.boxed())
             .buffered(KEYS_AT_ONCE)
@@ -145,6 +171,10 @@ impl SharedJob for Worker {
             let ids: BTreeSet<_> = buckets.iter().map(|it| it.reference.id).collect();
             catalog.forget_lifecycle_jobs(&ids).await?;
         }
+        *self.known.lock() = KnownBuckets {
+            revisions: are_all.then_some(revisions),
+            done_on: buckets.iter().map(|it| (it.name.clone(), None)).collect(),
+        };
         Ok(buckets.iter().map(|it| it.name.clone()).collect())
     }
 
@@ -165,6 +195,11 @@ impl SharedJob for Worker {
 }
 
 impl Worker {
+    fn today(&self) -> u64 {
+        self.day
+            .of(self.objects.coordinator().environment().now_ms())
+    }
+
     /// Does some of today's work on a bucket, unless it is done.
     async fn work(
         &self,
@@ -177,7 +212,12 @@ impl Worker {
             .objects
             .catalog()
             .take_lifecycle_job(bucket, self.day.of(now_ms), holder);
-        let Some(claim) = job.await? else {
+        let claim = job.await?;
+        // The end of a pass says less: it may have been an earlier day's.
+        if let Some(done_on) = self.known.lock().done_on.get_mut(&bucket.name) {
+            *done_on = claim.is_none().then_some(self.day.of(now_ms));
+        }
+        let Some(claim) = claim else {
             return Ok(Step::Done);
         };
         let survey = ExpiryScan {

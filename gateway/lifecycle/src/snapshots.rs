@@ -4,6 +4,7 @@ mod pace;
 
 use pace::{POLL_EVERY, Plan, Watch, after_taking};
 use parking_lot::Mutex;
+use ringfort_catalog::CachedPoll;
 use ringfort_catalog::audit::AuditEvent;
 use ringfort_catalog::{Bucket, Catalog, RoleState, ScheduleProgress, Snapshot, SnapshotError};
 use ringfort_jobs::{
@@ -26,6 +27,7 @@ pub async fn run_snapshot_schedules(catalog: Catalog) {
     let environment = catalog.coordinator().environment().clone();
     let worker = Worker {
         catalog,
+        listing: CachedPoll::default(),
         watches: Mutex::default(),
         resting_until: Mutex::default(),
         searched_at: Mutex::new(Instant::now()),
@@ -35,6 +37,7 @@ pub async fn run_snapshot_schedules(catalog: Catalog) {
 
 struct Worker {
     catalog: Catalog,
+    listing: CachedPoll<Vec<BucketName>>,
     watches: Mutex<BTreeMap<BucketName, Watch>>,
     resting_until: Mutex<BTreeMap<BucketName, Instant>>,
     searched_at: Mutex<Instant>,
@@ -64,7 +67,8 @@ impl SharedJob for Worker {
         if let Err(why) = self.add_missing_jobs().await {
             report::error(why);
         }
-        let mut names = self.catalog.schedule_jobs().await?;
+        let query = self.catalog.schedule_jobs();
+        let mut names = self.listing.get(&self.catalog, query).await?;
         let is_listed = |name: &BucketName| names.binary_search(name).is_ok();
         self.watches.lock().retain(|name, _| is_listed(name));
         let (mut resting, now) = (self.resting_until.lock(), Instant::now());

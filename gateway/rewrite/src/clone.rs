@@ -4,6 +4,7 @@
 
 use crate::scan::parse_key;
 use futures_util::{FutureExt as _, StreamExt as _, future, stream};
+use ringfort_catalog::CachedPoll;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{
     Bucket, CatalogError, CloneEnd, CloneJob, CloneProgress, CloneRecord, JobClaim,
@@ -35,11 +36,13 @@ const FAILURES_NAMED: usize = 50;
 #[boxed]
 pub async fn run_clones(objects: Objects) {
     let environment = objects.coordinator().environment().clone();
-    schedule(Worker { objects }, &environment).await;
+    let listing = CachedPoll::default();
+    schedule(Worker { objects, listing }, &environment).await;
 }
 
 struct Worker {
     objects: Objects,
+    listing: CachedPoll<Vec<CloneJob>>,
 }
 
 impl SharedJob for Worker {
@@ -65,7 +68,11 @@ impl SharedJob for Worker {
     }
 
     async fn list(&self) -> Result<Vec<String>, Interrupted> {
-        let mut jobs = self.objects.catalog().unfinished_clones().await?;
+        let catalog = self.objects.catalog();
+        let mut jobs = self
+            .listing
+            .get(catalog, catalog.unfinished_clones())
+            .await?;
         jobs.retain(|it| it.record.progress.end.is_none());
         Ok(jobs.into_iter().map(|it| it.bucket).collect())
     }

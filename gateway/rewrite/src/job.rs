@@ -5,6 +5,7 @@
 use super::rewrite_version;
 use super::scan::{ListedObject, list_objects};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
+use ringfort_catalog::CachedPoll;
 use ringfort_catalog::failure::OperationError;
 use ringfort_catalog::{
     Bucket, CatalogError, JobClaim, RewriteAction, RewriteJob, RewriteProgress,
@@ -33,11 +34,13 @@ type VersionResult = Result<RewriteOutcome, OperationError>;
 #[boxed]
 pub async fn run_rewrites(objects: Objects) {
     let environment = objects.coordinator().environment().clone();
-    schedule(Worker { objects }, &environment).await;
+    let listing = CachedPoll::default();
+    schedule(Worker { objects, listing }, &environment).await;
 }
 
 struct Worker {
     objects: Objects,
+    listing: CachedPoll<Vec<String>>,
 }
 
 impl SharedJob for Worker {
@@ -59,7 +62,11 @@ impl SharedJob for Worker {
     }
 
     async fn list(&self) -> Result<Vec<String>, Interrupted> {
-        Ok(self.objects.catalog().buckets_to_rewrite().await?)
+        let catalog = self.objects.catalog();
+        Ok(self
+            .listing
+            .get(catalog, catalog.buckets_to_rewrite())
+            .await?)
     }
 
     async fn run(&self, bucket: &String, holder: &LeaseHolder) -> Result<Step, Interrupted> {

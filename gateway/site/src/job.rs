@@ -9,6 +9,7 @@ use crate::{SiteError, Sites, run_all};
 use futures_util::FutureExt as _;
 use parking_lot::Mutex;
 use ringfort_admin_api::replication::AddReplication;
+use ringfort_catalog::CachedPoll;
 use ringfort_jobs::{
     Backoff, Interrupted, ItemName, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob,
     Step, schedule,
@@ -42,6 +43,7 @@ pub(crate) struct Task {
 
 struct SiteJob {
     sites: Sites,
+    pairing: CachedPoll<Option<Pairing>>,
     next_listing: Mutex<Instant>,
 }
 
@@ -63,7 +65,8 @@ impl SharedJob for SiteJob {
     }
 
     async fn list(&self) -> Result<Vec<()>, Interrupted> {
-        let Some(pairing) = self.sites.pairing().await?.filter(|it| it.is_leading) else {
+        let pairing = self.pairing.get(&self.sites.catalog, self.sites.pairing());
+        let Some(pairing) = pairing.await?.filter(|it| it.is_leading) else {
             return Ok(Vec::new());
         };
         let may_list = *self.next_listing.lock() <= Instant::now();
@@ -156,6 +159,7 @@ impl Sites {
     pub async fn run(self) {
         let job = SiteJob {
             sites: self.clone(),
+            pairing: CachedPoll::default(),
             next_listing: Mutex::new(Instant::now()),
         };
         schedule(job, self.environment()).await;

@@ -24,9 +24,9 @@ use tokio::time::{sleep, timeout};
 
 /// The hashes, one in each line.
 pub(crate) const FORMER_FILE: &str = "root-key.former";
-/// While a cache has the key. A rotation takes longer, so the file is usually current when the command returns.
+/// The first pause after a failure.
 const LOOK_EVERY: Duration = Duration::from_millis(500);
-/// The longest pause, while each look needs a quorum.
+/// The longest pause. A change of keys that this process makes or notices ends it.
 const READ_EVERY: Duration = Duration::from_secs(30);
 /// How long a start waits for the environment's secret to take effect.
 const COMPARED_WITHIN: Duration = Duration::from_secs(5);
@@ -75,14 +75,17 @@ impl FirstSecret {
                 }
                 compared.send_replace(());
                 report::pass_finished();
-                let mut pause = LOOK_EVERY;
+                let (mut pause, mut changes) = (LOOK_EVERY, catalog.key_changes());
                 while let Some(kept) = &mut kept {
                     pause = match this.follow(&catalog, kept).await && this.has_cache {
-                        true => LOOK_EVERY,
+                        true => READ_EVERY,
                         false => READ_EVERY.min(pause * 2),
                     };
                     report::pass_finished();
-                    pulse.wait(pause).await;
+                    tokio::select! {
+                        () = pulse.wait(pause) => {}
+                        Ok(()) = changes.changed() => pause = LOOK_EVERY,
+                    }
                 }
             }
         };
@@ -151,7 +154,7 @@ impl FirstSecret {
         Ok(())
     }
 
-    /// Writes the catalog's secret to the file, if it has changed. Returns whether the key was found.
+    /// Writes the catalog's secret to the file, if it has changed. Returns whether the file is current.
     #[boxed]
     async fn follow(&self, catalog: &Catalog, kept: &mut RootKey) -> bool {
         let key = match catalog.access_key(&kept.access_key).await {
@@ -181,7 +184,7 @@ impl FirstSecret {
                 Err(failure) => report::error(&failure),
             }
         }
-        true
+        key.secret == kept.secret_key
     }
 }
 

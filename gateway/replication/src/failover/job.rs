@@ -5,13 +5,15 @@ use super::run_all;
 use crate::link::record::{LINKS, LinkName};
 use crate::{ReplicationError, Replicator};
 use futures_util::FutureExt as _;
+use ringfort_catalog::CachedPoll;
 use ringfort_catalog::{Bucket, RoleState};
 use ringfort_s3::names::BucketName;
+use ringfort_wire::link::Pulse;
 use ringfort_wire::task::boxed;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 const ROUND_EVERY: Duration = Duration::from_secs(5);
 /// How many buckets a quiet round looks at. So idle links cost the same, however many there are.
@@ -23,6 +25,7 @@ const SCAN_MAX: Duration = Duration::from_secs(5);
 
 #[derive(Default)]
 struct Rounds {
+    buckets: CachedPoll<Vec<BucketName>>,
     /// Where the next round begins.
     offset: usize,
     /// Otherwise the next round looks at all buckets: a site that has just started, or seen one switch, may have missed many.
@@ -35,7 +38,7 @@ impl Replicator {
     /// Never returns.
     #[boxed]
     pub(crate) async fn watch_roles(&self) {
-        let mut rounds = Rounds::default();
+        let (mut rounds, pulse) = (Rounds::default(), Pulse::new(self.now_ms()));
         loop {
             if self.require_roles().is_ok()
                 && let Err(error) = self.role_round(&mut rounds).await
@@ -43,18 +46,26 @@ impl Replicator {
                 // The survey of links reads the same registers, and reports that.
                 tracing::debug!(%error, "cannot look at the roles of buckets");
             }
-            sleep(ROUND_EVERY).await;
+            pulse.wait(ROUND_EVERY).await;
         }
     }
 
-    async fn role_round(&self, rounds: &mut Rounds) -> Result<(), ReplicationError> {
+    #[boxed]
+    async fn buckets_with_partners(&self) -> Result<Vec<BucketName>, ReplicationError> {
         let links = self.catalog.replication_records(LINKS).await?;
         let roles = self.catalog.replication_records(ROLES).await?;
         let links = links
             .iter()
             .filter_map(|it| Some(LinkName::parse(it)?.bucket));
         let roles = roles.iter().filter_map(|it| BucketName::parse(it).ok());
-        let mut names = Vec::from_iter(links.chain(roles).collect::<BTreeSet<_>>());
+        Ok(Vec::from_iter(links.chain(roles).collect::<BTreeSet<_>>()))
+    }
+
+    async fn role_round(&self, rounds: &mut Rounds) -> Result<(), ReplicationError> {
+        let mut names = rounds
+            .buckets
+            .get(&self.catalog, self.buckets_with_partners())
+            .await?;
         if rounds.is_quiet && names.len() > BUCKETS_MAX {
             rounds.offset = (rounds.offset + BUCKETS_MAX) % names.len();
             names.rotate_left(rounds.offset);

@@ -9,6 +9,7 @@ use crate::{ReplicationError, Replicator, metrics};
 use futures_util::future::BoxFuture;
 use ringfort_admin_api::replication::LinkInfo;
 use ringfort_catalog::Bucket;
+use ringfort_catalog::CachedPoll;
 use ringfort_feed::{Consumer, Delivery, Gap};
 use ringfort_jobs::{
     Backoff, Interrupted, ItemName, LeaseHolder, Schedule, SharedJob, Step, report, schedule,
@@ -105,6 +106,7 @@ fn link_name(bucket: &Bucket, subscription: &str) -> Result<LinkName, String> {
 /// What the job has last seen of each link, by its name. `None`: no rule names it.
 #[derive(Default)]
 struct Survey {
+    names: CachedPoll<Vec<String>>,
     links: BTreeMap<String, Option<LinkInfo>>,
     /// Where the next round begins.
     offset: usize,
@@ -191,7 +193,8 @@ impl Replicator {
         &self,
         survey: &mut Survey,
     ) -> Result<Vec<(LinkName, Task)>, ReplicationError> {
-        let names = self.catalog.replication_records(LINKS).await?;
+        let query = self.catalog.replication_records(LINKS);
+        let names = survey.names.get(&self.catalog, query).await?;
         survey.links.retain(|it, _| names.binary_search(it).is_ok());
         survey.offset = (survey.offset + SURVEYS_MAX) % names.len().max(1);
         let mut due = Vec::new();

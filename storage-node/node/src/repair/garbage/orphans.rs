@@ -103,8 +103,7 @@ impl Pass<'_> {
                 continue;
             }
             let row = RowKey::object(key.0, key.2.clone());
-            let is_suspicious = self.is_suspicious(key.0);
-            if !is_suspicious {
+            if !self.may_be_gone(key.0).await {
                 chunks.retain(|(_, owner)| !is_young(&owner.owner, bound));
                 if let Some(state) = self.disk.own_state(&row) {
                     chunks.retain(|(chunk, owner)| !is_named_here(&state, owner, chunk.id));

@@ -344,6 +344,15 @@ impl Pass<'_> {
         bucket != BucketId::SYSTEM && self.may_be_removed(self.disk.generation_of(bucket))
     }
 
+    /// Whether the bucket is suspicious, and not listed. One listing spares the reads of all its keys.
+    pub(super) async fn may_be_gone(&mut self, bucket: BucketId) -> bool {
+        if !self.is_suspicious(bucket) {
+            return false;
+        }
+        self.look_for(bucket).await;
+        !self.buckets.contains(&bucket)
+    }
+
     /// Whether a bucket of that generation may have been removed. A bucket lost in a recovery also looks removed, but its
     /// generation belongs to an older era. Its data is kept, because data is never given up automatically.
     fn may_be_removed(&self, generation: Generation) -> bool {

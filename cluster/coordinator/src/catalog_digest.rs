@@ -1,0 +1,50 @@
+//! Tells, with one small call to each replica, whether the system bucket has changed.
+
+use crate::{BucketRef, Coordinator};
+use futures_util::stream::{FuturesUnordered, StreamExt as _};
+use ringfort_ring::id::Shard;
+use ringfort_wire::message::DigestsRequest;
+use ringfort_wire::task::boxed;
+use std::time::Duration;
+use tokio::time::{Instant, timeout_at};
+
+/// Callers can do without a digest, so they do not wait long for one.
+const DEADLINE: Duration = Duration::from_millis(100);
+
+/// Sums up the layout, and all rows in the system bucket's partition.
+///
+/// A quorum has shown these same rows, and every chosen write is in each quorum. So no write was chosen between two equal digests.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CatalogDigest {
+    layout_version: u64,
+    rows: Vec<u64>,
+}
+
+impl Coordinator {
+    /// The current digest. `None` unless a quorum answers soon, and agrees.
+    #[boxed]
+    pub async fn catalog_digest(&self) -> Option<CatalogDigest> {
+        let place = self.view()?.place_shard(BucketRef::SYSTEM, Shard(0))?;
+        let mut asked = FuturesUnordered::new();
+        for (replica, node) in place.recipients() {
+            let replicas = vec![(replica, place.partition, place.epoch)];
+            let request = DigestsRequest { replicas };
+            asked.push(async move { (replica, self.ask_node(node, request).await) });
+        }
+        let (mut shown, deadline) = (Vec::new(), Instant::now() + DEADLINE);
+        while let Ok(Some((replica, reply))) = timeout_at(deadline, asked.next()).await {
+            let Some(digest) = reply.ok().and_then(|mut it| it.digests.pop()?) else {
+                continue;
+            };
+            shown.push((replica, digest.rows.clone()));
+            let agrees = |member| shown.iter().any(|it| it.0 == member && it.1 == digest.rows);
+            if place.rule.holds(agrees) {
+                return Some(CatalogDigest {
+                    layout_version: place.view.layout.version,
+                    rows: digest.rows,
+                });
+            }
+        }
+        None
+    }
+}
