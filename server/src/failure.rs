@@ -1,5 +1,6 @@
 //! How a command fails: an exit code for scripts and a sentence for people.
 
+use ringfort_admin_api::client::AdminError;
 use std::error::Error;
 use std::{fmt, io};
 
@@ -11,6 +12,9 @@ pub const USAGE: u8 = 2;
 pub const CUT_SHORT: u8 = 3;
 /// An import has left something out, and its report says what.
 pub const INCOMPLETE: u8 = 4;
+
+/// What to say if the process that was asked does not know the request.
+pub const OLDER_RELEASE: &str = "the process at the admin endpoint runs an older release: upgrade it, or set --admin-endpoint to another";
 
 /// A command's bad end.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -48,6 +52,19 @@ impl Failure {
         Self {
             code: USAGE,
             message: message.to_string(),
+        }
+    }
+}
+
+impl From<AdminError> for Failure {
+    fn from(error: AdminError) -> Self {
+        match error {
+            AdminError::Refused { problem, .. }
+                if ["NoSuchRoute", "MethodNotAllowed"].contains(&problem.code.as_str()) =>
+            {
+                Self::failed(OLDER_RELEASE)
+            }
+            error => Self::failed(error),
         }
     }
 }

@@ -2,13 +2,13 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::key;
-use crate::commands::output::{missing, print_json, print_record, print_table, printable};
+use crate::commands::output::{missing, print_record, print_table, printable};
 use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::message::{CreateKey, KeyRole};
-use ringfort_admin_api::quota::{AccountInfo, AccountList, GetAccounts};
+use ringfort_admin_api::quota::{AccountInfo, GetAccounts};
 use std::process::ExitCode;
 
 const HEADER: [&str; 6] = ["ACCOUNT", "BUCKETS", "OBJECTS", "SIZE", "QUOTA", "LIMIT"];
@@ -41,14 +41,13 @@ pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
     match command {
         AccountCommand::Create(args) => create(args).await?,
         AccountCommand::List(admin) => {
-            let list = accounts(&admin).await?;
-            match admin.json {
-                true => print_json(&list)?,
-                false => print_table(&HEADER, list.accounts.iter().map(row).collect()),
-            }
+            let list = admin.call(GetAccounts {}).await?;
+            admin.print(&list, |list| {
+                print_table(&HEADER, list.accounts.iter().map(row).collect());
+            })?;
         }
         AccountCommand::Show(NameArgs { name, admin }) => {
-            let list = accounts(&admin).await?;
+            let list = admin.call(GetAccounts {}).await?;
             let account = list.accounts.iter().find(|it| it.name == name);
             let account = account.ok_or_else(|| missing("account", &name))?;
             print_record(admin.json, account, &HEADER, &row(account))?;
@@ -61,12 +60,8 @@ pub(crate) async fn run(command: AccountCommand) -> Result<ExitCode, Failure> {
 
 async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {
     // Otherwise a new tenant would get the key to another one's data.
-    if accounts(&admin)
-        .await?
-        .accounts
-        .iter()
-        .any(|it| it.name == name)
-    {
+    let accounts = admin.call(GetAccounts {}).await?.accounts;
+    if accounts.iter().any(|it| it.name == name) {
         return Err(Failure::failed(format!(
             "the account {} exists: `ringfort key create --account` adds a key to it",
             printable(&name)
@@ -84,11 +79,6 @@ async fn create(NameArgs { name, admin }: NameArgs) -> Result<(), Failure> {
         policy: None,
     };
     key::create_and_print(&admin, first).await
-}
-
-async fn accounts(admin: &AdminArgs) -> Result<AccountList, Failure> {
-    let list = admin.client()?.call(GetAccounts {}).await;
-    list.map_err(Failure::failed)
 }
 
 fn row(account: &AccountInfo) -> Vec<String> {

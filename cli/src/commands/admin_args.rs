@@ -1,20 +1,26 @@
-//! The options of every command that calls a running process through its admin API.
+//! How a command calls a running process through its admin API, and prints the answer.
 
+use crate::commands::output::{print_json, printable};
 use crate::failure::Failure;
 use crate::input::text;
 use crate::profiles::{DEFAULT_NAME, Profile, Profiles};
 use crate::secrets;
 use crate::settings::whole_folders;
 use clap::Args;
-use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::client::{AdminClient, AdminError};
+use ringfort_admin_api::endpoint::{EncodedRequest, Endpoint};
 use ringfort_control::file;
 use ringfort_server::folder::admin_endpoint::AdminEndpoint;
 use ringfort_server::folder::admin_token;
 use ringfort_server::listen::tls;
 use ringfort_server::server::DEFAULT_DATA;
 use ringfort_tls::Trust;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
+use std::time::Duration;
 
 /// The default admin port of a server or a gateway.
 const DEFAULT_ENDPOINT: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 9001);
@@ -44,6 +50,9 @@ pub(crate) struct AdminArgs {
     /// Print JSON
     #[arg(long)]
     pub(crate) json: bool,
+    // Made once, because the token may come from a pipe.
+    #[arg(skip)]
+    client: OnceLock<Box<AdminClient>>,
 }
 
 /// The parts of a connection, one by one.
@@ -85,11 +94,63 @@ impl AdminArgs {
                 ca_file,
             },
             json: false,
+            client: OnceLock::new(),
         }
     }
 
-    /// A client.
+    /// Sends a request, and returns the response.
+    pub(crate) fn call<E>(&self, endpoint: E) -> impl Future<Output = Result<E::Response, Failure>>
+    where
+        E: Endpoint<Response: DeserializeOwned>,
+    {
+        self.call_encoded(endpoint.encode(), E::TIMEOUT, Failure::from)
+    }
+
+    /// The same for the commands that fail as [`strict`] says.
+    pub(crate) fn call_strict<E>(
+        &self,
+        endpoint: E,
+    ) -> impl Future<Output = Result<E::Response, Failure>>
+    where
+        E: Endpoint<Response: DeserializeOwned>,
+    {
+        self.call_encoded(endpoint.encode(), E::TIMEOUT, strict)
+    }
+
+    async fn call_encoded<T: DeserializeOwned>(
+        &self,
+        request: serde_json::Result<EncodedRequest>,
+        timeout: Duration,
+        to_failure: fn(AdminError) -> Failure,
+    ) -> Result<T, Failure> {
+        let response = self.client()?.call_encoded(request, timeout).await;
+        response.map_err(to_failure)
+    }
+
+    /// Answers in JSON, or lets `render` print the value for people.
+    pub(crate) fn print<T: Serialize>(
+        &self,
+        value: T,
+        render: impl FnOnce(T),
+    ) -> Result<(), Failure> {
+        if self.json {
+            return print_json(&value);
+        }
+        render(value);
+        Ok(())
+    }
+
+    /// The client, for a command that waits, or that tells one refusal from another.
     pub(crate) fn client(&self) -> Result<AdminClient, Failure> {
+        if let Some(client) = self.client.get() {
+            return Ok(AdminClient::clone(client));
+        }
+        let client = self.new_client()?;
+        self.client.get_or_init(|| Box::new(client.clone()));
+        Ok(client)
+    }
+
+    fn new_client(&self) -> Result<AdminClient, Failure> {
         let Some(profile) = self.chosen_profile()? else {
             return self.connection.client();
         };
@@ -111,6 +172,17 @@ impl AdminArgs {
             (None, Some(profiles)) if !self.connection.names_store() => profiles.read(DEFAULT_NAME),
             (None, _) => Ok(None),
         }
+    }
+}
+
+/// Takes a request that the server finds invalid for a mistake in the command line, which has its own exit code.
+pub(super) fn strict(error: AdminError) -> Failure {
+    match error {
+        AdminError::Refused {
+            status: 400,
+            problem,
+        } => Failure::usage(printable(&problem.message)),
+        error => error.into(),
     }
 }
 

@@ -1,8 +1,7 @@
 //! `ringfort audit`: the latest changes in one process's audit log.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{moment, print_json, print_table};
+use crate::commands::output::{moment, print_table};
 use crate::failure::Failure;
 use clap::Subcommand;
 use ringfort_admin_api::audit::GetAudit;
@@ -17,29 +16,26 @@ pub(crate) enum AuditCommand {
 
 /// Runs the command.
 pub(crate) async fn run(AuditCommand::List(admin): AuditCommand) -> Result<ExitCode, Failure> {
-    let list = admin.client()?.call(GetAudit {}).await;
-    let list = list.map_err(needs_upgrade)?;
-    if admin.json {
-        print_json(&list)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let rows = list.entries.into_iter().map(|it| {
-        vec![
-            moment(it.at_ms),
-            it.by,
-            it.account,
-            it.action,
-            it.what,
-            it.code,
-        ]
-    });
-    print_table(
-        &["TIME", "BY", "ACCOUNT", "ACTION", "WHAT", "ERROR"],
-        rows.collect(),
-    );
-    anstream::println!(
-        "These are this process's changes since {}. The processes' logs have all others.",
-        moment(list.since_ms)
-    );
+    let list = admin.call(GetAudit {}).await?;
+    admin.print(list, |list| {
+        let rows = list.entries.into_iter().map(|it| {
+            vec![
+                moment(it.at_ms),
+                it.by,
+                it.account,
+                it.action,
+                it.what,
+                it.code,
+            ]
+        });
+        print_table(
+            &["TIME", "BY", "ACCOUNT", "ACTION", "WHAT", "ERROR"],
+            rows.collect(),
+        );
+        anstream::println!(
+            "These are this process's changes since {}. The processes' logs have all others.",
+            moment(list.since_ms)
+        );
+    })?;
     Ok(ExitCode::SUCCESS)
 }

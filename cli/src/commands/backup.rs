@@ -153,10 +153,7 @@ pub(crate) async fn run(command: BackupCommand) -> Result<ExitCode, Failure> {
 async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
     let key = args.seal.key()?;
     let client = args.admin.client()?;
-    let about = client
-        .call(GetBackupLayout {})
-        .await
-        .map_err(Failure::failed)?;
+    let about = client.call(GetBackupLayout {}).await?;
     let mut writer = BackupWriter::begin(&args.output, key.clone())?;
     writer.section(&Section::About(BackupHeader {
         cluster_id: about.cluster_id,
@@ -172,8 +169,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
             .call(PostBackupRegisters {
                 body: PageRequest { after },
             })
-            .await
-            .map_err(Failure::failed)?;
+            .await?;
         for register in page.registers {
             let record = of_hex(&register.record)?;
             if (register.name.starts_with("key/") || register.name.starts_with(DEFINITIONS_PREFIX))
@@ -195,7 +191,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
             None => break,
         }
     }
-    let list = client.call(GetBuckets {}).await.map_err(Failure::failed)?;
+    let list = client.call(GetBuckets {}).await?;
     for bucket in list.buckets {
         writer.section(&Section::Bucket(BucketHead {
             name: bucket.name.clone(),
@@ -208,7 +204,7 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
             let page = match client.call(PostBackupObjects { name, body }).await {
                 // It was deleted after the listing, so it has no objects left to save.
                 Err(AdminError::Refused { problem, .. }) if problem.code == "NoSuchBucket" => break,
-                page => page.map_err(Failure::failed)?,
+                page => page?,
             };
             let objects: Result<Vec<Object>, Failure> = page
                 .objects
@@ -233,17 +229,15 @@ async fn metadata(args: &MetadataArgs) -> Result<(), Failure> {
     }
     writer.finish()?;
     let contents = contents_of(&args.output, key.as_ref(), |_, _| {})?;
-    if args.admin.json {
-        return print_json(&contents);
-    }
-    print_contents(&contents);
-    let advice = if key.is_some() {
-        "is sealed: it cannot be read without its key"
-    } else {
-        "contains the secrets of all access keys, targets, remotes and tiers: protect it"
-    };
-    anstream::println!("\n{} {advice}", args.output.display());
-    Ok(())
+    args.admin.print(&contents, |contents| {
+        print_contents(contents);
+        let advice = if key.is_some() {
+            "is sealed: it cannot be read without its key"
+        } else {
+            "contains the secrets of all access keys, targets, remotes and tiers: protect it"
+        };
+        anstream::println!("\n{} {advice}", args.output.display());
+    })
 }
 
 fn of_hex(text: &str) -> Result<Vec<u8>, Failure> {

@@ -4,9 +4,8 @@ use crate::commands::admin_args::AdminArgs;
 use crate::commands::bucket_clone::{self, CloneArgs, ClonesCommand};
 use crate::commands::bucket_restore::{self, BucketRestoreArgs};
 use crate::commands::feed::{self, FeedCommand, WatchArgs};
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::lifecycle::{self, LifecycleArgs};
-use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::output::{moment, print_table, printable};
 use crate::commands::quota::{self, QuotaArgs, usage_in_words};
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
@@ -95,51 +94,39 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         owner: args.owner,
         shards: args.shards,
     };
-    let client = args.admin.client()?;
-    let bucket = client
-        .call(PostBucket { body: request })
-        .await
-        .map_err(Failure::failed)?;
-    if args.admin.json {
-        return print_json(&bucket);
-    }
-    anstream::println!(
-        "Created the bucket {}. Shards: {}.",
-        bucket.name,
-        bucket.shards
-    );
-    Ok(())
+    let bucket = args.admin.call(PostBucket { body: request }).await?;
+    args.admin.print(&bucket, |bucket| {
+        anstream::println!(
+            "Created the bucket {}. Shards: {}.",
+            bucket.name,
+            bucket.shards
+        );
+    })
 }
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin
-        .client()?
-        .call(GetBuckets {})
-        .await
-        .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&list);
-    }
-    let rows = list.buckets.into_iter().map(|bucket| {
-        let [objects, size] = usage_in_words(bucket.usage);
-        let quota = quota::in_words(&bucket.quota);
-        let created = moment(bucket.created_ms);
-        let limit = rate_limit::in_words(&bucket.rate_limit);
-        vec![
-            bucket.name,
-            bucket.owner,
-            created,
-            objects,
-            size,
-            quota,
-            limit,
-        ]
-    });
-    let header = [
-        "BUCKET", "ACCOUNT", "CREATED", "OBJECTS", "SIZE", "QUOTA", "LIMIT",
-    ];
-    print_table(&header, rows.collect());
-    Ok(())
+    let list = admin.call(GetBuckets {}).await?;
+    admin.print(list, |list| {
+        let rows = list.buckets.into_iter().map(|bucket| {
+            let [objects, size] = usage_in_words(bucket.usage);
+            let quota = quota::in_words(&bucket.quota);
+            let created = moment(bucket.created_ms);
+            let limit = rate_limit::in_words(&bucket.rate_limit);
+            vec![
+                bucket.name,
+                bucket.owner,
+                created,
+                objects,
+                size,
+                quota,
+                limit,
+            ]
+        });
+        let header = [
+            "BUCKET", "ACCOUNT", "CREATED", "OBJECTS", "SIZE", "QUOTA", "LIMIT",
+        ];
+        print_table(&header, rows.collect());
+    })
 }
 
 async fn delete(args: &InfoArgs) -> Result<(), Failure> {
@@ -149,40 +136,31 @@ async fn delete(args: &InfoArgs) -> Result<(), Failure> {
         AdminError::Refused { problem, .. } if problem.code == "BucketNotEmpty" => Failure::failed(format!(
             "{error}: first delete its objects and their versions, in the console or with an S3 client"
         )),
-        _ => needs_upgrade(error),
+        _ => error.into(),
     })?;
-    if args.admin.json {
-        return print_json(&deleted);
-    }
-    anstream::println!("Deleted the bucket {}.", printable(&deleted.deleted));
-    Ok(())
+    args.admin.print(&deleted, |deleted| {
+        anstream::println!("Deleted the bucket {}.", printable(&deleted.deleted));
+    })
 }
 
 async fn info(args: &InfoArgs) -> Result<(), Failure> {
     let name = args.name.clone();
-    let bucket = args
-        .admin
-        .client()?
-        .call(GetBucket { name })
-        .await
-        .map_err(Failure::failed)?;
-    if args.admin.json {
-        return print_json(&bucket);
-    }
-    anstream::println!("bucket      {}", printable(&bucket.name));
-    anstream::println!("id          {}", bucket.id);
-    anstream::println!("account     {}", printable(&bucket.owner));
-    anstream::println!("created     {}", moment(bucket.created_ms));
-    anstream::println!("generation  {}", bucket.generation);
-    anstream::println!("shards      {}", bucket.shards);
-    let [objects, size] = usage_in_words(bucket.usage);
-    anstream::println!("objects     {objects}");
-    anstream::println!("size        {size}");
-    anstream::println!("quota       {}", quota::in_words(&bucket.quota));
-    let limit = rate_limit::in_words(&bucket.rate_limit);
-    anstream::println!("limit       {limit}");
-    if !bucket.traits.is_empty() {
-        anstream::println!("traits      {}", printable(&bucket.traits.join(", ")));
-    }
-    Ok(())
+    let bucket = args.admin.call(GetBucket { name }).await?;
+    args.admin.print(&bucket, |bucket| {
+        anstream::println!("bucket      {}", printable(&bucket.name));
+        anstream::println!("id          {}", bucket.id);
+        anstream::println!("account     {}", printable(&bucket.owner));
+        anstream::println!("created     {}", moment(bucket.created_ms));
+        anstream::println!("generation  {}", bucket.generation);
+        anstream::println!("shards      {}", bucket.shards);
+        let [objects, size] = usage_in_words(bucket.usage);
+        anstream::println!("objects     {objects}");
+        anstream::println!("size        {size}");
+        anstream::println!("quota       {}", quota::in_words(&bucket.quota));
+        let limit = rate_limit::in_words(&bucket.rate_limit);
+        anstream::println!("limit       {limit}");
+        if !bucket.traits.is_empty() {
+            anstream::println!("traits      {}", printable(&bucket.traits.join(", ")));
+        }
+    })
 }

@@ -1,8 +1,7 @@
 //! `ringfort bucket clone` and `ringfort bucket clones`. A command that waits exits with 1 unless the clone is complete.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::output::{moment, print_table, printable};
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{ArgGroup, Args, Subcommand};
@@ -81,9 +80,8 @@ pub(crate) async fn start(args: CloneArgs) -> Result<(), Failure> {
         bucket: args.name,
         prefix: args.prefix.unwrap_or_default(),
     };
-    let client = args.admin.client()?;
-    let started = client.call(PostClone { body }).await;
-    report(&args.admin, started.map_err(needs_upgrade)?, !args.detach).await
+    let started = args.admin.call(PostClone { body }).await?;
+    report(&args.admin, started, !args.detach).await
 }
 
 /// Runs `bucket clones`.
@@ -91,59 +89,51 @@ pub(crate) async fn run(command: ClonesCommand) -> Result<(), Failure> {
     match command {
         ClonesCommand::List(admin) => list(&admin).await,
         ClonesCommand::Show(ShowArgs { name, wait, admin }) => {
-            let client = admin.client()?;
-            let clone = client.call(GetClone { name }).await;
-            report(&admin, clone.map_err(needs_upgrade)?, wait).await
+            let clone = admin.call(GetClone { name }).await?;
+            report(&admin, clone, wait).await
         }
         ClonesCommand::Cancel(args) => cancel(args).await,
     }
 }
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let client = admin.client()?;
-    let list = client.call(GetClones {}).await.map_err(needs_upgrade)?;
-    if admin.json {
-        return print_json(&list);
-    }
-    if list.clones.is_empty() {
-        anstream::println!("No clone is unfinished.");
-        return Ok(());
-    }
-    let rows = list.clones.iter().map(|clone| {
-        vec![
-            clone.bucket.clone(),
-            clone.source.clone(),
-            clone.snapshot.clone(),
-            state_in_words(clone.state).to_owned(),
-            clone.progress(),
-            clone.error.clone().unwrap_or_default(),
-        ]
-    });
-    let header = ["BUCKET", "SOURCE", "SNAPSHOT", "STATE", "COPIED", "ERROR"];
-    print_table(&header, rows.collect());
-    Ok(())
+    let list = admin.call(GetClones {}).await?;
+    admin.print(&list, |list| {
+        if list.clones.is_empty() {
+            anstream::println!("No clone is unfinished.");
+            return;
+        }
+        let rows = list.clones.iter().map(|clone| {
+            vec![
+                clone.bucket.clone(),
+                clone.source.clone(),
+                clone.snapshot.clone(),
+                state_in_words(clone.state).to_owned(),
+                clone.progress(),
+                clone.error.clone().unwrap_or_default(),
+            ]
+        });
+        let header = ["BUCKET", "SOURCE", "SNAPSHOT", "STATE", "COPIED", "ERROR"];
+        print_table(&header, rows.collect());
+    })
 }
 
 async fn cancel(args: CancelArgs) -> Result<(), Failure> {
     let body = CancelClone {
         keeps_bucket: !args.delete,
     };
-    let client = args.admin.client()?;
     let name = args.name;
-    let cancelled = client.call(PostCloneCancel { name, body }).await;
-    let clone = cancelled.map_err(needs_upgrade)?;
-    if args.admin.json {
-        return print_json(&clone);
-    }
-    let name = &clone.bucket;
-    if args.keep {
-        anstream::println!(
-            "Cancelled the clone. The bucket {name} is writable now, and may lack objects."
-        );
-    } else {
-        anstream::println!("Cancelled the clone, and deleted the bucket {name}.");
-    }
-    Ok(())
+    let clone = args.admin.call(PostCloneCancel { name, body }).await?;
+    args.admin.print(&clone, |clone| {
+        let name = &clone.bucket;
+        if args.keep {
+            anstream::println!(
+                "Cancelled the clone. The bucket {name} is writable now, and may lack objects."
+            );
+        } else {
+            anstream::println!("Cancelled the clone, and deleted the bucket {name}.");
+        }
+    })
 }
 
 async fn report(admin: &AdminArgs, mut clone: CloneInfo, waits: bool) -> Result<(), Failure> {
@@ -152,11 +142,7 @@ async fn report(admin: &AdminArgs, mut clone: CloneInfo, waits: bool) -> Result<
         let request = || client.call(GetClone { name: name.clone() });
         clone = wait::until(admin.json, Some(clone), request, assess).await?;
     }
-    if admin.json {
-        print_json(&clone)?;
-    } else {
-        print(&clone);
-    }
+    admin.print(&clone, print)?;
     match clone.state {
         CloneState::Running if waits => Err(Failure::failed(
             "the clone cannot go on for now; it continues by itself once the cause is removed",

@@ -2,7 +2,7 @@
 //! rewound.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, print_json, printable};
+use crate::commands::output::{bytes, printable};
 use crate::failure::Failure;
 use clap::{ArgGroup, Args};
 use indicatif::ProgressBar;
@@ -61,11 +61,9 @@ pub(crate) async fn run(args: &BucketRestoreArgs) -> Result<(), Failure> {
         return Err(Failure::failed(error));
     }
     summary.is_complete = ended.is_ok() && summary.failures.is_empty();
-    if args.admin.json {
-        print_json(&summary)?;
-    } else {
+    args.admin.print(&summary, |summary| {
         anstream::println!("{}", summary.in_words(args.preview));
-    }
+    })?;
     match ended {
         Ok(()) if summary.is_complete => Ok(()),
         Ok(()) if summary.gone == summary.failures.len() => Err(Failure::failed(

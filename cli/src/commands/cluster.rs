@@ -395,17 +395,9 @@ async fn token(args: TokenArgs) -> Result<ExitCode, Failure> {
         role,
         valid_for_s: args.valid_for.map(|span| span.0.as_secs()),
     };
-    let created = args
-        .admin
-        .client()?
-        .call(PostToken { body: wanted })
-        .await
-        .map_err(Failure::failed)?;
-    if args.admin.json {
-        print_json(&created)?;
-    } else {
-        anstream::println!("{}", created.token);
-    }
+    let created = args.admin.call(PostToken { body: wanted }).await?;
+    args.admin
+        .print(&created, |created| anstream::println!("{}", created.token))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -415,23 +407,15 @@ async fn revoke_token(args: RevokeArgs) -> Result<ExitCode, Failure> {
     let body = RevokeToken {
         token: token.to_string(),
     };
-    let revoked = args
-        .admin
-        .client()?
-        .call(PostTokenRevocation { body })
-        .await;
-    let revoked = revoked.map_err(Failure::failed)?;
-    if args.admin.json {
-        print_json(&revoked)?;
-    } else {
-        anstream::println!("The token is revoked.");
-    }
+    let revoked = args.admin.call(PostTokenRevocation { body }).await?;
+    args.admin
+        .print(&revoked, |_| anstream::println!("The token is revoked."))?;
     Ok(ExitCode::SUCCESS)
 }
 
 async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<ExitCode, Failure> {
-    let (client, id) = (args.admin.client()?, args.id.trim().to_ascii_lowercase());
-    let status = client.call(GetStatus {}).await.map_err(Failure::failed)?;
+    let id = args.id.trim().to_ascii_lowercase();
+    let status = args.admin.call(GetStatus {}).await?;
     let mut changed = Changed {
         version: status.layout_version,
         ..Changed::default()
@@ -441,21 +425,16 @@ async fn revoke_certificate(args: RevokeCertificateArgs) -> Result<ExitCode, Fai
             changes: vec![WantedChange::Revoke { id: id.clone() }],
             node_bytes_per_s: None,
         };
-        changed = client
-            .call(PostLayoutChange { body: request })
-            .await
-            .map_err(Failure::failed)?;
+        changed = args.admin.call(PostLayoutChange { body: request }).await?;
         if !status.gateways.iter().any(|gateway| gateway.id == id) {
             anstream::eprintln!(
                 "warning: no gateway with this id has connected in the last ten minutes: check the id"
             );
         }
     }
-    if args.admin.json {
-        print_json(&changed)?;
-    } else {
+    args.admin.print(&changed, |_| {
         anstream::println!("The certificate of {id} is revoked.");
-    }
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,8 +1,7 @@
 //! `ringfort damage`: the versions that cannot be read. `list` and `check` exit with 1 while any record is open.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{moment, print_json, printable};
+use crate::commands::output::{moment, printable};
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
 use ringfort_admin_api::damage::{
@@ -79,11 +78,9 @@ pub(crate) async fn run(command: DamageCommand) -> Result<ExitCode, Failure> {
             (all, summary, false)
         }
     };
-    if selection.admin.json {
-        print_json(&all.page)?;
-    } else {
-        anstream::println!("{summary}");
-    }
+    selection
+        .admin
+        .print(&all.page, |_| anstream::println!("{summary}"))?;
     if !all.page.is_durable {
         anstream::eprintln!(
             "below feature level 4, each process has its own damage log, and forgets it when it restarts"
@@ -107,7 +104,7 @@ async fn pages<E: Endpoint<Response = DamagePage>>(
     is_accepted: bool,
     request: impl Fn(DamageQuery) -> E,
 ) -> Result<AllPages, Failure> {
-    let (client, mut all) = (selection.admin.client()?, AllPages::default());
+    let mut all = AllPages::default();
     let mut query = DamageQuery {
         bucket: selection.bucket.clone(),
         key: selection.key.clone(),
@@ -116,8 +113,7 @@ async fn pages<E: Endpoint<Response = DamagePage>>(
         cursor: None,
     };
     loop {
-        let page = client.call(request(query.clone())).await;
-        let page = page.map_err(needs_upgrade)?;
+        let page = selection.admin.call(request(query.clone())).await?;
         all.count += page.versions.len();
         all.page.ended += page.ended;
         all.page.is_durable = page.is_durable;

@@ -1,7 +1,7 @@
 //! What the commands for targets, remotes and tiers share.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{print_json, printable};
+use crate::commands::output::printable;
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::client::AdminError;
@@ -53,11 +53,9 @@ pub(super) fn print_removed(
     name: &str,
     answer: &impl Serialize,
 ) -> Result<(), Failure> {
-    if admin.json {
-        return print_json(answer);
-    }
-    anstream::println!("removed the {kind} {}", printable(name));
-    Ok(())
+    admin.print(answer, |_| {
+        anstream::println!("removed the {kind} {}", printable(name));
+    })
 }
 
 /// Says below a table why a definition cannot be read.

@@ -1,7 +1,7 @@
 //! `ringfort doctor`: prints the health report. Exit code 1 if it has a problem.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{print_json, print_table, printable, span};
+use crate::commands::output::{print_table, printable, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
 use ringfort_admin_api::claim::{Claim, ClaimState};
@@ -26,19 +26,14 @@ pub(crate) struct DoctorArgs {
 /// Runs the command.
 pub(crate) async fn run(args: DoctorArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
-    let mut report = look(&client).await.map_err(Failure::failed)?;
+    let mut report = look(&client).await?;
     if report.findings.iter().any(|finding| finding.may_pass) {
-        report = look_again(&client, &report)
-            .await
-            .map_err(Failure::failed)?;
+        report = look_again(&client, &report).await?;
     }
-    if args.admin.json {
-        print_json(&report)?;
-    } else if args.verbose {
-        print_verbose(&report);
-    } else {
-        print_lines(&brief(&report));
-    }
+    args.admin.print(&report, |report| match args.verbose {
+        true => print_verbose(report),
+        false => print_lines(&brief(report)),
+    })?;
     Ok(match report.has_problems() {
         false => ExitCode::SUCCESS,
         true => ExitCode::from(FAILED),

@@ -1,8 +1,7 @@
 //! `ringfort bucket feed` and `ringfort bucket watch`.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{moment, print_json, print_table, printable, span};
+use crate::commands::output::{moment, print_table, printable, span};
 use crate::commands::wait;
 use crate::failure::Failure;
 use crate::settings::DurationArg;
@@ -84,34 +83,23 @@ pub(crate) async fn run(command: FeedCommand) -> Result<(), Failure> {
         FeedCommand::Show(args) => (args, None),
         FeedCommand::AcceptGaps(args) => return accept_gaps(args).await,
     };
-    let client = args.admin.client()?;
     let name = args.name.clone();
     let info = match change {
-        Some(body) => client.call(PutFeed { name, body }).await,
-        None => client.call(GetFeed { name }).await,
+        Some(body) => args.admin.call(PutFeed { name, body }).await?,
+        None => args.admin.call(GetFeed { name }).await?,
     };
-    let info = info.map_err(Failure::failed)?;
-    if args.admin.json {
-        return print_json(&info);
-    }
-    print_feed(&info);
-    Ok(())
+    args.admin.print(&info, print_feed)
 }
 
 async fn accept_gaps(args: FeedArgs) -> Result<(), Failure> {
-    let (client, name) = (args.admin.client()?, args.name);
-    let accepted = client
-        .call(PostFeedGaps { name })
-        .await
-        .map_err(needs_upgrade)?;
-    if args.admin.json {
-        return print_json(&accepted);
-    }
-    match accepted.subscriptions.join(", ").as_str() {
-        "" => anstream::println!("there are no gaps to accept"),
-        names => anstream::println!("accepted the gaps of {}", printable(names)),
-    }
-    Ok(())
+    let name = args.name;
+    let accepted = args.admin.call(PostFeedGaps { name }).await?;
+    args.admin.print(&accepted, |accepted| {
+        match accepted.subscriptions.join(", ").as_str() {
+            "" => anstream::println!("there are no gaps to accept"),
+            names => anstream::println!("accepted the gaps of {}", printable(names)),
+        }
+    })
 }
 
 fn print_feed(info: &FeedInfo) {
@@ -176,7 +164,7 @@ pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
         };
         client.call(GetEvents { name, query })
     };
-    let mut page = events(&args.from).await.map_err(Failure::failed)?;
+    let mut page = events(&args.from).await?;
     let mut left = args.count.unwrap_or(u64::MAX);
     anstream::eprintln!("Watching {}. Stop with Ctrl-C.", printable(&args.name));
     loop {
@@ -193,8 +181,7 @@ pub(crate) async fn watch(args: &WatchArgs) -> Result<(), Failure> {
         }
         let request = || events(&page.cursor);
         let announce = |error: &AdminError| anstream::eprintln!("{error}; trying again");
-        let next = wait::outlast(Duration::MAX, request, announce).await;
-        page = next.map_err(Failure::failed)?;
+        page = wait::outlast(Duration::MAX, request, announce).await?;
     }
 }
 

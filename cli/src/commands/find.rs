@@ -2,7 +2,6 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::bucket_restore::parse_time;
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{moment, printable};
 use crate::commands::quota;
 use crate::failure::Failure;
@@ -66,12 +65,10 @@ pub(crate) async fn run(args: FindArgs) -> Result<ExitCode, Failure> {
         ..SearchRequest::default()
     };
     request.check().map_err(Failure::usage)?;
-    let client = args.admin.client()?;
     let mut withheld = 0;
     loop {
         let (name, body) = (bucket.to_owned(), request.clone());
-        let page = client.call(PostSearch { name, body }).await;
-        let page = page.map_err(needs_upgrade)?;
+        let page = args.admin.call(PostSearch { name, body }).await?;
         for object in &page.objects {
             let line = line(object, args.admin.json, args.long)?;
             match writeln!(std::io::stdout(), "{line}") {

@@ -1,9 +1,8 @@
 //! `ringfort user` and `ringfort group`: the users of an account.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::OLDER_RELEASE;
-use crate::commands::output::{missing, moment, print_json, print_record, print_table, printable};
-use crate::failure::Failure;
+use crate::commands::output::{missing, moment, print_record, print_table, printable};
+use crate::failure::{Failure, OLDER_RELEASE};
 use crate::input::text;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::client::AdminError;
@@ -95,8 +94,7 @@ impl AccountArgs {
     /// The users, groups and managed policies of the account.
     pub(crate) async fn list(&self) -> Result<IdentityList, Failure> {
         let account = self.account.clone();
-        let listed = self.admin.client()?.call(GetIdentities { account }).await;
-        listed.map_err(Failure::failed)
+        self.admin.call(GetIdentities { account }).await
     }
 }
 
@@ -182,10 +180,9 @@ pub(super) fn print_all(
     header: &[&str],
     row: impl Fn(&IdentityInfo) -> Vec<String>,
 ) -> Result<ExitCode, Failure> {
-    match admin.json {
-        true => print_json(&all)?,
-        false => print_table(header, all.iter().map(row).collect()),
-    }
+    admin.print(all, |all| {
+        print_table(header, all.iter().map(row).collect());
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -260,10 +257,9 @@ pub(crate) async fn change(
         }
         error => Failure::failed(error),
     })?;
-    match account.admin.json {
-        true => print_json(&changed)?,
-        false => anstream::println!("{}", printable(&changed.done)),
-    }
+    account.admin.print(&changed, |changed| {
+        anstream::println!("{}", printable(&changed.done));
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -5,7 +5,6 @@ mod show;
 mod start;
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure, INCOMPLETE};
 use clap::{Args, Subcommand};
@@ -142,7 +141,7 @@ pub(crate) async fn run(command: ImportCommand) -> Result<ExitCode, Failure> {
             status: 400,
             problem,
         } => Failure::usage(problem.message),
-        error => needs_upgrade(error),
+        error => error.into(),
     })?;
     if waits {
         let awaited = info.clone();

@@ -1,14 +1,11 @@
 //! `ringfort jobs`: the background jobs of all processes, with their progress and last errors.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, print_json, print_table, printable, span};
+use crate::commands::output::{bytes, print_table, printable, span};
 use crate::failure::Failure;
 use clap::Args;
-use ringfort_admin_api::client::AdminError;
 use ringfort_admin_api::jobs::{GetJobs, JobInfo, JobProgress};
 use std::process::ExitCode;
-
-pub(super) const OLDER_RELEASE: &str = "the process at the admin endpoint runs an older release: upgrade it, or set --admin-endpoint to another";
 
 /// Which jobs to show.
 #[derive(Args)]
@@ -22,56 +19,37 @@ pub(crate) struct JobsArgs {
 
 /// Runs the command.
 pub(crate) async fn run(args: JobsArgs) -> Result<ExitCode, Failure> {
-    let mut list = args
-        .admin
-        .client()?
-        .call(GetJobs {})
-        .await
-        .map_err(needs_upgrade)?;
+    let mut list = args.admin.call(GetJobs {}).await?;
     for process in &mut list.processes {
         process
             .jobs
             .retain(|job| !args.errors || job.last_error.is_some());
     }
-    if args.admin.json {
-        print_json(&list)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let rows = list
-        .processes
-        .iter()
-        .flat_map(|it| it.jobs.iter().map(|job| row(&it.name, job)));
-    print_table(
-        &[
-            "PROCESS",
-            "JOB",
-            "ON",
-            "STATE",
-            "PROGRESS",
-            "LAST PASS",
-            "LAST ERROR",
-        ],
-        rows.collect(),
-    );
-    for process in &list.processes {
-        if let Some(detail) = &process.detail {
-            let line = format!("the jobs of {} are unknown: {detail}", process.name);
-            anstream::println!("{}", printable(&line));
+    args.admin.print(&list, |list| {
+        let rows = list
+            .processes
+            .iter()
+            .flat_map(|it| it.jobs.iter().map(|job| row(&it.name, job)));
+        print_table(
+            &[
+                "PROCESS",
+                "JOB",
+                "ON",
+                "STATE",
+                "PROGRESS",
+                "LAST PASS",
+                "LAST ERROR",
+            ],
+            rows.collect(),
+        );
+        for process in &list.processes {
+            if let Some(detail) = &process.detail {
+                let line = format!("the jobs of {} are unknown: {detail}", process.name);
+                anstream::println!("{}", printable(&line));
+            }
         }
-    }
+    })?;
     Ok(ExitCode::SUCCESS)
-}
-
-/// Explains a route that the process at the endpoint lacks.
-pub(super) fn needs_upgrade(error: AdminError) -> Failure {
-    match error {
-        AdminError::Refused { problem, .. }
-            if ["NoSuchRoute", "MethodNotAllowed"].contains(&problem.code.as_str()) =>
-        {
-            Failure::failed(OLDER_RELEASE)
-        }
-        error => Failure::failed(error),
-    }
 }
 
 fn row(process: &str, job: &JobInfo) -> Vec<String> {

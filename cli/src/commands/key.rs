@@ -1,8 +1,7 @@
 //! `ringfort key`: access keys and their rights.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{missing, moment, print_json, print_record, print_table, printable};
+use crate::commands::output::{missing, moment, print_record, print_table, printable};
 use crate::commands::policy::read_identity_policy;
 use crate::commands::rate_limit::{self, RateLimitArgs};
 use crate::failure::Failure;
@@ -165,27 +164,21 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
 }
 
 pub(super) async fn create_and_print(admin: &AdminArgs, wanted: CreateKey) -> Result<(), Failure> {
-    let created = admin
-        .client()?
-        .call(PostKey { body: wanted })
-        .await
-        .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&created);
-    }
-    anstream::println!("access key  {}", created.access_key);
-    anstream::println!("secret key  {}   (shown only once)", created.secret_key);
-    let account = printable(&created.owner);
-    if created.role == KeyRole::ByPolicy {
-        anstream::println!("user        {}", printable(&created.name));
+    let created = admin.call(PostKey { body: wanted }).await?;
+    admin.print(&created, |created| {
+        anstream::println!("access key  {}", created.access_key);
+        anstream::println!("secret key  {}   (shown only once)", created.secret_key);
+        let account = printable(&created.owner);
+        if created.role == KeyRole::ByPolicy {
+            anstream::println!("user        {}", printable(&created.name));
+            anstream::println!("account     {account}");
+            return;
+        }
+        anstream::println!("role        {}", created.role.as_str());
         anstream::println!("account     {account}");
-        return Ok(());
-    }
-    anstream::println!("role        {}", created.role.as_str());
-    anstream::println!("account     {account}");
-    let buckets = buckets(created.buckets.as_deref());
-    anstream::println!("buckets     {}", printable(&buckets));
-    Ok(())
+        let buckets = buckets(created.buckets.as_deref());
+        anstream::println!("buckets     {}", printable(&buckets));
+    })
 }
 
 async fn rotate(args: RotateArgs) -> Result<(), Failure> {
@@ -195,13 +188,8 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
         make_operator: args.operator,
     };
     let (client, id) = (args.admin.client()?, args.access_key);
-    let key = client
-        .call(PostKeySecret { id, body })
-        .await
-        .map_err(needs_upgrade)?;
-    if args.admin.json {
-        print_json(&key)?;
-    } else {
+    let key = client.call(PostKeySecret { id, body }).await?;
+    args.admin.print(&key, |key| {
         anstream::println!("access key  {}", key.access_key);
         match file {
             Some(file) => anstream::println!("secret key  as in {}", file.display()),
@@ -211,7 +199,7 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
         anstream::println!(
             "If a set-up file has the old secret, change it there too: applying it would bring that secret back."
         );
-    }
+    })?;
     for warning in &key.warnings {
         anstream::eprintln!("warning: {}", printable(warning));
     }
@@ -232,21 +220,14 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
 }
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin
-        .client()?
-        .call(GetKeys {})
-        .await
-        .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&list);
-    }
-    print_table(&HEADER, list.keys.iter().map(row).collect());
-    Ok(())
+    let list = admin.call(GetKeys {}).await?;
+    admin.print(&list, |list| {
+        print_table(&HEADER, list.keys.iter().map(row).collect());
+    })
 }
 
 async fn show(args: &KeyArgs) -> Result<(), Failure> {
-    let list = args.admin.client()?.call(GetKeys {}).await;
-    let list = list.map_err(Failure::failed)?;
+    let list = args.admin.call(GetKeys {}).await?;
     let key = list.keys.iter().find(|it| it.access_key == args.access_key);
     let key = key.ok_or_else(|| missing("key", &args.access_key))?;
     print_record(args.admin.json, key, &HEADER, &row(key))
@@ -274,31 +255,20 @@ fn row(key: &KeyInfo) -> Vec<String> {
 
 async fn delete(args: &KeyArgs) -> Result<(), Failure> {
     let id = args.access_key.clone();
-    let deleted = args
-        .admin
-        .client()?
-        .call(DeleteKey { id })
-        .await
-        .map_err(Failure::failed)?;
-    if args.admin.json {
-        return print_json(&deleted);
-    }
-    anstream::println!("deleted {}", deleted.deleted);
-    Ok(())
+    let deleted = args.admin.call(DeleteKey { id }).await?;
+    args.admin.print(&deleted, |deleted| {
+        anstream::println!("deleted {}", deleted.deleted);
+    })
 }
 
 async fn set_active(args: &KeyArgs, is_active: bool) -> Result<(), Failure> {
-    let client = args.admin.client()?;
     let status = KeyStatus { is_active };
     let id = args.access_key.clone();
-    let set = client.call(PutKeyStatus { id, body: status }).await;
-    let status = set.map_err(Failure::failed)?;
-    if args.admin.json {
-        return print_json(&status);
-    }
-    let word = if is_active { "enabled" } else { "disabled" };
-    anstream::println!("{word} {}", printable(&args.access_key));
-    Ok(())
+    let status = args.admin.call(PutKeyStatus { id, body: status }).await?;
+    args.admin.print(&status, |_| {
+        let word = if is_active { "enabled" } else { "disabled" };
+        anstream::println!("{word} {}", printable(&args.access_key));
+    })
 }
 
 /// What limits a key beside its role and its buckets.

@@ -1,7 +1,6 @@
 //! `ringfort kms usage`: which objects and uploads still need each generation of each key. It prints all counts or none.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{bytes, print_json, print_table};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
@@ -28,7 +27,7 @@ pub(crate) async fn run(args: KeyUsageArgs) -> Result<ExitCode, Failure> {
         cursor: None,
     };
     let ask = |body| client.call(PostKeyUsage { body });
-    let mut all = ask(request.clone()).await.map_err(needs_upgrade)?;
+    let mut all = ask(request.clone()).await?;
     // Drawn on standard error, and only if that is a terminal.
     let bar = ProgressBar::new_spinner();
     request.cursor = all.next.take();

@@ -1,16 +1,15 @@
 //! `ringfort kms`: the keys of server-side encryption.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::key_usage::{self, KeyUsageArgs};
-use crate::commands::output::{moment, print_json, print_table, printable};
+use crate::commands::output::{moment, print_table, printable};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::kms::{
-    CreateKmsKey, GetKmsKeys, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsSource,
-    MASTER_KEY, PostKmsExport, PostKmsExported, PostKmsImport, PostKmsKey, PostKmsRetirement,
-    PostKmsRotation, RetireKmsKey, RotateKmsKey,
+    CreateKmsKey, GetKmsKeys, KmsExported, KmsKeyFile, KmsKeyStatus, KmsKeyVersion, KmsRotation,
+    KmsSource, MASTER_KEY, PostKmsExport, PostKmsExported, PostKmsImport, PostKmsKey,
+    PostKmsRetirement, PostKmsRotation, RetireKmsKey, RotateKmsKey,
 };
 use ringfort_control::file::{self, Secrecy};
 use ringfort_kms::KeyFile;
@@ -132,11 +131,7 @@ fn source(text: &str) -> Result<KmsSource, &'static str> {
 }
 
 async fn list(admin: &AdminArgs, only: Option<&str>) -> Result<(), Failure> {
-    let mut list = admin
-        .client()?
-        .call(GetKmsKeys {})
-        .await
-        .map_err(Failure::failed)?;
+    let mut list = admin.call(GetKmsKeys {}).await?;
     if let Some(name) = only {
         list.keys.retain(|it| it.key.name == name);
         if list.keys.is_empty() {
@@ -146,41 +141,39 @@ async fn list(admin: &AdminArgs, only: Option<&str>) -> Result<(), Failure> {
             )));
         }
     }
-    if admin.json {
-        return print_json(&list);
-    }
-    let header = [
-        "NAME",
-        "GENERATION",
-        "SOURCE",
-        "FINGERPRINT",
-        "CREATED",
-        "CREDENTIALS",
-        "STATE",
-    ];
-    print_table(&header, list.keys.iter().map(row).collect());
-    let needed = list.keys.iter().filter(|it| !it.is_retired);
-    let errors: BTreeSet<&String> = needed.flat_map(|it| &it.error).collect();
-    for error in errors {
-        anstream::println!("unavailable: {}", printable(error));
-    }
-    if list.unsealed_credentials > 0 {
-        anstream::println!(
-            "credentials that no gateway has sealed yet: {}",
-            list.unsealed_credentials
-        );
-    }
-    if list
-        .keys
-        .iter()
-        .any(|it| it.key.source != KmsSource::BuiltIn)
-    {
-        anstream::println!(
-            "keys from a file or Vault are cached for {} s",
-            list.cache_time_s
-        );
-    }
-    Ok(())
+    admin.print(&list, |list| {
+        let header = [
+            "NAME",
+            "GENERATION",
+            "SOURCE",
+            "FINGERPRINT",
+            "CREATED",
+            "CREDENTIALS",
+            "STATE",
+        ];
+        print_table(&header, list.keys.iter().map(row).collect());
+        let needed = list.keys.iter().filter(|it| !it.is_retired);
+        let errors: BTreeSet<&String> = needed.flat_map(|it| &it.error).collect();
+        for error in errors {
+            anstream::println!("unavailable: {}", printable(error));
+        }
+        if list.unsealed_credentials > 0 {
+            anstream::println!(
+                "credentials that no gateway has sealed yet: {}",
+                list.unsealed_credentials
+            );
+        }
+        if list
+            .keys
+            .iter()
+            .any(|it| it.key.source != KmsSource::BuiltIn)
+        {
+            anstream::println!(
+                "keys from a file or Vault are cached for {} s",
+                list.cache_time_s
+            );
+        }
+    })
 }
 
 fn row(status: &KmsKeyStatus) -> Vec<String> {
@@ -224,16 +217,8 @@ async fn create(
     }: CreateArgs,
 ) -> Result<(), Failure> {
     let wanted = CreateKmsKey { name, source };
-    let key = admin
-        .client()?
-        .call(PostKmsKey { body: wanted })
-        .await
-        .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&key);
-    }
-    print_new(&key);
-    Ok(())
+    let key = admin.call(PostKmsKey { body: wanted }).await?;
+    admin.print(&key, print_new)
 }
 
 async fn rotate(args: RotateArgs) -> Result<(), Failure> {
@@ -245,18 +230,18 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
     };
     let rotation = args
         .admin
-        .client()?
         .call(PostKmsRotation {
             body: wanted.clone(),
         })
-        .await
-        .map_err(Failure::failed)?;
+        .await?;
     for warning in &rotation.warnings {
         anstream::eprintln!("warning: {}", printable(warning));
     }
-    if args.admin.json {
-        return print_json(&rotation);
-    }
+    args.admin
+        .print(&rotation, |it| print_rotation(it, &wanted))
+}
+
+fn print_rotation(rotation: &KmsRotation, wanted: &RotateKmsKey) {
     print_new(&rotation.key);
     anstream::println!(
         "existing objects still need the older generations: `ringfort rewrite rewrap` moves them to the new one"
@@ -282,7 +267,6 @@ async fn rotate(args: RotateArgs) -> Result<(), Failure> {
             "restart all gateways: the keys of sessions and listings may have been replaced"
         );
     }
-    Ok(())
 }
 
 async fn retire(args: RetireArgs) -> Result<(), Failure> {
@@ -294,26 +278,24 @@ async fn retire(args: RetireArgs) -> Result<(), Failure> {
         cursor: None,
     };
     let ask = |body| client.call(PostKmsRetirement { body });
-    let mut answer = ask(wanted.clone()).await.map_err(needs_upgrade)?;
+    let mut answer = ask(wanted.clone()).await?;
     while answer.next.is_some() {
         wanted.cursor = answer.next;
         answer = retry_outages(|| ask(wanted.clone())).await?;
     }
-    if args.admin.json {
-        return print_json(&answer);
-    }
-    for key in &answer.retired {
+    args.admin.print(&answer, |answer| {
+        for key in &answer.retired {
+            anstream::println!(
+                "generation {} of {} is retired, fingerprint {}",
+                key.generation,
+                key.name,
+                key.fingerprint
+            );
+        }
         anstream::println!(
-            "generation {} of {} is retired, fingerprint {}",
-            key.generation,
-            key.name,
-            key.fingerprint
+            "nothing was destroyed; tiered objects in earlier metadata backups may still need it"
         );
-    }
-    anstream::println!(
-        "nothing was destroyed; tiered objects in earlier metadata backups may still need it"
-    );
-    Ok(())
+    })
 }
 
 fn print_new(key: &KmsKeyVersion) {
@@ -337,11 +319,7 @@ async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure>
             )));
         }
     }
-    let client = admin.client()?;
-    let keys = client
-        .call(PostKmsExport {})
-        .await
-        .map_err(Failure::failed)?;
+    let keys = admin.call(PostKmsExport {}).await?;
     file::write_durably(&output, keys.text.as_bytes(), Secrecy::Secret).map_err(Failure::failed)?;
     // Only what reads back counts as exported.
     let keys = read_keys(&output)?.0;
@@ -351,21 +329,18 @@ async fn export(ExportArgs { output, admin }: ExportArgs) -> Result<(), Failure>
             .map(|(_, key)| key.fingerprint().to_string())
             .collect(),
     };
-    client
+    admin
         .call(PostKmsExported {
             body: saved.clone(),
         })
-        .await
-        .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&saved);
-    }
-    anstream::println!("generations exported: {}", keys.len());
-    anstream::println!(
-        "{} contains their secrets: protect it, and keep it away from the cluster",
-        output.display()
-    );
-    Ok(())
+        .await?;
+    admin.print(&saved, |_| {
+        anstream::println!("generations exported: {}", keys.len());
+        anstream::println!(
+            "{} contains their secrets: protect it, and keep it away from the cluster",
+            output.display()
+        );
+    })
 }
 
 async fn import(ImportArgs { file, admin }: ImportArgs) -> Result<(), Failure> {
@@ -381,18 +356,12 @@ async fn import(ImportArgs { file, admin }: ImportArgs) -> Result<(), Failure> {
     let keys = KmsKeyFile {
         text: keys.to_text(),
     };
-    let imported = admin
-        .client()?
-        .call(PostKmsImport { body: keys })
-        .await
-        .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&imported);
-    }
-    let known = imported.total.saturating_sub(imported.added);
-    anstream::println!(
-        "generations: {} added, {known} already there",
-        imported.added
-    );
-    Ok(())
+    let imported = admin.call(PostKmsImport { body: keys }).await?;
+    admin.print(&imported, |imported| {
+        let known = imported.total.saturating_sub(imported.added);
+        anstream::println!(
+            "generations: {} added, {known} already there",
+            imported.added
+        );
+    })
 }

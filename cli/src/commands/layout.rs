@@ -200,7 +200,7 @@ async fn complete(
     let Some(replicas) = changes.replicas.filter(|_| changes.control.is_empty()) else {
         return Ok(());
     };
-    let layout = client.call(GetLayout {}).await.map_err(Failure::failed)?;
+    let layout = client.call(GetLayout {}).await?;
     let silent = silent_nodes(client, is_json).await?;
     let weighed = changes.weight.iter().filter(|weight| weight.1.0 > 0);
     let used = changes.used.iter().map(|name| without_all(name));
@@ -259,16 +259,8 @@ fn only(change: WantedChange) -> ChangeRequest {
 }
 
 async fn show(admin: &AdminArgs) -> Result<(), Failure> {
-    let layout = admin
-        .client()?
-        .call(GetLayout {})
-        .await
-        .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&layout);
-    }
-    print_layout(&layout);
-    Ok(())
+    let layout = admin.call(GetLayout {}).await?;
+    admin.print(&layout, print_layout)
 }
 
 async fn plan(args: &PlanArgs) -> Result<(), Failure> {
@@ -284,15 +276,8 @@ async fn plan(args: &PlanArgs) -> Result<(), Failure> {
     let client = args.admin.client()?;
     complete(&args.changes, &mut request, &client, args.admin.json).await?;
     let body = request.clone();
-    let plan = client
-        .call(PostLayoutPlan { body })
-        .await
-        .map_err(Failure::failed)?;
-    if args.admin.json {
-        return print_json(&plan);
-    }
-    print_plan(&plan);
-    Ok(())
+    let plan = client.call(PostLayoutPlan { body }).await?;
+    args.admin.print(&plan, print_plan)
 }
 
 async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
@@ -328,7 +313,7 @@ async fn apply(args: &ApplyArgs) -> Result<(), Failure> {
             anstream::eprintln!("warning: {warning}");
         }
     } else {
-        print_plan(&plan.map_err(Failure::failed)?);
+        print_plan(&plan?);
         if !is_agreed()? {
             anstream::println!("nothing was changed");
             return Ok(());
@@ -366,16 +351,11 @@ async fn change(
     request: &ChangeRequest,
     said: &str,
 ) -> Result<Changed, Failure> {
-    let client = admin.client()?;
     let body = request.clone();
-    let changed = client
-        .call(PostLayoutChange { body })
-        .await
-        .map_err(Failure::failed)?;
-    match admin.json {
-        true => print_json(&changed)?,
-        false => anstream::println!("layout version {}: {said}", changed.version),
-    }
+    let changed = admin.call(PostLayoutChange { body }).await?;
+    admin.print(&changed, |changed| {
+        anstream::println!("layout version {}: {said}", changed.version);
+    })?;
     Ok(changed)
 }
 

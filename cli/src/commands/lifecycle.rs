@@ -1,7 +1,7 @@
 //! `ringfort bucket lifecycle`: a bucket's rules, and what they will remove.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, moment, print_json, print_table};
+use crate::commands::output::{bytes, moment, print_table};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::lifecycle::{
@@ -31,14 +31,10 @@ struct Preview {
 
 /// Runs the command.
 pub(crate) async fn run(args: &LifecycleArgs) -> Result<(), Failure> {
-    let client = args.admin.client()?;
     if !args.preview {
-        let rules = client
-            .call(GetLifecycle {
-                name: args.name.clone(),
-            })
-            .await;
-        return show_rules(args, &rules.map_err(Failure::failed)?);
+        let name = args.name.clone();
+        let rules = args.admin.call(GetLifecycle { name }).await?;
+        return args.admin.print(&rules, |it| print_rules(&args.name, it));
     }
     let mut merged: BTreeMap<(Option<u64>, String, String), (u64, u64)> = BTreeMap::new();
     let mut place = None;
@@ -48,8 +44,7 @@ pub(crate) async fn run(args: &LifecycleArgs) -> Result<(), Failure> {
             place,
             document: None,
         };
-        let page = client.call(PostLifecyclePreview { name, body }).await;
-        let page = page.map_err(Failure::failed)?;
+        let page = args.admin.call(PostLifecyclePreview { name, body }).await?;
         for group in page.groups {
             let key = (group.at_ms, group.rule, group.what);
             let (count, bytes) = merged.entry(key).or_default();
@@ -69,21 +64,15 @@ pub(crate) async fn run(args: &LifecycleArgs) -> Result<(), Failure> {
         count,
         bytes,
     });
-    show_preview(
-        args,
-        &Preview {
-            groups: groups.collect(),
-        },
-    )
+    let groups = groups.collect();
+    args.admin
+        .print(&Preview { groups }, |it| print_preview(&args.name, it))
 }
 
-fn show_rules(args: &LifecycleArgs, rules: &LifecycleRules) -> Result<(), Failure> {
-    if args.admin.json {
-        return print_json(rules);
-    }
+fn print_rules(bucket: &str, rules: &LifecycleRules) {
     if rules.rules.is_empty() {
-        anstream::println!("{} has no lifecycle rules", args.name);
-        return Ok(());
+        anstream::println!("{bucket} has no lifecycle rules");
+        return;
     }
     let rows = rules.rules.iter().map(|rule| {
         let status = if rule.is_enabled {
@@ -103,19 +92,14 @@ fn show_rules(args: &LifecycleArgs, rules: &LifecycleRules) -> Result<(), Failur
         &["RULE", "STATUS", "FOR", "DELETES", "MOVES"],
         rows.collect(),
     );
-    Ok(())
 }
 
-fn show_preview(args: &LifecycleArgs, preview: &Preview) -> Result<(), Failure> {
-    if args.admin.json {
-        return print_json(preview);
-    }
+fn print_preview(bucket: &str, preview: &Preview) {
     if preview.groups.is_empty() {
         anstream::println!(
-            "the lifecycle rules of {} will delete nothing of what is there now",
-            args.name
+            "the lifecycle rules of {bucket} will delete nothing of what is there now"
         );
-        return Ok(());
+        return;
     }
     let rows = preview.groups.iter().map(|group| {
         vec![
@@ -127,7 +111,6 @@ fn show_preview(args: &LifecycleArgs, preview: &Preview) -> Result<(), Failure> 
         ]
     });
     print_table(&["WHEN", "RULE", "WHAT", "COUNT", "SIZE"], rows.collect());
-    Ok(())
 }
 
 /// Which objects a rule is for.

@@ -100,8 +100,7 @@ async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
     let users = operators(admin).list().await?.users;
     let code = identity::print_all(admin, &users, &HEADER, row)?;
     if !admin.json {
-        let keys = admin.client()?.call(GetKeys {}).await;
-        let keys = keys.map_err(Failure::failed)?.keys;
+        let keys = admin.call(GetKeys {}).await?.keys;
         for key in keys.iter().filter(|it| it.is_operator) {
             let id = printable(&key.access_key);
             anstream::println!("The key {id} also has every right.");
@@ -138,9 +137,7 @@ fn set_rights(user: String, rights: &[&str]) -> IdentityChange {
 
 async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
     let (rights, name) = (args.rights(), args.name);
-    let key = grant(&args.admin.client()?, &name, &rights)
-        .await
-        .map_err(Failure::failed)?;
+    let key = grant(&args.admin.client()?, &name, &rights).await?;
     let (id, secret) = key.map(|key| (key.access_key, key.secret_key)).unzip();
     if args.admin.json {
         print_json(

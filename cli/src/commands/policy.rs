@@ -6,7 +6,7 @@ use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
 use ringfort_admin_api::identity::{Holder, IdentityChange};
-use ringfort_admin_api::policy::{ExplainRequest, ExplainedStatement, PostExplain};
+use ringfort_admin_api::policy::{ExplainRequest, ExplainedStatement, Explanation, PostExplain};
 use ringfort_policy::Policy;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -186,10 +186,9 @@ async fn show(args: &NameArgs) -> Result<ExitCode, Failure> {
         .find(|it| it.name.eq_ignore_ascii_case(&args.name));
     let policy = found
         .ok_or_else(|| Failure::failed(format!("there is no policy {}", printable(&args.name))))?;
-    match args.account.admin.json {
-        true => print_json(&policy)?,
-        false => anstream::println!("{}", policy.document),
-    }
+    args.account
+        .admin
+        .print(&policy, |policy| anstream::println!("{}", policy.document))?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -198,26 +197,20 @@ async fn explain(args: ExplainArgs) -> Result<ExitCode, Failure> {
         Some((bucket, key)) if !key.is_empty() => (bucket, Some(key.to_owned())),
         _ => (args.target.trim_end_matches('/'), None),
     };
-    let request = ExplainRequest {
+    let body = ExplainRequest {
         user: None,
         access_key: args.access_key,
         action: args.action,
         key,
         conditions: args.conditions,
     };
-    let client = args.admin.client()?;
     let name = bucket.to_owned();
-    let explained = client
-        .call(PostExplain {
-            name,
-            body: request,
-        })
-        .await;
-    let explained = explained.map_err(Failure::failed)?;
-    if args.admin.json {
-        print_json(&explained)?;
-        return Ok(ExitCode::SUCCESS);
-    }
+    let explained = args.admin.call(PostExplain { name, body }).await?;
+    args.admin.print(explained, print_explanation)?;
+    Ok(ExitCode::SUCCESS)
+}
+
+fn print_explanation(explained: Explanation) {
     let outcome = if explained.is_allowed {
         "allowed"
     } else {
@@ -238,7 +231,6 @@ async fn explain(args: ExplainArgs) -> Result<ExitCode, Failure> {
         let header = ["POLICY", "STATEMENT", "LINE", "EFFECT", "APPLIES"];
         print_table(&header, rows.collect());
     }
-    Ok(ExitCode::SUCCESS)
 }
 
 fn row(statement: ExplainedStatement) -> Vec<String> {

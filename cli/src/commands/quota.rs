@@ -1,7 +1,7 @@
 //! `ringfort bucket quota` and `ringfort account quota`.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{bytes, print_json, printable};
+use crate::commands::output::{bytes, printable};
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::message::GetBucket;
@@ -30,44 +30,34 @@ pub(crate) struct Limit(pub(crate) Option<u64>);
 
 /// Runs `ringfort account quota`.
 pub(crate) async fn run_of_account(args: &QuotaArgs) -> Result<(), Failure> {
-    let client = args.admin.client()?;
-    let accounts = client.call(GetAccounts {}).await.map_err(Failure::failed)?;
+    let accounts = args.admin.call(GetAccounts {}).await?;
     let mut accounts = accounts.accounts.into_iter();
     let there = accounts.find(|account| account.name == args.name);
     let now = there.map(|account| account.quota).unwrap_or_default();
-    if let Some(wanted) = args.wanted(now) {
+    if let Some(body) = args.wanted(now) {
         let name = args.name.clone();
-        let set = client.call(PutAccountQuota { name, body: wanted }).await;
-        set.map_err(Failure::failed)?;
+        args.admin.call(PutAccountQuota { name, body }).await?;
     }
     show(args, now)
 }
 
 /// Runs `ringfort bucket quota`.
 pub(crate) async fn run_of_bucket(args: &QuotaArgs) -> Result<(), Failure> {
-    let client = args.admin.client()?;
-    let bucket = client
-        .call(GetBucket {
-            name: args.name.clone(),
-        })
-        .await
-        .map_err(Failure::failed)?;
-    if let Some(wanted) = args.wanted(bucket.quota) {
+    let name = args.name.clone();
+    let bucket = args.admin.call(GetBucket { name }).await?;
+    if let Some(body) = args.wanted(bucket.quota) {
         let name = args.name.clone();
-        let set = client.call(PutBucketQuota { name, body: wanted }).await;
-        set.map_err(Failure::failed)?;
+        args.admin.call(PutBucketQuota { name, body }).await?;
     }
     show(args, bucket.quota)
 }
 
 fn show(args: &QuotaArgs, before: QuotaInfo) -> Result<(), Failure> {
     let quota = args.wanted(before).unwrap_or(before);
-    if args.admin.json {
-        return print_json(&quota);
-    }
-    let name = printable(&args.name);
-    anstream::println!("the quota of {name}: {}", in_words(&quota));
-    Ok(())
+    args.admin.print(&quota, |quota| {
+        let name = printable(&args.name);
+        anstream::println!("the quota of {name}: {}", in_words(quota));
+    })
 }
 
 impl QuotaArgs {

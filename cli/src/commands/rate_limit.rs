@@ -1,8 +1,7 @@
 //! `ringfort account limit`, `ringfort key limit` and `ringfort bucket limit`: rate limits.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{bytes, print_json, printable};
+use crate::commands::output::{bytes, printable};
 use crate::commands::quota::{Limit, count, size};
 use crate::failure::Failure;
 use clap::Args;
@@ -32,24 +31,21 @@ pub(crate) struct RateLimitArgs {
 
 /// Runs `ringfort account limit`.
 pub(crate) async fn run_of_account(args: &RateLimitArgs) -> Result<(), Failure> {
-    let client = args.admin.client()?;
-    let list = client.call(GetAccounts {}).await.map_err(Failure::failed)?;
+    let list = args.admin.call(GetAccounts {}).await?;
     let account = list.accounts.iter().find(|it| it.name == args.name);
     let now = account
         .map(|it| it.rate_limit)
         .ok_or_else(|| Failure::failed("there is no such account: `ringfort account list`"))?;
     if let Some(body) = args.wanted(now) {
         let name = args.name.clone();
-        let set = client.call(PutAccountRateLimit { name, body }).await;
-        set.map_err(needs_upgrade)?;
+        args.admin.call(PutAccountRateLimit { name, body }).await?;
     }
     show(args, now)
 }
 
 /// Runs `ringfort key limit`.
 pub(crate) async fn run_of_key(args: &RateLimitArgs) -> Result<(), Failure> {
-    let client = args.admin.client()?;
-    let keys = client.call(GetKeys {}).await.map_err(Failure::failed)?.keys;
+    let keys = args.admin.call(GetKeys {}).await?.keys;
     let key = keys.iter().find(|key| key.access_key == args.name);
     let members = keys
         .iter()
@@ -60,10 +56,9 @@ pub(crate) async fn run_of_key(args: &RateLimitArgs) -> Result<(), Failure> {
         .or(members.first().copied())
         .map(|key| key.rate_limit)
         .ok_or_else(|| Failure::failed("there is no such access key: `ringfort key list`"))?;
-    if let Some(wanted) = args.wanted(now) {
+    if let Some(body) = args.wanted(now) {
         let id = args.name.clone();
-        let set = client.call(PutKeyRateLimit { id, body: wanted }).await;
-        set.map_err(Failure::failed)?;
+        args.admin.call(PutKeyRateLimit { id, body }).await?;
     }
     show(args, now)?;
     if args.admin.json {
@@ -84,29 +79,21 @@ pub(crate) async fn run_of_key(args: &RateLimitArgs) -> Result<(), Failure> {
 
 /// Runs `ringfort bucket limit`.
 pub(crate) async fn run_of_bucket(args: &RateLimitArgs) -> Result<(), Failure> {
-    let client = args.admin.client()?;
-    let bucket = client
-        .call(GetBucket {
-            name: args.name.clone(),
-        })
-        .await
-        .map_err(Failure::failed)?;
-    if let Some(wanted) = args.wanted(bucket.rate_limit) {
+    let name = args.name.clone();
+    let bucket = args.admin.call(GetBucket { name }).await?;
+    if let Some(body) = args.wanted(bucket.rate_limit) {
         let name = args.name.clone();
-        let set = client.call(PutBucketRateLimit { name, body: wanted }).await;
-        set.map_err(Failure::failed)?;
+        args.admin.call(PutBucketRateLimit { name, body }).await?;
     }
     show(args, bucket.rate_limit)
 }
 
 fn show(args: &RateLimitArgs, before: RateLimitInfo) -> Result<(), Failure> {
     let limit = args.wanted(before).unwrap_or(before);
-    if args.admin.json {
-        return print_json(&limit);
-    }
-    let name = printable(&args.name);
-    anstream::println!("the limit of {name}: {}", in_words(&limit));
-    Ok(())
+    args.admin.print(&limit, |limit| {
+        let name = printable(&args.name);
+        anstream::println!("the limit of {name}: {}", in_words(limit));
+    })
 }
 
 impl RateLimitArgs {

@@ -3,7 +3,7 @@
 //! It says first what may be lost, and does nothing without a typed phrase or the cluster's id.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, print_json};
+use crate::commands::output::moment;
 use crate::failure::Failure;
 use clap::Args;
 use ringfort_admin_api::recovery::{
@@ -42,16 +42,9 @@ pub(crate) struct RecoverArgs {
 
 /// Runs the command.
 pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
-    let client = args.admin.client()?;
     if args.history {
-        let history = client
-            .call(GetRecoveries {})
-            .await
-            .map_err(Failure::failed)?;
-        match args.admin.json {
-            true => print_json(&history)?,
-            false => print_history(&history),
-        }
+        let history = args.admin.call(GetRecoveries {}).await?;
+        args.admin.print(&history, print_history)?;
         return Ok(ExitCode::SUCCESS);
     }
     let mut wanted = RecoveryRequest {
@@ -61,16 +54,13 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         confirm: args.confirm.clone(),
     };
     if args.confirm.is_none() || args.dry_run {
-        let plan = client
+        let plan = args
+            .admin
             .call(PostRecoveryPlan {
                 body: wanted.clone(),
             })
-            .await
-            .map_err(Failure::failed)?;
-        match args.admin.json {
-            true => print_json(&plan)?,
-            false => print_plan(&plan),
-        }
+            .await?;
+        args.admin.print(&plan, print_plan)?;
         if args.dry_run || plan.is_done {
             return Ok(ExitCode::SUCCESS);
         }
@@ -91,14 +81,8 @@ pub(crate) async fn run(args: RecoverArgs) -> Result<ExitCode, Failure> {
         }
         wanted.confirm = Some(plan.cluster_id);
     }
-    let done = client
-        .call(PostRecovery { body: wanted })
-        .await
-        .map_err(Failure::failed)?;
-    match args.admin.json {
-        true => print_json(&done)?,
-        false => print_done(&done),
-    }
+    let done = args.admin.call(PostRecovery { body: wanted }).await?;
+    args.admin.print(&done, print_done)?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,12 +1,11 @@
 //! `ringfort remote`: the other S3 stores to which buckets can be replicated.
 
-use crate::commands::admin_args::AdminArgs;
+use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::definition::{
     AccountArgs, account_list, kept_accounts, needs_accounts, print_removed, print_unreadable,
 };
-use crate::commands::output::{bytes, missing, print_json, print_record, print_table, printable};
+use crate::commands::output::{bytes, missing, print_record, print_table, printable};
 use crate::commands::quota::{self, Limit};
-use crate::commands::replication::failure;
 use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
@@ -101,34 +100,28 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
             };
             let mut added = put(request.clone()).await;
             if needs_accounts(&added) {
-                let all = client.call(GetRemotes {}).await.map_err(failure)?.remotes;
+                let all = client.call(GetRemotes {}).await.map_err(strict)?.remotes;
                 let listed = all.into_iter().find(|it| it.name == *name);
                 request.accounts = kept_accounts(listed.map(|it| it.accounts));
                 added = put(request).await;
             }
-            show(admin, &added.map_err(failure)?, "was tested and defined")?;
+            show(admin, &added.map_err(strict)?, "was tested and defined")?;
         }
         RemoteCommand::Test(NameArgs { name, admin }) => {
-            let tested = admin
-                .client()?
-                .call(PostRemoteTest { name })
-                .await
-                .map_err(failure)?;
+            let tested = admin.call_strict(PostRemoteTest { name }).await?;
             show(&admin, &tested, "answers, and accepts its key")?;
         }
         RemoteCommand::List(admin) => {
-            let list = admin.client()?.call(GetRemotes {}).await.map_err(failure)?;
-            if admin.json {
-                print_json(&list)?;
-            } else {
+            let list = admin.call_strict(GetRemotes {}).await?;
+            admin.print(&list, |list| {
                 print_table(&HEADER, list.remotes.iter().cloned().map(row).collect());
                 for remote in &list.remotes {
                     print_unreadable(&remote.name, remote.definition_error.as_deref());
                 }
-            }
+            })?;
         }
         RemoteCommand::Show(NameArgs { name, admin }) => {
-            let list = admin.client()?.call(GetRemotes {}).await.map_err(failure)?;
+            let list = admin.call_strict(GetRemotes {}).await?;
             let remote = list.remotes.iter().find(|it| it.name == name);
             let remote = remote.ok_or_else(|| missing("remote", &name))?;
             print_record(admin.json, remote, &HEADER, &row(remote.clone()))?;
@@ -138,10 +131,8 @@ pub(crate) async fn run(command: RemoteCommand) -> Result<ExitCode, Failure> {
         }
         RemoteCommand::Delete(NameArgs { name, admin }) => {
             let removed = admin
-                .client()?
-                .call(DeleteRemote { name: name.clone() })
-                .await
-                .map_err(failure)?;
+                .call_strict(DeleteRemote { name: name.clone() })
+                .await?;
             print_removed(&admin, "remote", &name, &removed)?;
         }
     }
@@ -185,12 +176,10 @@ impl AddArgs {
 }
 
 fn show(admin: &AdminArgs, remote: &RemoteInfo, outcome: &str) -> Result<(), Failure> {
-    if admin.json {
-        return print_json(remote);
-    }
-    let endpoint = printable(&remote.endpoint);
-    anstream::println!("the remote {} at {endpoint} {outcome}", remote.name);
-    Ok(())
+    admin.print(remote, |remote| {
+        let endpoint = printable(&remote.endpoint);
+        anstream::println!("the remote {} at {endpoint} {outcome}", remote.name);
+    })
 }
 
 fn row(remote: RemoteInfo) -> Vec<String> {

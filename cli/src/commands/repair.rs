@@ -3,7 +3,6 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::order::{Order, Restarts, report_loss};
-use crate::commands::output::print_json;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
@@ -50,18 +49,16 @@ struct RepairReport {
 pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
     let order = Order::begin();
-    let started = client.call(PostRepair {}).await.map_err(Failure::failed)?;
+    let started = client.call(PostRepair {}).await?;
     if args.no_wait {
-        if args.admin.json {
-            print_json(&started)?;
-        } else {
+        args.admin.print(&started, |started| {
             let names: Vec<_> = started
                 .nodes
                 .iter()
                 .map(|(name, _)| name.as_str())
                 .collect();
             anstream::println!("started on {}", names.join(", "));
-        }
+        })?;
         return Ok(ExitCode::SUCCESS);
     }
     let request = || async {
@@ -74,48 +71,48 @@ pub(crate) async fn run(args: RepairArgs) -> Result<ExitCode, Failure> {
         assess(look(&state, &started.nodes), &restarts)
     })
     .await?;
-    if args.admin.json {
-        print_json(&outcome)?;
-    } else {
-        anstream::println!(
-            "{} nodes compared {} replicas with {} rows. {} replicas differed: {} rows repaired, {} chunks fetched, {} \
-             chunks still missing, {} steps failed",
-            outcome.nodes,
-            outcome.replicas_compared,
-            outcome.rows_compared,
-            outcome.replicas_differing,
-            outcome.rows_mended,
-            outcome
-                .chunks_noted
-                .saturating_sub(outcome.chunks_missing + outcome.chunks_lost),
-            outcome.chunks_missing + outcome.chunks_lost,
-            outcome.failed
-        );
-        if !outcome.away.is_empty() {
-            anstream::println!(
-                "{} did not answer: their replicas are compared when they are back",
-                outcome.away.join(", ")
-            );
-        }
-        if !outcome.late.is_empty() {
-            anstream::println!(
-                "{} came back too late to take part: run `ringfort repair` again",
-                outcome.late.join(", ")
-            );
-        }
-        if !outcome.failed_on.is_empty() {
-            anstream::println!(
-                "not everything could be repaired on {}: another replica did not answer (`ringfort doctor` names it \
-                 if it is still down)",
-                outcome.failed_on.join(", ")
-            );
-        }
-    }
+    args.admin.print(&outcome, print_outcome)?;
     let has_loss = report_loss(&client).await?;
     Ok(match outcome.failed + outcome.chunks_missing {
         0 if outcome.late.is_empty() && !has_loss => ExitCode::SUCCESS,
         _ => ExitCode::from(FAILED),
     })
+}
+
+fn print_outcome(outcome: &RepairReport) {
+    anstream::println!(
+        "{} nodes compared {} replicas with {} rows. {} replicas differed: {} rows repaired, {} chunks fetched, {} \
+             chunks still missing, {} steps failed",
+        outcome.nodes,
+        outcome.replicas_compared,
+        outcome.rows_compared,
+        outcome.replicas_differing,
+        outcome.rows_mended,
+        outcome
+            .chunks_noted
+            .saturating_sub(outcome.chunks_missing + outcome.chunks_lost),
+        outcome.chunks_missing + outcome.chunks_lost,
+        outcome.failed
+    );
+    if !outcome.away.is_empty() {
+        anstream::println!(
+            "{} did not answer: their replicas are compared when they are back",
+            outcome.away.join(", ")
+        );
+    }
+    if !outcome.late.is_empty() {
+        anstream::println!(
+            "{} came back too late to take part: run `ringfort repair` again",
+            outcome.late.join(", ")
+        );
+    }
+    if !outcome.failed_on.is_empty() {
+        anstream::println!(
+            "not everything could be repaired on {}: another replica did not answer (`ringfort doctor` names it \
+                 if it is still down)",
+            outcome.failed_on.join(", ")
+        );
+    }
 }
 
 fn assess(progress: RepairProgress, restarts: &Restarts) -> Verdict<RepairReport> {

@@ -3,8 +3,7 @@
 mod failover;
 mod unsent;
 
-use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
+use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::output::{moment, print_json, printable};
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
@@ -126,16 +125,6 @@ fn tag(text: &str) -> Result<(String, String), &'static str> {
     Ok((key.to_owned(), value.to_owned()))
 }
 
-pub(super) fn failure(error: AdminError) -> Failure {
-    match error {
-        AdminError::Refused {
-            status: 400,
-            problem,
-        } => Failure::usage(printable(&problem.message)),
-        error => needs_upgrade(error),
-    }
-}
-
 /// Runs the command.
 pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure> {
     let (args, action) = match command {
@@ -158,16 +147,12 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
         ReplicationCommand::Repair(args) => (args, LinkAction::Repair),
         ReplicationCommand::Delete(args) => (args, LinkAction::Remove),
     };
-    let (client, target) = (args.admin.client()?, args.to);
-    let request = ChangeLinks { action, target };
-    let bucket = args.bucket;
-    let changed = client
-        .call(PostLinkAction {
-            bucket,
-            body: request,
-        })
-        .await;
-    let list = changed.map_err(failure)?;
+    let (bucket, target) = (args.bucket, args.to);
+    let body = ChangeLinks { action, target };
+    let list = args
+        .admin
+        .call_strict(PostLinkAction { bucket, body })
+        .await?;
     if action == LinkAction::Repair && !args.admin.json {
         // The links show their old error until their next run.
         anstream::println!(
@@ -179,7 +164,7 @@ pub(crate) async fn run(command: ReplicationCommand) -> Result<ExitCode, Failure
 }
 
 async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
-    let request = AddReplication {
+    let body = AddReplication {
         target: args.to,
         prefix: args.prefix.unwrap_or_default(),
         tags: args.tag.into_iter().collect(),
@@ -189,15 +174,11 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
         storage_class: args.storage_class,
         kms_key: args.kms_key,
     };
-    let client = args.admin.client()?;
     let bucket = args.bucket;
-    let added = client
-        .call(PostReplicationRule {
-            bucket,
-            body: request,
-        })
-        .await;
-    let list = added.map_err(failure)?;
+    let list = args
+        .admin
+        .call_strict(PostReplicationRule { bucket, body })
+        .await?;
     if list.links.is_empty() && !args.admin.json {
         anstream::println!("the rule is stored, and rests until this site is the primary");
         return Ok(ExitCode::SUCCESS);
@@ -206,7 +187,7 @@ async fn add(args: AddArgs) -> Result<ExitCode, Failure> {
 }
 
 async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
-    let list = links(&admin.client()?, None).await.map_err(failure)?;
+    let list = links(&admin.client()?, None).await.map_err(strict)?;
     if list.links.is_empty() && !admin.json {
         anstream::println!("{NOTHING_REPLICATED}");
         return Ok(ExitCode::SUCCESS);
@@ -215,13 +196,10 @@ async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
 }
 
 fn show(admin: &AdminArgs, list: &LinkList) -> Result<ExitCode, Failure> {
-    if admin.json {
-        print_json(list)?;
-    } else if list.links.is_empty() {
-        anstream::println!("the bucket is no longer replicated");
-    } else {
-        list.links.iter().for_each(print_link);
-    }
+    admin.print(list, |list| match list.links.is_empty() {
+        true => anstream::println!("the bucket is no longer replicated"),
+        false => list.links.iter().for_each(print_link),
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 
@@ -249,7 +227,7 @@ async fn links(client: &AdminClient, bucket: Option<&str>) -> Result<LinkList, A
 
 async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<ExitCode, Failure> {
     let client = admin.client()?;
-    let list = links(&client, bucket).await.map_err(failure)?;
+    let list = links(&client, bucket).await.map_err(strict)?;
     let (links, has_failed) = if !wait || list.links.is_empty() {
         // A script that fails over must not take a missing link for a complete copy.
         let has_failed = wait || list.links.iter().any(LinkInfo::is_blocked);
@@ -258,7 +236,7 @@ async fn status(admin: &AdminArgs, bucket: Option<&str>, wait: bool) -> Result<E
         wait_for_checks(admin, &client, list.links).await?
     } else {
         // The cluster's clock counts, not this machine's.
-        let began_ms = client.call(GetStatus {}).await.map_err(failure)?.at_ms;
+        let began_ms = client.call(GetStatus {}).await.map_err(strict)?.at_ms;
         let request = || links(&client, bucket);
         let assess = |list| assess_by_time(list, began_ms);
         let links = wait::until(admin.json, Some(list), request, assess)
@@ -367,7 +345,7 @@ async fn parked_keys(client: &AdminClient, link: &LinkInfo) -> Result<Vec<Parked
         };
         let page = match client.call(GetRetryQueue { bucket, query }).await {
             Err(AdminError::Refused { status: 403, .. }) => break,
-            page => page.map_err(failure)?,
+            page => page.map_err(strict)?,
         };
         keys.extend(page.keys);
         next = page.next;
@@ -377,13 +355,12 @@ async fn parked_keys(client: &AdminClient, link: &LinkInfo) -> Result<Vec<Parked
 }
 
 async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
-    let client = args.admin.client()?;
-    let mut links = client
-        .call(GetBucketLinks {
+    let mut links = args
+        .admin
+        .call_strict(GetBucketLinks {
             bucket: args.bucket.clone(),
         })
-        .await
-        .map_err(failure)?
+        .await?
         .links;
     let named = args.to.as_ref();
     links.retain(|it| named.is_none_or(|to| *to == it.remote || *to == it.destination()));
@@ -402,13 +379,13 @@ async fn compare(args: &LinkArgs, accept: bool) -> Result<ExitCode, Failure> {
         let (mut keys, mut faults, mut differences) = (0, 0_u64, Vec::new());
         loop {
             let body = request.clone();
-            let page = client
-                .call(PostComparison {
+            let page = args
+                .admin
+                .call_strict(PostComparison {
                     bucket: args.bucket.clone(),
                     body,
                 })
-                .await;
-            let page = page.map_err(failure)?;
+                .await?;
             for difference in page.differences {
                 faults += u64::from(
                     difference.kind.is_fault() && !page.accepted.contains(&difference.key),

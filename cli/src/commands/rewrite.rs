@@ -1,8 +1,7 @@
 //! `ringfort rewrite`: encrypts or moves existing objects, and rewraps their keys. With `--wait`, exit code 1 if any version was skipped.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{bytes, missing, moment, print_json, print_table};
+use crate::commands::output::{bytes, missing, moment, print_table};
 use crate::commands::wait::{self, Progress, Verdict, retry_outages};
 use crate::failure::{FAILED, Failure};
 use clap::{Args, Subcommand};
@@ -120,25 +119,17 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         }
         RewriteCommand::Cancel { bucket, admin } => {
             let name = bucket.clone();
-            let left = admin
-                .client()?
-                .call(DeleteRewrite { name })
-                .await
-                .map_err(needs_upgrade)?;
-            if admin.json {
-                print_json(&left)?;
-            } else {
+            let left = admin.call(DeleteRewrite { name }).await?;
+            admin.print(&left, |_| {
                 anstream::println!("cancelled the rewrite of {bucket}");
-            }
+            })?;
             return Ok(ExitCode::SUCCESS);
         }
     };
-    let client = args.admin.client()?;
-    let list = match start {
-        Some(body) => client.call(PostRewrite { body }).await,
-        None => client.call(GetRewrites {}).await,
+    let mut list = match start {
+        Some(body) => args.admin.call(PostRewrite { body }).await?,
+        None => args.admin.call(GetRewrites {}).await?,
     };
-    let mut list = list.map_err(needs_upgrade)?;
     if let Some(bucket) = shown {
         list.rewrites.retain(|it| it.bucket == bucket);
         if list.rewrites.is_empty() {
@@ -149,6 +140,7 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         anstream::eprintln!("warning: {warning}");
     }
     if args.wait {
+        let client = args.admin.client()?;
         let awaited = list.rewrites.iter().map(identity).collect();
         let request = || async { Ok(client.call(GetRewrites {}).await?.rewrites) };
         list.rewrites = wait::until(args.admin.json, Some(list.rewrites), request, |rewrites| {
@@ -156,11 +148,7 @@ pub(crate) async fn run(command: RewriteCommand) -> Result<ExitCode, Failure> {
         })
         .await?;
     }
-    if args.admin.json {
-        print_json(&list)?;
-    } else {
-        print(&list);
-    }
+    args.admin.print(&list, print)?;
     let has_failed = args.wait && list.rewrites.iter().any(|it| it.failed > 0);
     Ok(if has_failed {
         ExitCode::from(FAILED)
@@ -178,38 +166,36 @@ async fn preview_relocation(admin: &AdminArgs, bucket: Option<String>) -> Result
         },
     );
     let ask = |body| client.call(PostRelocationPreview { body });
-    let mut total = ask(request.clone()).await.map_err(needs_upgrade)?;
+    let mut total = ask(request.clone()).await?;
     while total.next.is_some() {
         request.cursor = total.next;
         let RelocationPage { groups, next } = retry_outages(|| ask(request.clone())).await?;
         total.next = next;
         groups.into_iter().for_each(|group| total.add(group));
     }
-    if admin.json {
-        return print_json(&total);
-    }
-    if total.groups.is_empty() {
-        anstream::println!("nothing to move: every version is stored as its class says");
-        return Ok(());
-    }
-    let rows = total.groups.into_iter().map(|it| {
-        let mut row = vec![it.bucket, it.from, it.to, it.versions.to_string()];
-        row.extend([it.bytes, it.disk_bytes_before, it.disk_bytes_after].map(bytes));
-        row
-    });
-    print_table(
-        &[
-            "BUCKET",
-            "FROM",
-            "TO",
-            "VERSIONS",
-            "SIZE",
-            "ON DISK",
-            "AFTERWARDS",
-        ],
-        rows.collect(),
-    );
-    Ok(())
+    admin.print(total, |total| {
+        if total.groups.is_empty() {
+            anstream::println!("nothing to move: every version is stored as its class says");
+            return;
+        }
+        let rows = total.groups.into_iter().map(|it| {
+            let mut row = vec![it.bucket, it.from, it.to, it.versions.to_string()];
+            row.extend([it.bytes, it.disk_bytes_before, it.disk_bytes_after].map(bytes));
+            row
+        });
+        print_table(
+            &[
+                "BUCKET",
+                "FROM",
+                "TO",
+                "VERSIONS",
+                "SIZE",
+                "ON DISK",
+                "AFTERWARDS",
+            ],
+            rows.collect(),
+        );
+    })
 }
 
 fn is_unfinished(rewrite: &RewriteInfo) -> bool {

@@ -1,8 +1,7 @@
 //! `ringfort role`: roles that users and programs assume for temporary credentials.
 
-use crate::commands::admin_args::AdminArgs;
 use crate::commands::identity::{AccountArgs, NameArgs, read_document};
-use crate::commands::output::{moment, print_json, print_table, printable, span};
+use crate::commands::output::{moment, print_table, printable, span};
 use crate::commands::policy::read_identity_policy;
 use crate::failure::Failure;
 use crate::settings::DurationArg;
@@ -52,18 +51,15 @@ pub(crate) async fn run(command: RoleCommand) -> Result<ExitCode, Failure> {
         RoleCommand::List(args) => list(&args).await?,
         RoleCommand::Show(NameArgs { name, account }) => {
             let AccountArgs { account, admin } = account;
-            let found = admin.client()?.call(GetRole { account, name }).await;
-            show(&admin, &found.map_err(Failure::failed)?)?;
+            let found = admin.call(GetRole { account, name }).await?;
+            admin.print(&found, print_role)?;
         }
         RoleCommand::Delete(NameArgs { name, account }) => {
             let AccountArgs { account, admin } = account;
-            let deleted = admin.client()?.call(DeleteRole { account, name }).await;
-            let deleted = deleted.map_err(Failure::failed)?;
-            if admin.json {
-                print_json(&deleted)?;
-            } else {
+            let deleted = admin.call(DeleteRole { account, name }).await?;
+            admin.print(&deleted, |deleted| {
                 anstream::println!("deleted {}", printable(&deleted.deleted));
-            }
+            })?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -78,7 +74,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
             document: read_identity_policy(path)?,
         })
     });
-    let wanted = RoleInfo {
+    let body = RoleInfo {
         arn: String::new(),
         account,
         name: args.name,
@@ -89,42 +85,30 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         policies: policies.collect::<Result<_, Failure>>()?,
         attached: Vec::new(),
     };
-    let account = wanted.account.clone();
-    let created = admin
-        .client()?
-        .call(PostRole {
-            account,
-            body: wanted,
-        })
-        .await;
-    show(&admin, &created.map_err(Failure::failed)?)
+    let account = body.account.clone();
+    let created = admin.call(PostRole { account, body }).await?;
+    admin.print(&created, print_role)
 }
 
 async fn list(args: &AccountArgs) -> Result<(), Failure> {
     let account = args.account.clone();
-    let list = args.admin.client()?.call(GetRoles { account }).await;
-    let list = list.map_err(Failure::failed)?;
-    if args.admin.json {
-        return print_json(&list);
-    }
-    let rows = list.roles.into_iter().map(|role| {
-        vec![
-            role.name,
-            (role.policies.len() + role.attached.len()).to_string(),
-            span(u64::from(role.session_max_s)),
-            moment(role.created_ms),
-            role.description,
-        ]
-    });
-    let header = ["ROLE", "POLICIES", "MAX SESSION", "CREATED", "DESCRIPTION"];
-    print_table(&header, rows.collect());
-    Ok(())
+    let list = args.admin.call(GetRoles { account }).await?;
+    args.admin.print(list, |list| {
+        let rows = list.roles.into_iter().map(|role| {
+            vec![
+                role.name,
+                (role.policies.len() + role.attached.len()).to_string(),
+                span(u64::from(role.session_max_s)),
+                moment(role.created_ms),
+                role.description,
+            ]
+        });
+        let header = ["ROLE", "POLICIES", "MAX SESSION", "CREATED", "DESCRIPTION"];
+        print_table(&header, rows.collect());
+    })
 }
 
-fn show(admin: &AdminArgs, role: &RoleInfo) -> Result<(), Failure> {
-    if admin.json {
-        return print_json(role);
-    }
+fn print_role(role: &RoleInfo) {
     anstream::println!("role         {}", printable(&role.name));
     anstream::println!("arn          {}", printable(&role.arn));
     anstream::println!("max session  {}", span(u64::from(role.session_max_s)));
@@ -141,7 +125,6 @@ fn show(admin: &AdminArgs, role: &RoleInfo) -> Result<(), Failure> {
         let (name, document) = (printable(&policy.name), shown(&policy.document));
         anstream::println!("\npolicy {name}:\n{document}");
     }
-    Ok(())
 }
 
 /// A document with its line breaks, and without what else could steer a terminal.

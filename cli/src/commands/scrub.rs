@@ -51,10 +51,7 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
         is_mending,
     };
     let order = Order::begin();
-    let started = client
-        .call(PostScrub { body: wanted })
-        .await
-        .map_err(Failure::failed)?;
+    let started = client.call(PostScrub { body: wanted }).await?;
     let is_on_all = started.not_on.is_empty();
     if !is_on_all {
         anstream::eprintln!(
@@ -96,11 +93,7 @@ pub(crate) async fn run(args: &ScrubArgs, is_mending: bool) -> Result<ExitCode, 
         };
         left == 0 && it.pass.trouble.is_none()
     });
-    if args.admin.json {
-        print_json(&ended)?;
-    } else {
-        print_ended(&ended);
-    }
+    args.admin.print(ended.as_slice(), print_ended)?;
     let has_loss = report_loss(&client).await?;
     Ok(code(is_well && !has_loss))
 }

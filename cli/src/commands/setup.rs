@@ -1,7 +1,6 @@
 //! `ringfort apply` and `ringfort export`: a store's set-up as a file.
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::layout::is_agreed;
 use crate::commands::output::{print_json, printable};
 use crate::failure::Failure;
@@ -62,8 +61,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
         dry_run: args.dry_run || !is_json || !doubts.placeholders.is_empty(),
         agreed: None,
     };
-    let first = client.call(PostSetup { body: body.clone() }).await;
-    let mut report = first.map_err(needs_upgrade)?;
+    let mut report = client.call(PostSetup { body: body.clone() }).await?;
     let refused = doubts.new_placeholders(&report.changes);
     if refused.is_empty() {
         for warning in file.explain(&doubts.warnings).lines() {
@@ -78,10 +76,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
     if is_json {
         if body.dry_run && !args.dry_run && report.mistakes.is_empty() {
             body.dry_run = false;
-            report = client
-                .call(PostSetup { body })
-                .await
-                .map_err(needs_upgrade)?;
+            report = client.call(PostSetup { body }).await?;
         }
         let mut json = serde_json::to_value(&report).map_err(Failure::failed)?;
         json["store"] = client.endpoint().into();
@@ -108,10 +103,7 @@ pub(crate) async fn apply(args: ApplyArgs) -> Result<ExitCode, Failure> {
         }
         // A removal is made only if it was shown. Otherwise a script does not mind that another has been faster.
         (body.dry_run, body.agreed) = (false, (asks || args.prune).then_some(report.changes));
-        report = client
-            .call(PostSetup { body })
-            .await
-            .map_err(needs_upgrade)?;
+        report = client.call(PostSetup { body }).await?;
     }
     if !report.mistakes.is_empty() {
         let mistakes = file.explain(&report.mistakes);
@@ -209,8 +201,7 @@ pub(crate) async fn export(args: ExportArgs) -> Result<ExitCode, Failure> {
         secrets: Some(args.secrets),
         operator: Some(true),
     };
-    let exported = args.admin.client()?.call(GetSetup { query }).await;
-    let exported = exported.map_err(needs_upgrade)?;
+    let exported = args.admin.call(GetSetup { query }).await?;
     // The parser's message might quote a secret.
     let setup: Setup = serde_json::from_value(exported.setup).map_err(|_| {
         Failure::failed(

@@ -1,10 +1,9 @@
 //! `ringfort site`: lets a whole site follow another.
 
-use crate::commands::admin_args::AdminArgs;
+use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::doctor::{one_line, print_lines};
 use crate::commands::output::{moment, print_json, print_table, printable};
 use crate::commands::quota::{self, Limit};
-use crate::commands::replication::failure;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use crate::input::text;
@@ -106,22 +105,20 @@ pub(crate) async fn run(command: SiteCommand) -> Result<ExitCode, Failure> {
     match command {
         SiteCommand::Create(args) => add(&args).await,
         SiteCommand::Invite { existing, admin } => {
-            let invited = admin.client()?.call(invitation(existing)).await;
-            let invited = invited.map_err(failure)?;
-            match admin.json {
-                true => print_json(&invited)?,
-                false => anstream::println!("{}", printable(&invited.invitation)),
-            }
+            let invited = admin.call_strict(invitation(existing)).await?;
+            admin.print(&invited, |invited| {
+                anstream::println!("{}", printable(&invited.invitation));
+            })?;
             Ok(ExitCode::SUCCESS)
         }
         SiteCommand::Show(admin) => {
-            let status = admin.client()?.call(GetSite {}).await;
-            show(&admin, &status.map_err(failure)?)
+            let status = admin.call_strict(GetSite {}).await?;
+            show(&admin, &status)
         }
         SiteCommand::Sync { overwrite, admin } => sync(&admin, &admin.client()?, overwrite).await,
         SiteCommand::Delete(admin) => {
-            let status = admin.client()?.call(DeleteSite {}).await;
-            show(&admin, &status.map_err(failure)?)
+            let status = admin.call_strict(DeleteSite {}).await?;
+            show(&admin, &status)
         }
     }
 }
@@ -149,7 +146,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         version_deletes: args.version_deletes,
         exclude: args.exclude.clone(),
     };
-    let own = client.call(GetSite {}).await.map_err(failure)?;
+    let own = client.call(GetSite {}).await.map_err(strict)?;
     let invitation = match (&args.invitation_file, args.peer_client()?) {
         (Some(path), _) => Some(secrets::read_secret(path)?),
         (None, Some(peer)) => consent(&peer, &own, args.existing).await?,
@@ -160,7 +157,7 @@ async fn add(args: &AddArgs) -> Result<ExitCode, Failure> {
         invitation,
         options,
     };
-    client.call(PutSite { body }).await.map_err(failure)?;
+    client.call(PutSite { body }).await.map_err(strict)?;
     let code = sync(&args.admin, &client, false).await?;
     if !args.admin.json {
         anstream::println!(
@@ -176,7 +173,7 @@ async fn consent(
     own: &SiteStatus,
     existing: Option<Existing>,
 ) -> Result<Option<String>, Failure> {
-    let other = peer.call(GetSite {}).await.map_err(failure)?;
+    let other = peer.call(GetSite {}).await.map_err(strict)?;
     if other.cluster_id == own.cluster_id {
         return Err(Failure::usage("both admin endpoints lead to the same site"));
     }
@@ -186,7 +183,7 @@ async fn consent(
     if names(own, &other) && names(&other, own) {
         return Ok(None);
     }
-    let invited = peer.call(invitation(existing)).await.map_err(failure)?;
+    let invited = peer.call(invitation(existing)).await.map_err(strict)?;
     Ok(Some(invited.invitation))
 }
 
@@ -226,7 +223,7 @@ async fn sync(
             body: SyncSite { overwrite },
         })
     };
-    let first = request(overwrite).await.map_err(failure)?;
+    let first = request(overwrite).await.map_err(strict)?;
     let status = wait::until(admin.json, Some(first), || request(false), assess).await?;
     let code = show(admin, &status)?;
     match unlinked(&status) {

@@ -5,7 +5,6 @@ mod schedule;
 mod show;
 
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{print_json, printable};
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
@@ -95,16 +94,13 @@ pub(crate) async fn run(command: SnapshotCommand) -> Result<ExitCode, Failure> {
         SnapshotCommand::Delete(args) => delete(args).await,
         SnapshotCommand::Schedule(command) => schedule::run(command).await,
         SnapshotCommand::Expire { days, target } => {
-            let list = expire(&target.admin.client()?, &target.bucket, days).await?;
+            let list = expire(&target.admin, &target.bucket, days).await?;
             answer(&target.admin, &list, &expiry_in_words(days))
         }
         SnapshotCommand::Release(BucketArgs { bucket, admin }) => {
-            let list = admin
-                .client()?
-                .call(DeleteSnapshotHold { name: bucket })
-                .await;
+            let list = admin.call(DeleteSnapshotHold { name: bucket }).await?;
             let words = "no recovery holds the bucket's versions; its snapshots still hold theirs";
-            answer(&admin, &list.map_err(needs_upgrade)?, words)
+            answer(&admin, &list, words)
         }
     }?;
     Ok(ExitCode::SUCCESS)
@@ -116,14 +112,14 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         name: bucket.clone(),
         body: CreateSnapshot { name: args.name },
     };
-    let mut snapshot = client.call(request).await.map_err(needs_upgrade)?;
+    let mut snapshot = client.call(request).await?;
     if !args.admin.json {
         let (name, alias) = (printable(&snapshot.name), printable(&snapshot.alias));
         anstream::println!("took the snapshot {name}; S3 clients read it as the bucket {alias}");
     }
     // The rule comes second, so that it finds the snapshot's versions held.
     if let Some(days) = args.expire_older_after {
-        let added = expire(&client, bucket, days).await;
+        let added = expire(&args.admin, bucket, days).await;
         added.map_err(|why| {
             Failure::failed(format!(
                 "the snapshot exists, but the rule was not added: {why}"
@@ -141,7 +137,7 @@ async fn create(args: CreateArgs) -> Result<(), Failure> {
         Some(days) => anstream::println!("{}", expiry_in_words(days)),
         // The caller may have the right to take snapshots, and none to see the rules.
         None => {
-            if let Ok(list) = list_of(&client, bucket).await {
+            if let Ok(list) = list_of(&args.admin, bucket).await {
                 offer_expiry(bucket, &list);
             }
         }
@@ -181,8 +177,7 @@ async fn delete(args: NamedArgs) -> Result<(), Failure> {
         name: args.bucket.clone(),
         snapshot: args.name,
     };
-    let list = args.admin.client()?.call(request).await;
-    let list = list.map_err(needs_upgrade)?;
+    let list = args.admin.call(request).await?;
     answer(&args.admin, &list, &words)?;
     if !args.admin.json {
         offer_expiry(&args.bucket, &list);
@@ -190,20 +185,17 @@ async fn delete(args: NamedArgs) -> Result<(), Failure> {
     Ok(())
 }
 
-async fn list_of(client: &AdminClient, bucket: &str) -> Result<SnapshotList, Failure> {
+async fn list_of(admin: &AdminArgs, bucket: &str) -> Result<SnapshotList, Failure> {
     let name = bucket.to_owned();
-    client
-        .call(GetSnapshots { name })
-        .await
-        .map_err(needs_upgrade)
+    admin.call(GetSnapshots { name }).await
 }
 
-async fn expire(client: &AdminClient, bucket: &str, days: u32) -> Result<SnapshotList, Failure> {
+async fn expire(admin: &AdminArgs, bucket: &str, days: u32) -> Result<SnapshotList, Failure> {
     let request = PutSnapshotExpiry {
         name: bucket.to_owned(),
         body: OlderVersionExpiry { days },
     };
-    client.call(request).await.map_err(needs_upgrade)
+    admin.call(request).await
 }
 
 fn expiry_in_words(days: u32) -> String {
@@ -223,9 +215,5 @@ fn offer_expiry(bucket: &str, list: &SnapshotList) {
 }
 
 fn answer(admin: &AdminArgs, list: &SnapshotList, words: &str) -> Result<(), Failure> {
-    match admin.json {
-        true => print_json(list)?,
-        false => anstream::println!("{words}"),
-    }
-    Ok(())
+    admin.print(list, |_| anstream::println!("{words}"))
 }

@@ -39,7 +39,7 @@ pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
         }
     };
     let (status, report) = tokio::join!(client.call(GetStatus {}), report);
-    let status = status.map_err(Failure::failed)?;
+    let status = status?;
     if let Some(report) = report {
         let mut lines = summary(&status, report.as_ref());
         let left = moves::left(&client).await;

@@ -2,8 +2,7 @@
 
 use crate::commands::admin_args::AdminArgs;
 use crate::commands::definition::{AccountArgs, print_removed};
-use crate::commands::jobs::needs_upgrade;
-use crate::commands::output::{missing, print_json, print_record, print_table, printable, span};
+use crate::commands::output::{missing, print_record, print_table, printable, span};
 use crate::failure::Failure;
 use crate::input::text;
 use crate::secrets;
@@ -139,30 +138,21 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
         TargetCommand::List(admin) => list(&admin).await?,
         TargetCommand::Show { name, admin } => show(&name, &admin).await?,
         TargetCommand::Test { name, admin } => {
-            let tested = admin
-                .client()?
-                .call(PostTargetTest { name: name.clone() })
-                .await;
-            let tested = tested.map_err(Failure::failed)?;
-            match admin.json {
-                true => print_json(&tested)?,
-                false if tested.check == TargetCheck::Event => {
-                    anstream::println!("{name} acknowledged the test event");
-                }
+            let tested = admin.call(PostTargetTest { name: name.clone() }).await?;
+            admin.print(&tested, |tested| match tested.check == TargetCheck::Event {
+                true => anstream::println!("{name} acknowledged the test event"),
                 false => anstream::println!("{name} {}", checked(tested.check)),
-            }
+            })?;
         }
         TargetCommand::Skip { name, event, admin } => skip(name, event, &admin).await?,
         TargetCommand::Delete { name, force, admin } => {
             let query = RemoveQuery { force: Some(force) };
             let removed = admin
-                .client()?
                 .call(DeleteTarget {
                     name: name.clone(),
                     query,
                 })
-                .await;
-            let removed = removed.map_err(Failure::failed)?;
+                .await?;
             print_removed(&admin, "target", &name, &removed)?;
         }
     }
@@ -170,33 +160,23 @@ pub(crate) async fn run(command: TargetCommand) -> Result<ExitCode, Failure> {
 }
 
 async fn add(args: AddArgs) -> Result<(), Failure> {
-    let request = AddTarget {
+    let body = AddTarget {
         definition: args.definition()?,
         accounts: args.accounts.account,
         all_accounts: args.accounts.all_accounts,
         replace: args.replace,
     };
     let name = args.name.clone();
-    let added = args
-        .admin
-        .client()?
-        .call(PutTarget {
-            name,
-            body: request,
-        })
-        .await;
-    let added = added.map_err(Failure::failed)?;
-    if args.admin.json {
-        return print_json(&added);
-    }
-    anstream::println!("{} {}", printable(&added.address), checked(added.check));
-    anstream::println!("ARN:            {}", added.arn);
-    anstream::println!("format:         {}", added.format.as_str());
-    if let Some(secret) = added.signing_secret {
-        anstream::println!("signing secret: {secret}");
-        anstream::println!("Give the secret to the receiver now: it is not shown again.");
-    }
-    Ok(())
+    let added = args.admin.call(PutTarget { name, body }).await?;
+    args.admin.print(added, |added| {
+        anstream::println!("{} {}", printable(&added.address), checked(added.check));
+        anstream::println!("ARN:            {}", added.arn);
+        anstream::println!("format:         {}", added.format.as_str());
+        if let Some(secret) = added.signing_secret {
+            anstream::println!("signing secret: {secret}");
+            anstream::println!("Give the secret to the receiver now: it is not shown again.");
+        }
+    })
 }
 
 fn checked(check: TargetCheck) -> &'static str {
@@ -209,15 +189,12 @@ fn checked(check: TargetCheck) -> &'static str {
 
 async fn skip(name: String, id: String, admin: &AdminArgs) -> Result<(), Failure> {
     let body = SkipEvent { id };
-    let skipped = admin.client()?.call(PostTargetSkip { name, body }).await;
-    let skipped = skipped.map_err(needs_upgrade)?;
-    if admin.json {
-        return print_json(&skipped);
-    }
-    let (event, bucket) = (skipped.event, skipped.bucket);
-    let what = format!("{} of {bucket}/{}", event.name, event.key);
-    anstream::println!("skipped {}", printable(&what));
-    Ok(())
+    let skipped = admin.call(PostTargetSkip { name, body }).await?;
+    admin.print(skipped, |skipped| {
+        let (event, bucket) = (skipped.event, skipped.bucket);
+        let what = format!("{} of {bucket}/{}", event.name, event.key);
+        anstream::println!("skipped {}", printable(&what));
+    })
 }
 
 impl AddArgs {
@@ -269,29 +246,22 @@ fn secret(file: Option<&Path>, variable: &str) -> Result<Option<String>, Failure
 }
 
 async fn list(admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin
-        .client()?
-        .call(GetTargets {})
-        .await
-        .map_err(Failure::failed)?;
-    if admin.json {
-        return print_json(&list);
-    }
-    if list.targets.is_empty() {
-        anstream::println!("there are no targets: define one with `ringfort target create`");
-        return Ok(());
-    }
-    let stuck: Vec<String> = list.targets.iter().flat_map(stuck_lines).collect();
-    print_table(&HEADER, list.targets.into_iter().map(row).collect());
-    for line in stuck {
-        anstream::println!("{}", printable(&line));
-    }
-    Ok(())
+    let list = admin.call(GetTargets {}).await?;
+    admin.print(list, |list| {
+        if list.targets.is_empty() {
+            anstream::println!("there are no targets: define one with `ringfort target create`");
+            return;
+        }
+        let stuck: Vec<String> = list.targets.iter().flat_map(stuck_lines).collect();
+        print_table(&HEADER, list.targets.into_iter().map(row).collect());
+        for line in stuck {
+            anstream::println!("{}", printable(&line));
+        }
+    })
 }
 
 async fn show(name: &str, admin: &AdminArgs) -> Result<(), Failure> {
-    let list = admin.client()?.call(GetTargets {}).await;
-    let list = list.map_err(Failure::failed)?;
+    let list = admin.call(GetTargets {}).await?;
     let target = list.targets.iter().find(|it| it.name == name);
     let target = target.ok_or_else(|| missing("target", name))?;
     print_record(admin.json, target, &HEADER, &row(target.clone()))?;

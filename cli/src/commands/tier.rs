@@ -1,12 +1,11 @@
 //! `ringfort tier`: storage classes that live in another S3 store. With `--wait`, exit code 1 if anything is left undone.
 
-use crate::commands::admin_args::AdminArgs;
+use crate::commands::admin_args::{AdminArgs, strict};
 use crate::commands::definition::{
     account_list, kept_accounts, needs_accounts, print_removed, print_unreadable,
 };
-use crate::commands::output::{bytes, moment, print_json, print_table, printable};
+use crate::commands::output::{bytes, moment, print_table, printable};
 use crate::commands::remote::StoreArgs;
-use crate::commands::replication::failure;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::Failure;
 use clap::{Args, Subcommand};
@@ -95,12 +94,12 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
             };
             let mut added = put(request.clone()).await;
             if needs_accounts(&added) {
-                let all = client.call(GetTiers {}).await.map_err(failure)?.tiers;
+                let all = client.call(GetTiers {}).await.map_err(strict)?.tiers;
                 let listed = all.into_iter().find(|it| it.name == *class);
                 request.accounts = kept_accounts(listed.map(|it| it.accounts));
                 added = put(request).await;
             }
-            let added = added.map_err(failure)?;
+            let added = added.map_err(strict)?;
             let outcome = if added.warnings.is_empty() {
                 "was tested and defined"
             } else {
@@ -109,10 +108,8 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
             show(admin, &added, outcome)?;
         }
         TierCommand::List(admin) => {
-            let list = admin.client()?.call(GetTiers {}).await.map_err(failure)?;
-            if admin.json {
-                print_json(&list)?;
-            } else {
+            let list = admin.call_strict(GetTiers {}).await?;
+            admin.print(&list, |list| {
                 let header = [
                     "CLASS",
                     "PLACE",
@@ -126,14 +123,10 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
                 for tier in &list.tiers {
                     print_unreadable(&tier.name, tier.definition_error.as_deref());
                 }
-            }
+            })?;
         }
         TierCommand::Show(ClassArgs { class, admin }) => {
-            let tier = admin
-                .client()?
-                .call(GetTier { name: class })
-                .await
-                .map_err(failure)?;
+            let tier = admin.call_strict(GetTier { name: class }).await?;
             show(&admin, &tier, "")?;
         }
         TierCommand::Test(tier) => act(&tier, TierAction::Test, false).await?,
@@ -142,11 +135,7 @@ pub(crate) async fn run(command: TierCommand) -> Result<ExitCode, Failure> {
         TierCommand::Resume(tier) => act(&tier, TierAction::Resume, false).await?,
         TierCommand::Delete(ClassArgs { class, admin }) => {
             let name = class.clone();
-            let removed = admin
-                .client()?
-                .call(DeleteTier { name })
-                .await
-                .map_err(failure)?;
+            let removed = admin.call_strict(DeleteTier { name }).await?;
             print_removed(&admin, "tier", &class, &removed)?;
         }
     }
@@ -183,7 +172,7 @@ async fn act(args: &ClassArgs, action: TierAction, waits: bool) -> Result<(), Fa
             body,
         })
         .await
-        .map_err(failure)?;
+        .map_err(strict)?;
     if waits {
         let name = tier.name.clone();
         let mut before = tier.clone();
@@ -270,52 +259,50 @@ fn show(admin: &AdminArgs, tier: &TierInfo, outcome: &str) -> Result<(), Failure
     for warning in &tier.warnings {
         anstream::eprintln!("warning: {}", printable(warning));
     }
-    if admin.json {
-        return print_json(tier);
-    }
-    if !outcome.is_empty() {
-        anstream::println!("the tier {} {outcome}\n", tier.name);
-    }
-    let settings = &tier.settings;
-    let reads = if settings.requires_restore {
-        "only after RestoreObject"
-    } else {
-        "through the gateways"
-    };
-    let if_any = |count: u64| (count > 0).then(|| count.to_string());
-    let lines = [
-        ("state", Some(tier.state().to_owned())),
-        ("place", Some(tier.place())),
-        ("region", settings.region.clone()),
-        ("class there", settings.storage_class.clone()),
-        ("access key", Some(settings.access_key.clone())),
-        ("accounts", Some(account_list(tier.accounts.as_deref()))),
-        ("reads", Some(reads.to_owned())),
-        (
-            "bodies",
-            Some(format!("{} with {}", tier.bodies, bytes(tier.bytes))),
-        ),
-        ("to move", Some(waiting(tier.moves_waiting))),
-        ("to restore", Some(waiting(tier.restores_waiting))),
-        ("last sweep", tier.swept_ms.map(moment)),
-        (
-            "missing",
-            tier.check.as_ref().and_then(|it| if_any(it.missing)),
-        ),
-        ("skipped", if_any(tier.failed)),
-        ("stranded", if_any(tier.stranded)),
-        (
-            "back up",
-            Some(tier.unsaved_buckets.join(", ")).filter(|it| !it.is_empty()),
-        ),
-        ("last error", tier.last_error.clone()),
-    ];
-    for (label, value) in lines {
-        if let Some(value) = value {
-            anstream::println!("{label:<12}{}", printable(&value));
+    admin.print(tier, |tier| {
+        if !outcome.is_empty() {
+            anstream::println!("the tier {} {outcome}\n", tier.name);
         }
-    }
-    Ok(())
+        let settings = &tier.settings;
+        let reads = if settings.requires_restore {
+            "only after RestoreObject"
+        } else {
+            "through the gateways"
+        };
+        let if_any = |count: u64| (count > 0).then(|| count.to_string());
+        let lines = [
+            ("state", Some(tier.state().to_owned())),
+            ("place", Some(tier.place())),
+            ("region", settings.region.clone()),
+            ("class there", settings.storage_class.clone()),
+            ("access key", Some(settings.access_key.clone())),
+            ("accounts", Some(account_list(tier.accounts.as_deref()))),
+            ("reads", Some(reads.to_owned())),
+            (
+                "bodies",
+                Some(format!("{} with {}", tier.bodies, bytes(tier.bytes))),
+            ),
+            ("to move", Some(waiting(tier.moves_waiting))),
+            ("to restore", Some(waiting(tier.restores_waiting))),
+            ("last sweep", tier.swept_ms.map(moment)),
+            (
+                "missing",
+                tier.check.as_ref().and_then(|it| if_any(it.missing)),
+            ),
+            ("skipped", if_any(tier.failed)),
+            ("stranded", if_any(tier.stranded)),
+            (
+                "back up",
+                Some(tier.unsaved_buckets.join(", ")).filter(|it| !it.is_empty()),
+            ),
+            ("last error", tier.last_error.clone()),
+        ];
+        for (label, value) in lines {
+            if let Some(value) = value {
+                anstream::println!("{label:<12}{}", printable(&value));
+            }
+        }
+    })
 }
 
 fn row(tier: &TierInfo) -> Vec<String> {

@@ -7,7 +7,6 @@ mod display;
 #[cfg(test)]
 mod tests;
 
-use crate::commands::jobs::needs_upgrade;
 use crate::failure::Failure;
 use display::ProgressDisplay;
 use ringfort_admin_api::client::AdminError;
@@ -81,9 +80,7 @@ pub(super) async fn until<S, T, F: Future<Output = Result<S, AdminError>>>(
     loop {
         let status = match first.take() {
             Some(status) => status,
-            None => outlast(OUTAGE_MAX, &request, |_| display.show_outage())
-                .await
-                .map_err(needs_upgrade)?,
+            None => outlast(OUTAGE_MAX, &request, |_| display.show_outage()).await?,
         };
         let (progress, limit) = match assess(status) {
             Verdict::Waiting(progress) => (progress, None),
@@ -117,7 +114,7 @@ pub(super) async fn retry_outages<T, F: Future<Output = Result<T, AdminError>>>(
     request: impl Fn() -> F,
 ) -> Result<T, Failure> {
     let answer = outlast(OUTAGE_MAX, request, |_| ()).await;
-    answer.map_err(needs_upgrade)
+    answer.map_err(Failure::from)
 }
 
 /// Repeats a request during an outage of up to `limit`. `announce` gets the outage's first error.

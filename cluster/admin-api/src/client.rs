@@ -148,11 +148,11 @@ impl AdminClient {
     ///
     /// # Errors
     /// See [`AdminError`].
-    pub async fn call<E>(&self, endpoint: E) -> Result<E::Response, AdminError>
+    pub fn call<E>(&self, endpoint: E) -> impl Future<Output = Result<E::Response, AdminError>>
     where
         E: Endpoint<Response: DeserializeOwned>,
     {
-        self.call_within(E::TIMEOUT, endpoint).await
+        self.call_encoded(endpoint.encode(), E::TIMEOUT)
     }
 
     /// Like [`Self::call`], for a request whose duration depends on its size.
@@ -167,7 +167,19 @@ impl AdminClient {
     where
         E: Endpoint<Response: DeserializeOwned>,
     {
-        let request = endpoint.encode().map_err(|error| self.foreign(error))?;
+        self.call_encoded(endpoint.encode(), timeout).await
+    }
+
+    /// The part of a call that all endpoints with this response share, so that it is compiled once for them.
+    ///
+    /// # Errors
+    /// See [`AdminError`].
+    pub async fn call_encoded<T: DeserializeOwned>(
+        &self,
+        request: serde_json::Result<EncodedRequest>,
+        timeout: Duration,
+    ) -> Result<T, AdminError> {
+        let request = request.map_err(|error| self.foreign(error))?;
         let answer = self.send(&request, timeout).await?;
         serde_json::from_slice(&answer).map_err(|error| self.foreign(error))
     }

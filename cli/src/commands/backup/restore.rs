@@ -2,7 +2,7 @@
 
 use super::file::{self, Section};
 use super::{RestoreArgs, tiered};
-use crate::commands::output::{print_json, printable};
+use crate::commands::output::printable;
 use crate::failure::Failure;
 use ringfort_admin_api::backup::{Restored, RestoredTiered, SavedRegister};
 use ringfort_catalog::DEFINITIONS_PREFIX;
@@ -52,7 +52,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
     let client = args.admin.client()?;
     let restored = client.load_backup(&registers).await;
     let mut outcome = Outcome {
-        restored: restored.map_err(Failure::failed)?,
+        restored: restored?,
         tiered: None,
     };
     // Without its tier, or at the wrong place, a body would pass for lost.
@@ -60,9 +60,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
     if args.tiered_objects && !lacks_tier {
         outcome.tiered = Some(tiered::load(&client, args.file.clone(), key).await?);
     }
-    if args.admin.json {
-        print_json(&outcome)?;
-    } else {
+    args.admin.print(&outcome, |outcome| {
         outcome.print(has_tiers && !args.tiered_objects, has_named_keys);
         if has_receivers && args.trial {
             anstream::println!(
@@ -73,7 +71,7 @@ pub(super) async fn run(args: &RestoreArgs) -> Result<(), Failure> {
                 "targets and remotes get this cluster's changes from now on, including those of lifecycle rules; --trial leaves them out"
             );
         }
-    }
+    })?;
     if outcome.problems().next().is_some() {
         return Err(Failure::failed("not everything could be restored"));
     }

@@ -2,7 +2,6 @@
 
 use super::causes::Causes;
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{bytes, moment, print_json, print_table, printable, span};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
@@ -20,20 +19,17 @@ const CAUSES_SHOWN: usize = 50;
 const ITEMS_PER_CAUSE: usize = 3;
 
 pub(super) async fn list(admin: &AdminArgs) -> Result<ExitCode, Failure> {
-    let list = admin.client()?.call(GetImports {}).await;
-    let list = list.map_err(needs_upgrade)?;
-    if admin.json {
-        print_json(&list)?;
-        return Ok(ExitCode::SUCCESS);
-    }
-    let rows = list.imports.into_iter().map(|it| {
-        let (started, state) = (moment(it.started_ms), progress(&it));
-        vec![it.name, it.source, it.account, started, state]
-    });
-    print_table(
-        &["NAME", "SOURCE", "ACCOUNT", "STARTED", "STATE"],
-        rows.collect(),
-    );
+    let list = admin.call(GetImports {}).await?;
+    admin.print(list, |list| {
+        let rows = list.imports.into_iter().map(|it| {
+            let (started, state) = (moment(it.started_ms), progress(&it));
+            vec![it.name, it.source, it.account, started, state]
+        });
+        print_table(
+            &["NAME", "SOURCE", "ACCOUNT", "STARTED", "STATE"],
+            rows.collect(),
+        );
+    })?;
     Ok(ExitCode::SUCCESS)
 }
 

@@ -1,8 +1,8 @@
 //! The commands that switch buckets between two sites.
 
-use super::{PATIENCE, failure};
-use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{print_json, printable};
+use super::PATIENCE;
+use crate::commands::admin_args::{AdminArgs, strict};
+use crate::commands::output::printable;
 use crate::commands::wait::{self, Progress, Verdict};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
@@ -71,28 +71,27 @@ pub(crate) struct RoleArgs {
 
 pub(super) async fn stand_by(args: StandbyArgs) -> Result<ExitCode, Failure> {
     let body = args.buckets.with_peer(Some(args.of));
-    let list = args.admin.client()?.call(PostStandby { body }).await;
-    show_changed(&args.admin, &list.map_err(failure)?)
+    let list = args.admin.call_strict(PostStandby { body }).await?;
+    show_changed(&args.admin, &list)
 }
 
 pub(super) async fn promote(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let body = args.buckets.with_peer(args.to);
-    let list = args.admin.client()?.call(PostPromotion { body }).await;
-    show_changed(&args.admin, &list.map_err(failure)?)
+    let list = args.admin.call_strict(PostPromotion { body }).await?;
+    show_changed(&args.admin, &list)
 }
 
 pub(super) async fn fail_over(args: SwitchArgs) -> Result<ExitCode, Failure> {
     let (client, body) = (args.admin.client()?, args.buckets.with_peer(args.to));
     let request = || client.call(PostHandover { body: body.clone() });
-    let first = request().await.map_err(failure)?;
+    let first = request().await.map_err(strict)?;
     let handover = wait::until(args.admin.json, Some(first), request, assess).await?;
-    if args.admin.json {
-        print_json(&handover)?;
-    } else if handover.outcome == HandoverOutcome::Done {
-        print_switch(&handover);
-    } else {
-        print_roles(&handover.roles);
-    }
+    args.admin.print(&handover, |handover| {
+        match handover.outcome == HandoverOutcome::Done {
+            true => print_switch(handover),
+            false => print_roles(&handover.roles),
+        }
+    })?;
     match &handover.why {
         Some(why) => Err(Failure::failed(printable(why))),
         None if handover.roles.is_empty() => Err(Failure::failed(NONE_APPLIES)),
@@ -146,16 +145,14 @@ pub(super) async fn role(args: RoleArgs) -> Result<ExitCode, Failure> {
     } else {
         client.call(GetBucketRoles {}).await
     }
-    .map_err(failure)?;
+    .map_err(strict)?;
     list.roles
         .retain(|it| bucket.as_ref().is_none_or(|name| *name == it.bucket));
-    if args.admin.json {
-        print_json(&list)?;
-    } else if list.roles.is_empty() {
-        anstream::println!("no role: writes and replicas are both accepted");
-    } else {
-        print_roles(&list.roles);
-    }
+    args.admin
+        .print(&list, |list| match list.roles.is_empty() {
+            true => anstream::println!("no role: writes and replicas are both accepted"),
+            false => print_roles(&list.roles),
+        })?;
     Ok(ExitCode::from(if needs_operator(&list.roles) {
         FAILED
     } else {
@@ -170,7 +167,7 @@ pub(super) async fn roles(
 ) -> Result<Vec<BucketRoleInfo>, Failure> {
     let mut roles = match client.call(GetBucketRoles {}).await {
         Err(AdminError::Refused { status: 404, .. }) => Vec::new(),
-        list => list.map_err(failure)?.roles,
+        list => list.map_err(strict)?.roles,
     };
     roles.retain(|it| bucket.is_none_or(|name| name == it.bucket));
     Ok(roles)
@@ -192,9 +189,6 @@ fn show_changed(admin: &AdminArgs, list: &BucketRoleList) -> Result<ExitCode, Fa
     if list.roles.is_empty() {
         return Err(Failure::failed(NONE_APPLIES));
     }
-    match admin.json {
-        true => print_json(list)?,
-        false => print_roles(&list.roles),
-    }
+    admin.print(list, |list| print_roles(&list.roles))?;
     Ok(ExitCode::SUCCESS)
 }

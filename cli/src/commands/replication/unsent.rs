@@ -1,9 +1,8 @@
 //! `ringfort replication unsent`: what a deposed site never sent.
 
 use super::failover::print_roles;
-use super::failure;
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::output::{moment, print_json, printable};
+use crate::commands::output::{moment, printable};
 use crate::failure::{FAILED, Failure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -51,14 +50,14 @@ struct Entry {
 
 pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     let (client, bucket) = (args.admin.client()?, &args.bucket);
-    let mut entries = list(&client, bucket, false).await?;
+    let mut entries = list(&args.admin, bucket, false).await?;
     if let Some(folder) = &args.fetch {
         fetch_all(&client, bucket, &mut entries, folder).await?;
     }
     // Nothing is given up unless all of it has been saved.
     let is_clean = |entries: &[Entry]| entries.iter().all(|it| it.change.error.is_none());
     if args.discard && is_clean(&entries) {
-        let discarded = list(&client, bucket, true).await?;
+        let discarded = list(&args.admin, bucket, true).await?;
         if args.fetch.is_none() || !is_clean(&discarded) {
             entries = discarded;
         }
@@ -67,16 +66,18 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     let mut roles = Vec::new();
     if is_settled {
         let bucket = bucket.clone();
-        let kept = client.call(PostUnsentKept { bucket }).await;
-        roles = kept.map_err(failure)?.roles;
+        roles = args
+            .admin
+            .call_strict(PostUnsentKept { bucket })
+            .await?
+            .roles;
     }
-    if args.admin.json {
-        print_json(&json!({ "changes": entries, "roles": roles }))?;
-    } else {
+    let report = json!({ "changes": entries, "roles": roles });
+    args.admin.print(report, |_| {
         entries.iter().for_each(print_entry);
         anstream::println!("changes that were never sent: {}", entries.len());
         print_roles(&roles);
-    }
+    })?;
     let is_handled = is_settled || args.fetch.is_some() || entries.is_empty();
     Ok(ExitCode::from(if is_handled && is_clean(&entries) {
         0
@@ -85,12 +86,11 @@ pub(super) async fn run(args: UnsentArgs) -> Result<ExitCode, Failure> {
     }))
 }
 
-async fn list(client: &AdminClient, bucket: &str, discard: bool) -> Result<Vec<Entry>, Failure> {
+async fn list(admin: &AdminArgs, bucket: &str, discard: bool) -> Result<Vec<Entry>, Failure> {
     let (mut entries, mut after) = (Vec::new(), None);
     loop {
         let (bucket, body) = (bucket.to_owned(), UnsentRequest { after, discard });
-        let page = client.call(PostUnsentPage { bucket, body }).await;
-        let page = page.map_err(failure)?;
+        let page = admin.call_strict(PostUnsentPage { bucket, body }).await?;
         let changes = page.changes.into_iter();
         entries.extend(changes.map(|change| Entry { change, file: None }));
         after = page.next;

@@ -1,7 +1,6 @@
 //! `ringfort snapshot schedule`: takes a bucket's snapshots regularly.
 
 use super::{BucketArgs, answer, list_of, offer_expiry};
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{moment, printable, span};
 use crate::failure::Failure;
 use crate::settings::DurationArg;
@@ -44,23 +43,18 @@ pub(super) async fn run(command: ScheduleCommand) -> Result<(), Failure> {
             let name = target.bucket.clone();
             let list = target
                 .admin
-                .client()?
                 .call(PutSnapshotSchedule { name, body })
-                .await;
-            (target, list.map_err(needs_upgrade)?)
+                .await?;
+            (target, list)
         }
         ScheduleCommand::Show(target) => {
-            let list = list_of(&target.admin.client()?, &target.bucket).await?;
+            let list = list_of(&target.admin, &target.bucket).await?;
             (target, list)
         }
         ScheduleCommand::Delete(target) => {
             let name = target.bucket.clone();
-            let list = target
-                .admin
-                .client()?
-                .call(DeleteSnapshotSchedule { name })
-                .await;
-            (target, list.map_err(needs_upgrade)?)
+            let list = target.admin.call(DeleteSnapshotSchedule { name }).await?;
+            (target, list)
         }
     };
     answer(&target.admin, &list, &in_words(&list))?;

@@ -2,7 +2,6 @@
 
 use super::{NamedArgs, list_of, schedule};
 use crate::commands::admin_args::AdminArgs;
-use crate::commands::jobs::needs_upgrade;
 use crate::commands::output::{bytes, moment, print_json, print_table, printable};
 use crate::commands::wait::retry_outages;
 use crate::failure::Failure;
@@ -37,7 +36,7 @@ struct WithSpace<'a, T, S> {
 
 pub(super) async fn list(args: ListArgs) -> Result<(), Failure> {
     let (client, bucket) = (args.admin.client()?, &args.bucket);
-    let list = list_of(&client, bucket).await?;
+    let list = list_of(&args.admin, bucket).await?;
     let space = match args.space {
         true => Ok(count_all(&client, bucket).await?),
         false => client.call(page_after(bucket, None)).await,
@@ -120,7 +119,7 @@ pub(super) async fn one(args: NamedArgs) -> Result<(), Failure> {
         name: args.bucket.clone(),
         snapshot: args.name,
     };
-    let snapshot = client.call(request).await.map_err(needs_upgrade)?;
+    let snapshot = client.call(request).await?;
     if !args.admin.json {
         let by = if snapshot.is_scheduled {
             " by the schedule"
