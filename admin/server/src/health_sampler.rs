@@ -2,6 +2,7 @@
 //! most one in a period, and none while nobody asks.
 
 use crate::AdminState;
+use crate::evidence::report::gather;
 use ringfort_admin_api::doctor::{SECOND_LOOK, confirmed, report};
 use ringfort_admin_api::health::Diagnosis;
 use ringfort_kms::Freshness;
@@ -87,7 +88,7 @@ impl HealthSampler {
     }
 
     async fn look(&self) -> Diagnosis {
-        report(&crate::health::evidence(&self.state, Some(&*self.foreign), Freshness::Recent).await)
+        report(&gather(&self.state, Some(&*self.foreign), Freshness::Recent).await)
     }
 }
 

@@ -1,8 +1,9 @@
 //! Starts, follows and ends imports. The gateways do the copying.
 
+use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, status};
+use crate::evidence::status;
 use axum::http::StatusCode;
 use ringfort_admin_api::import::{
     GetImport, GetImportReport, GetImports, ImportConsent, ImportInfo, ImportList, ImportReport,
@@ -12,10 +13,6 @@ use ringfort_admin_api::message::DiskState;
 use ringfort_admin_api::rights::Right;
 use ringfort_import::{ImportError, Imports};
 use ringfort_ring::pool::ChunkHome;
-use std::time::Duration;
-
-/// `status` and `doctor` must answer even if the catalog cannot be read.
-const STATUS_TIMEOUT: Duration = Duration::from_secs(2);
 
 pub(crate) async fn list(
     state: AdminState,
@@ -25,13 +22,6 @@ pub(crate) async fn list(
     Ok(ImportList {
         imports: Imports(&state.catalog).list().await?,
     })
-}
-
-/// The imports that have not ended, for the cluster's status, or why they cannot be read now.
-pub(crate) async fn for_status(state: &AdminState) -> Result<Vec<ImportInfo>, String> {
-    let imports = tokio::time::timeout(STATUS_TIMEOUT, Imports(&state.catalog).unfinished());
-    let imports = imports.await.map_err(|_| "it took too long")?;
-    imports.map_err(|error| error.to_string())
 }
 
 pub(crate) async fn show(

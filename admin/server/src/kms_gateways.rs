@@ -1,7 +1,8 @@
 //! Whether other processes have the keys that they need, as the status of their jobs tells it.
 
+use crate::AdminState;
 use crate::error::ApiError;
-use crate::{AdminState, jobs};
+use crate::evidence::jobs;
 use axum::http::StatusCode;
 use ringfort_admin_api::jobs::{JobInfo, JobList, ProcessJobs};
 use ringfort_admin_api::kms::ProcessKeys;

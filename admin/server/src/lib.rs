@@ -6,10 +6,8 @@
 
 mod audit;
 mod auth;
-mod backlog;
 mod backup;
 mod backup_tiered;
-mod bad_disks;
 mod bucket_history;
 mod bucket_restore;
 mod bucket_traits;
@@ -19,6 +17,7 @@ mod clones;
 mod console;
 mod damage;
 mod error;
+mod evidence;
 mod failover;
 mod feed;
 mod handler;
@@ -26,7 +25,6 @@ mod health;
 mod health_sampler;
 mod identities;
 mod import;
-mod jobs;
 mod keys;
 mod kms;
 mod kms_gateways;
@@ -53,7 +51,6 @@ mod search;
 mod setup;
 mod site;
 mod snapshots;
-mod status;
 mod targets;
 #[cfg(test)]
 #[allow(clippy::unwrap_used, reason = "test code")]

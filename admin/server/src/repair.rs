@@ -1,10 +1,10 @@
 //! Starts a repair on all nodes, and shows its progress.
 
 use crate::AdminState;
-use crate::backlog::Backlogs;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::health::name_of;
+use crate::evidence::backlog::Backlogs;
+use crate::evidence::nodes::name_of;
 use axum::http::StatusCode;
 use ringfort_admin_api::health::{
     GetRepair, NodeRepairState, PostRepair, RepairStarted, RepairState,

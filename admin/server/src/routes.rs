@@ -71,9 +71,9 @@ pub(crate) fn table() -> RouteTable {
 
         .add(Operator(Right::ManageAccounts), buckets::create)
         .add(Operator(Right::ManageAccounts), buckets::delete)
-        .add(Operator(Right::ReadCluster), status::status)
+        .add(Operator(Right::ReadCluster), health::status)
         .add(Operator(Right::ReadCluster), health::doctor)
-        .add(Operator(Right::ReadCluster), jobs::list)
+        .add(Operator(Right::ReadCluster), health::jobs)
         .add(Operator(Right::ReadCluster), traffic::show)
         .add(Operator(Right::InspectAudit), audit::list)
         .add(Operator(Right::ReadCluster), layout::show)

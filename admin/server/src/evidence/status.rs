@@ -1,11 +1,10 @@
 //! The cluster's state: the layout, what each node reports now, and what that means for the partitions.
 
-use crate::backlog::Backlogs;
-use crate::caller::Caller;
-use crate::error::ApiError;
-use crate::{AdminState, health, scrub};
+use super::backlog::Backlogs;
+use super::{imports, nodes};
+use crate::{AdminState, scrub};
 use ringfort_admin_api::message::{
-    ClusterStatus, DiskState, GarbageState, GatewayState, GetStatus, NodeState, PartitionsStatus,
+    ClusterStatus, DiskState, GarbageState, GatewayState, NodeState, PartitionsStatus,
 };
 use ringfort_coordinator::{Coordinator, is_standard, replicas_on};
 use ringfort_ring::id::{DiskId, NodeId, PartitionId};
@@ -17,16 +16,6 @@ use ringfort_wire::message::{
 use std::collections::{BTreeMap, BTreeSet};
 
 type Replies = Vec<(NodeId, Result<NodeStatusReply, CallError>)>;
-
-pub(crate) async fn status(
-    state: AdminState,
-    caller: Caller,
-    _: GetStatus,
-) -> Result<ClusterStatus, ApiError> {
-    let mut status = gather(&state).await;
-    crate::damage::add_names(&state, &caller, &mut status).await;
-    Ok(status)
-}
 
 /// Asks all nodes, and builds the status from those that answer.
 pub(crate) async fn gather(state: &AdminState) -> ClusterStatus {
@@ -77,12 +66,12 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
                 coordinator.node_statuses(),
                 scrub::of_disks(coordinator),
                 coordinator.garbage_statuses(),
-                health::gather(coordinator, &layout),
-                health::paused_moves(&layout),
-                health::features(coordinator, &layout),
+                nodes::gather(coordinator, &layout),
+                nodes::paused_moves(&layout),
+                nodes::features(coordinator, &layout),
                 gateways(coordinator, &layout),
                 crate::feed::for_status(state),
-                crate::import::for_status(state),
+                imports::for_status(state),
                 crate::clones::for_status(state),
                 Backlogs::gather(coordinator, &layout),
             );
@@ -101,7 +90,7 @@ async fn gather_nodes(state: &AdminState) -> ClusterStatus {
             status.clones_error = clones.as_ref().err().cloned();
             status.clones = clones.unwrap_or_default();
             status.revoked = layout.revoked.iter().map(NodeId::to_string).collect();
-            health::hints_waiting(coordinator, &mut status.replication);
+            nodes::hints_waiting(coordinator, &mut status.replication);
             gathered.add_to(&mut status, &layout);
             status.partitions.without_room = without_room(&layout, &status.nodes);
             status

@@ -1,11 +1,10 @@
 //! Lists the background jobs of all processes. It needs no quorum, and names each process whose jobs are unknown.
 
+use super::nodes::name_of;
 use crate::AdminState;
-use crate::caller;
 use crate::error::ApiError;
-use crate::health::name_of;
 use ringfort_admin_api::figures::span;
-use ringfort_admin_api::jobs::{GetJobs, JobError, JobInfo, JobList, JobProgress, ProcessJobs};
+use ringfort_admin_api::jobs::{JobError, JobInfo, JobList, JobProgress, ProcessJobs};
 use ringfort_coordinator::JOB_REPORT_EVERY;
 use ringfort_ring::id::NodeId;
 use ringfort_wire::error::{CallError, NodeErrorCode};
@@ -16,14 +15,6 @@ use std::collections::BTreeSet;
 
 /// A gateway that has missed this many reports counts as unreachable.
 const MISSED_REPORTS_MAX: u64 = 3;
-
-pub(crate) async fn list(
-    state: AdminState,
-    _: caller::Caller,
-    _: GetJobs,
-) -> Result<JobList, ApiError> {
-    gather(&state).await
-}
 
 /// Asks all processes for their jobs.
 pub(crate) async fn gather(state: &AdminState) -> Result<JobList, ApiError> {

@@ -1,0 +1,9 @@
+//! Gathers what the status and the health report rest on. `ringfort_admin_api::doctor` judges it.
+
+pub(crate) mod backlog;
+mod bad_disks;
+mod imports;
+pub(crate) mod jobs;
+pub(crate) mod nodes;
+pub(crate) mod report;
+pub(crate) mod status;

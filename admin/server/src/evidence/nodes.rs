@@ -1,0 +1,414 @@
+//! The cluster's health: what the conductor sees, what nodes measure, and the conclusions drawn from both.
+
+use super::bad_disks::bad_disks;
+use ringfort_admin_api::figures::moment;
+use ringfort_admin_api::health::{ControlState, DiskHealthState, FeatureState, ReplicationState};
+use ringfort_admin_api::layout::standing_name;
+use ringfort_admin_api::message::{ClusterStatus, NodeState};
+use ringfort_coordinator::Coordinator;
+use ringfort_ring::change::{LayoutChange, apply};
+use ringfort_ring::id::NodeId;
+use ringfort_ring::layout::{DiskEntry, DiskStanding, Layout, NodeEntry, NodeStanding};
+use ringfort_ring::level::Level;
+use ringfort_wire::blocking::spawn_blocking;
+use ringfort_wire::error::CallError;
+use ringfort_wire::message::{
+    ClusterHealth, ClusterHealthRequest, ControlStandingReply, ControlStandingRequest,
+    NodeCondition, NodeHealthReply, NodeHealthRequest, PingRequest, ReleasesRequest,
+};
+use ringfort_wire::release::obstacles;
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+/// A conductor's view is stale if it is this many milliseconds older than the newest.
+const STALE_MS: u64 = 30_000;
+
+/// What the nodes report.
+pub(crate) struct Gathered {
+    measured: BTreeMap<NodeId, Measured>,
+    seen: Option<(NodeId, ClusterHealth)>,
+    answering: Vec<NodeId>,
+    standings: BTreeMap<NodeId, ControlStandingReply>,
+}
+
+struct Measured {
+    reply: NodeHealthReply,
+    ahead_ms: i64,
+    error_ms: u64,
+    horizon_ahead_ms: u64,
+}
+
+/// Asks all nodes for their measurements, and the control set for its view of the cluster.
+pub(crate) async fn gather(coordinator: &Coordinator, layout: &Layout) -> Gathered {
+    let measured = layout.nodes.iter().map(|node| async {
+        let environment = coordinator.environment();
+        let before_ms = environment.now_ms();
+        let reply = coordinator.ask_node(node.id, NodeHealthRequest {}).await;
+        let after_ms = environment.now_ms();
+        let reply = reply.ok()?;
+        let ping = coordinator.ask_node(node.id, PingRequest {}).await;
+        let error_ms = after_ms.saturating_sub(before_ms).div_ceil(2);
+        let signed = |ms: u64| i64::try_from(ms).unwrap_or(i64::MAX);
+        let ahead_ms =
+            signed(reply.clock_ms).saturating_sub(signed(before_ms.saturating_add(error_ms)));
+        Some((
+            node.id,
+            Measured {
+                reply,
+                ahead_ms,
+                error_ms,
+                horizon_ahead_ms: ping.map_or(0, |ping| ping.horizon_wait_ms),
+            },
+        ))
+    });
+    let (control, _) = layout.control_ids();
+    let seen = control.iter().map(|node| async {
+        let reply = coordinator.ask_node(*node, ClusterHealthRequest {}).await;
+        (*node, reply)
+    });
+    let standings = layout.nodes.iter().map(|node| async {
+        let reply = coordinator
+            .ask_node(node.id, ControlStandingRequest {})
+            .await;
+        Some((node.id, reply.ok()?))
+    });
+    let (measured, seen, standings) = tokio::join!(
+        futures_util::future::join_all(measured),
+        futures_util::future::join_all(seen),
+        futures_util::future::join_all(standings)
+    );
+    let standings: BTreeMap<_, _> = standings.into_iter().flatten().collect();
+    let decides = |node: &NodeId| {
+        let standing = standings.get(node);
+        standing.is_none_or(|standing| !standing.is_lost && standing.taken.is_none())
+    };
+    let answering = seen.iter().filter(|(node, reply)| {
+        matches!(reply, Ok(_) | Err(CallError::Refused(_))) && decides(node)
+    });
+    let answering = answering.map(|(node, _)| *node).collect();
+    let seen = seen
+        .into_iter()
+        .filter_map(|(node, reply)| Some((node, reply.ok()?.seen?)));
+    Gathered {
+        measured: measured.into_iter().flatten().collect(),
+        seen: freshest(seen.collect()),
+        answering,
+        standings,
+    }
+}
+
+/// The view of the first conductor that is not stale. That is the acting one, if it is up.
+fn freshest(seen: Vec<(NodeId, ClusterHealth)>) -> Option<(NodeId, ClusterHealth)> {
+    let newest_ms = seen.iter().map(|(_, health)| health.at_ms).max()?;
+    seen.into_iter()
+        .find(|(_, health)| health.at_ms.saturating_add(STALE_MS) >= newest_ms)
+}
+
+impl Gathered {
+    /// Adds the nodes' reports to a status.
+    pub(crate) fn add_to(&self, status: &mut ClusterStatus, layout: &Layout) {
+        let disks: BTreeMap<String, &DiskEntry> = layout
+            .disks
+            .iter()
+            .map(|disk| (disk.id.to_string(), disk))
+            .collect();
+        let nodes: BTreeMap<String, &NodeEntry> = layout
+            .nodes
+            .iter()
+            .map(|node| (node.id.to_string(), node))
+            .collect();
+        for node in &mut status.nodes {
+            if let Some(entry) = nodes.get(&node.id) {
+                self.add_to_node(node, entry, &disks);
+            }
+            for disk in node.disks.iter_mut().filter(|disk| disk.standing == "out") {
+                let class = disks
+                    .get(&disk.id)
+                    .and_then(|it| layout.single_copies_on(it.id));
+                disk.lost_class = class.map(|class| class.to_string());
+            }
+        }
+        let name = |id: &NodeId| name_of(layout, *id);
+        let (members, _) = layout.control_ids();
+        status.control = ControlState {
+            members: members.iter().map(name).collect(),
+            answering: self.answering.iter().map(name).collect(),
+            lost: self.standing_so(layout, |standing| standing.is_lost),
+            recovering: self.standing_so(layout, |standing| standing.taken.is_some()),
+        };
+        status.bad_disks = bad_disks(&status.nodes);
+        let is_new = status.is_new();
+        let replication = &mut status.replication;
+        replication.moving = status.partitions.moving;
+        replication.is_balancing_paused = layout.is_balancing_paused;
+        replication.can_abort =
+            layout.is_balancing_paused && apply(layout, &LayoutChange::Abort).is_ok();
+        let disks = status.nodes.iter().flat_map(|node| &node.disks);
+        replication.missing_chunks = disks.map(|disk| disk.missing_chunks).sum();
+        if let Some((by, seen)) = &self.seen {
+            let it = &seen.replication;
+            replication.seen_by = Some(name(by));
+            replication.seen_ms = seen.at_ms;
+            replication.partitions_short = it.partitions_short.into();
+            replication.without_quorum = it.without_quorum.into();
+            replication.replicas_short = it.replicas_short;
+            replication.bytes_short = it.bytes_short;
+            replication.since_ms = it.since_ms;
+            replication.is_since_start = it.is_since_start;
+            replication.bytes_per_s = it.bytes_per_s;
+            replication.left_s = it.left_s;
+            if !is_new {
+                replication.uncompared = it.uncompared.iter().map(name).collect();
+            }
+            replication.differing = it.differing.iter().map(name).collect();
+            replication.compared_ms = it.compared_ms;
+        }
+        let lacking = status
+            .partitions
+            .total
+            .saturating_sub(status.partitions.whole);
+        let reason = self.waits_for(layout);
+        let (replicas, total) = (status.replicas, status.partitions.total);
+        replication.has_classes = layout.classes.iter().any(|it| it.rule.replicas.is_some());
+        replication.has_codes = layout.live_pools().next().is_some();
+        replication.judge(replicas, total, lacking, reason.as_deref());
+    }
+
+    /// The names of the nodes whose standing in the control register matches `is_so`.
+    fn standing_so(
+        &self,
+        layout: &Layout,
+        is_so: impl Fn(&ControlStandingReply) -> bool,
+    ) -> Vec<String> {
+        let nodes = self
+            .standings
+            .iter()
+            .filter(|(_, standing)| is_so(standing));
+        nodes.map(|(node, _)| name_of(layout, *node)).collect()
+    }
+
+    fn add_to_node(
+        &self,
+        node: &mut NodeState,
+        entry: &NodeEntry,
+        disks: &BTreeMap<String, &DiskEntry>,
+    ) {
+        let watch = &mut node.watch;
+        standing_name(entry.standing).clone_into(&mut watch.standing);
+        let seen = self.seen.as_ref().map(|(_, seen)| seen);
+        let seen_node = seen.and_then(|seen| seen.nodes.iter().find(|one| one.node == entry.id));
+        if let Some(seen) = seen_node {
+            watch.condition = Some(condition_name(seen.condition).to_owned());
+            watch.since_ms = seen.since_ms;
+            watch.due_ms = seen.due_ms;
+            watch.flaps = seen.flaps.into();
+            watch.held.clone_from(&seen.held);
+        }
+        let measured = self.measured.get(&entry.id);
+        if let Some(measured) = measured {
+            watch.clock_ahead_ms = Some(measured.ahead_ms);
+            watch.clock_error_ms = measured.error_ms;
+            watch.horizon_ahead_ms = measured.horizon_ahead_ms;
+            watch.max_clock_skew_ms = Some(measured.reply.max_clock_skew_ms);
+        }
+        let slow = seen.map_or(&[][..], |seen| &seen.slow);
+        for disk in &mut node.disks {
+            let Some(entry) = disks.get(&disk.id) else {
+                continue;
+            };
+            disk.standing = match entry.standing {
+                DiskStanding::In => "in",
+                DiskStanding::Out => "out",
+            }
+            .to_owned();
+            disk.weight_bytes = entry.capacity_bytes;
+            let measures = measured.map(|measured| &measured.reply.disks);
+            let measures = measures.and_then(|disks| disks.iter().find(|one| one.disk == entry.id));
+            let Some(one) = measures else { continue };
+            let since = slow.iter().find(|(id, _)| *id == entry.id);
+            disk.free_bytes = one.free_bytes;
+            disk.health = Some(DiskHealthState {
+                syncs: one.syncs.into(),
+                sync_median_us: one.sync_median_us,
+                sync_max_us: one.sync_max_us,
+                reserve_bytes: one.reserve_bytes,
+                is_full: one.is_full,
+                slow_since_ms: since.map(|(_, since_ms)| *since_ms),
+            });
+        }
+    }
+
+    /// What the repair is waiting for, per node: for it to return or be marked out, or for room for its data.
+    fn waits_for(&self, layout: &Layout) -> Option<String> {
+        let (_, seen) = self.seen.as_ref()?;
+        let is_mending = seen.replication.left_s.is_some();
+        let is_room = layout.weighted_disks() >= usize::from(layout.replicas)
+            && layout.live_pools().all(|pool| layout.has_room_for(pool));
+        let holders = layout.nodes.iter().filter(|node| layout.is_holder(node.id));
+        let waits = holders.filter_map(|node| {
+            let name = &node.name;
+            let watch = seen.nodes.iter().find(|watch| watch.node == node.id)?;
+            let is_away = matches!(watch.condition, NodeCondition::Down | NodeCondition::Suspect);
+            match (node.standing, &watch.held, watch.due_ms) {
+                (NodeStanding::Out, ..) if !is_mending && !is_room => Some(format!(
+                    "{name} is out, and no disk in use is left to take its data: bring it back, or use another node \
+                     (`ringfort doctor` says how)."
+                )),
+                (NodeStanding::Out, ..) => None,
+                _ if !is_away => None,
+                (NodeStanding::Maintenance, ..) => Some(format!(
+                    "{name} is down for maintenance: its data is not rebuilt elsewhere."
+                )),
+                (NodeStanding::In, Some(held), _) => {
+                    Some(format!("{name} is down, but its data is not rebuilt elsewhere: {held}."))
+                }
+                (NodeStanding::In, None, Some(due_ms)) => Some(format!(
+                    "{name} is down: unless it comes back, its data is rebuilt elsewhere starting at {}.",
+                    moment(due_ms)
+                )),
+                (NodeStanding::In, None, None) => Some(format!("{name} does not answer.")),
+            }
+        });
+        let waits: Vec<String> = waits.collect();
+        (!waits.is_empty()).then(|| waits.join(" "))
+    }
+}
+
+pub(crate) fn name_of(layout: &Layout, id: NodeId) -> String {
+    let node = layout.nodes.iter().find(|node| node.id == id);
+    node.map_or_else(|| id.to_string(), |node| node.name.clone())
+}
+
+const fn condition_name(condition: NodeCondition) -> &'static str {
+    match condition {
+        NodeCondition::Up => "up",
+        NodeCondition::Suspect => "suspect",
+        NodeCondition::Down => "down",
+        NodeCondition::Returning => "returning",
+    }
+}
+
+/// The feature level, and what prevents raising it to the newest that this release supports.
+pub(crate) async fn features(coordinator: &Coordinator, layout: &Layout) -> FeatureState {
+    let (level, newest) = (layout.level, Level::NEWEST);
+    let obstacles = if level < newest {
+        let replies = coordinator.ask_all_nodes(&ReleasesRequest {}).await;
+        obstacles(newest, layout, &replies)
+    } else {
+        Vec::new()
+    };
+    FeatureState {
+        level: level.0,
+        newest: newest.0,
+        obstacles,
+    }
+}
+
+/// How many replicas would be created if balancing were not paused. This takes a second for a large layout.
+pub(crate) async fn paused_moves(layout: &Arc<Layout>) -> Option<u64> {
+    if !layout.is_balancing_paused {
+        return None;
+    }
+    let layout = Arc::clone(layout);
+    let counted = spawn_blocking(move || ringfort_ring::plan::paused_moves(&layout));
+    counted.await.ok()
+}
+
+/// Rows and chunks that replicas missed while this process wrote.
+pub(crate) fn hints_waiting(coordinator: &Coordinator, replication: &mut ReplicationState) {
+    let (rows, chunks) = coordinator.hints_waiting();
+    let wide = |count: usize| u64::try_from(count).unwrap_or(u64::MAX);
+    replication.hints_waiting = wide(rows).saturating_add(wide(chunks));
+}
+
+#[cfg(test)]
+#[allow(clippy::unwrap_used, reason = "test code")]
+mod tests {
+    use super::*;
+    use ringfort_ring::assign::first_layout;
+    use ringfort_ring::id::{ClusterId, DiskId};
+    use ringfort_ring::topology::{DiskSpec, NodeSpec, Topology};
+    use ringfort_wire::message::NodeWatch;
+
+    fn seen(at_ms: u64) -> ClusterHealth {
+        ClusterHealth {
+            at_ms,
+            ..ClusterHealth::default()
+        }
+    }
+
+    #[test]
+    fn the_first_that_has_looked_lately_is_believed() {
+        let node = |number: u128| NodeId::from_u128(number);
+        let by = |seen: Vec<(NodeId, ClusterHealth)>| freshest(seen).map(|(node, _)| node);
+        let late = 100_000 + STALE_MS;
+        assert_eq!(by(Vec::new()), None);
+        assert_eq!(
+            by(vec![(node(1), seen(100_000)), (node(2), seen(late))]),
+            Some(node(1))
+        );
+        // A conductor that hangs reports a stale view.
+        assert_eq!(
+            by(vec![(node(1), seen(99_999)), (node(2), seen(late))]),
+            Some(node(2))
+        );
+    }
+
+    /// Three nodes with one disk each. The third has this standing and condition.
+    fn said(standing: NodeStanding, condition: NodeCondition, due_ms: Option<u64>) -> String {
+        let node = NodeId::from_u128;
+        let spec = |number: u128| NodeSpec {
+            id: node(number),
+            name: format!("n{number}"),
+            address: "127.0.0.1:1".to_owned(),
+            zone: String::new(),
+            disks: vec![DiskSpec {
+                id: DiskId::from_u128(number),
+                capacity_bytes: 1,
+            }],
+        };
+        let topology = Topology {
+            cluster: ClusterId::from_u128(1),
+            replicas: 3,
+            nodes: (1..=3).map(spec).collect(),
+            control: vec![node(1)],
+        };
+        let mut layout = first_layout(&topology, 4).unwrap();
+        layout.nodes[2].standing = standing;
+        let mut health = seen(1);
+        health.nodes.push(NodeWatch {
+            node: node(3),
+            condition,
+            since_ms: 0,
+            due_ms,
+            flaps: 1,
+            held: None,
+        });
+        let gathered = Gathered {
+            measured: BTreeMap::new(),
+            seen: Some((node(1), health)),
+            answering: Vec::new(),
+            standings: BTreeMap::new(),
+        };
+        gathered.waits_for(&layout).unwrap_or_default()
+    }
+
+    #[test]
+    fn mending_waits_for_who_is_away_or_for_a_place() {
+        let (down, due_ms) = (NodeCondition::Down, Some(60_000));
+        assert_eq!(
+            said(NodeStanding::In, down, due_ms),
+            "n3 is down: unless it comes back, its data is rebuilt elsewhere starting at 1970-01-01T00:01:00Z."
+        );
+        assert_eq!(
+            said(NodeStanding::Maintenance, down, due_ms),
+            "n3 is down for maintenance: its data is not rebuilt elsewhere."
+        );
+        assert_eq!(
+            said(NodeStanding::Out, down, due_ms),
+            "n3 is out, and no disk in use is left to take its data: bring it back, or use another node (`ringfort doctor` \
+             says how)."
+        );
+        assert_eq!(said(NodeStanding::In, NodeCondition::Returning, due_ms), "");
+    }
+}
