@@ -4,6 +4,7 @@ mod cookie;
 pub(crate) mod oidc;
 pub(crate) mod rule;
 pub(crate) mod session;
+pub(crate) mod session_payload;
 pub(crate) mod sign_in;
 pub(crate) mod token;
 

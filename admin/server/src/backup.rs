@@ -234,12 +234,12 @@ async fn load_saved_account(
     quotas::check_level(catalog)?;
     if !quota.is_none() {
         catalog.set_account_quota(account, quota).await?;
-        let value = quotas::in_words(quota.objects, "objects", quota.bytes);
+        let value = rate_limits::in_words(quota.objects, "objects", quota.bytes);
         caller.changed(account, "SetAccountQuota", account, &value);
     }
     if !limit.is_none() {
         catalog.set_account_rate_limit(account, limit).await?;
-        let value = quotas::in_words(limit.requests, "requests", limit.bytes);
+        let value = rate_limits::in_words(limit.requests, "requests", limit.bytes);
         caller.changed(account, "SetAccountLimit", account, &value);
     }
     Ok(())

@@ -1,5 +1,6 @@
 //! The operator's view of the buckets of all accounts.
 
+use crate::bucket_lookup::find;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
 use crate::quotas::{self, usage_of};
@@ -11,9 +12,8 @@ use ringfort_admin_api::message::{
 };
 use ringfort_admin_api::quota::UsageInfo;
 use ringfort_admin_api::rights::Right;
-use ringfort_catalog::{Bucket, CatalogError, CreateOutcome, Sharing};
+use ringfort_catalog::{Bucket, CreateOutcome, Sharing};
 use ringfort_s3::names::BucketName;
-use std::sync::Arc;
 
 pub(crate) async fn list(
     state: AdminState,
@@ -86,36 +86,6 @@ pub(crate) async fn delete(
     state.catalog.delete_bucket(&bucket).await?;
     caller.changed(&bucket.owner, "DeleteBucket", &name, "");
     Ok(Deleted { deleted: name })
-}
-
-pub(crate) async fn find(state: &AdminState, name: &str) -> Result<Arc<Bucket>, ApiError> {
-    Ok(lookup(state, name)
-        .await?
-        .ok_or(CatalogError::NoSuchBucket)?)
-}
-
-pub(crate) async fn lookup(
-    state: &AdminState,
-    name: &str,
-) -> Result<Option<Arc<Bucket>>, ApiError> {
-    let Ok(name) = BucketName::parse(name) else {
-        return Ok(None);
-    };
-    Ok(state.catalog.bucket_fresh(&name).await?)
-}
-
-/// The bucket with this name, or the one whose snapshot has it as its alias.
-pub(crate) async fn lookup_addressed(
-    state: &AdminState,
-    name: &str,
-) -> Result<Option<Arc<Bucket>>, ApiError> {
-    let Ok(name) = BucketName::parse_addressed(name) else {
-        return Ok(None);
-    };
-    match state.catalog.real_name(&name).await? {
-        Some(real) => Ok(state.catalog.bucket_fresh(&real).await?),
-        None => Ok(None),
-    }
 }
 
 fn to_info(

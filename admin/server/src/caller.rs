@@ -1,7 +1,7 @@
 //! Where a request comes from, who sent it, and which rights they have.
 
 use crate::AdminState;
-use crate::auth::session::Session;
+use crate::auth::session_payload::Session;
 use crate::error::ApiError;
 use axum::extract::FromRequestParts;
 use axum::http::request::Parts;

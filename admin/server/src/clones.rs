@@ -2,7 +2,7 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, buckets};
+use crate::{AdminState, bucket_lookup};
 use axum::http::StatusCode;
 use ringfort_admin_api::clone::{
     CloneInfo, CloneList, CloneState, GetClone, GetClones, PostClone, PostCloneCancel, UncopiedKey,
@@ -48,7 +48,7 @@ pub(crate) async fn start(
     PostClone { body: request }: PostClone,
 ) -> Result<CloneInfo, ApiError> {
     caller.require(Right::InspectObjects)?;
-    let source = buckets::find(&state, &request.source).await?;
+    let source = bucket_lookup::find(&state, &request.source).await?;
     // Whoever manages an account can give themselves a key that reads its buckets, so the copy opens nothing new to them.
     caller.require_for(Right::ManageAccounts, &source.owner)?;
     let catalog = &state.catalog;
@@ -89,7 +89,7 @@ pub(crate) async fn cancel(
     caller: Caller,
     PostCloneCancel { name, body }: PostCloneCancel,
 ) -> Result<CloneInfo, ApiError> {
-    let bucket = buckets::lookup(&state, &name).await?;
+    let bucket = bucket_lookup::lookup(&state, &name).await?;
     let owner = bucket.as_ref().map_or("", |it| it.owner.as_str());
     caller.require_for(Right::ManageAccounts, owner)?;
     let parsed = parse(&name)?;

@@ -9,6 +9,7 @@ mod auth;
 mod backup;
 mod backup_tiered;
 mod bucket_history;
+mod bucket_lookup;
 mod bucket_restore;
 mod bucket_traits;
 mod buckets;

@@ -1,7 +1,7 @@
 //! A bucket's lifecycle rules, and what they will remove. Nothing is changed here.
 
 use crate::AdminState;
-use crate::buckets::find;
+use crate::bucket_lookup::find;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::policy::allows;

@@ -3,7 +3,7 @@
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::s3::token_key;
-use crate::{AdminState, buckets, policy};
+use crate::{AdminState, bucket_lookup, policy};
 use ringfort_access::authorization::identity::{self, IdentityDecision};
 use ringfort_access::authorization::{Permission, RequestFacts};
 use ringfort_admin_api::endpoints;
@@ -62,7 +62,7 @@ pub(crate) async fn in_bucket(
     if query.prefix.len() > 1024 {
         return Err(ApiError::invalid("a prefix has at most 1,024 bytes"));
     }
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     let key = caller.key.clone();
     let key = key.unwrap_or_else(|| token_key(Some(&bucket.owner)));
     let facts = caller.client.facts(&state, &key);
@@ -137,7 +137,7 @@ pub(crate) async fn places(
     let may_create_buckets = names.any(|name| may_create(key, &context, name));
     for (name, folder) in named.into_iter().take(PLACES_MAX) {
         // A name with a wildcard is no bucket's, so this reveals no name that the policies do not spell out.
-        let Some(bucket) = buckets::lookup(&state, name).await? else {
+        let Some(bucket) = bucket_lookup::lookup(&state, name).await? else {
             continue;
         };
         let conditions = [("s3:prefix", folder), ("s3:delimiter", "/")];

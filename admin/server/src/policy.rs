@@ -1,7 +1,7 @@
 //! Explains who may do what with a bucket. Changes nothing and reads no object.
 
 use crate::AdminState;
-use crate::buckets;
+use crate::bucket_lookup;
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::s3::token_key;
@@ -37,7 +37,7 @@ pub(crate) async fn explain(
         body: request,
     }: PostExplain,
 ) -> Result<Explanation, ApiError> {
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     let requester = match (&request.access_key, &request.user) {
         (None, None) => None,
         (Some(id), None) => Some(
@@ -82,7 +82,7 @@ pub(crate) async fn explain_self(
             "this route explains the caller's own requests: give no access key or user",
         ));
     }
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     let key = caller
         .key
         .clone()

@@ -3,7 +3,7 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::rate_limits;
+use crate::rate_limits::{self, in_words};
 use ringfort_admin_api::quota::{
     AccountInfo, AccountList, GetAccounts, PutAccountQuota, PutBucketQuota, QuotaInfo, UsageInfo,
 };
@@ -126,17 +126,6 @@ pub(crate) async fn usage_of(
 /// Refuses quotas until the cluster can store them.
 pub(crate) fn check_level(catalog: &Catalog) -> Result<(), LevelTooLow> {
     catalog.require(ExtensionTag::QUOTA, "a quota")
-}
-
-/// A quota or a rate limit, formatted for the audit log.
-pub(crate) fn in_words(count: Option<u64>, of: &str, bytes: Option<u64>) -> String {
-    let count = count.map(|count| format!("{count} {of}"));
-    let bytes = bytes.map(|bytes| format!("{bytes} bytes"));
-    let limits: Vec<String> = count.into_iter().chain(bytes).collect();
-    match limits.is_empty() {
-        true => "none".to_owned(),
-        false => limits.join(", "),
-    }
 }
 
 pub(crate) fn to_info(quota: Quota) -> QuotaInfo {

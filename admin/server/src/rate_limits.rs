@@ -3,7 +3,6 @@
 use crate::AdminState;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::quotas::in_words;
 use ringfort_admin_api::rate_limit::{
     PutAccountRateLimit, PutBucketRateLimit, PutKeyRateLimit, RateLimitInfo,
 };
@@ -57,6 +56,17 @@ pub(crate) async fn set_of_key(
 /// Refuses rate limits until the cluster can store them.
 pub(crate) fn check_level(catalog: &Catalog) -> Result<(), LevelTooLow> {
     catalog.require(ExtensionTag::RATE_LIMIT, "a rate limit")
+}
+
+/// A quota or a rate limit, formatted for the audit log.
+pub(crate) fn in_words(count: Option<u64>, of: &str, bytes: Option<u64>) -> String {
+    let count = count.map(|count| format!("{count} {of}"));
+    let bytes = bytes.map(|bytes| format!("{bytes} bytes"));
+    let limits: Vec<String> = count.into_iter().chain(bytes).collect();
+    match limits.is_empty() {
+        true => "none".to_owned(),
+        false => limits.join(", "),
+    }
 }
 
 pub(crate) fn to_info(limit: RateLimit) -> RateLimitInfo {

@@ -3,7 +3,7 @@
 use crate::caller::Caller;
 use crate::error::ApiError;
 use crate::policy::allows_request;
-use crate::{AdminState, buckets};
+use crate::{AdminState, bucket_lookup};
 use ringfort_admin_api::policy::ExplainRequest;
 use ringfort_admin_api::rights::Right;
 use ringfort_admin_api::search::{PostSearch, SearchPage};
@@ -23,7 +23,7 @@ pub(crate) async fn page(
     request.check().map_err(ApiError::invalid)?;
     let objects = state.objects();
     for _ in 0..ATTEMPTS_MAX {
-        let bucket = buckets::find(&state, &name).await?;
+        let bucket = bucket_lookup::find(&state, &name).await?;
         let rights = SearchRights {
             state: &state,
             caller: &caller,

@@ -2,7 +2,7 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, buckets};
+use crate::{AdminState, bucket_lookup};
 use axum::http::StatusCode;
 use ringfort_admin_api::snapshot::{
     DeleteSnapshot, DeleteSnapshotHold, DeleteSnapshotSchedule, GetSnapshot, GetSnapshots,
@@ -31,7 +31,7 @@ pub(crate) async fn show(
     _: Caller,
     GetSnapshot { name, snapshot }: GetSnapshot,
 ) -> Result<SnapshotInfo, ApiError> {
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     Ok(to_info(&bucket, find(&bucket, &snapshot)?))
 }
 
@@ -40,7 +40,7 @@ pub(crate) async fn create(
     caller: Caller,
     PostSnapshot { name, body }: PostSnapshot,
 ) -> Result<SnapshotInfo, ApiError> {
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     let dated = || bucket.dated_snapshot_name("", state.now_ms());
     let chosen = body.name.unwrap_or_else(dated);
     let snapshot = state
@@ -56,7 +56,7 @@ pub(crate) async fn delete(
     caller: Caller,
     DeleteSnapshot { name, snapshot }: DeleteSnapshot,
 ) -> Result<SnapshotList, ApiError> {
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     let generation = find(&bucket, &snapshot)?.generation;
     // Logged first: a deletion that reports a failure may still take effect.
     caller.changed(&bucket.owner, "DeleteSnapshot", &name, &snapshot);
@@ -70,7 +70,7 @@ pub(crate) async fn set_schedule(
     PutSnapshotSchedule { name, body }: PutSnapshotSchedule,
 ) -> Result<SnapshotList, ApiError> {
     body.check().map_err(ApiError::invalid)?;
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     let SnapshotSchedule {
         every_seconds,
         keep,
@@ -93,7 +93,7 @@ pub(crate) async fn end_schedule(
     caller: Caller,
     DeleteSnapshotSchedule { name }: DeleteSnapshotSchedule,
 ) -> Result<SnapshotList, ApiError> {
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     state.catalog.set_snapshot_schedule(&bucket, None).await?;
     caller.changed(&bucket.owner, "DeleteSnapshotSchedule", &name, "");
     current_list(&state, &name).await
@@ -104,7 +104,7 @@ pub(crate) async fn set_expiry(
     caller: Caller,
     PutSnapshotExpiry { name, body }: PutSnapshotExpiry,
 ) -> Result<SnapshotList, ApiError> {
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     state
         .catalog
         .expire_older_versions(&bucket, body.days)
@@ -124,7 +124,7 @@ pub(crate) async fn release_hold(
     caller: Caller,
     DeleteSnapshotHold { name }: DeleteSnapshotHold,
 ) -> Result<SnapshotList, ApiError> {
-    let bucket = buckets::find(&state, &name).await?;
+    let bucket = bucket_lookup::find(&state, &name).await?;
     if state.catalog.release_recovery_hold(&bucket).await? {
         caller.changed(&bucket.owner, "ReleaseRecoveryHold", &name, "");
     }
@@ -156,7 +156,7 @@ pub(crate) fn find<'a>(bucket: &'a Bucket, name: &str) -> Result<&'a Snapshot, S
 }
 
 async fn current_list(state: &AdminState, name: &str) -> Result<SnapshotList, ApiError> {
-    let bucket = buckets::find(state, name).await?;
+    let bucket = bucket_lookup::find(state, name).await?;
     Ok(to_list(&state.catalog, &bucket))
 }
 

@@ -2,7 +2,7 @@
 
 use super::cookie::{Cookie, SealingKey, SetCookie};
 use super::find_key;
-use super::session::Credential;
+use super::session_payload::Credential;
 use crate::AdminState;
 use crate::caller::Client;
 use crate::error::{ApiError, JsonBody};

@@ -2,7 +2,7 @@
 
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, buckets, policy};
+use crate::{AdminState, bucket_lookup, policy};
 use ringfort_admin_api::rights::Right;
 
 /// An operator with the named right always may. Some rules also admit people to what their own account owns.
@@ -38,12 +38,12 @@ impl Rule {
             Self::Operator(right) | Self::OwnAccount(right) => caller.require(right),
             Self::AccountInPath(right) => caller.require_for(right, subject),
             Self::BucketAdmin(right) | Self::Bucket(right, _) if caller.has(right) => Ok(()),
-            Self::BucketAdmin(right) => match buckets::lookup(state, subject).await? {
+            Self::BucketAdmin(right) => match bucket_lookup::lookup(state, subject).await? {
                 Some(bucket) => caller.require_for(right, &bucket.owner),
                 None => caller.require(right),
             },
             Self::Bucket(right, action) => {
-                match (buckets::lookup(state, subject).await?, &caller.key) {
+                match (bucket_lookup::lookup(state, subject).await?, &caller.key) {
                     (Some(bucket), Some(key)) if key.owner == bucket.owner => {
                         if policy::allows(&caller.client.facts(state, key), &bucket, action) {
                             return Ok(());

@@ -2,12 +2,12 @@
 //! it again, so the session ends with them.
 
 use super::cookie::{Cookie, SealingKey, SetCookie};
+use super::session_payload::{Credential, Session};
 use super::{check_same_origin, find_key};
 use crate::AdminState;
 use crate::caller::{Caller, Client};
 use crate::error::ApiError;
 use ringfort_catalog::AccessKey;
-use serde::{Deserialize, Serialize};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -15,27 +15,6 @@ pub(super) const COOKIE: Cookie = Cookie("session");
 const LIFETIME_MS: u64 = 12 * 3_600_000;
 /// How long a request with the admin token waits for the list of sign-outs.
 const SIGN_OUT_LOOKUP_TIMEOUT: Duration = Duration::from_secs(2);
-
-#[derive(Serialize, Deserialize)]
-pub(crate) struct Session {
-    id: [u8; 16],
-    pub(crate) expires_ms: u64,
-    credential: Credential,
-}
-
-#[cfg(test)]
-ringfort_pins::pin!("cookie-session", types: [Session]);
-
-/// Proves knowledge of a secret, so that the sealing key alone cannot forge a session.
-#[derive(Serialize, Deserialize)]
-pub(super) enum Credential {
-    AdminToken(String),
-    Key {
-        id: String,
-        sts_token: Option<String>,
-        fingerprint: [u8; 32],
-    },
-}
 
 impl Credential {
     pub(super) fn of_key(key: &AccessKey, sts_token: Option<String>) -> Self {
@@ -62,16 +41,6 @@ impl Credential {
                 key.map(|key| Caller::with_key(state, client, key))
                     .transpose()
             }
-        }
-    }
-}
-
-impl Session {
-    /// The token of the temporary credentials behind a sign-in with OpenID Connect.
-    pub(crate) fn sts_token(&self) -> Option<&str> {
-        match &self.credential {
-            Credential::AdminToken(_) => None,
-            Credential::Key { sts_token, .. } => sts_token.as_deref(),
         }
     }
 }

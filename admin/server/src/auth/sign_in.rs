@@ -1,6 +1,7 @@
 //! Signing in and out.
 
-use super::session::{self, Credential};
+use super::session;
+use super::session_payload::Credential;
 use super::{oidc, verify_key};
 use crate::AdminState;
 use crate::caller::{Caller, Client, DEFAULT_ACCOUNT};

@@ -5,7 +5,7 @@ use super::signer::{Mode, encode, object_path, sign_request};
 use super::token_key;
 use crate::caller::{Caller, DEFAULT_ACCOUNT};
 use crate::error::ApiError;
-use crate::{AdminState, buckets};
+use crate::{AdminState, bucket_lookup};
 use axum::body::{Body, Bytes};
 use axum::extract::rejection::BytesRejection;
 use axum::extract::{Path, RawQuery, State};
@@ -244,7 +244,7 @@ async fn acting_key(
             Ok(token_key(Some(account)))
         }
         (None, None) => {
-            let bucket = buckets::lookup_addressed(state, bucket.unwrap_or_default()).await?;
+            let bucket = bucket_lookup::lookup_addressed(state, bucket.unwrap_or_default()).await?;
             Ok(token_key(
                 bucket.as_ref().map(|bucket| bucket.owner.as_str()),
             ))

@@ -4,7 +4,7 @@ use super::signer::{Mode, encode, object_path, sign_request};
 use crate::auth::session::expiry_of;
 use crate::caller::Caller;
 use crate::error::ApiError;
-use crate::{AdminState, buckets, keys};
+use crate::{AdminState, bucket_lookup, keys};
 use axum::http::header::HOST;
 use axum::http::{Request, Uri};
 use ringfort_admin_api::endpoints;
@@ -59,7 +59,7 @@ pub(crate) async fn create(
             "the endpoint must be a URL without a path, such as https://s3.example.com",
         )
     })?;
-    let bucket = buckets::lookup_addressed(&state, &share.bucket).await?;
+    let bucket = bucket_lookup::lookup_addressed(&state, &share.bucket).await?;
     let bucket = bucket.ok_or(ringfort_catalog::CatalogError::NoSuchBucket)?;
     let key = match &caller.key {
         Some(key) => Arc::clone(key),
