@@ -7,7 +7,6 @@
 mod audit;
 mod auth;
 mod backup;
-mod backup_tiered;
 mod bucket_history;
 mod bucket_lookup;
 mod bucket_restore;

@@ -166,11 +166,11 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ReadAccounts), setup::export).with(Limits::RESTORE)
         .add(Operator(Right::ReadAccounts), setup::apply).with(Limits::RESTORE)
 
-        .add(Operator(Right::Backup), backup::layout)
-        .add(Operator(Right::Backup), backup::registers)
-        .add(Operator(Right::Backup), backup::objects)
-        .add(Operator(Right::Restore), backup::restore).with(Limits::RESTORE)
-        .add(Operator(Right::Restore), backup_tiered::restore_tiered).with(Limits::RESTORE)
+        .add(Operator(Right::Backup), backup::save::layout)
+        .add(Operator(Right::Backup), backup::save::registers)
+        .add(Operator(Right::Backup), backup::save::objects)
+        .add(Operator(Right::Restore), backup::load::restore).with(Limits::RESTORE)
+        .add(Operator(Right::Restore), backup::load_tiered::restore_tiered).with(Limits::RESTORE)
 
         .add(Operator(Right::ReadCluster), recovery::history)
         .add(Operator(Right::Recover), recovery::plan)
