@@ -11,7 +11,7 @@ use axum::body::Bytes;
 use axum::extract::rejection::{JsonRejection, MissingJsonContentType};
 use axum::extract::{FromRequest as _, FromRequestParts, Query, RawPathParams, Request, State};
 use axum::http::request::Parts;
-use axum::http::{HeaderMap, Uri, header};
+use axum::http::{HeaderMap, StatusCode, Uri, header};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodRouter, on};
 use futures_util::future::BoxFuture;
@@ -29,6 +29,8 @@ use utoipa_axum::router::UtoipaMethodRouter;
 pub(crate) type BoundHandler = UtoipaMethodRouter<AdminState>;
 
 type Outcome = Result<Response, ApiError>;
+type Started = Result<BoxFuture<'static, Outcome>, ApiError>;
+type Start<Context> = Arc<dyn Fn(Context, Caller, &Received) -> Started + Send + Sync>;
 type BoxedHandler = Arc<dyn Fn(AdminState, Request) -> BoxFuture<'static, Outcome> + Send + Sync>;
 
 /// Binds an `async fn(AdminState, Caller, E) -> Result<E::Response, ApiError>` to the endpoint `E`.
@@ -38,27 +40,48 @@ pub(crate) fn bind<Context, E, Answer>(
     handler: impl Fn(Context, Caller, E) -> Answer + Copy + Send + Sync + 'static,
 ) -> BoundHandler
 where
-    Context: FromRequestParts<AdminState> + Send,
-    E: Endpoint<Response: Serialize> + Send,
-    Answer: Future<Output = Result<E::Response, ApiError>> + Send,
+    Context: FromRequestParts<AdminState> + Send + 'static,
+    E: Endpoint<Response: Serialize> + Send + 'static,
+    Answer: Future<Output = Result<E::Response, ApiError>> + Send + 'static,
 {
-    let boxed: BoxedHandler = Arc::new(move |state, request| {
+    // Only this closure is compiled for each endpoint.
+    let start = move |context: Context, caller: Caller, received: &Received| -> Started {
+        let endpoint = E::decode(received)?;
+        Ok(Box::pin(async move {
+            let response = handler(context, caller, endpoint).await?;
+            respond(E::STATUS, serde_json::to_vec(&response))
+        }))
+    };
+    let boxed = with_request::<Context>(E::HAS_BODY, Arc::new(start));
+    describe_and_route(E::METHOD, E::PATH, E::describe(), boxed)
+}
+
+fn with_request<Context>(has_body: bool, start: Start<Context>) -> BoxedHandler
+where
+    Context: FromRequestParts<AdminState> + Send + 'static,
+{
+    Arc::new(move |state, request| {
+        let start = Arc::clone(&start);
         Box::pin(async move {
             let (mut parts, body) = request.into_parts();
             let context = match Context::from_request_parts(&mut parts, &state).await {
                 Ok(context) => context,
                 Err(rejection) => return Ok(rejection.into_response()),
             };
-            let request = Request::from_parts(parts, body);
-            let (caller, received) = receive(request, E::HAS_BODY).await?;
-            let endpoint = E::decode(&received)?;
+            let (caller, received) = receive(Request::from_parts(parts, body), has_body).await?;
+            let answer = start(context, caller, &received)?;
             // A body can be large, and the handler can run for long.
             drop(received);
-            let response = handler(context, caller, endpoint).await?;
-            Ok((E::STATUS, Json(response)).into_response())
+            answer.await
         })
-    });
-    describe_and_route(E::METHOD, E::PATH, E::describe(), boxed)
+    })
+}
+
+fn respond(status: StatusCode, json: serde_json::Result<Vec<u8>>) -> Outcome {
+    let json = json.map_err(|why| {
+        ApiError::new(StatusCode::INTERNAL_SERVER_ERROR, "Failed", why.to_string())
+    })?;
+    Ok((status, [(header::CONTENT_TYPE, "application/json")], json).into_response())
 }
 
 fn describe_and_route(

@@ -74,9 +74,9 @@ impl RouteTable {
         handler: impl Fn(Context, Caller, E) -> Answer + Copy + Send + Sync + 'static,
     ) -> Self
     where
-        Context: FromRequestParts<AdminState> + Send,
-        E: Endpoint<Response: Serialize> + Send,
-        Answer: Future<Output = Result<E::Response, ApiError>> + Send,
+        Context: FromRequestParts<AdminState> + Send + 'static,
+        E: Endpoint<Response: Serialize> + Send + 'static,
+        Answer: Future<Output = Result<E::Response, ApiError>> + Send + 'static,
     {
         self.add_plain(rule, bind(handler))
     }

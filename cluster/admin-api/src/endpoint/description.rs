@@ -46,26 +46,41 @@ impl Description {
     /// Adds the request's body.
     #[must_use]
     pub fn with_body<T: ToSchema>(mut self) -> Self {
+        let content = self.content(&T::name(), T::schema(), T::schemas);
+        self.set_body(content);
+        self
+    }
+
+    fn set_body(&mut self, content: Content) {
         let body = RequestBodyBuilder::new()
-            .content(JSON, self.content::<T>())
+            .content(JSON, content)
             .required(Some(Required::True));
         self.operation.request_body = Some(RefOr::T(body.build()));
-        self
     }
 
     /// Adds the response to a request that succeeds.
     #[must_use]
     pub fn with_response<T: ToSchema>(mut self, status: StatusCode) -> Self {
-        let response = ResponseBuilder::new().content(JSON, self.content::<T>());
-        let responses = &mut self.operation.responses.responses;
-        responses.insert(status.as_str().to_owned(), response.into());
+        let content = self.content(&T::name(), T::schema(), T::schemas);
+        self.set_response(status, content);
         self
     }
 
+    fn set_response(&mut self, status: StatusCode, content: Content) {
+        let response = ResponseBuilder::new().content(JSON, content);
+        let responses = &mut self.operation.responses.responses;
+        responses.insert(status.as_str().to_owned(), response.into());
+    }
+
     /// Collects the schemas of a type, and refers to it.
-    fn content<T: ToSchema>(&mut self) -> Content {
-        self.schemas.push((T::name().into_owned(), T::schema()));
-        T::schemas(&mut self.schemas);
-        Content::new(Some(Ref::from_schema_name(T::name())))
+    fn content(
+        &mut self,
+        name: &str,
+        schema: RefOr<Schema>,
+        add_parts: fn(&mut Vec<NamedSchema>),
+    ) -> Content {
+        self.schemas.push((name.to_owned(), schema));
+        add_parts(&mut self.schemas);
+        Content::new(Some(Ref::from_schema_name(name)))
     }
 }

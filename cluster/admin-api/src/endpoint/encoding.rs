@@ -39,8 +39,12 @@ impl EncodedRequest {
     ///
     /// # Errors
     /// The value is no struct.
-    pub fn with_query<T: Serialize>(mut self, query: &T) -> serde_json::Result<Self> {
-        let fields: Map<String, Value> = serde_json::from_value(serde_json::to_value(query)?)?;
+    pub fn with_query<T: Serialize>(self, query: &T) -> serde_json::Result<Self> {
+        self.with_fields(serde_json::to_value(query)?)
+    }
+
+    fn with_fields(mut self, query: Value) -> serde_json::Result<Self> {
+        let fields: Map<String, Value> = serde_json::from_value(query)?;
         let mut separator = '?';
         for (name, value) in fields {
             let text = match value {
