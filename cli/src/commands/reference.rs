@@ -1,6 +1,7 @@
-//! `ringfort reference`: generates the reference pages from the definitions of flags and metrics.
+//! `ringfort reference`: generates the reference pages from the definitions of flags, metrics and findings.
 
 mod command_line;
+mod findings;
 mod metrics;
 
 use crate::failure::Failure;
@@ -22,11 +23,12 @@ pub(super) fn run(root: &Command, folder: &Path) -> Result<ExitCode, Failure> {
     Ok(ExitCode::SUCCESS)
 }
 
-fn pages(root: &Command) -> [(&'static str, String); 3] {
+fn pages(root: &Command) -> [(&'static str, String); 4] {
     let pages = [
         ("settings.md", command_line::settings(root)),
         ("commands.md", command_line::commands(root)),
         ("metrics.md", metrics::page()),
+        ("findings.md", findings::page()),
     ];
     pages.map(|(name, text)| {
         (
