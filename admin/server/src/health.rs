@@ -5,7 +5,7 @@ use crate::error::ApiError;
 use crate::{AdminState, evidence};
 use axum::extract::Extension;
 use ringfort_admin_api::doctor::report;
-use ringfort_admin_api::health::{Diagnosis, GetDiagnosis};
+use ringfort_admin_api::health::{Diagnosis, GetDiagnosis, GetOverview, Overview, REPORT_TIMEOUT};
 use ringfort_admin_api::jobs::{GetJobs, JobList};
 use ringfort_admin_api::message::{ClusterStatus, GetStatus};
 use ringfort_kms::Freshness;
@@ -31,6 +31,19 @@ pub(crate) async fn doctor(
     let mut status = evidence::report::gather(&state, foreign, Freshness::Now).await;
     crate::damage::add_names(&state, &caller, &mut status).await;
     Ok(report(&status))
+}
+
+pub(crate) async fn overview(
+    (state, foreign): (AdminState, Option<Extension<Arc<ForeignCalls>>>),
+    caller: Caller,
+    _: GetOverview,
+) -> Result<Overview, ApiError> {
+    let foreign = foreign.as_ref().map(|calls| &*calls.0);
+    let deadline = tokio::time::Instant::now() + REPORT_TIMEOUT;
+    let (mut status, is_complete) = evidence::report::gather_until(&state, foreign, deadline).await;
+    crate::damage::add_names(&state, &caller, &mut status).await;
+    let report = is_complete.then(|| report(&status));
+    Ok(Overview { status, report })
 }
 
 pub(crate) async fn jobs(state: AdminState, _: Caller, _: GetJobs) -> Result<JobList, ApiError> {

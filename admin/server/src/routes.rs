@@ -73,6 +73,7 @@ pub(crate) fn table() -> RouteTable {
         .add(Operator(Right::ManageAccounts), buckets::delete)
         .add(Operator(Right::ReadCluster), health::status)
         .add(Operator(Right::ReadCluster), health::doctor)
+        .add(Operator(Right::ReadCluster), health::overview)
         .add(Operator(Right::ReadCluster), health::jobs)
         .add(Operator(Right::ReadCluster), traffic::show)
         .add(Operator(Right::InspectAudit), audit::list)

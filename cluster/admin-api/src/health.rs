@@ -8,10 +8,19 @@ pub(crate) use replicas::pieces;
 
 use crate::claim::{Claim, ClaimKind};
 use crate::endpoints;
+use crate::message::ClusterStatus;
 use serde::{Deserialize, Serialize};
+use std::time::Duration;
 use utoipa::ToSchema;
 
+/// Containers run `ringfort status` as their health check, with ten seconds. A slow key store or remote must not fail that.
+pub const REPORT_TIMEOUT: Duration = Duration::from_secs(7);
+
 endpoints! {
+    /// Shows the status and the health report, from one look at the cluster.
+    pub GetOverview: GET "/admin/v1/overview",
+        response: Overview;
+
     /// Lists problems and their remedies.
     pub GetDiagnosis: GET "/admin/v1/doctor",
         response: Diagnosis;
@@ -260,6 +269,15 @@ pub struct Diagnosis {
     /// When the evidence was gathered, by the clock of the process that answers, in milliseconds since 1970.
     #[serde(default)]
     pub at_ms: u64,
+}
+
+/// The status, and the report that rests on it.
+#[derive(Serialize, Deserialize, ToSchema)]
+pub struct Overview {
+    /// The status.
+    pub status: ClusterStatus,
+    /// `None` if its checks have not ended after seven seconds.
+    pub report: Option<Diagnosis>,
 }
 
 /// Comparisons that were begun.

@@ -5,6 +5,8 @@ use crate::AdminState;
 use ringfort_admin_api::message::ClusterStatus;
 use ringfort_kms::Freshness;
 use ringfort_wire::foreign::ForeignCalls;
+use ringfort_wire::task::boxed;
+use tokio::time::{Instant, timeout_at};
 
 /// The status, with the evidence that only the health report needs.
 pub(crate) async fn gather(
@@ -15,12 +17,40 @@ pub(crate) async fn gather(
     let (mut status, jobs) = tokio::join!(status::gather(state), jobs::gather(state));
     // Jobs are unknown only without a layout.
     status.jobs = jobs.ok();
+    complete(state, &mut status, foreign, freshness).await;
+    status
+}
+
+/// The status, and whether the rest of the evidence has arrived by the deadline.
+#[boxed]
+pub(crate) async fn gather_until(
+    state: &AdminState,
+    foreign: Option<&ForeignCalls>,
+    deadline: Instant,
+) -> (ClusterStatus, bool) {
+    let jobs = timeout_at(deadline, jobs::gather(state));
+    let (mut status, jobs) = tokio::join!(status::gather(state), jobs);
+    let Ok(jobs) = jobs else {
+        return (status, false);
+    };
+    status.jobs = jobs.ok();
+    let rest = complete(state, &mut status, foreign, Freshness::Now);
+    let is_complete = timeout_at(deadline, rest).await.is_ok();
+    (status, is_complete)
+}
+
+#[boxed]
+async fn complete(
+    state: &AdminState,
+    status: &mut ClusterStatus,
+    foreign: Option<&ForeignCalls>,
+    freshness: Freshness,
+) {
     // The records of keys and buckets need a quorum, and its loss is reported already.
     if status.partitions.total > 0 && status.partitions.without_quorum == 0 {
         let keys = crate::kms::evidence(state, status.jobs.as_ref(), freshness);
         let (keys, snapshots) = tokio::join!(keys, crate::snapshots::evidence(state));
         (status.keys, status.snapshots) = (Some(keys), Some(snapshots));
     }
-    status.foreign_caller = foreign.and_then(|calls| calls.caller(tokio::time::Instant::now()));
-    status
+    status.foreign_caller = foreign.and_then(|calls| calls.caller(Instant::now()));
 }

@@ -18,7 +18,7 @@ const OWN_ADMINISTRATOR: &str = "GET identities/mine, POST identities/mine, GET 
     DELETE roles/mine/mine, POST buckets/mine/policy/explain, GET buckets/mine/feed, GET buckets/mine/events, \
     POST buckets/mine/snapshots, DELETE buckets/mine/snapshots/mine, PUT buckets/mine/snapshot-schedule, DELETE buckets/mine/snapshot-schedule, \
     PUT buckets/mine/snapshot-expiry, DELETE buckets/mine/snapshot-hold";
-const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET traffic, GET layout, POST layout/plan, GET scrub, GET repair, \
+const READ_ONLY_OPERATOR: &str = "GET status, GET doctor, GET overview, GET traffic, GET layout, POST layout/plan, GET scrub, GET repair, \
     GET targets, GET tiers, GET tiers/mine, GET remotes, GET replication, GET replication/mine, POST replication/mine/check, \
     GET failover, GET site, GET recovery, GET accounts, GET buckets, GET keys, GET identities/mine, GET roles/mine, GET roles/mine/mine, GET buckets/mine, \
     GET buckets/mine/feed, GET buckets/mine/lifecycle, POST buckets/mine/policy/explain, GET kms/keys, GET jobs, GET rewrites, GET clones, GET imports, GET imports/mine, \
