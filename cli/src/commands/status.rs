@@ -7,17 +7,17 @@ use crate::commands::layout::moves;
 use crate::commands::output::{bytes, moment, print_json, print_table, span};
 use crate::failure::{FAILED, Failure};
 use clap::Args;
-use ringfort_admin_api::client::AdminClient;
+use ringfort_admin_api::client::{AdminClient, AdminError};
 use ringfort_admin_api::doctor::SECOND_LOOK;
-use ringfort_admin_api::health::{ControlState, Diagnosis, HealthState};
+use ringfort_admin_api::health::{
+    ControlState, Diagnosis, GetOverview, HealthState, REPORT_TIMEOUT,
+};
 use ringfort_admin_api::layout::LayoutPlan;
 use ringfort_admin_api::message::{ClusterStatus, DiskState, GatewayState, GetStatus, NodeState};
 use std::process::ExitCode;
-use std::time::Duration;
 use tokio::time::{Instant, timeout_at};
 
-/// Containers run this command as their health check, with ten seconds. A slow key store or remote must not fail that.
-const REPORT_TIMEOUT: Duration = Duration::from_secs(7);
+const TOO_SLOW: &str = "the checks take long";
 
 /// Whom to ask.
 #[derive(Args)]
@@ -32,14 +32,13 @@ pub(crate) struct StatusArgs {
 /// Runs the command.
 pub(crate) async fn run(args: StatusArgs) -> Result<ExitCode, Failure> {
     let client = args.admin.client()?;
-    let report = async {
-        match args.admin.json {
-            true => None,
-            false => Some(health(&client).await),
+    let (status, report) = match args.admin.json {
+        true => (client.call(GetStatus {}).await?, None),
+        false => {
+            let (status, report) = overview(&client).await?;
+            (status, Some(report))
         }
     };
-    let (status, report) = tokio::join!(client.call(GetStatus {}), report);
-    let status = status?;
     if let Some(report) = report {
         let mut lines = summary(&status, report.as_ref());
         let left = moves::left(&client).await;
@@ -73,19 +72,38 @@ fn still_to_move(left: &LayoutPlan) -> Option<String> {
     }
 }
 
-/// The report that `doctor` prints, or why there is none.
-async fn health(client: &AdminClient) -> Result<Diagnosis, String> {
+/// The status, and the report that `doctor` prints or why there is none.
+async fn overview(
+    client: &AdminClient,
+) -> Result<(ClusterStatus, Result<Diagnosis, String>), AdminError> {
     let began = Instant::now();
     let deadline = began + REPORT_TIMEOUT;
-    let first = timeout_at(deadline, doctor::look(client)).await;
-    let first = first.map_err(|_| "the checks take long".to_owned())?;
-    let first = first.map_err(|error| error.to_string())?;
-    if !first.needs_second_look() || began.elapsed() * 2 + SECOND_LOOK > REPORT_TIMEOUT {
-        return Ok(first);
+    let (status, mut report) = match client.call(GetOverview {}).await {
+        Ok(both) => (both.status, both.report.ok_or_else(|| TOO_SLOW.to_owned())),
+        // Releases before 0.5.0 serve them only separately.
+        Err(AdminError::Refused { status: 404, .. }) => {
+            let report = async {
+                let report = timeout_at(deadline, doctor::look(client)).await;
+                report
+                    .map_err(|_| TOO_SLOW.to_owned())?
+                    .map_err(|error| error.to_string())
+            };
+            let (status, report) = tokio::join!(client.call(GetStatus {}), report);
+            (status?, report)
+        }
+        Err(error) => return Err(error),
+    };
+    if let Ok(first) = &mut report
+        && first.needs_second_look()
+        && began.elapsed() * 2 + SECOND_LOOK <= REPORT_TIMEOUT
+    {
+        let second = timeout_at(deadline, doctor::look_again(client, first)).await;
+        // Without a second look, the first one stands.
+        if let Ok(Ok(second)) = second {
+            *first = second;
+        }
     }
-    // Without a second look, the first one stands.
-    let second = timeout_at(deadline, doctor::look_again(client, &first)).await;
-    Ok(second.ok().and_then(Result::ok).unwrap_or(first))
+    Ok((status, report))
 }
 
 fn summary(status: &ClusterStatus, report: Result<&Diagnosis, &String>) -> Vec<String> {
