@@ -3,6 +3,7 @@
 
 use crate::CatalogError;
 use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_jobs::Interrupted;
 use ringfort_s3::error::{ErrorCode, S3Error};
 
 /// Why an operation failed.
@@ -20,7 +21,49 @@ pub enum OperationError {
     Catalog(CatalogError),
 }
 
+/// What has to wait when a background job fails on one object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RetryScope {
+    /// Waiting does not help this object. Report it, and go on with the others.
+    Never,
+    /// Its key is busy. Try it again later; other keys are not affected.
+    Key,
+    /// Its bucket has changed. Look that up again.
+    Bucket,
+    /// An outage: other objects would probably fail too.
+    Job,
+}
+
 impl OperationError {
+    /// Whether a job skips the object, or waits.
+    #[must_use]
+    pub fn retry_scope(&self) -> RetryScope {
+        use {CatalogError as C, ReadError as R, WriteError as W};
+        match self {
+            Self::Refused(error) => match error.code {
+                ErrorCode::SlowDown | ErrorCode::ConditionalRequestConflict => RetryScope::Key,
+                ErrorCode::ServiceUnavailable => RetryScope::Job,
+                _ => RetryScope::Never,
+            },
+            Self::Write(W::Conflict) | Self::Catalog(C::Busy) => RetryScope::Key,
+            Self::BucketChanged | Self::Write(W::BucketChanged) | Self::Read(R::BucketChanged) => {
+                RetryScope::Bucket
+            }
+            Self::Catalog(error) if error.is_secret_lost() => RetryScope::Never,
+            Self::Write(W::Corrupt(_) | W::Locked)
+            | Self::Read(R::Corrupt(_))
+            | Self::Catalog(C::Invalid(_) | C::InvalidState(_) | C::BucketNotEmpty)
+            | Self::Catalog(C::ListIsShared | C::ListsDoNotCount | C::NoSuchKey | C::KeyExists) => {
+                RetryScope::Never
+            }
+            // A register that cannot be read is not the object's fault, even if it is damaged.
+            Self::Catalog(C::Read(_) | C::Write(_) | C::Record { .. })
+            | Self::Catalog(C::Kms(_) | C::NoSuchBucket)
+            | Self::Write(W::NotEnoughReplicas(_) | W::OutcomeUnknown(_) | W::Full | W::TooOld)
+            | Self::Read(R::NotEnoughReplicas(_) | R::TierUnavailable(_)) => RetryScope::Job,
+        }
+    }
+
     /// Details to log in addition to the error code.
     pub fn to_log(&self) -> Option<String> {
         match self {
@@ -95,6 +138,15 @@ impl From<ReadError> for OperationError {
 impl From<CatalogError> for OperationError {
     fn from(error: CatalogError) -> Self {
         Self::Catalog(error)
+    }
+}
+
+impl From<OperationError> for Interrupted {
+    fn from(error: OperationError) -> Self {
+        match error.retry_scope() {
+            RetryScope::Bucket => Self::Superseded,
+            RetryScope::Never | RetryScope::Key | RetryScope::Job => Self::Failed(error.describe()),
+        }
     }
 }
 
@@ -178,6 +230,32 @@ fn catalog_refusal(error: &CatalogError) -> S3Error {
 #[allow(clippy::unwrap_used, reason = "test code")]
 mod tests {
     use super::*;
+    use ringfort_kms::KmsError;
+
+    #[test]
+    fn a_job_skips_only_what_waiting_cannot_help() {
+        use RetryScope::{Bucket, Job, Key, Never};
+        let why = String::new;
+        let cases: [(OperationError, RetryScope); 14] = [
+            (WriteError::Conflict.into(), Key),
+            (ErrorCode::SlowDown.into(), Key),
+            (CatalogError::Busy.into(), Key),
+            (ReadError::BucketChanged.into(), Bucket),
+            (WriteError::Full.into(), Job),
+            (WriteError::OutcomeUnknown(why()).into(), Job),
+            (ReadError::TierUnavailable(why()).into(), Job),
+            (CatalogError::Kms(KmsError::Unavailable(why())).into(), Job),
+            (CatalogError::Read(ReadError::Corrupt(why())).into(), Job),
+            (CatalogError::Kms(KmsError::KeyMissing(why())).into(), Never),
+            (ReadError::Corrupt(why()).into(), Never),
+            (WriteError::Corrupt(why()).into(), Never),
+            (WriteError::Locked.into(), Never),
+            (ErrorCode::InvalidRequest.into(), Never),
+        ];
+        for (error, scope) in cases {
+            assert_eq!(error.retry_scope(), scope, "{error:?}");
+        }
+    }
 
     #[test]
     fn a_write_that_may_have_happened_is_never_a_4xx() {

@@ -1,7 +1,7 @@
 //! Why a request is refused, and why a piece of work failed.
 
 use ringfort_catalog::CatalogError;
-use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_jobs::Interrupted;
 use ringfort_objects::history::AppendError;
 use ringfort_remote::RemoteError;
@@ -49,25 +49,21 @@ pub(crate) enum WorkError {
 
 impl From<OperationError> for WorkError {
     fn from(error: OperationError) -> Self {
-        match error {
-            OperationError::BucketChanged => Self::Superseded,
-            OperationError::Catalog(error) => error.into(),
-            OperationError::Refused(error) if error.code.status() < 500 => {
-                Self::Rejected(error.message.into_owned())
+        // An import only writes, so every object would lack the same encryption key.
+        let lacks_key = matches!(&error, OperationError::Catalog(it) if it.is_secret_lost());
+        match error.retry_scope() {
+            RetryScope::Bucket => Self::Superseded,
+            RetryScope::Never if !lacks_key => Self::Rejected(error.describe()),
+            RetryScope::Never | RetryScope::Key | RetryScope::Job => {
+                Self::Cluster(error.describe())
             }
-            error => Self::Cluster(error.describe()),
         }
     }
 }
 
 impl From<CatalogError> for WorkError {
     fn from(error: CatalogError) -> Self {
-        match error {
-            CatalogError::Invalid(_) | CatalogError::InvalidState(_) => {
-                Self::Rejected(error.to_string())
-            }
-            error => Self::Cluster(error.to_string()),
-        }
+        OperationError::from(error).into()
     }
 }
 

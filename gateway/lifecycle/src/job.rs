@@ -10,9 +10,9 @@ use crate::metrics;
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _};
 use parking_lot::Mutex;
-use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_catalog::{Bucket, CatalogError, JobClaim, LifecycleJob, Removed};
-use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_coordinator::WriteError;
 use ringfort_jobs::{
     Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
     SteppedJob, report, run_steps, schedule,
@@ -93,7 +93,7 @@ impl SteppedJob for BucketPass<'_> {
     /// Removes what is due on one page.
     async fn step(&self, (scan_cursor, removed): &mut Self::Cursor) -> Result<Step, Interrupted> {
         let page = self.survey.page(scan_cursor.clone()).await;
-        let page = page.map_err(|error| interrupted(&error.into()))?;
+        let page = page.map_err(OperationError::from)?;
         // An expiration deals with all versions of its key, but a transition only with one.
         let judged = if self.survey.lifecycle.has_transitions() {
             &[]
@@ -287,9 +287,9 @@ impl Worker {
                 Err(error) if concerns_one_key(&error) => {
                     metrics::lifecycle_failed();
                     passed_over += 1;
-                    why = error.to_log();
+                    why = Some(error.describe());
                 }
-                Err(error) => failure = Some(interrupted(&error)),
+                Err(error) => failure = Some(Interrupted::from(error)),
             }
         }
         if let Some(why) = why {
@@ -332,21 +332,10 @@ fn is_locked(failure: &OperationError) -> bool {
     matches!(failure, OperationError::Refused(error) if error.code == ErrorCode::AccessDenied)
 }
 
-/// Whether the other keys can still be processed: this one is constantly being written, cannot be read, or is too large to change
-/// while disks are full (which other deletions may fix).
+/// Whether the key can wait for tomorrow's pass while the others go on. Full disks stop no pass, because its deletions free space.
 fn concerns_one_key(failure: &OperationError) -> bool {
-    matches!(
-        failure,
-        OperationError::Write(WriteError::Conflict | WriteError::Full | WriteError::Corrupt(_))
-            | OperationError::Read(ReadError::Corrupt(_))
-    )
-}
-
-fn interrupted(failure: &OperationError) -> Interrupted {
-    match failure.to_log() {
-        Some(why) => Interrupted::Failed(why),
-        None => Interrupted::Superseded,
-    }
+    matches!(failure.retry_scope(), RetryScope::Never | RetryScope::Key)
+        || matches!(failure, OperationError::Write(WriteError::Full))
 }
 
 /// As on S3, a removal comes before a transition, and a transition before a delete marker.
@@ -370,11 +359,13 @@ async fn apply(
         .collect();
     for planned in transitions {
         match expiry.begin_transition(tiers, key, planned, true).await {
+            Ok(()) => {}
             // A client got in between.
-            Ok(()) | Err(OperationError::Write(WriteError::Conflict)) => {}
+            Err(error) if error.retry_scope() == RetryScope::Key => {}
+            Err(error) if error.retry_scope() == RetryScope::Bucket => return Err(error),
             // A class that is full or down must not hold up expirations.
             Err(error) => {
-                let why = error.to_log().ok_or(error)?;
+                let why = error.describe();
                 metrics::lifecycle_failed();
                 tracing::warn!(bucket = expiry.bucket.name.as_str(), %key, %why, "a transition waits until tomorrow");
                 report::error(why);
@@ -455,6 +446,7 @@ mod tests {
         assert!(!is_locked(&WriteError::BucketChanged.into()));
         assert!(concerns_one_key(&WriteError::Full.into()));
         assert!(concerns_one_key(&WriteError::Conflict.into()));
+        assert!(concerns_one_key(&ErrorCode::InvalidRequest.into()));
         let unreachable = WriteError::NotEnoughReplicas(String::new());
         assert!(!concerns_one_key(&unreachable.into()));
     }

@@ -4,17 +4,15 @@
 
 use crate::scan::parse_key;
 use futures_util::{FutureExt as _, StreamExt as _, future, stream};
-use ringfort_catalog::CachedPoll;
-use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_catalog::{
-    Bucket, CatalogError, CloneEnd, CloneJob, CloneProgress, CloneRecord, JobClaim,
+    Bucket, CachedPoll, CatalogError, CloneEnd, CloneJob, CloneProgress, CloneRecord, JobClaim,
 };
-use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery, WriteError};
+use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
 use ringfort_jobs::{
     Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
     SteppedJob, report, run_steps, schedule,
 };
-use ringfort_kms::KmsError;
 use ringfort_objects::Objects;
 use ringfort_s3::error::ErrorCode;
 use ringfort_s3::names::BucketName;
@@ -112,13 +110,13 @@ impl SteppedJob for Filler<'_> {
             Ok(step) => Ok(step),
             // Each snapshot that the source takes changes it.
             Err(OperationError::BucketChanged) => Ok(Step::More),
-            Err(OperationError::Refused(error)) if error.code == ErrorCode::QuotaExceeded => {
+            Err(error) if exceeds_quota(&error) => {
                 progress.stop("it would exceed a quota".to_owned());
                 Ok(Step::Done)
             }
             Err(error) => {
                 progress.error = Some(error.describe());
-                Err(Interrupted::Failed(error.describe()))
+                Err(error.into())
             }
         }
     }
@@ -239,7 +237,9 @@ impl Filler<'_> {
                     progress.objects += 1;
                     progress.bytes = progress.bytes.saturating_add(*size);
                 }
-                Err(error) if is_of_object(&error) => {
+                Err(error)
+                    if error.retry_scope() == RetryScope::Never && !exceeds_quota(&error) =>
+                {
                     let why = error.describe();
                     tracing::warn!(bucket = %self.job.bucket, %key, %why, "cannot clone an object");
                     progress.failed += 1;
@@ -266,15 +266,7 @@ fn count(progress: &mut CloneProgress, listed: &[(ObjectKey, u64)], is_last: boo
     }
 }
 
-/// Whether this one object is at fault, so that waiting does not help and the others can go on.
-fn is_of_object(error: &OperationError) -> bool {
-    match error {
-        OperationError::Refused(error) => {
-            !matches!(error.code, ErrorCode::SlowDown | ErrorCode::QuotaExceeded)
-        }
-        OperationError::Read(ReadError::Corrupt(_))
-        | OperationError::Write(WriteError::Corrupt(_))
-        | OperationError::Catalog(CatalogError::Kms(KmsError::KeyMissing(_))) => true,
-        _ => false,
-    }
+/// A quota stops the whole clone, because the objects that follow would exceed it too.
+fn exceeds_quota(error: &OperationError) -> bool {
+    matches!(error, OperationError::Refused(error) if error.code == ErrorCode::QuotaExceeded)
 }

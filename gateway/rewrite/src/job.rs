@@ -1,21 +1,18 @@
 //! The shared job that carries out rewrites.
 //!
-//! An outage pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
+//! An outage or a busy key pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
 
 use super::rewrite_version;
 use super::scan::{ListedObject, list_objects};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
-use ringfort_catalog::CachedPoll;
-use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_catalog::{
-    Bucket, CatalogError, JobClaim, RewriteAction, RewriteJob, RewriteProgress,
+    Bucket, CachedPoll, CatalogError, JobClaim, RewriteAction, RewriteJob, RewriteProgress,
 };
-use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::{
     Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
     SteppedJob, report, run_steps, schedule,
 };
-use ringfort_kms::KmsError;
 use ringfort_objects::swap::{RewriteOutcome, SWAP_COST_BYTES};
 use ringfort_objects::{Objects, System};
 use ringfort_s3::names::BucketName;
@@ -117,7 +114,7 @@ impl SteppedJob for BucketRewrite<'_> {
             Err(OperationError::BucketChanged) => Err(Interrupted::Superseded),
             Err(error) => {
                 progress.last_error = Some(error.describe());
-                Err(Interrupted::Failed(error.describe()))
+                Err(error.into())
             }
         }
     }
@@ -182,7 +179,7 @@ impl BucketRewrite<'_> {
         Ok(Step::More)
     }
 
-    /// One at a time, because the versions of a key share its register. Stops at an outage.
+    /// One at a time, because the versions of a key share its register. Stops at one that must wait.
     async fn rewrite_key<'v>(
         &self,
         bucket: &Bucket,
@@ -191,9 +188,8 @@ impl BucketRewrite<'_> {
         let mut results = Vec::new();
         let limiter = self.worker.objects.coordinator().rewrite_limiter();
         for listed in versions {
-            let object = self.worker.objects.object(&System, bucket, &listed.key);
-            let result = rewrite_version(object, &listed.id, self.job.action).await;
-            let must_stop = result.as_ref().is_err_and(is_outage);
+            let result = self.rewrite_listed(bucket, listed).await;
+            let must_stop = result.as_ref().is_err_and(must_wait);
             let is_unchanged = matches!(result, Ok(RewriteOutcome::Unchanged));
             limiter
                 .give_way(if is_unchanged { 0 } else { SWAP_COST_BYTES })
@@ -206,7 +202,22 @@ impl BucketRewrite<'_> {
         results
     }
 
-    /// Counts the results, and moves the cursor up to the first outage, which is the error.
+    async fn rewrite_listed(&self, bucket: &Bucket, listed: &ListedObject) -> VersionResult {
+        let object = self.worker.objects.object(&System, bucket, &listed.key);
+        match rewrite_version(object, &listed.id, self.job.action).await {
+            // A key that clients keep overwriting would hold up the rewrite for ever. Wait only for the version that was listed.
+            Err(error) if error.retry_scope() == RetryScope::Key => {
+                let coordinator = object.coordinator();
+                let read =
+                    coordinator.read_version(bucket.reference, &listed.key, listed.version.id);
+                read.await?
+                    .map_or(Ok(RewriteOutcome::Unchanged), |_| Err(error))
+            }
+            result => result,
+        }
+    }
+
+    /// Counts the results, and moves the cursor up to the first version that must wait, whose error it returns.
     fn record(
         &self,
         progress: &mut RewriteProgress,
@@ -224,7 +235,7 @@ impl BucketRewrite<'_> {
         for (listed, result) in results {
             match result {
                 Ok(_) => {}
-                Err(error) if is_outage(&error) => return Err(error),
+                Err(error) if must_wait(&error) => return Err(error),
                 Err(error) => {
                     // Only the log names the key: the right to see jobs does not cover the names of objects.
                     let why = error.describe();
@@ -258,13 +269,6 @@ fn report_progress(progress: &RewriteProgress) {
     );
 }
 
-/// Whether waiting may help, and other versions would probably fail too.
-fn is_outage(error: &OperationError) -> bool {
-    !matches!(
-        error,
-        OperationError::Refused(_)
-            | OperationError::Read(ReadError::Corrupt(_))
-            | OperationError::Write(WriteError::Conflict | WriteError::Corrupt(_))
-            | OperationError::Catalog(CatalogError::Kms(KmsError::KeyMissing(_)))
-    )
+fn must_wait(error: &OperationError) -> bool {
+    error.retry_scope() != RetryScope::Never
 }

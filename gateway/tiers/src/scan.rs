@@ -188,7 +188,7 @@ impl SharedJob for TierScan {
     async fn run(&self, (): &(), holder: &LeaseHolder) -> Result<Step, Interrupted> {
         let mut register = self.tiers.scan_record(self.tier).await?;
         let mut record = register.value().cloned().unwrap_or_default();
-        if !self.is_due(&register).await.map_err(interrupted)? {
+        if !self.is_due(&register).await? {
             return Ok(Step::Done);
         }
         record.lease = holder.acquire(record.lease)?;
@@ -339,7 +339,7 @@ impl SteppedJob for TierScan {
             let why = "the scan waits until more of the tier's garbage is deleted";
             return Err(Interrupted::Failed(why.to_owned()));
         }
-        self.scan_page(cursor).await.map_err(interrupted)
+        Ok(self.scan_page(cursor).await?)
     }
 
     async fn save(
@@ -371,12 +371,5 @@ impl Progress {
     fn note_failure(&mut self, error: &OperationError) {
         self.failed += 1;
         report::error(self.last_error.insert(error.describe()));
-    }
-}
-
-fn interrupted(error: OperationError) -> Interrupted {
-    match error {
-        OperationError::BucketChanged => Interrupted::Superseded,
-        error => Interrupted::Failed(error.describe()),
     }
 }

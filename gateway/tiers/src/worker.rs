@@ -6,9 +6,9 @@ use super::ledger::KeyAddress;
 use super::queue::{POLL_EVERY, Queue, Task, TaskKind, WRITER_ALIVE_MS};
 use super::{Tiers, TransitionFn};
 use parking_lot::Mutex;
-use ringfort_catalog::failure::OperationError;
+use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_catalog::{CatalogError, LedgerRegister};
-use ringfort_coordinator::{ReadError, WriteError};
+use ringfort_coordinator::WriteError;
 use ringfort_jobs::{
     Backoff, Interrupted, Lease, LeaseHolder, LeaseTerms, Renew, Schedule, SharedJob, Step, report,
 };
@@ -16,7 +16,7 @@ use ringfort_objects::System;
 use ringfort_objects::swap::SWAP_COST_BYTES;
 use ringfort_s3::names::VersionId;
 use ringfort_wire::task::boxed;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::sleep;
@@ -195,11 +195,11 @@ impl QueueJob {
         let pause_ms = match result {
             Ok(()) => return held.register.remove().await.map(drop),
             // A client or another job got in between.
-            Err(OperationError::Write(WriteError::Conflict) | OperationError::BucketChanged) => {
+            Err(error) if matches!(error.retry_scope(), RetryScope::Key | RetryScope::Bucket) => {
                 CONFLICT_PAUSE_MS
             }
             Err(error) => {
-                let is_damage = matches!(error, OperationError::Read(ReadError::Corrupt(_)));
+                let is_damage = error.retry_scope() == RetryScope::Never;
                 self.has_outage.store(!is_damage, Relaxed);
                 let why = error.describe();
                 let KeyAddress { bucket, key, .. } = &held.task.address;
