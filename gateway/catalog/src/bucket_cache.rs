@@ -60,10 +60,14 @@ impl Catalog {
     /// # Errors
     /// `NoSuchBucket`, or as [`Catalog::bucket`].
     pub async fn require_bucket(&self, name: &str) -> Result<Arc<Bucket>, CatalogError> {
+        let found = self.bucket_named(name).await?;
+        found.ok_or(CatalogError::NoSuchBucket)
+    }
+
+    /// Like [`Catalog::bucket_fresh`], for a name from a record or a cursor. An invalid name is `NoSuchBucket`.
+    pub async fn bucket_named(&self, name: &str) -> Lookup {
         let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
-        self.bucket_fresh(&name)
-            .await?
-            .ok_or(CatalogError::NoSuchBucket)
+        self.bucket_fresh(&name).await
     }
 
     /// The bucket with this name, at a bounded cost however many ask: one read of a name runs at a time. As with unknown keys, only

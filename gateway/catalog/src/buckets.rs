@@ -344,6 +344,12 @@ impl Catalog {
         Ok(named.collect())
     }
 
+    /// The name of the next bucket in byte order, for a walk over all of them.
+    pub async fn bucket_after(&self, after: Option<&str>) -> Result<Option<String>, CatalogError> {
+        let name = self.bucket_names("", after).try_next().await?;
+        Ok(name.map(|name| name.as_str().to_owned()))
+    }
+
     pub(super) fn new_bucket(&self, name: &BucketName, owner: &str) -> BucketRecord {
         let environment = self.coordinator.environment();
         BucketRecord {

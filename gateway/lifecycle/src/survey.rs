@@ -3,9 +3,8 @@
 use futures_util::FutureExt as _;
 use futures_util::stream::{self, StreamExt as _, TryStreamExt as _};
 use ringfort_catalog::Bucket;
-use ringfort_coordinator::{
-    AfterVersion, Coordinator, ListQuery, Listed, ListedVersion, ReadError, VersionQuery,
-};
+use ringfort_coordinator::{AfterVersion, Coordinator, ListQuery, Listed, ReadError};
+use ringfort_objects::walk::VersionWalk;
 use ringfort_ring::ballot::Ballot;
 use ringfort_s3::lifecycle::{
     Lifecycle, LifecycleDay, NoncurrentPosition, Rule, RuleSubject, ScheduledExpiry, VersionAge,
@@ -260,42 +259,25 @@ impl ExpiryScan<'_> {
         let within = cursor.within.as_ref();
         let within = within
             .and_then(|(key, id, behind)| Some((ObjectKey::parse(key.as_str())?, *id, *behind)));
-        let query = VersionQuery {
-            prefix: prefix.to_owned(),
-            after: match &within {
-                Some((key, id, _)) => AfterVersion::Version(key.clone(), *id),
-                None => AfterVersion::Key(cursor.after.clone()),
-            },
-            delimiter: None,
-            limit: PAGE,
+        let after = match &within {
+            Some((key, id, _)) => AfterVersion::Version(key.clone(), *id),
+            None => AfterVersion::Key(cursor.after.clone()),
         };
         let reference = self.bucket.reference;
-        let page = self.coordinator.list_versions(reference, &query).await?;
+        let mut walk = VersionWalk::new(self.coordinator, reference, PAGE);
+        walk.prefix = prefix;
+        let (listed, next) = walk.versions(after).await?;
         let mut candidates: Vec<Candidate> = Vec::new();
         let mut behind = within.map(|(_, _, behind)| behind);
         let mut last = None;
-        let mut entries = page.entries.into_iter().peekable();
+        let mut entries = listed.into_iter().peekable();
         while let Some(entry) = entries.next() {
-            let ListedVersion::Version {
-                key,
-                version,
-                is_latest,
-                object,
-                original_id,
-                stamp,
-            } = entry
-            else {
-                continue;
-            };
-            let Some(key) = ObjectKey::parse(key) else {
-                continue;
-            };
+            let (id, key, version, is_latest) =
+                (entry.id(), entry.key, entry.version, entry.is_latest);
             let at = behind.filter(|_| !is_latest);
             let since_ms = match entries.peek() {
                 // No older version follows, so the exact time is not worth a read.
-                Some(ListedVersion::Version {
-                    is_latest: true, ..
-                }) => version.made_ms,
+                Some(following) if following.is_latest => version.made_ms,
                 _ => {
                     self.coordinator
                         .noncurrent_since_ms(reference, &key, version)
@@ -312,14 +294,14 @@ impl ExpiryScan<'_> {
                 key,
                 id: (!is_latest).then_some(version.id),
                 made_ms: version.made_ms,
-                version: VersionId::of(version, original_id.as_deref()),
-                size: object.as_ref().map(|(summary, _)| summary.size),
-                class: object.and_then(|(summary, _)| summary.storage_class),
+                version: id,
+                size: entry.object.as_ref().map(|summary| summary.size),
+                class: entry.object.and_then(|summary| summary.storage_class),
                 behind: at,
-                is_held: self.bucket.snapshots.prevent_expiry(stamp),
+                is_held: self.bucket.snapshots.prevent_expiry(entry.stamp),
             });
         }
-        let next = page.next.and_then(|(key, id)| Some((key, id?)));
+        let next = next.map(|(key, id)| (key.as_str().to_owned(), id));
         let Some((last_id, behind)) = last.zip(behind) else {
             return Ok((
                 Vec::new(),

@@ -42,6 +42,7 @@ mod tests;
 pub mod tier_store;
 pub mod verify;
 mod version_ids;
+pub mod walk;
 
 pub use actor::{Actor, RetryStatus, System};
 pub use body::{BodySource, BodyTransfer, StreamSource, WrittenBody};

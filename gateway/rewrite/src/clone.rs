@@ -2,22 +2,20 @@
 //!
 //! An outage pauses a clone at its cursor. An object that cannot be copied is named and skipped, and the bucket then stays closed.
 
-use crate::scan::parse_key;
 use futures_util::{FutureExt as _, StreamExt as _, future, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
 use ringfort_catalog::{
     Bucket, CachedPoll, CatalogError, CloneEnd, CloneJob, CloneProgress, CloneRecord, JobClaim,
 };
-use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
 use ringfort_jobs::{
     Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
     SteppedJob, report, run_steps, schedule,
 };
 use ringfort_objects::Objects;
+use ringfort_objects::walk::{VersionWalk, WalkedVersion};
+use ringfort_ring::ballot::Ballot;
 use ringfort_s3::error::ErrorCode;
-use ringfort_s3::names::BucketName;
-use ringfort_types::id::{BucketId, ObjectKey};
-use ringfort_wire::message::After;
+use ringfort_types::id::BucketId;
 use ringfort_wire::task::boxed;
 use std::sync::Arc;
 use std::time::Duration;
@@ -150,7 +148,11 @@ impl Filler<'_> {
             progress.stop("its snapshot has been deleted".to_owned());
             return Ok(Step::Done);
         };
-        let (listed, is_last) = self.list(&snapshot, progress.after.as_ref()).await?;
+        let mut walk = VersionWalk::new(self.objects.coordinator(), snapshot.reference, usize::MAX);
+        (walk.prefix, walk.as_of) = (record.prefix.as_str(), snapshot.as_of);
+        let after = progress.after.clone().map(|key| (key, Ballot::ZERO));
+        let (listed, next) = walk.objects(after).await?;
+        let is_last = next.is_none();
         if !progress.is_counted {
             count(progress, &listed, is_last);
             return Ok(Step::More);
@@ -178,36 +180,8 @@ impl Filler<'_> {
     }
 
     async fn bucket(&self, name: &str, id: BucketId) -> Result<Option<Arc<Bucket>>, CatalogError> {
-        let name = BucketName::parse(name).map_err(|_| CatalogError::NoSuchBucket)?;
-        let found = self.objects.catalog().bucket_fresh(&name).await?;
+        let found = self.objects.catalog().bucket_named(name).await?;
         Ok(found.filter(|it| it.reference.id == id))
-    }
-
-    /// The next keys with their sizes, and whether they are the last.
-    async fn list(
-        &self,
-        snapshot: &Bucket,
-        after: Option<&ObjectKey>,
-    ) -> Result<(Vec<(ObjectKey, u64)>, bool), ReadError> {
-        let query = VersionQuery {
-            prefix: self.job.record.prefix.clone(),
-            after: AfterVersion::Key(after.map_or(After::Start, |it| After::Key(it.to_string()))),
-            delimiter: None,
-            limit: self.objects.coordinator().scan_page(),
-        };
-        let page = self.objects.list_versions(snapshot, &query).await?;
-        let mut listed = Vec::new();
-        for entry in page.entries {
-            if let ListedVersion::Version {
-                key,
-                object: Some((summary, _)),
-                ..
-            } = entry
-            {
-                listed.push((parse_key(&key)?, summary.size));
-            }
-        }
-        Ok((listed, page.next.is_none()))
     }
 
     /// Moves the cursor up to the first key that has to wait, whose error it returns. Otherwise it returns how many keys it has handled.
@@ -215,7 +189,7 @@ impl Filler<'_> {
         &self,
         snapshot: &Bucket,
         clone: &Bucket,
-        listed: &[(ObjectKey, u64)],
+        listed: &[WalkedVersion],
         progress: &mut CloneProgress,
     ) -> Result<usize, OperationError> {
         let began = Instant::now();
@@ -223,7 +197,7 @@ impl Filler<'_> {
         let results: Vec<_> = stream::iter(0..listed.len())
             .take_while(|index| future::ready(*index == 0 || began.elapsed() < STEP_BUDGET))
             .map(|index| {
-                let key = &listed[index].0;
+                let key = &listed[index].key;
                 self.objects.clone_object(snapshot, clone, key).boxed()
             })
             .buffered(KEYS_AT_ONCE)
@@ -231,11 +205,12 @@ impl Filler<'_> {
             .collect()
             .await;
         let handled = results.len();
-        for ((key, size), result) in listed.iter().zip(results) {
+        for (object, result) in listed.iter().zip(results) {
+            let key = &object.key;
             match result {
                 Ok(()) => {
                     progress.objects += 1;
-                    progress.bytes = progress.bytes.saturating_add(*size);
+                    progress.bytes = progress.bytes.saturating_add(object.size());
                 }
                 Err(error)
                     if error.retry_scope() == RetryScope::Never && !exceeds_quota(&error) =>
@@ -255,11 +230,11 @@ impl Filler<'_> {
     }
 }
 
-fn count(progress: &mut CloneProgress, listed: &[(ObjectKey, u64)], is_last: bool) {
-    for (key, size) in listed {
+fn count(progress: &mut CloneProgress, listed: &[WalkedVersion], is_last: bool) {
+    for object in listed {
         progress.objects_total += 1;
-        progress.bytes_total = progress.bytes_total.saturating_add(*size);
-        progress.after = Some(key.clone());
+        progress.bytes_total = progress.bytes_total.saturating_add(object.size());
+        progress.after = Some(object.key.clone());
     }
     if is_last {
         (progress.is_counted, progress.after) = (true, None);

@@ -3,19 +3,16 @@
 //! An outage or a busy key pauses a rewrite at its cursor. A version that cannot be rewritten is counted and skipped.
 
 use super::rewrite_version;
-use super::scan::{ListedObject, list_objects};
 use futures_util::{FutureExt as _, StreamExt as _, stream};
 use ringfort_catalog::failure::{OperationError, RetryScope};
-use ringfort_catalog::{
-    Bucket, CachedPoll, CatalogError, JobClaim, RewriteAction, RewriteJob, RewriteProgress,
-};
+use ringfort_catalog::{Bucket, CachedPoll, JobClaim, RewriteAction, RewriteJob, RewriteProgress};
 use ringfort_jobs::{
     Backoff, Checkpoint, Interrupted, LeaseHolder, LeaseTerms, Schedule, SharedJob, Step,
     SteppedJob, report, run_steps, schedule,
 };
 use ringfort_objects::swap::{RewriteOutcome, SWAP_COST_BYTES};
+use ringfort_objects::walk::{VersionWalk, WalkedVersion};
 use ringfort_objects::{Objects, System};
-use ringfort_s3::names::BucketName;
 use ringfort_wire::task::boxed;
 use std::time::Duration;
 
@@ -136,8 +133,7 @@ impl BucketRewrite<'_> {
     async fn rewrite_page(&self, progress: &mut RewriteProgress) -> Result<Step, OperationError> {
         let catalog = self.worker.objects.catalog();
         let coordinator = self.worker.objects.coordinator();
-        let name = BucketName::parse(&self.job.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
-        let bucket = catalog.bucket_fresh(&name).await?;
+        let bucket = catalog.bucket_named(&self.job.bucket).await?;
         let Some(bucket) =
             bucket.filter(|it| it.reference.id == self.job.bucket_id && !self.job.is_done)
         else {
@@ -154,8 +150,8 @@ impl BucketRewrite<'_> {
         }
         // The last run may have stopped at this version. Try it alone, or each retry would encrypt those after it again.
         let limit = if is_first_step { 1 } else { VERSIONS_PER_STEP };
-        let (listed, next) =
-            list_objects(coordinator, bucket.reference, progress.after.clone(), limit).await?;
+        let walk = VersionWalk::new(coordinator, bucket.reference, limit);
+        let (listed, next) = walk.objects(progress.after.clone()).await?;
         let batch = first_batch(&listed);
         if let Some(first) = batch.first()
             && self.job.action.encrypts()
@@ -183,8 +179,8 @@ impl BucketRewrite<'_> {
     async fn rewrite_key<'v>(
         &self,
         bucket: &Bucket,
-        versions: &'v [ListedObject],
-    ) -> Vec<(&'v ListedObject, VersionResult)> {
+        versions: &'v [WalkedVersion],
+    ) -> Vec<(&'v WalkedVersion, VersionResult)> {
         let mut results = Vec::new();
         let limiter = self.worker.objects.coordinator().rewrite_limiter();
         for listed in versions {
@@ -202,9 +198,9 @@ impl BucketRewrite<'_> {
         results
     }
 
-    async fn rewrite_listed(&self, bucket: &Bucket, listed: &ListedObject) -> VersionResult {
+    async fn rewrite_listed(&self, bucket: &Bucket, listed: &WalkedVersion) -> VersionResult {
         let object = self.worker.objects.object(&System, bucket, &listed.key);
-        match rewrite_version(object, &listed.id, self.job.action).await {
+        match rewrite_version(object, &listed.id(), self.job.action).await {
             // A key that clients keep overwriting would hold up the rewrite for ever. Wait only for the version that was listed.
             Err(error) if error.retry_scope() == RetryScope::Key => {
                 let coordinator = object.coordinator();
@@ -221,14 +217,14 @@ impl BucketRewrite<'_> {
     fn record(
         &self,
         progress: &mut RewriteProgress,
-        results: Vec<(&ListedObject, VersionResult)>,
+        results: Vec<(&WalkedVersion, VersionResult)>,
     ) -> Result<(), OperationError> {
         for (listed, result) in &results {
             if let Ok(outcome @ (RewriteOutcome::Rewritten | RewriteOutcome::OldBodyRetained)) =
                 result
             {
                 progress.rewritten += 1;
-                progress.rewritten_bytes = progress.rewritten_bytes.saturating_add(listed.size);
+                progress.rewritten_bytes = progress.rewritten_bytes.saturating_add(listed.size());
                 progress.retained += u64::from(*outcome == RewriteOutcome::OldBodyRetained);
             }
         }
@@ -239,7 +235,7 @@ impl BucketRewrite<'_> {
                 Err(error) => {
                     // Only the log names the key: the right to see jobs does not cover the names of objects.
                     let why = error.describe();
-                    tracing::warn!(bucket = %self.job.bucket, key = %listed.key, version = listed.id.as_str(), %why, "cannot rewrite a version");
+                    tracing::warn!(bucket = %self.job.bucket, key = %listed.key, version = listed.id().as_str(), %why, "cannot rewrite a version");
                     report::error(&why);
                     progress.failed += 1;
                     progress.last_error = Some(why);
@@ -252,10 +248,10 @@ impl BucketRewrite<'_> {
     }
 }
 
-fn first_batch(listed: &[ListedObject]) -> &[ListedObject] {
+fn first_batch(listed: &[WalkedVersion]) -> &[WalkedVersion] {
     let mut bytes = 0_u64;
     let last = listed.iter().position(|it| {
-        bytes = bytes.saturating_add(it.size);
+        bytes = bytes.saturating_add(it.size());
         bytes > BYTES_PER_STEP
     });
     last.map_or(listed, |last| &listed[..=last])

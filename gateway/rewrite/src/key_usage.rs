@@ -2,13 +2,12 @@
 //!
 //! The caller holds the position. Whatever cannot be read is an error, because an operator may destroy a key that seems unused.
 
-use super::scan::{Position, decode_cursor, parse_key, read_heads};
-use futures_util::TryStreamExt as _;
+use super::scan::{decode_cursor, read_heads};
 use ringfort_admin_api::key_usage::{KeyUsage, KeyUsagePage, KeyUsageRequest};
 use ringfort_catalog::{Bucket, Catalog, CatalogError};
 use ringfort_coordinator::{Coordinator, ListQuery, ReadError};
 use ringfort_kms::{Envelope, KeyName};
-use ringfort_s3::names::BucketName;
+use ringfort_objects::walk::{Position, parse_key};
 use ringfort_types::data_key::StoredKey;
 use ringfort_types::extensions::encode;
 use ringfort_types::id::RowKey;
@@ -44,15 +43,14 @@ pub async fn key_usage_page(
     let mut page = KeyUsagePage::default();
     let cursor = match (&request.cursor, &request.bucket) {
         (Some(text), _) => Some(decode_cursor(text)?),
-        (None, Some(bucket)) => Some((bucket.clone(), Stage::Uploads(After::Start))),
-        (None, None) => next_bucket(catalog, None).await?,
+        (None, Some(bucket)) => Some(start_of(bucket.clone())),
+        (None, None) => catalog.bucket_after(None).await?.map(start_of),
     };
     let Some((name, stage)) = cursor else {
         return Ok(page);
     };
-    let parsed = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
     let coordinator = catalog.coordinator();
-    let stage = match (catalog.bucket_fresh(&parsed).await?, stage) {
+    let stage = match (catalog.bucket_named(&name).await?, stage) {
         (None, _) if request.bucket.is_some() => return Err(CatalogError::NoSuchBucket),
         (None, _) => None,
         (Some(bucket), Stage::Uploads(after)) => {
@@ -73,18 +71,14 @@ pub async fn key_usage_page(
     let next = match stage {
         Some(stage) => Some((name, stage)),
         None if request.bucket.is_some() => None,
-        None => next_bucket(catalog, Some(&name)).await?,
+        None => catalog.bucket_after(Some(&name)).await?.map(start_of),
     };
     page.next = next.map(|cursor| hex::encode(encode(&cursor)));
     Ok(page)
 }
 
-async fn next_bucket(
-    catalog: &Catalog,
-    after: Option<&str>,
-) -> Result<Option<Cursor>, CatalogError> {
-    let name = catalog.bucket_names("", after).try_next().await?;
-    Ok(name.map(|name| (name.as_str().to_owned(), Stage::Uploads(After::Start))))
+fn start_of(bucket: String) -> Cursor {
+    (bucket, Stage::Uploads(After::Start))
 }
 
 async fn count_uploads(

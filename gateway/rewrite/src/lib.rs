@@ -8,7 +8,7 @@ mod job;
 mod key_usage;
 mod preview;
 mod relocate;
-pub mod scan;
+mod scan;
 mod version;
 
 pub use clone::run_clones;

@@ -1,10 +1,9 @@
 //! Counts what a relocation would move, and the disk space before and after. The caller holds the position.
 
-use super::scan::{Position, decode_cursor, read_heads};
-use futures_util::TryStreamExt as _;
+use super::scan::{decode_cursor, read_heads};
 use ringfort_admin_api::relocation::{RelocationGroup, RelocationPage, RelocationRequest};
 use ringfort_catalog::{Catalog, CatalogError};
-use ringfort_s3::names::BucketName;
+use ringfort_objects::walk::Position;
 use ringfort_types::extensions::encode;
 use ringfort_wire::task::boxed;
 
@@ -29,15 +28,14 @@ pub async fn relocation_page(
     }
     let cursor = match (&request.cursor, &request.bucket) {
         (Some(text), _) => Some(decode_cursor(text)?),
-        (None, Some(bucket)) => Some((bucket.clone(), None)),
-        (None, None) => next_bucket(catalog, None).await?,
+        (None, Some(bucket)) => Some(start_of(bucket.clone())),
+        (None, None) => catalog.bucket_after(None).await?.map(start_of),
     };
     let Some((name, after)) = cursor else {
         return Ok(page);
     };
-    let parsed = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
     let mut next = None;
-    if let Some(bucket) = catalog.bucket_fresh(&parsed).await? {
+    if let Some(bucket) = catalog.bucket_named(&name).await? {
         let (heads, position) = read_heads(coordinator, bucket.reference, after, PAGE).await?;
         for head in heads {
             if let Some(plan) = coordinator.plan_relocation(bucket.reference, &head).await? {
@@ -57,16 +55,12 @@ pub async fn relocation_page(
         return Err(CatalogError::NoSuchBucket);
     }
     if next.is_none() && request.bucket.is_none() {
-        next = next_bucket(catalog, Some(&name)).await?;
+        next = catalog.bucket_after(Some(&name)).await?.map(start_of);
     }
     page.next = next.map(|cursor| hex::encode(encode(&cursor)));
     Ok(page)
 }
 
-async fn next_bucket(
-    catalog: &Catalog,
-    after: Option<&str>,
-) -> Result<Option<Cursor>, CatalogError> {
-    let name = catalog.bucket_names("", after).try_next().await?;
-    Ok(name.map(|name| (name.as_str().to_owned(), None)))
+fn start_of(bucket: String) -> Cursor {
+    (bucket, None)
 }

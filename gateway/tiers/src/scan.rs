@@ -6,7 +6,6 @@ use super::Tiers;
 use super::compare::{Comparison, LossState};
 use super::leftovers::{DeletionRecord, deletions_prefix};
 use super::queue::{POLL_EVERY, Queue, Task};
-use futures_util::TryStreamExt as _;
 use parking_lot::Mutex;
 use ringfort_admin_api::damage::CLOCK_TOLERANCE_MS;
 use ringfort_catalog::failure::OperationError;
@@ -18,7 +17,7 @@ use ringfort_jobs::{
     SharedJob, Step, SteppedJob, report, run_steps,
 };
 use ringfort_objects::ATTEMPTS_MAX;
-use ringfort_rewrite::scan::Position;
+use ringfort_objects::walk::Position;
 use ringfort_ring::id::Era;
 use ringfort_types::extensions::Extension;
 use ringfort_types::form::ExtensionTag;
@@ -314,15 +313,8 @@ impl TierScan {
     }
 
     async fn next_bucket(&self, after: Option<&str>) -> Result<Phase, CatalogError> {
-        let name = self
-            .tiers
-            .catalog
-            .bucket_names("", after)
-            .try_next()
-            .await?;
-        Ok(name.map_or(Phase::Ledger(None), |name| {
-            Phase::Bucket(name.as_str().to_owned(), None)
-        }))
+        let name = self.tiers.catalog.bucket_after(after).await?;
+        Ok(name.map_or(Phase::Ledger(None), |name| Phase::Bucket(name, None)))
     }
 }
 

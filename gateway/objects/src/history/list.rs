@@ -2,10 +2,10 @@
 
 use super::HistoryHandle;
 use crate::Objects;
-use crate::verify::parse_key;
+use crate::walk::VersionWalk;
 use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
+use ringfort_coordinator::{AfterVersion, ReadError};
 use ringfort_ring::ballot::Ballot;
 use ringfort_ring::hlc::Timestamp;
 use ringfort_ring::id::Generation;
@@ -116,51 +116,27 @@ impl Objects {
         limit: usize,
         keys: &mut Vec<KeyHistory>,
     ) -> Result<Option<AfterVersion>, ReadError> {
-        let query = VersionQuery {
-            prefix: prefix.to_owned(),
-            after,
-            delimiter: None,
-            limit: self.coordinator().scan_page().min(limit),
-        };
-        let page = self
-            .coordinator()
-            .list_versions(bucket.reference, &query)
-            .await?;
-        for entry in page.entries {
-            let ListedVersion::Version {
-                key,
-                version,
-                original_id,
-                object,
-                stamp,
-                ..
-            } = entry
-            else {
-                continue;
-            };
+        let mut walk = VersionWalk::new(self.coordinator(), bucket.reference, limit);
+        walk.prefix = prefix;
+        let (versions, next) = walk.versions(after).await?;
+        for listed in versions {
             let entry = HistoryEntry {
-                id: VersionId::of(version, original_id.as_deref()),
-                position: version.id,
-                has_original_id: original_id.is_some(),
-                modified_ms: version.made_ms,
-                object: object.map(|(summary, _)| summary),
-                stamp,
+                id: listed.id(),
+                position: listed.version.id,
+                has_original_id: listed.original_id.is_some(),
+                modified_ms: listed.version.made_ms,
+                object: listed.object,
+                stamp: listed.stamp,
             };
             match keys.last_mut() {
-                Some(last) if last.key.as_str() == key => last.versions.push(entry),
+                Some(last) if last.key == listed.key => last.versions.push(entry),
                 _ => keys.push(KeyHistory {
-                    key: parse_key(&key)?,
+                    key: listed.key,
                     versions: vec![entry],
                 }),
             }
         }
-        let Some((key, position)) = page.next else {
-            return Ok(None);
-        };
-        Ok(Some(AfterVersion::Version(
-            parse_key(&key)?,
-            position.unwrap_or(Ballot::ZERO),
-        )))
+        Ok(next.map(|(key, id)| AfterVersion::Version(key, id)))
     }
 }
 

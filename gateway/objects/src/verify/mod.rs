@@ -9,19 +9,16 @@ pub(crate) mod version;
 
 use crate::Objects;
 use crate::damage::wrong_parity;
-use futures_util::TryStreamExt as _;
+use crate::walk::{Position, VersionWalk, WalkedVersion};
 use futures_util::future::join_all;
 use ringfort_admin_api::verify::{
     UncheckedBucket, UnreadableVersion, VerifyPage, VerifyReport, VerifyRequest,
 };
 use ringfort_catalog::{Catalog, CatalogError};
-use ringfort_coordinator::{AfterVersion, ListedVersion, ReadError, VersionQuery};
+use ringfort_coordinator::ReadError;
 use ringfort_kms::KmsError;
-use ringfort_ring::ballot::Ballot;
-use ringfort_s3::names::{BucketName, VersionId};
+use ringfort_s3::names::VersionId;
 use ringfort_types::damage::{FoundBy, Suspicion};
-use ringfort_types::id::ObjectKey;
-use ringfort_wire::message::After;
 use ringfort_wire::task::boxed;
 use serde::{Deserialize, Serialize};
 use std::time::Duration;
@@ -51,7 +48,7 @@ pub enum VerifyError {
 struct Cursor {
     bucket: String,
     /// The listing continues after this version.
-    after: Option<(ObjectKey, Ballot)>,
+    after: Option<Position>,
     /// A version whose remaining chunks come first.
     unfinished: Option<VersionToCheck>,
 }
@@ -60,9 +57,9 @@ struct Cursor {
 ringfort_pins::pin!("verify-cursor", types: [Cursor]);
 
 impl Cursor {
-    fn start_of(bucket: &str) -> Self {
+    fn start_of(bucket: String) -> Self {
         Self {
-            bucket: bucket.to_owned(),
+            bucket,
             after: None,
             unfinished: None,
         }
@@ -117,8 +114,8 @@ async fn scan_page(
     let catalog = &objects.catalog;
     let cursor = match (&request.cursor, &request.bucket) {
         (Some(text), _) => Some(Cursor::decode(text).ok_or(VerifyError::Cursor)?),
-        (None, Some(bucket)) => Some(Cursor::start_of(bucket)),
-        (None, None) => next_bucket(catalog, None).await?,
+        (None, Some(bucket)) => Some(Cursor::start_of(bucket.clone())),
+        (None, None) => catalog.bucket_after(None).await?.map(Cursor::start_of),
     };
     let Some(cursor) = cursor else {
         return Ok(VerifyPage::default());
@@ -146,7 +143,8 @@ async fn scan_page(
     let next = if has_more {
         Some(scan.cursor)
     } else if request.bucket.is_none() {
-        next_bucket(catalog, Some(&scan.cursor.bucket)).await?
+        let next = catalog.bucket_after(Some(&scan.cursor.bucket)).await?;
+        next.map(Cursor::start_of)
     } else {
         None
     };
@@ -154,14 +152,6 @@ async fn scan_page(
         report: scan.report,
         next: next.as_ref().map(Cursor::encode),
     })
-}
-
-async fn next_bucket(
-    catalog: &Catalog,
-    after: Option<&str>,
-) -> Result<Option<Cursor>, CatalogError> {
-    let name = catalog.bucket_names("", after).try_next().await?;
-    Ok(name.map(|name| Cursor::start_of(name.as_str())))
 }
 
 /// A page in progress. The report covers exactly what lies before the cursor, also after an error.
@@ -179,14 +169,12 @@ impl Scan {
         budget: Duration,
     ) -> Result<bool, CatalogError> {
         let catalog = &objects.catalog;
-        let name =
-            BucketName::parse(&self.cursor.bucket).map_err(|_| CatalogError::NoSuchBucket)?;
-        let bucket = catalog.bucket_fresh(&name).await?;
+        let bucket = catalog.require_bucket(&self.cursor.bucket).await?;
         let checker = VersionChecker {
             coordinator: catalog.coordinator(),
             keys: &catalog.kms().verifier(),
             tiers: objects.tier_stores(),
-            bucket: bucket.ok_or(CatalogError::NoSuchBucket)?.reference,
+            bucket: bucket.reference,
             depth,
             budget,
         };
@@ -198,34 +186,21 @@ impl Scan {
     }
 
     async fn list_and_check(&mut self, checker: &VersionChecker<'_>) -> Result<bool, ReadError> {
-        let query = VersionQuery {
-            prefix: String::new(),
-            after: match self.cursor.after.clone() {
-                Some((key, id)) => AfterVersion::Version(key, id),
-                None => AfterVersion::Key(After::Start),
-            },
-            delimiter: None,
-            limit: match checker.depth {
-                Depth::Local => checker.coordinator.scan_page().min(SCHEDULED_PAGE),
-                _ => checker.coordinator.scan_page(),
-            },
+        let limit = match checker.depth {
+            Depth::Local => SCHEDULED_PAGE,
+            _ => usize::MAX,
         };
-        let page = checker
-            .coordinator
-            .list_versions(checker.bucket, &query)
-            .await?;
+        let walk = VersionWalk::new(checker.coordinator, checker.bucket, limit);
+        let (listed, next) = walk.objects(self.cursor.after.clone()).await?;
         let began = Instant::now();
-        for batch in batches(page.entries)? {
+        for batch in batches(listed) {
             self.check(checker, &batch).await?;
             if self.cursor.unfinished.is_some() || began.elapsed() >= checker.budget {
                 return Ok(true);
             }
         }
-        let Some((key, id)) = page.next else {
-            return Ok(false);
-        };
-        self.cursor.after = Some((parse_key(&key)?, id.unwrap_or(Ballot::ZERO)));
-        Ok(true)
+        self.cursor.after = next;
+        Ok(self.cursor.after.is_some())
     }
 
     /// Checks the versions at once, and moves the cursor up to the first one that is unfinished.
@@ -329,26 +304,16 @@ fn suspicion(
 }
 
 /// The listed objects in their order: each large one alone, small ones together.
-fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<VersionToCheck>>, ReadError> {
+fn batches(entries: Vec<WalkedVersion>) -> Vec<Vec<VersionToCheck>> {
     let (mut batches, mut was_small) = (Vec::<Vec<VersionToCheck>>::new(), false);
     for entry in entries {
-        let ListedVersion::Version {
-            key,
-            version,
-            original_id,
-            object: Some((summary, _)),
-            ..
-        } = entry
-        else {
-            continue;
-        };
+        let is_small = entry.size() <= SMALL_BYTES;
         let to_check = VersionToCheck {
-            key: parse_key(&key)?,
-            version,
-            original_id,
+            key: entry.key,
+            version: entry.version,
+            original_id: entry.original_id,
             first_chunk: 0,
         };
-        let is_small = summary.size <= SMALL_BYTES;
         match batches.last_mut() {
             Some(batch) if is_small && was_small && batch.len() < SMALL_AT_ONCE => {
                 batch.push(to_check)
@@ -357,9 +322,5 @@ fn batches(entries: Vec<ListedVersion>) -> Result<Vec<Vec<VersionToCheck>>, Read
         }
         was_small = is_small;
     }
-    Ok(batches)
-}
-
-pub(crate) fn parse_key(key: &str) -> Result<ObjectKey, ReadError> {
-    ObjectKey::parse(key).ok_or_else(|| ReadError::Corrupt(format!("{key:?} is not a valid key")))
+    batches
 }

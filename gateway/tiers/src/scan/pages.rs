@@ -6,15 +6,14 @@ use crate::abandoned::BusyReason;
 use crate::compare::NeededBody;
 use crate::ledger::{EntryVerdict, LedgerEntry, NamedVersion, bodies_prefix, parse_name};
 use futures_util::{FutureExt as _, StreamExt as _, TryStreamExt as _, stream};
+use ringfort_catalog::Bucket;
 use ringfort_catalog::failure::OperationError;
-use ringfort_catalog::{Bucket, CatalogError};
 use ringfort_coordinator::{ReadError, WriteError};
 use ringfort_jobs::report;
 use ringfort_objects::System;
 use ringfort_objects::tier_store::TierClient;
-use ringfort_rewrite::scan::{ListedObject, Position, list_objects};
+use ringfort_objects::walk::{Position, VersionWalk, WalkedVersion};
 use ringfort_ring::id::{ClusterId, Era};
-use ringfort_s3::names::BucketName;
 use ringfort_types::id::UploadId;
 use ringfort_types::tier::RemoteName;
 use std::collections::BTreeSet;
@@ -37,20 +36,24 @@ impl TierScan {
         name: String,
         after: Option<Position>,
     ) -> Result<Phase, OperationError> {
-        let parsed = BucketName::parse(&name).map_err(|_| CatalogError::NoSuchBucket)?;
-        let bucket = self.tiers.catalog.bucket_fresh(&parsed).await?;
+        let bucket = self.tiers.catalog.bucket_named(&name).await?;
         let era = self.tiers.era()?;
         let takes = |bucket: &Bucket| {
             let is_open = !client.definition.is_draining && !bucket.is_closed();
             is_open && client.accounts.includes(&bucket.owner)
         };
         if let Some(bucket) = bucket.filter(|it| takes(it) || era != Era::default()) {
-            let coordinator = self.tiers.coordinator();
+            let walk = VersionWalk::new(self.tiers.coordinator(), bucket.reference, PAGE);
             let takes = takes(&bucket);
-            let (listed, next) = list_objects(coordinator, bucket.reference, after, PAGE).await?;
+            let (listed, next) = walk.objects(after).await?;
             let checks: Vec<_> = listed
                 .iter()
-                .filter(|it| it.storage_class.as_deref() == Some(self.tier))
+                .filter(|it| {
+                    it.object
+                        .as_ref()
+                        .and_then(|it| it.storage_class.as_deref())
+                        == Some(self.tier)
+                })
                 .map(|it| self.check_version(&bucket, it, takes).boxed())
                 .collect();
             let checked = stream::iter(checks).buffer_unordered(AT_ONCE);
@@ -65,7 +68,7 @@ impl TierScan {
     async fn check_version(
         &self,
         bucket: &Bucket,
-        listed: &ListedObject,
+        listed: &WalkedVersion,
         may_move: bool,
     ) -> Result<(), OperationError> {
         let tiers = &self.tiers;

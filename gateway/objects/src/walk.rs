@@ -1,0 +1,128 @@
+//! Walks the versions of a bucket, page by page. It finds every version that exists throughout. The caller holds the position.
+
+use ringfort_coordinator::{
+    AfterVersion, BucketRef, Coordinator, ListedVersion, ReadError, VersionQuery,
+};
+use ringfort_ring::ballot::Ballot;
+use ringfort_ring::id::Generation;
+use ringfort_ring::register::stamp::Stamp;
+use ringfort_ring::register::versions::Version;
+use ringfort_s3::names::VersionId;
+use ringfort_types::id::ObjectKey;
+use ringfort_wire::message::{After, ObjectSummary};
+use ringfort_wire::task::boxed;
+
+/// A walk continues after this version.
+pub type Position = (ObjectKey, Ballot);
+
+/// Versions, and where to continue unless they are the last. A long run of removed versions yields empty pages.
+pub type WalkedPage = (Vec<WalkedVersion>, Option<Position>);
+
+/// A walk by key, and from newest to oldest.
+pub struct VersionWalk<'a> {
+    coordinator: &'a Coordinator,
+    bucket: BucketRef,
+    limit: usize,
+    /// Only keys that begin with this.
+    pub prefix: &'a str,
+    /// Only what this snapshot shows: one version of each object.
+    pub as_of: Option<Generation>,
+}
+
+/// A version, as a listing shows it.
+pub struct WalkedVersion {
+    pub key: ObjectKey,
+    /// Its place in the key's history.
+    pub version: Version,
+    /// The id that it had in another store.
+    pub original_id: Option<String>,
+    pub is_latest: bool,
+    /// `None` for a delete marker.
+    pub object: Option<ObjectSummary>,
+    /// Which snapshots hold it.
+    pub stamp: Stamp,
+}
+
+impl WalkedVersion {
+    /// The id that clients see.
+    #[must_use]
+    pub fn id(&self) -> VersionId {
+        VersionId::of(self.version, self.original_id.as_deref())
+    }
+
+    /// The bytes of its body.
+    #[must_use]
+    pub fn size(&self) -> u64 {
+        self.object.as_ref().map_or(0, |it| it.size)
+    }
+}
+
+impl<'a> VersionWalk<'a> {
+    /// A walk over the whole bucket, in pages of at most `limit` versions.
+    #[must_use]
+    pub fn new(coordinator: &'a Coordinator, bucket: BucketRef, limit: usize) -> Self {
+        Self {
+            coordinator,
+            bucket,
+            prefix: "",
+            as_of: None,
+            limit: limit.min(coordinator.scan_page()),
+        }
+    }
+
+    /// The next page, without delete markers.
+    pub async fn objects(&self, after: Option<Position>) -> Result<WalkedPage, ReadError> {
+        let after = after.map(|(key, id)| AfterVersion::Version(key, id));
+        let after = after.unwrap_or(AfterVersion::Key(After::Start));
+        let (mut versions, next) = self.versions(after).await?;
+        versions.retain(|it| it.object.is_some());
+        Ok((versions, next))
+    }
+
+    /// The next page.
+    #[boxed]
+    pub async fn versions(&self, after: AfterVersion) -> Result<WalkedPage, ReadError> {
+        let (coordinator, bucket) = (self.coordinator, self.bucket);
+        let query = VersionQuery {
+            prefix: self.prefix.to_owned(),
+            after,
+            delimiter: None,
+            limit: self.limit,
+        };
+        let page = match self.as_of {
+            Some(at) => coordinator.list_versions_as_of(bucket, &query, at).await?,
+            None => coordinator.list_versions(bucket, &query).await?,
+        };
+        let mut versions = Vec::with_capacity(page.entries.len());
+        for entry in page.entries {
+            if let ListedVersion::Version {
+                key,
+                version,
+                original_id,
+                is_latest,
+                object,
+                stamp,
+            } = entry
+            {
+                versions.push(WalkedVersion {
+                    key: parse_key(&key)?,
+                    version,
+                    original_id,
+                    is_latest,
+                    object: object.map(|(summary, _)| summary),
+                    stamp,
+                });
+            }
+        }
+        let next = match page.next {
+            Some((key, id)) => Some((parse_key(&key)?, id.unwrap_or(Ballot::ZERO))),
+            None => None,
+        };
+        Ok((versions, next))
+    }
+}
+
+/// Parses a key that a listing has returned.
+pub fn parse_key(key: &str) -> Result<ObjectKey, ReadError> {
+    ObjectKey::parse(key).ok_or_else(|| ReadError::Corrupt("a listed key is not valid".to_owned()))
+}
